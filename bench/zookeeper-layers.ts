@@ -10,7 +10,7 @@ import { startEnsemble } from "../servers/zookeeper-ensemble.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../servers/zookeeper.ts";
 import { zookeeper } from "../src/engines/zookeeper/index.ts";
 import { connect } from "../src/index.ts";
-import { ZooKeeper } from "../src/zookeeper/index.ts";
+import { ZooKeeper } from "../src/clients/zookeeper/index.ts";
 import { loop, median } from "./harness.ts";
 
 const { values } = parseArgs({

@@ -1,5 +1,5 @@
 /** One case of the conformance kit, and what decides whether an engine runs it, refuses it, or cannot be asked. */
-import type { Traits } from "../src/engine/engine.ts";
+import type { Traits } from "../src/core/contract/engine.ts";
 import type { AcquireOptions, RequestOptions } from "../src/index.ts";
 import type { Stage } from "./stage.ts";
 import type { HookName, Subject } from "./subject.ts";

@@ -2,7 +2,7 @@
  * The conformance kit: every promise of the model, every option and every sentence of the interface, as cases for any
  * engine and any test runner. `registerConformance` (node-test.ts) hands them to node:test.
  */
-import { systemClock } from "../src/engine/clock.ts";
+import { systemClock } from "../src/runtime/clock.ts";
 import { disturbs, lacking, missing, type Case, type CaseDefinition, type Covered } from "./case.ts";
 import { CASES } from "./cases/index.ts";
 import { within } from "./expect.ts";

@@ -1,6 +1,6 @@
 /** Assertions about promises and time. Bounds are generous, because the machine may be busy. */
 import assert from "node:assert/strict";
-import { sleep, systemClock } from "../src/engine/clock.ts";
+import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { ErrorCode } from "../src/index.ts";
 import { HoldfastError } from "../src/index.ts";
 

@@ -2,10 +2,10 @@
  * A lease store with faults in front of it: one that freezes, loses replies, wake-ups or connections. For stores without
  * a server that could do these things by itself, and for tests of what stands on top of a store.
  */
-import { sleep, type Clock } from "../src/engine/clock.ts";
-import type { Queue, Traits } from "../src/engine/engine.ts";
-import { EngineUnavailableError } from "../src/engine/errors.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../src/engine/lease-store.ts";
+import { sleep, type Clock } from "../src/runtime/clock.ts";
+import type { Queue, Traits } from "../src/core/contract/engine.ts";
+import { EngineUnavailableError } from "../src/runtime/errors.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../src/core/contract/lease-store.ts";
 import { PausableClock } from "../src/testing/pausable-clock.ts";
 
 /** How long a command waits for a frozen engine before it gives up; it may still take effect after the thaw. */

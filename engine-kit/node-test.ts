@@ -1,6 +1,6 @@
 /** Hands the conformance kit to node:test. */
 import { after, before, describe, test } from "node:test";
-import { systemClock } from "../src/engine/clock.ts";
+import { systemClock } from "../src/runtime/clock.ts";
 import type { Case, Covered } from "./case.ts";
 import { conformanceCases } from "./conformance.ts";
 import type { Subject } from "./subject.ts";

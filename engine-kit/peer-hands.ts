@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { sleep, systemClock } from "../src/engine/clock.ts";
+import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { AcquireOptions, HeldLock, LockManager, LockMode, LossReason, NamedLock } from "../src/index.ts";
 import { LockLostError } from "../src/index.ts";
 

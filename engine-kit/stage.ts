@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import assert from "node:assert/strict";
-import { systemClock, type Clock } from "../src/engine/clock.ts";
+import { systemClock, type Clock } from "../src/runtime/clock.ts";
 import type { LeaseOptions, LockInfo, LockManager, Traits } from "../src/index.ts";
 import { eventually, within } from "./expect.ts";
 import { standIn, startPeer, type Peer, type ProcessPeer } from "./peer.ts";

@@ -1,5 +1,5 @@
 /** Notices when this process got no processor time: on such a machine a lease may end although nothing is wrong. */
-import { systemClock, type Timer } from "../src/engine/clock.ts";
+import { systemClock, type Timer } from "../src/runtime/clock.ts";
 
 const BEAT_MS = 20;
 

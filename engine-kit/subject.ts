@@ -1,6 +1,6 @@
 /** An engine under test, as the conformance kit sees it: how to connect, what it promises, which faults can be made. */
-import type { Clock } from "../src/engine/clock.ts";
-import type { Traits } from "../src/engine/engine.ts";
+import type { Clock } from "../src/runtime/clock.ts";
+import type { Traits } from "../src/core/contract/engine.ts";
 import type { LeaseOptions, LockManager } from "../src/index.ts";
 
 /**

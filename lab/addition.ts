@@ -1,7 +1,7 @@
 /** The program that every client runs, with either lock: it adds one to a counter that the lock protects. */
 import type { RecordedGrant } from "../engine-kit/history/index.ts";
 import type { SimulatedProcess } from "../engine-kit/simulation/world.ts";
-import { EngineUnavailableError, StaleTokenError } from "../src/engine/errors.ts";
+import { EngineUnavailableError, StaleTokenError } from "../src/runtime/errors.ts";
 import { memoryFence } from "../src/fence/memory.ts";
 import type { Recording } from "./recording.ts";
 

@@ -1,6 +1,6 @@
 /** Takes down what happens in a run: the history that the checker judges, and beside it messages and what the servers know. */
 import { historyArray, type HistoryEvent, HistoryRecorder } from "../engine-kit/history/index.ts";
-import type { Clock } from "../src/engine/clock.ts";
+import type { Clock } from "../src/runtime/clock.ts";
 import type { World } from "../engine-kit/simulation/world.ts";
 import type { DataChange, Message, ServerState } from "./run.ts";
 

@@ -10,7 +10,8 @@ const TARGET = "engine-kit/dist";
 function entryFor(module: string): string {
   const [folder = "", ...rest] = module.split("/");
   if (rest.length === 0) return "holdfast";
-  if (["engine", "testing", "thread"].includes(folder)) return `holdfast/${folder}`;
+  if (["core", "runtime"].includes(folder)) return "holdfast/engine";
+  if (["testing", "thread"].includes(folder)) return `holdfast/${folder}`;
   throw new Error(`engine-kit imports src/${module}, which no entry point of the package exports`);
 }
 

@@ -1,11 +1,11 @@
 /** Compiles `src` to `dist`: ES modules, their CommonJS copy, and the bundled command line; and `engine-kit`. */
 import { spawnSync } from "node:child_process";
-import { globSync, readFileSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { rmSync } from "node:fs";
 import { buildCommonJs } from "./build-commonjs.ts";
 import { buildEngineKit } from "./build-engine-kit.ts";
 import { bundleCommandLine } from "./bundle-command-line.ts";
 import { embedTexts } from "./embed-texts.ts";
+import { entryPoints } from "./entry-points.ts";
 import { nameLockThread, nameLockThreadInCopy } from "./name-lock-thread.ts";
 
 rmSync("dist", { recursive: true, force: true });
@@ -15,8 +15,7 @@ const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc",
 if (compiler.status !== 0) process.exit(compiler.status ?? 1);
 embedTexts("src", "dist");
 nameLockThread("dist");
-const { exports } = JSON.parse(readFileSync("package.json", "utf8")) as { exports: Record<string, unknown> };
-const entries = Object.keys(exports).flatMap((entry) => globSync(join(entry, "index.js"), { cwd: "dist" }));
+const entries = entryPoints().map(({ module }) => `${module}.js`);
 await buildCommonJs("dist", entries);
 nameLockThreadInCopy("dist/commonjs");
 await bundleCommandLine();

@@ -4,17 +4,21 @@
  * need, such as the streams and promises of `node:fs`; `require` does not. The library is not bundled.
  *
  * `main.cjs` holds the commands; each engine is a file of its own, loaded when a URL asks for it, which takes what it
- * shares with the commands (`src/engine`; by the rule of the folders nothing else) from `main.cjs`.
+ * shares with the commands (the modules that match `SHARED`) from `main.cjs`.
  */
-import { chmodSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import { basename, dirname, join, resolve } from "node:path";
+import { chmodSync, globSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { join, relative, resolve, sep } from "node:path";
 import { build, type BuildOptions, type Plugin } from "esbuild";
 
 const FOLDER = "dist/cli";
-const SHARED = "dist/engine";
+const SHARED = "{runtime,config,platform,core/contract,core/lease,core/diagnostics}/*.js";
 const ENGINE = /[/\\]engines[/\\]([a-z]+)[/\\]index\.js$/;
 /** Under this name `main.cjs` exports what it shares. */
 const MAIN = "./main.cjs";
+
+function sharedModules(): string[] {
+  return globSync(SHARED, { cwd: "dist" }).map((path) => path.replaceAll(sep, "/"));
+}
 
 /** Commands that are there from the start: esbuild would put each into a function, which is then parsed twice. */
 function withoutWaiting(text: string): string {
@@ -50,9 +54,10 @@ const enginesApart: Plugin = {
 const sharedWithMain: Plugin = {
   name: "shared-with-main",
   setup(build) {
+    const shared = sharedModules();
     build.onResolve({ filter: /\.js$/ }, ({ path, resolveDir }) => {
-      const file = resolve(resolveDir, path);
-      return dirname(file) === resolve(SHARED) ? { path: basename(file), namespace: "shared" } : undefined;
+      const module = relative("dist", resolve(resolveDir, path)).replaceAll(sep, "/");
+      return shared.includes(module) ? { path: module, namespace: "shared" } : undefined;
     });
     build.onLoad({ filter: /./, namespace: "shared" }, ({ path }) => ({
       contents: `module.exports = require(${JSON.stringify(MAIN)})[${JSON.stringify(path)}]`,
@@ -76,10 +81,9 @@ const COMMON = {
 
 export async function bundleCommandLine(): Promise<void> {
   const separate = readdirSync(FOLDER);
-  const shared = readdirSync(SHARED).filter((name) => name.endsWith(".js"));
   // Exported too, or the package's "sideEffects: false" would leave it out.
   const main = `export * as main from "./main.js";`;
-  const exported = shared.map((name) => `export * as "${name}" from "../engine/${name}";`);
+  const exported = sharedModules().map((name) => `export * as "${name}" from "../${name}";`);
   await build({
     ...COMMON,
     stdin: { contents: [main, ...exported].join("\n"), resolveDir: FOLDER },

@@ -1,8 +1,9 @@
 /** The exported declarations of every entry point, with their docstrings, as the compiler writes them. */
 import { spawnSync } from "node:child_process";
-import { globSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { entryPoints } from "./entry-points.ts";
 
 export interface Entry {
   /** `holdfast/fence` */
@@ -123,14 +124,10 @@ export function publicInterface(): {
     const options = ["-p", "tsconfig.build.json", "--emitDeclarationOnly", "--outDir", folder];
     const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], { encoding: "utf8" });
     if (compiler.status !== 0) throw new Error(compiler.stdout + compiler.stderr);
-    const { exports } = JSON.parse(readFileSync("package.json", "utf8")) as { exports: Record<string, unknown> };
     const surface = new Surface();
-    const entries = Object.keys(exports)
-      .filter((entry) => !entry.endsWith(".json"))
-      .flatMap((entry) => globSync(join(entry, "index.d.ts"), { cwd: folder }).sort())
-      .map((file) =>
-        surface.entry(join("holdfast", dirname(file)), join(folder, file), join("src", file.replace(".d.ts", ".ts"))),
-      );
+    const entries = entryPoints().map(({ name, module }) =>
+      surface.entry(name, join(folder, `${module}.d.ts`), `src/${module}.ts`),
+    );
     return { entries, declarations: surface.declarations };
   } finally {
     rmSync(folder, { recursive: true });

@@ -5,7 +5,7 @@
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { JuteWriter } from "../src/zookeeper/jute.ts";
+import { JuteWriter } from "../src/clients/zookeeper/jute.ts";
 
 export interface CounterSnapshot {
   /** The node, made with all above it; everybody may do everything there. */

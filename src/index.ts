@@ -1,11 +1,11 @@
 /** Distributed locks: one model on many engines. `connect()` is where everything begins. */
-import type { Engine } from "./engine/engine.ts";
-import { ConfigError, NotSupportedError } from "./engine/errors.ts";
-import type { Finding } from "./engine/finding.ts";
-import { nodeProblem } from "./engine/node-version.ts";
+import type { Engine } from "./core/contract/engine.ts";
+import { ConfigError, NotSupportedError } from "./runtime/errors.ts";
+import type { Finding } from "./core/diagnostics/finding.ts";
+import { nodeProblem } from "./runtime/node-version.ts";
 import { engineForUrl } from "./engines/registry.ts";
-import { type LockManager, openLockManager } from "./lock/lock-manager.ts";
-import type { LeaseOptions } from "./lock/options.ts";
+import { type LockManager, openLockManager } from "./core/locks/lock-manager.ts";
+import type { LeaseOptions } from "./core/locks/options.ts";
 
 /**
  * Connects to an engine and returns its locks.
@@ -60,10 +60,10 @@ export type {
   QueueEntry,
   RequestSpec,
   Traits,
-} from "./engine/engine.ts";
-export type { Clock, Instant, Timer } from "./engine/clock.ts";
-export type { Finding } from "./engine/finding.ts";
-export type { LockMode } from "./engine/queue.ts";
+} from "./core/contract/engine.ts";
+export type { Clock, Instant, Timer } from "./runtime/clock.ts";
+export type { Finding } from "./core/diagnostics/finding.ts";
+export type { LockMode } from "./core/contract/queue.ts";
 export {
   ClosedError,
   ConfigError,
@@ -73,18 +73,18 @@ export {
   LockTimeoutError,
   NotSupportedError,
   StaleTokenError,
-} from "./engine/errors.ts";
-export type { ErrorCode, LockHolder, LossReason } from "./engine/errors.ts";
-export type { CampaignOptions, Election, LeadOptions } from "./lock/election.ts";
-export type { AcquireEvent, HoldEvent, RunEvent } from "./lock/channels.ts";
-export type { HeldLock } from "./lock/held-lock.ts";
-export type { LockManager } from "./lock/lock-manager.ts";
-export type { Leader, ObserveOptions } from "./lock/leader.ts";
-export type { LockSet } from "./lock/lock-set.ts";
-export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./lock/named-lock.ts";
-export type { ReadWriteLock } from "./lock/read-write-lock.ts";
-export type { Semaphore, SemaphoreOptions } from "./lock/semaphore.ts";
-export type { LockInfo, QueryFilter, QueryResult } from "./lock/query.ts";
+} from "./runtime/errors.ts";
+export type { ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
+export type { CampaignOptions, Election, LeadOptions } from "./core/locks/election.ts";
+export type { AcquireEvent, HoldEvent, RunEvent } from "./core/locks/channels.ts";
+export type { HeldLock } from "./core/locks/held-lock.ts";
+export type { LockManager } from "./core/locks/lock-manager.ts";
+export type { Leader, ObserveOptions } from "./core/locks/leader.ts";
+export type { LockSet } from "./core/locks/lock-set.ts";
+export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./core/locks/named-lock.ts";
+export type { ReadWriteLock } from "./core/locks/read-write-lock.ts";
+export type { Semaphore, SemaphoreOptions } from "./core/locks/semaphore.ts";
+export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/query.ts";
 export type {
   AcquireOptions,
   CloseOptions,
@@ -92,4 +92,4 @@ export type {
   RenewOptions,
   RequestOptions,
   TryOptions,
-} from "./lock/options.ts";
+} from "./core/locks/options.ts";

@@ -7,7 +7,7 @@ import { startEnsemble } from "../../servers/zookeeper-ensemble.ts";
 import { startZooKeeper } from "../../servers/zookeeper.ts";
 import { zookeeper } from "../../src/engines/zookeeper/index.ts";
 import { connect } from "../../src/index.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { type Contender, type Goal, loop, type Running, type Work } from "../harness.ts";
 import { curator, kazoo, type PeerProgram } from "./peers/zookeeper-locks.ts";
 

@@ -1,6 +1,6 @@
 /** Writes a history from any number of processes; a kill loses no event that was recorded before it. */
 import { openSync, closeSync, readFileSync, writeSync } from "node:fs";
-import { systemClock, type Clock } from "../../src/engine/clock.ts";
+import { systemClock, type Clock } from "../../src/runtime/clock.ts";
 import type { LockMode } from "../../src/index.ts";
 import type { HistoryEvent, Untold } from "./event.ts";
 

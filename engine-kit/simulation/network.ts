@@ -2,9 +2,9 @@
  * A lease store behind a bad network: a store in this process is the server, every verb is a message there and a
  * reply back. Messages are late, lost, doubled or overtake each other; wake-ups may be lost; the server may freeze.
  */
-import type { Queue, Traits } from "../../src/engine/engine.ts";
-import { EngineUnavailableError } from "../../src/engine/errors.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/engine/lease-store.ts";
+import type { Queue, Traits } from "../../src/core/contract/engine.ts";
+import { EngineUnavailableError } from "../../src/runtime/errors.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import { SimulatedProcess, type World } from "./world.ts";
 
 export interface Weather {

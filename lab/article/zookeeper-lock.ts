@@ -1,5 +1,5 @@
 /** The article's first lock on ZooKeeper: everybody tries to create the same node, and watches it while it is there. */
-import type { ZooKeeper } from "../../src/zookeeper/index.ts";
+import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 
 export function zookeeperLock(zk: ZooKeeper, name: string): Lock {

@@ -1,5 +1,5 @@
 /** The article's second lock on ZooKeeper: numbered nodes, of which the lowest has the lock. Each client watches the node before its own. */
-import type { ZooKeeper } from "../../src/zookeeper/index.ts";
+import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 
 export function zookeeperQueue(zk: ZooKeeper): Lock {

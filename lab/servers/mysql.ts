@@ -4,8 +4,8 @@
  * client is the real lease engine.
  */
 import { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
-import type { LeaseStore } from "../../src/engine/lease-store.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { mysqlLock, type TableClient } from "../article/mysql-lock.ts";

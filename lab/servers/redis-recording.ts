@@ -3,7 +3,7 @@ import type { Weather } from "../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import * as redlock from "../../src/engines/redlock/scripts.ts";
 import { loadScripts } from "../../src/engines/redis/scripts.ts";
-import type { Command, Connection, Source } from "../../src/redis/connection.ts";
+import type { Command, Connection, Source } from "../../src/clients/redis/connection.ts";
 import { SimulatedRedis } from "../../test/simulation/redis/server.ts";
 import { SimulatedSockets } from "../../test/simulation/redis/source.ts";
 import type { Recording } from "../recording.ts";

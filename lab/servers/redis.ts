@@ -1,10 +1,10 @@
 /** A Redis server, or a master with a replica, for the article's lock and for Holdfast. */
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { keyOf } from "../../src/engines/redis/keys.ts";
 import { RedisStore } from "../../src/engines/redis/store.ts";
-import type { Connection, Source } from "../../src/redis/connection.ts";
-import { RedisClient } from "../../src/redis/index.ts";
+import type { Connection, Source } from "../../src/clients/redis/connection.ts";
+import { RedisClient } from "../../src/clients/redis/index.ts";
 import { redisLock } from "../article/redis-lock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";

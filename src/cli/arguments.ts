@@ -1,6 +1,6 @@
 /** Reads the words of the command line. A mistake is answered with the line as it should have been. */
 import { parseArgs } from "node:util";
-import { nameProblem } from "../engine/name.ts";
+import { nameProblem } from "../core/contract/name.ts";
 import { type CommandSpec, type OptionSpec, optionsOf } from "./commands.ts";
 import { parseDuration } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";

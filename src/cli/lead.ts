@@ -1,7 +1,7 @@
 /** `holdfast lead`: COMMAND runs while we lead, and again in each further term. */
-import { Backoff } from "../engine/backoff.ts";
-import { systemClock } from "../engine/clock.ts";
-import { EngineUnavailableError } from "../engine/errors.ts";
+import { Backoff } from "../runtime/backoff.ts";
+import { systemClock } from "../runtime/clock.ts";
+import { EngineUnavailableError } from "../runtime/errors.ts";
 import type { Arguments } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { say } from "./report.ts";

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 /** The command line: finds the command and loads only what it needs. */
-import { nodeProblem } from "../engine/node-version.ts";
+import { nodeProblem } from "../runtime/node-version.ts";
 import { type Arguments, parseArguments, UsageError } from "./arguments.ts";
 import { COMMANDS, commandNamed } from "./commands.ts";
 import { EXIT, exitCodeOf, Failure, QuietExit } from "./exit-codes.ts";

@@ -1,9 +1,9 @@
 /** `holdfast run`: COMMAND runs while NAME is held. */
 import { hostname } from "node:os";
 import { isatty } from "node:tty";
-import { Backoff } from "../engine/backoff.ts";
-import { systemClock } from "../engine/clock.ts";
-import { EngineUnavailableError, LockLostError } from "../engine/errors.ts";
+import { Backoff } from "../runtime/backoff.ts";
+import { systemClock } from "../runtime/clock.ts";
+import { EngineUnavailableError, LockLostError } from "../runtime/errors.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";

@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, readFileSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { dirname, isAbsolute, join } from "node:path";
 import type { SqliteOptions } from "../engines/sqlite/index.ts";
-import { EngineUnavailableError } from "../engine/errors.ts";
+import { EngineUnavailableError } from "../runtime/errors.ts";
 import { connect, type Engine, type LockManager } from "../index.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";

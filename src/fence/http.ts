@@ -4,7 +4,7 @@
  * has ended before a later holder's first one begins.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
-import { ConfigError, StaleTokenError } from "../engine/errors.ts";
+import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export const FENCING_HEADER = "fencing-token";

@@ -5,7 +5,7 @@
  * Three rules. `enter` comes before the first *read* of what is guarded. Every write carries the token and is checked in the
  * same atomic step. Guards are for exclusive holders.
  */
-export { StaleTokenError } from "../engine/errors.ts";
+export { StaleTokenError } from "../runtime/errors.ts";
 export { FENCING_HEADER, fencingHeaders, httpFence, type HttpFence, type HttpFenceOptions } from "./http.ts";
 export type { FenceOptions, Fencing, Mark } from "./mark.ts";
 export { memoryFence, type MemoryFence, type MemoryFenceOptions } from "./memory.ts";

@@ -1,5 +1,5 @@
 /** A guard for something in this process's memory. */
-import { StaleTokenError } from "../engine/errors.ts";
+import { StaleTokenError } from "../runtime/errors.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export interface MemoryFenceOptions extends FenceOptions {

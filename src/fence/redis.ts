@@ -1,7 +1,7 @@
 /** A guard inside Redis: a check and a command, or a script, in one atomic step. For `ioredis` and `redis` clients. */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { ConfigError, StaleTokenError } from "../engine/errors.ts";
+import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
 import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark.ts";
 
 /** What is needed of an `ioredis` client or cluster. */

@@ -4,8 +4,8 @@
  * the transaction ends, so nobody else can enter between the check and the commit.
  */
 import { readFileSync } from "node:fs";
-import { ConfigError, StaleTokenError } from "../engine/errors.ts";
-import { LONGEST_NAME_BYTES } from "../engine/name.ts";
+import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
+import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export type SqlDialect = "postgres" | "mysql" | "mariadb" | "sqlite";

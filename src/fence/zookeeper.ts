@@ -2,15 +2,15 @@
  * A guard inside ZooKeeper: a node keeps the latest token that entered, and every change of the caller's carries a check of
  * that node's version in the same transaction. Whoever enters later changes the version.
  */
-import { ConfigError, EngineUnavailableError, StaleTokenError } from "../engine/errors.ts";
-import { LONGEST_NAME_BYTES } from "../engine/name.ts";
+import { ConfigError, EngineUnavailableError, StaleTokenError } from "../runtime/errors.ts";
+import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
 import {
   type TransactionRequest,
   TransactionError,
   type TransactionResult,
   type ZooKeeper,
   ZooKeeperError,
-} from "../zookeeper/index.ts";
+} from "../clients/zookeeper/index.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export interface ZooKeeperFenceOptions extends FenceOptions {

@@ -3,7 +3,7 @@
  * runs on it, so a test of a program that locks needs no real waiting and gives the same result each time.
  */
 import { setImmediate as turn } from "node:timers/promises";
-import type { Clock, Timer } from "../engine/clock.ts";
+import type { Clock, Timer } from "../runtime/clock.ts";
 
 export interface ManualClockOptions {
   /** Monotonic milliseconds at the start. Default 0. */

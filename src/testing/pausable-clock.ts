@@ -1,5 +1,5 @@
 /** The machine's clock with timers that can be held back: a stand-in for a process that is stopped or killed. */
-import { systemClock, type Clock, type Timer } from "../engine/clock.ts";
+import { systemClock, type Clock, type Timer } from "../runtime/clock.ts";
 
 export class PausableClock implements Clock {
   readonly #late: { readonly run: () => void; cancelled: boolean }[] = [];

@@ -2,8 +2,8 @@
  * `holdfast/thread`: locks that outlive a blocked event loop. The engine runs in a thread of its own, which goes on renewing while the
  * main thread is busy. docs/guide/blocked-event-loop.md says when something simpler will do.
  */
-import type { Engine } from "../engine/engine.ts";
-import { ConfigError } from "../engine/errors.ts";
+import type { Engine } from "../core/contract/engine.ts";
+import { ConfigError } from "../runtime/errors.ts";
 import { ThreadedEngine } from "./threaded-engine.ts";
 
 export interface ThreadOptions {

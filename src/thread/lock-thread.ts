@@ -1,7 +1,7 @@
 /** The program of the lock thread: it has the engine, and answers the main thread. */
 import { parentPort, workerData } from "node:worker_threads";
-import type { Engine } from "../engine/engine.ts";
-import { ConfigError } from "../engine/errors.ts";
+import type { Engine } from "../core/contract/engine.ts";
+import { ConfigError } from "../runtime/errors.ts";
 import { engineForUrl } from "../engines/registry.ts";
 import type { FromThread, ThreadData, ToThread } from "./messages.ts";
 import { Outbox } from "./outbox.ts";

@@ -1,7 +1,7 @@
 /** What the main thread and the lock thread say to each other. */
-import type { Obstacle, Queue, RequestSpec, Traits } from "../engine/engine.ts";
-import type { LossReason } from "../engine/errors.ts";
-import type { Finding } from "../engine/finding.ts";
+import type { Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { LossReason } from "../runtime/errors.ts";
+import type { Finding } from "../core/diagnostics/finding.ts";
 import type { PlainError } from "./plain-error.ts";
 
 /** What the lock thread is started with. */

@@ -1,5 +1,5 @@
 /** Messages of one turn of the event loop travel together: sending one costs far more than what is in it. */
-import { queueMicrotask } from "../engine/clock.ts";
+import { queueMicrotask } from "../runtime/clock.ts";
 
 export class Outbox<Message> {
   readonly #post: (messages: readonly Message[]) => void;

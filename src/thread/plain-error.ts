@@ -7,7 +7,7 @@ import {
   LockLostError,
   type LossReason,
   NotSupportedError,
-} from "../engine/errors.ts";
+} from "../runtime/errors.ts";
 
 export interface PlainError {
   readonly code: string;

@@ -2,11 +2,11 @@
  * A grant as the lock thread keeps it: renewed for as long as the main thread may be blocked. Afterwards its lease runs out, as
  * that of a crashed process would.
  */
-import type { Alarm, Alarms } from "../engine/alarms.ts";
-import type { Clock } from "../engine/clock.ts";
-import type { Grant, Lease } from "../engine/engine.ts";
-import type { LossReason } from "../engine/errors.ts";
-import { deadlineMs, renewalDueMs } from "../engine/lease.ts";
+import type { Alarm, Alarms } from "../runtime/alarms.ts";
+import type { Clock } from "../runtime/clock.ts";
+import type { Grant, Lease } from "../core/contract/engine.ts";
+import type { LossReason } from "../runtime/errors.ts";
+import { deadlineMs, renewalDueMs } from "../core/contract/lease.ts";
 import { SharedLease, type SignOfLife } from "./shared-lease.ts";
 
 /** The share of a lease after which a renewal that was not confirmed, or not allowed, is tried again. */

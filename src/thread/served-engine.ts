@@ -1,8 +1,8 @@
 /** The engine in the lock thread, as the main thread uses it. */
-import { Alarms } from "../engine/alarms.ts";
-import type { Engine, Grant, Obstacle, Queue, RequestSpec } from "../engine/engine.ts";
-import { ClosedError, ConfigError, NotSupportedError } from "../engine/errors.ts";
-import type { Finding } from "../engine/finding.ts";
+import { Alarms } from "../runtime/alarms.ts";
+import type { Engine, Grant, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
+import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
+import type { Finding } from "../core/diagnostics/finding.ts";
 import type { FromThread, Granted, Opened, Verbs } from "./messages.ts";
 import { RenewedGrant } from "./renewed-grant.ts";
 import { ToldObstacle } from "./told-obstacle.ts";

@@ -2,8 +2,8 @@
  * What both threads see without a message, also while the main thread is blocked. Every access is atomic: plain ones may be
  * reordered by the processor.
  */
-import type { Lease } from "../engine/engine.ts";
-import type { LossReason } from "../engine/errors.ts";
+import type { Lease } from "../core/contract/engine.ts";
+import type { LossReason } from "../runtime/errors.ts";
 
 const micros = (ms: number): bigint => BigInt(Math.floor(ms * 1_000));
 const millis = (us: bigint): number => Number(us) / 1_000;

@@ -1,14 +1,14 @@
 /** One lock thread, seen from the main thread: questions and answers, until it ends. */
 import { pathToFileURL } from "node:url";
 import { Worker, type WorkerOptions } from "node:worker_threads";
-import type { Obstacle } from "../engine/engine.ts";
+import type { Obstacle } from "../core/contract/engine.ts";
 import {
   ClosedError,
   ConfigError,
   EngineUnavailableError,
   type HoldfastError,
   type LossReason,
-} from "../engine/errors.ts";
+} from "../runtime/errors.ts";
 import type { FromThread, ThreadData, ToThread, Verbs } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { fromPlain } from "./plain-error.ts";

@@ -1,9 +1,9 @@
 /** The engine as the main thread sees it. All work is done in the lock thread, which is started anew when it has died. */
-import { instant, systemClock, type Clock, type Timer } from "../engine/clock.ts";
-import type { Engine, Grant, Obstacle, Queue, RequestSpec, Traits } from "../engine/engine.ts";
-import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../engine/errors.ts";
-import type { Finding } from "../engine/finding.ts";
-import { remainingMs } from "../engine/lease.ts";
+import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
+import type { Engine, Grant, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
+import type { Finding } from "../core/diagnostics/finding.ts";
+import { remainingMs } from "../core/contract/lease.ts";
 import type { Granted } from "./messages.ts";
 import { SignOfLife } from "./shared-lease.ts";
 import { ThreadConnection } from "./thread-connection.ts";

@@ -1,6 +1,6 @@
 /** A grant whose engine is in the lock thread. Its lease is read from shared memory: that works while no message arrives. */
-import type { Grant, Lease } from "../engine/engine.ts";
-import type { LossReason } from "../engine/errors.ts";
+import type { Grant, Lease } from "../core/contract/engine.ts";
+import type { LossReason } from "../runtime/errors.ts";
 import type { Granted } from "./messages.ts";
 import { SharedLease } from "./shared-lease.ts";
 import type { ThreadConnection } from "./thread-connection.ts";

@@ -1,6 +1,6 @@
 /** What stands in the way of a request: noted by the engine in the lock thread, told to the main thread when it changes. */
-import type { Client, Obstacle } from "../engine/engine.ts";
-import { NOT_ANSWERED } from "../engine/errors.ts";
+import type { Client, Obstacle } from "../core/contract/engine.ts";
+import { NOT_ANSWERED } from "../runtime/errors.ts";
 
 export class ToldObstacle implements Obstacle {
   readonly #tell: (obstacle: Obstacle) => void;

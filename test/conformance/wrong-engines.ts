@@ -2,9 +2,9 @@
  * Engines that break the model on purpose, each in one way in which real locks have been wrong. The kit has to catch
  * every one of them, by the cases that are named here.
  */
-import { instant, sleep, systemClock } from "../../src/engine/clock.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../src/engine/engine.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/engine/lease-store.ts";
+import { instant, sleep, systemClock } from "../../src/runtime/clock.ts";
+import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../src/core/contract/engine.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import type { Alteration } from "./subjects/memory.ts";
 
 export interface WrongEngine extends Alteration {

@@ -2,9 +2,9 @@
  * More engines that break the model on purpose: each as a lock has failed in public. Together with those of wrong-engines.ts
  * they show that the cases which carry the number of an incident can fail.
  */
-import { sleep, systemClock } from "../../src/engine/clock.ts";
-import type { Lease } from "../../src/engine/engine.ts";
-import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/engine/lease-store.ts";
+import { sleep, systemClock } from "../../src/runtime/clock.ts";
+import type { Lease } from "../../src/core/contract/engine.ts";
+import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import { EngineUnavailableError } from "../../src/index.ts";
 import { granting, grantThrough, storing, Through, type WrongEngine } from "./wrong-engines.ts";
 

@@ -8,6 +8,7 @@
  */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { entryPoints } from "../../scripts/entry-points.ts";
 
 export const ROOT: string = join(import.meta.dirname, "../..");
 
@@ -54,19 +55,18 @@ export function allExamples(): Example[] {
 }
 
 /** The source that a name of the package stands for. */
-const SOURCES: readonly [RegExp, string][] = [
-  [/^holdfast$/, "src/index.ts"],
-  [/^holdfast-engine-kit$/, "engine-kit/index.ts"],
-  [/^holdfast\/(engines\/[a-z]+|engine|fence|nest|opentelemetry|redlock|testing|thread|zookeeper)$/, "src/$1/index.ts"],
-];
+const SOURCES = new Map([
+  ["holdfast-engine-kit", "engine-kit/index.ts"],
+  ...entryPoints().map(({ name, module }) => [name, `src/${module}.ts`] as const),
+]);
 
 /** Imports of the package become imports of its source, and addresses of servers those of private ones. */
 export function asProgram(code: string, servers: Readonly<Record<string, string>> = {}): string {
   const resolved = code.replaceAll(
     /(\bfrom\s+|\bimport\s*\(\s*)"(holdfast[^"]*)"/g,
     (whole, before: string, name: string) => {
-      const source = SOURCES.find(([pattern]) => pattern.test(name));
-      return source === undefined ? whole : `${before}"${join(ROOT, name.replace(source[0], source[1]))}"`;
+      const source = SOURCES.get(name);
+      return source === undefined ? whole : `${before}"${join(ROOT, source)}"`;
     },
   );
   return `${addressed(resolved, servers)}\nexport {};\n`;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startZooKeeper } from "../../servers/zookeeper.ts";
 import { connect, diagnose } from "../../src/index.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { expectFaults } from "./expect.ts";
 
 test("one server with short sessions, and locks that belong to others", async (t) => {

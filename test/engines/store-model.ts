@@ -1,9 +1,9 @@
 /** Lease stores against the rule in TypeScript: the same random commands to the store and to a memory store, the same answers and queues. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { systemClock } from "../../src/engine/clock.ts";
-import type { Answer, LeaseRequest, LeaseStore } from "../../src/engine/lease-store.ts";
-import { newRequestId } from "../../src/engine/name.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
+import type { Answer, LeaseRequest, LeaseStore } from "../../src/core/contract/lease-store.ts";
+import { newRequestId } from "../../src/core/contract/name.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 

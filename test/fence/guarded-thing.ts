@@ -11,7 +11,7 @@ import {
   zookeeperFence,
   type ZooKeeperEntry,
 } from "../../src/fence/index.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
 export const KINDS = ["redis", "mariadb", "postgres", "sqlite", "zookeeper", "http"] as const;
 export type Kind = (typeof KINDS)[number];

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
 import { zookeeperFence } from "../../src/fence/index.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { guardCases, refuses, type Guarded } from "./guard-cases.ts";
 
 let server: ZooKeeperServer;

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { type DynamicModule, Injectable, SetMetadata } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { ClosedError, type LockManager, type RequestOptions } from "../../src/index.ts";
-import { HoldfastModule, Lock, LOCKS } from "../../src/nest/index.ts";
+import { HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
 import { asProgram, examplesOf, ROOT } from "../docs/examples.ts";
 
 /** What compilers make of `@decorators method() {…}`. */

@@ -12,7 +12,7 @@ import { registerInstrumentations } from "@opentelemetry/instrumentation";
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { connect, type LockManager } from "../../src/index.ts";
-import { HoldfastInstrumentation } from "../../src/opentelemetry/index.ts";
+import { HoldfastInstrumentation } from "../../src/integrations/opentelemetry/index.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const exporter = new PrometheusExporter({ preventServerStart: true });

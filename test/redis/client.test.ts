@@ -2,9 +2,15 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startRedis, type RedisServer } from "../../servers/redis.ts";
-import { systemClock } from "../../src/engine/clock.ts";
-import { createScript, fromUrl, overClient, RedisOutcomeUnknownError, RedisReplyError } from "../../src/redis/index.ts";
-import type { RedisClient } from "../../src/redis/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
+import {
+  createScript,
+  fromUrl,
+  overClient,
+  RedisOutcomeUnknownError,
+  RedisReplyError,
+} from "../../src/clients/redis/index.ts";
+import type { RedisClient } from "../../src/clients/redis/index.ts";
 import { LIBRARIES, type UserClient } from "./clients.ts";
 
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 5_000, connectTimeoutMs: 2_000 };

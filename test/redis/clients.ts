@@ -4,7 +4,7 @@ import { Cluster as Cluster6, Redis as Redis6 } from "ioredis";
 import { Cluster as Cluster5, Redis as Redis5 } from "ioredis5";
 import * as nodeRedis6 from "redis";
 import * as nodeRedis5 from "redis5";
-import type { AnyRedisClient } from "../../src/redis/index.ts";
+import type { AnyRedisClient } from "../../src/clients/redis/index.ts";
 
 export interface UserClient {
   readonly client: AnyRedisClient;

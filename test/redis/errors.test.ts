@@ -1,7 +1,7 @@
 /** Errors are told apart by their codes, however a version of Redis words them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../src/redis/errors.ts";
+import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../src/clients/redis/errors.ts";
 
 const CALL = "ERR Error running script (call to f_6073e39a450839486e7efc128db0b8ebeaaa0d07): @user_script:1: ";
 const POSITION = " script: 6073e39a450839486e7efc128db0b8ebeaaa0d07, on @user_script:1.";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { InFlight, type AwaitedReply } from "../../src/redis/in-flight.ts";
+import { InFlight, type AwaitedReply } from "../../src/clients/redis/in-flight.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 test("expiring calls back what is due, in order, whatever the callbacks add and remove", async () => {

@@ -8,8 +8,8 @@ let server: RedisServer;
 before(async () => void (server = await startRedis()));
 after(() => server.stop());
 
-const INDEX = new URL("../../src/redis/index.ts", import.meta.url).href;
-const CLOCK = new URL("../../src/engine/clock.ts", import.meta.url).href;
+const INDEX = new URL("../../src/clients/redis/index.ts", import.meta.url).href;
+const CLOCK = new URL("../../src/runtime/clock.ts", import.meta.url).href;
 
 function program(url: string, body: string): string {
   return `

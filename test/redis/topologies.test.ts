@@ -4,14 +4,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startRedisCluster, startReplicatedRedis, startSentinelRedis } from "../../servers/redis-topologies.ts";
 import type { RedisCluster, ReplicatedRedis } from "../../servers/redis-topologies.ts";
 import { startRedis } from "../../servers/redis.ts";
-import { systemClock } from "../../src/engine/clock.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 import {
   createScript,
   fromUrl,
   overClient,
   RedisOutcomeUnknownError,
   type RedisClient,
-} from "../../src/redis/index.ts";
+} from "../../src/clients/redis/index.ts";
 import { LIBRARIES, type UserClient } from "./clients.ts";
 
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 2_000, connectTimeoutMs: 1_000 };

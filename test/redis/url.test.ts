@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseRedisUrl, RedisConfigError } from "../../src/redis/index.ts";
+import { parseRedisUrl, RedisConfigError } from "../../src/clients/redis/index.ts";
 
 test("one server", () => {
   const url = parseRedisUrl("redis://host");

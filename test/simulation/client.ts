@@ -1,5 +1,5 @@
 /** One client of a simulated world: the real locks over a simulated way to the engine, doing what the program says. */
-import type { Wish } from "../../src/engine/queue.ts";
+import type { Wish } from "../../src/core/contract/queue.ts";
 import { HoldfastError, type HeldLock, type LockManager, type LockSet } from "../../src/index.ts";
 import type { RecordedRequest } from "../../engine-kit/history/index.ts";
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";

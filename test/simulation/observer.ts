@@ -1,5 +1,5 @@
 /** Sees all of a simulated world: what holders believe is compared with the rule after every event, and a history is kept. */
-import { heldPrefix, type Wish } from "../../src/engine/queue.ts";
+import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 import { type HeldLock, LockLostError } from "../../src/index.ts";
 import { assemble } from "../../engine-kit/history/assemble.ts";
 import { draw } from "../../engine-kit/history/drawing.ts";

@@ -1,5 +1,5 @@
 /** Plays a program in a world: same program, same outcome. */
-import type { Engine } from "../../src/engine/engine.ts";
+import type { Engine } from "../../src/core/contract/engine.ts";
 import { connect, type LockManager } from "../../src/index.ts";
 import type { HistoryEvent } from "../../engine-kit/history/index.ts";
 import type { Weather } from "../../engine-kit/simulation/network.ts";

@@ -1,5 +1,5 @@
 /** Watches a queue from the server's side and compares every change with the pure rule. */
-import { heldPrefix, type Wish } from "../../src/engine/queue.ts";
+import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 
 export interface Standing extends Wish {
   readonly requestId: string;

@@ -1,7 +1,7 @@
 /** Closing: with time to finish, and while the engine does not answer. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";

@@ -1,9 +1,9 @@
 /** A grant that a failover has undone before its caller got it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EngineUnavailableError } from "../../src/engine/errors.ts";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
-import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/engine/lease-store.ts";
+import { EngineUnavailableError } from "../../src/runtime/errors.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
+import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect, type HeldLock } from "../../src/index.ts";

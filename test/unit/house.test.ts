@@ -42,32 +42,43 @@ function importsOf(text: string): Import[] {
   return [...found].map(([, bracket, target = ""]) => ({ target, dynamic: bracket !== undefined }));
 }
 
-/** `src/engines/redis/store.ts` -> `engines/redis`; `src/index.ts` -> `index`; `src/lock/options.ts` -> `lock`. */
+/** `src/engines/redis/store.ts` -> `engines/redis`; `src/index.ts` -> `index`; `src/cli/run/guard.ts` -> `cli`. */
 function partOf(path: string): string {
   const [, first = "", second = "", third] = path.split("/");
   if (second === "") return basename(first, ".ts");
-  return first === "engines" ? (third === undefined ? "engines" : `engines/${second}`) : first;
+  return ["engines", "core", "clients", "integrations"].includes(first) && third !== undefined
+    ? `${first}/${second}`
+    : first;
 }
 
-/**
- * Which parts each part may import; itself always. `engines` is the registry, `engines/` any single engine.
- * Arrows point down: cli → index → lock, engines → engine, redis, zookeeper.
- */
+const BASE = ["runtime", "config", "platform"];
+const CONTRACT = [...BASE, "core/contract", "core/diagnostics"];
+const CLIENTS = ["clients/redis", "clients/sql", "clients/zookeeper"];
+
+/** The parts that each part may import besides itself. `engines` is the registry, `engines/` any single engine. */
 const ARROWS: Record<string, readonly string[]> = {
-  engine: [],
-  redis: ["engine/clock.ts"],
-  zookeeper: ["engine/clock.ts"],
-  fence: ["engine", "redis", "zookeeper"],
-  lock: ["engine"],
-  "engines/": ["engine", "redis", "zookeeper"],
-  engines: ["engine", "engines/"],
-  index: ["engine", "engines", "lock"],
-  redlock: ["index", "engine/clock.ts"],
-  opentelemetry: ["index", "engine/clock.ts"],
-  nest: ["index"],
-  thread: ["engine", "engines"],
-  testing: ["engine"],
-  cli: ["index", "engine", "engines", "engines/", "fence", "zookeeper"],
+  runtime: [],
+  config: ["runtime"],
+  platform: ["runtime"],
+  "core/diagnostics": BASE,
+  "core/contract": CONTRACT,
+  "core/lease": CONTRACT,
+  "core/locks": CONTRACT,
+  "core/jobs": [...CONTRACT, "core/locks"],
+  core: [...CONTRACT, "core/lease"],
+  "clients/redis": BASE,
+  "clients/sql": BASE,
+  "clients/zookeeper": BASE,
+  fence: [...CONTRACT, ...CLIENTS],
+  "engines/": [...CONTRACT, "core/lease", ...CLIENTS],
+  engines: [...CONTRACT, "engines/"],
+  index: [...CONTRACT, "engines", "core/locks", "core/jobs"],
+  "integrations/redlock-compat": [...CONTRACT, "index", "clients/redis", "engines/"],
+  "integrations/opentelemetry": [...BASE, "index"],
+  "integrations/nest": [...BASE, "index"],
+  thread: [...CONTRACT, "core/lease", "engines"],
+  testing: [...CONTRACT, "core/lease"],
+  cli: [...CONTRACT, "index", "core/jobs", "engines", "engines/", "fence", "clients/zookeeper"],
 };
 
 function mayImport(from: string, target: string): boolean {
@@ -110,9 +121,9 @@ test("clients of servers are never imported by the core, and elsewhere only when
       .slice(0, target.startsWith("@") ? 2 : 1)
       .join("/");
     // Entries of their own, for those who have the library.
-    if (name === "@opentelemetry/api") return from.startsWith("src/opentelemetry/");
-    if (name === "@nestjs/common") return from.startsWith("src/nest/");
-    if (name in peerDependencies) return dynamic && /^src\/(engines|redis|fence)\//.test(from);
+    if (name === "@opentelemetry/api") return from.startsWith("src/integrations/opentelemetry/");
+    if (name === "@nestjs/common") return from.startsWith("src/integrations/nest/");
+    if (name in peerDependencies) return dynamic && /^src\/(engines|clients|fence)\//.test(from);
     return name in dependencies && from.startsWith("src/cli/");
   };
   const wrong = source.flatMap((from) =>
@@ -151,11 +162,11 @@ const BANNED: readonly [name: string, pattern: RegExp][] = [
   ["randomness", /\bMath\.random\b|\brandomUUID\b|\bgetRandomValues\b|\bimport\b.*\brandom(Bytes|Int|Fill)/],
 ];
 /** `clock.ts` is the seam itself; programs that a person runs have no simulation to obey. */
-const MAY_READ_CLOCKS = /^src\/(engine\/clock\.ts$|cli\/)/;
+const MAY_READ_CLOCKS = /^src\/(runtime\/clock\.ts$|cli\/)/;
 /** Letting the event loop turn measures no time. */
 const YIELDS = /^import \{ setImmediate(?: as \w+)? \} from "node:timers\/promises";$/;
 
-test("clocks, timers and randomness are read in engine/clock.ts and nowhere else", () => {
+test("clocks, timers and randomness are read in runtime/clock.ts and nowhere else", () => {
   const wrong = source
     .filter((path) => !MAY_READ_CLOCKS.test(path))
     .flatMap((path) =>
@@ -220,12 +231,12 @@ test("nothing tracked tells where it was written or downloaded", () => {
 });
 
 test("these rules notice what breaks them", () => {
-  assert.equal(mayImport("src/lock/held-lock.ts", "src/engines/memory/index.ts"), false);
+  assert.equal(mayImport("src/core/locks/held-lock.ts", "src/engines/memory/index.ts"), false);
   assert.equal(mayImport("src/engines/redlock/index.ts", "src/engines/redis/index.ts"), false);
-  assert.equal(mayImport("src/engines/redis/index.ts", "src/lock/held-lock.ts"), false);
-  assert.equal(mayImport("src/engine/lease.ts", "src/redis/client.ts"), false);
-  assert.equal(mayImport("src/redis/client.ts", "src/engine/errors.ts"), false);
-  assert.equal(mayImport("src/redis/client.ts", "src/engine/clock.ts"), true);
+  assert.equal(mayImport("src/engines/redis/index.ts", "src/core/locks/held-lock.ts"), false);
+  assert.equal(mayImport("src/core/contract/lease.ts", "src/clients/redis/client.ts"), false);
+  assert.equal(mayImport("src/clients/redis/client.ts", "src/core/contract/engine.ts"), false);
+  assert.equal(mayImport("src/clients/redis/client.ts", "src/runtime/clock.ts"), true);
   assert.equal(mayImport("src/cli/run.ts", "src/index.ts"), true);
   assert.equal(mayImport("src/index.ts", "src/cli/run.ts"), false);
   assert.deepEqual(importsOf('import "./a.ts";\n// from "./no.ts"\nawait import("./b.ts");\n'), [

@@ -1,8 +1,8 @@
 /** The answer to a keep-alive that was under way when the request was granted. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
-import type { Answer, Renewal, StoreEvents } from "../../src/engine/lease-store.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
+import type { Answer, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect, type HeldLock, LockLostError, type LockManager } from "../../src/index.ts";

@@ -1,7 +1,7 @@
 /** `renew({ ttlMs })`: the renewals that follow. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect } from "../../src/index.ts";

@@ -1,9 +1,9 @@
 /** From when a lease counts, and what becomes of a request that lapsed before it was handed over. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { instant, sleep } from "../../src/engine/clock.ts";
-import { LeaseEngine } from "../../src/engine/lease-engine.ts";
-import type { Answer, LeaseRequest, Renewal } from "../../src/engine/lease-store.ts";
+import { instant, sleep } from "../../src/runtime/clock.ts";
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
+import type { Answer, LeaseRequest, Renewal } from "../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect } from "../../src/index.ts";

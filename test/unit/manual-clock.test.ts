@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sleep } from "../../src/engine/clock.ts";
+import { sleep } from "../../src/runtime/clock.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 test("timers fire in the order of their times, each at its own", async () => {

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { heldPrefix, mayHold, watched, type Wish } from "../../src/engine/queue.ts";
+import { heldPrefix, mayHold, watched, type Wish } from "../../src/core/contract/queue.ts";
 import { SEED } from "../seed.ts";
 
 fc.configureGlobal({ seed: SEED });

@@ -1,11 +1,11 @@
 /** What is checked before anything is sent: connection strings, paths, options; and the arithmetic of the time-outs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { digestId, parseConnectionString, ZooKeeper, ZooKeeperError } from "../../src/zookeeper/index.ts";
-import { HostList, hostText } from "../../src/zookeeper/hosts.ts";
-import { Chroot, checkPath } from "../../src/zookeeper/paths.ts";
-import { DEFAULT_SYNC_LIMIT_MS, sessionTiming, toSyncLimitMs } from "../../src/zookeeper/timing.ts";
-import { systemClock } from "../../src/engine/clock.ts";
+import { digestId, parseConnectionString, ZooKeeper, ZooKeeperError } from "../../src/clients/zookeeper/index.ts";
+import { HostList, hostText } from "../../src/clients/zookeeper/hosts.ts";
+import { Chroot, checkPath } from "../../src/clients/zookeeper/paths.ts";
+import { DEFAULT_SYNC_LIMIT_MS, sessionTiming, toSyncLimitMs } from "../../src/clients/zookeeper/timing.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 
 const invalid = (error: unknown): boolean => error instanceof ZooKeeperError && error.code === "INVALID_ARGUMENT";
 

@@ -4,8 +4,13 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ZooKeeperServer } from "../../servers/zookeeper.ts";
 import { startEnsemble, type ZooKeeperEnsemble } from "../../servers/zookeeper-ensemble.ts";
-import { ConnectionLossError, ensembleSettings, parseConnectionString, ZooKeeper } from "../../src/zookeeper/index.ts";
-import { systemClock } from "../../src/engine/clock.ts";
+import {
+  ConnectionLossError,
+  ensembleSettings,
+  parseConnectionString,
+  ZooKeeper,
+} from "../../src/clients/zookeeper/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 
 let ensemble: ZooKeeperEnsemble;
 

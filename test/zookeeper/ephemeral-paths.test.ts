@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
-import { ZooKeeper, type ZooKeeperError } from "../../src/zookeeper/index.ts";
+import { ZooKeeper, type ZooKeeperError } from "../../src/clients/zookeeper/index.ts";
 
 const NAME = "x".repeat(1_000);
 /** Half of what a server takes in one packet. */

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { ProtocolError, ZooKeeperError } from "../../src/zookeeper/errors.ts";
-import { bodyBytes, FrameReader, packet, requestPacket, setXid } from "../../src/zookeeper/frames.ts";
+import { ProtocolError, ZooKeeperError } from "../../src/clients/zookeeper/errors.ts";
+import { bodyBytes, FrameReader, packet, requestPacket, setXid } from "../../src/clients/zookeeper/frames.ts";
 import { SEED } from "../seed.ts";
 
 fc.configureGlobal({ seed: SEED });

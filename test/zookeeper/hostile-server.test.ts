@@ -4,9 +4,9 @@ import { createServer, type Server, type Socket } from "node:net";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import { freePort } from "../../servers/free-port.ts";
-import { JuteReader, type JuteWriter } from "../../src/zookeeper/jute.ts";
-import { FrameReader, packet } from "../../src/zookeeper/frames.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { JuteReader, type JuteWriter } from "../../src/clients/zookeeper/jute.ts";
+import { FrameReader, packet } from "../../src/clients/zookeeper/frames.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { SEED } from "../seed.ts";
 
 fc.configureGlobal({ seed: SEED });

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { ProtocolError } from "../../src/zookeeper/errors.ts";
-import { JuteReader, JuteWriter } from "../../src/zookeeper/jute.ts";
+import { ProtocolError } from "../../src/clients/zookeeper/errors.ts";
+import { JuteReader, JuteWriter } from "../../src/clients/zookeeper/jute.ts";
 import { SEED } from "../seed.ts";
 
 fc.configureGlobal({ seed: SEED });

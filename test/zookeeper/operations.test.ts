@@ -15,8 +15,8 @@ import {
   TransactionError,
   type WatchEvent,
   ZooKeeper,
-} from "../../src/zookeeper/index.ts";
-import { systemClock } from "../../src/engine/clock.ts";
+} from "../../src/clients/zookeeper/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 
 let server: ZooKeeperServer;
 let zk: ZooKeeper;

@@ -1,10 +1,10 @@
 /** The order of requests and replies, lost connections, aborts and limits, without a socket. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ConnectionLossError, ProtocolError, ZooKeeperError } from "../../src/zookeeper/errors.ts";
-import { JuteReader, JuteWriter } from "../../src/zookeeper/jute.ts";
-import { exists, type Operation, remove, setData, sync } from "../../src/zookeeper/operations.ts";
-import { RequestQueue } from "../../src/zookeeper/request-queue.ts";
+import { ConnectionLossError, ProtocolError, ZooKeeperError } from "../../src/clients/zookeeper/errors.ts";
+import { JuteReader, JuteWriter } from "../../src/clients/zookeeper/jute.ts";
+import { exists, type Operation, remove, setData, sync } from "../../src/clients/zookeeper/operations.ts";
+import { RequestQueue } from "../../src/clients/zookeeper/request-queue.ts";
 
 const at = { monoMs: 0, wallMs: 0 };
 const lost = new Error("gone");

@@ -2,7 +2,7 @@
  * A program with one session, for tests that freeze it or look at when it ends. Arguments: connection string, time-out
  * in ms, mode. Prints the path of its ephemeral node, then each state, one a line.
  */
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
 const [servers = "", timeout = "", mode = ""] = process.argv.slice(2);
 const zk = await ZooKeeper.connect(servers, { sessionTimeoutMs: Number(timeout) });

@@ -6,7 +6,12 @@ import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy, type FaultProxy } from "../../servers/fault-proxy.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
-import { ConnectionLossError, type SessionState, type WatchEvent, ZooKeeper } from "../../src/zookeeper/index.ts";
+import {
+  ConnectionLossError,
+  type SessionState,
+  type WatchEvent,
+  ZooKeeper,
+} from "../../src/clients/zookeeper/index.ts";
 
 let server: ZooKeeperServer;
 /** Another session, straight to the server. */

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
-import { ZooKeeper } from "../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
 let server: ZooKeeperServer;
 

@@ -1,11 +1,11 @@
 /** Which watchers an event concerns, and what is set again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FrameReader } from "../../src/zookeeper/frames.ts";
-import { JuteReader } from "../../src/zookeeper/jute.ts";
-import { EventType, OpCode } from "../../src/zookeeper/protocol.ts";
-import { readPaths } from "../../src/zookeeper/records.ts";
-import { type WatchEvent, type Watcher, Watches, type WatchType } from "../../src/zookeeper/watches.ts";
+import { FrameReader } from "../../src/clients/zookeeper/frames.ts";
+import { JuteReader } from "../../src/clients/zookeeper/jute.ts";
+import { EventType, OpCode } from "../../src/clients/zookeeper/protocol.ts";
+import { readPaths } from "../../src/clients/zookeeper/records.ts";
+import { type WatchEvent, type Watcher, Watches, type WatchType } from "../../src/clients/zookeeper/watches.ts";
 
 const newWatches = (): Watches => new Watches((path) => path);
 

@@ -1,9 +1,9 @@
 /** Which requests go out in one write, and when. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FrameReader, packet } from "../../src/zookeeper/frames.ts";
-import { JuteReader } from "../../src/zookeeper/jute.ts";
-import { type ClientSocket, ZooKeeper } from "../../src/zookeeper/index.ts";
+import { FrameReader, packet } from "../../src/clients/zookeeper/frames.ts";
+import { JuteReader } from "../../src/clients/zookeeper/jute.ts";
+import { type ClientSocket, ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
 const LARGEST_PACKET = 1_048_576;
 

@@ -1,5 +1,5 @@
 /** What the end of COMMAND means for ours: an exit code, or a reason why COMMAND was stopped. */
-import { EngineUnavailableError, type LockLostError } from "../../engine/errors.ts";
+import { EngineUnavailableError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
 import type { Ended } from "./launch.ts";

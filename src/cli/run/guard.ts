@@ -6,7 +6,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { systemClock } from "../../engine/clock.ts";
+import { systemClock } from "../../runtime/clock.ts";
 import { notStarted } from "./launch.ts";
 
 const SHELL = "/bin/sh";

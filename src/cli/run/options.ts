@@ -1,5 +1,5 @@
 /** The options of `holdfast run`: read, checked against each other, with their defaults. */
-import { nameProblem } from "../../engine/name.ts";
+import { nameProblem } from "../../core/contract/name.ts";
 import { type Arguments, readName, UsageError } from "../arguments.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT } from "../exit-codes.ts";

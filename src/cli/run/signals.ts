@@ -1,6 +1,6 @@
 /** Signals for holdfast: before COMMAND begins they end the wait, while it runs they are passed on to it. */
 import { constants } from "node:os";
-import { sleep, systemClock, type Timer } from "../../engine/clock.ts";
+import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
 import { EXIT, QuietExit } from "../exit-codes.ts";
 import { Keyboard } from "./keyboard.ts";
 import type { Launched } from "./launch.ts";

@@ -1,6 +1,6 @@
 /** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
-import { systemClock } from "../../engine/clock.ts";
-import { LockLostError } from "../../engine/errors.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import { LockLostError } from "../../runtime/errors.ts";
 import type { Guard } from "./guard.ts";
 import type { Holding } from "./holding.ts";
 import type { Ended, Launched } from "./launch.ts";

@@ -1,5 +1,5 @@
 /** What `holdfast run` says while it waits, and when the lock is busy. */
-import { LockTimeoutError } from "../../engine/errors.ts";
+import { LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockManager } from "../../index.ts";
 import { Failure, QuietExit } from "../exit-codes.ts";
 import { holderOf, isoTime } from "../lock-table.ts";

@@ -1,7 +1,7 @@
 /** The queues of one memory space: the rule of `engine/queue.ts` on a Map. The reference for the kit and the simulation. */
-import type { LossReason } from "../../engine/errors.ts";
-import type { Answer, LeaseRequest, StoreEvents } from "../../engine/lease-store.ts";
-import { heldPrefix, type Wish } from "../../engine/queue.ts";
+import type { LossReason } from "../../runtime/errors.ts";
+import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
+import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
 
 export interface MemoryRequest extends Wish {
   asked: LeaseRequest;

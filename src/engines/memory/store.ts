@@ -1,8 +1,8 @@
 /** A connection to a memory space: the lease store that `LeaseEngine` drives. */
-import type { Clock } from "../../engine/clock.ts";
-import type { Queue, Traits } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../engine/lease-store.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Queue, Traits } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { MemorySpace, Moment } from "./space.ts";
 
 const TRAITS: Traits = {

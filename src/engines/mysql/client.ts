@@ -1,6 +1,6 @@
 /** What we use of `mysql2`, typed by its shape: the package is imported only when a connection is made. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 
 /** The header of a statement without rows, or the rows. */
 export interface Header {

@@ -3,8 +3,8 @@
  * transaction behind for the next one. Short commands that wait together share a transaction, and so a flush of the server's log.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Clock, Timer } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import type { Clock, Timer } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Result } from "./client.ts";
 import { isReadOnly } from "./failure.ts";
 import type { Session } from "./session.ts";

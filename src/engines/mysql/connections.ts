@@ -1,7 +1,7 @@
 /** All connections of one engine: for commands, for renewals, and some that sleep until a waiter is woken. */
-import { Backoff } from "../../engine/backoff.ts";
-import { sleep, type Clock } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep, type Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { ConnectionSettings, Result } from "./client.ts";
 import type { CommandQueue } from "./command-queue.ts";
 import { CommandQueues } from "./command-queues.ts";

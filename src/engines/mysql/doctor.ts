@@ -6,9 +6,9 @@ import {
   judgeWakeups,
   judgeRoundTrips,
   measure,
-} from "../../engine/examination.ts";
-import type { HoldfastError } from "../../engine/errors.ts";
-import { broken, type Finding, good } from "../../engine/finding.ts";
+} from "../../core/diagnostics/examination.ts";
+import type { HoldfastError } from "../../runtime/errors.ts";
+import { broken, type Finding, good } from "../../core/diagnostics/finding.ts";
 import type { ConnectionsOptions } from "./connections.ts";
 import { failure } from "./failure.ts";
 import { hasTables, SCHEMA_VERSION } from "./schema.ts";

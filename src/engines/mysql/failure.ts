@@ -1,6 +1,6 @@
 /** What the server's error numbers mean to us. The numbers are the same in MySQL and MariaDB. */
 import { isNativeError } from "node:util/types";
-import { ConfigError, EngineUnavailableError, HoldfastError } from "../../engine/errors.ts";
+import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
 /** Another transaction was in the way and this one was undone; it may be sent again at once. */
 const TRY_AGAIN = new Set([

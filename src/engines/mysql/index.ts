@@ -1,10 +1,10 @@
 /** The mysql engine: locks in InnoDB tables of MySQL 8.0+ or MariaDB 10.6+. See docs/engines/mysql.md. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { LeaseEngine } from "../../engine/lease-engine.ts";
-import type { LeaseStore } from "../../engine/lease-store.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { LeaseEngine } from "../../core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../core/contract/lease-store.ts";
 import { poolSettings, urlOptions, type ConnectionSettings, type PoolLike } from "./client.ts";
 import { MysqlStore } from "./store.ts";
 

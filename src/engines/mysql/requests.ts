@@ -1,5 +1,5 @@
 /** The requests of this process: the connection that each was sent through, its wake-up lock, and who has to be told what. */
-import type { Answer, LeaseRequest, StoreEvents } from "../../engine/lease-store.ts";
+import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Row } from "./client.ts";
 import type { CommandQueue } from "./command-queue.ts";
 import { clientOf, millis, text, tokenOf } from "./rows.ts";

@@ -1,6 +1,6 @@
 /** What goes into the statements and what comes out of them, as the engine's own words. */
-import type { Client, QueueEntry } from "../../engine/engine.ts";
-import type { LeaseRequest } from "../../engine/lease-store.ts";
+import type { Client, QueueEntry } from "../../core/contract/engine.ts";
+import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Header, Result, Row } from "./client.ts";
 import type { Values } from "./statements.ts";
 

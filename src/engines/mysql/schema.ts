@@ -1,6 +1,6 @@
 /** The engine's tables: made on first use, or only checked. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import type { Row } from "./client.ts";
 import { errorNumber, isMissingTable } from "./failure.ts";
 import { allRows } from "./rows.ts";

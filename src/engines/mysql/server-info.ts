@@ -1,7 +1,7 @@
 /** What the engine has to know of the server, checked when it opens: its version, writing, durability, named locks. */
-import type { Clock } from "../../engine/clock.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { broken, type Finding, good, heed, unsafe } from "../../engine/finding.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { broken, type Finding, good, heed, unsafe } from "../../core/diagnostics/finding.ts";
 import type { Row } from "./client.ts";
 import { isReadOnly } from "./failure.ts";
 import { allRows } from "./rows.ts";

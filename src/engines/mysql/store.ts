@@ -5,11 +5,11 @@
  * its requests stand in a queue. `request.sql` joins it. The waiter sleeps in `wait.sql` (`WakeupListener`). The holder leaves with
  * `hand-over.sql` or `release.sql`, which grant the next request and wake the waiter. `renew.sql` keeps both alive.
  */
-import type { Queue, Traits } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import type { Finding } from "../../engine/finding.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../engine/lease-store.ts";
-import { Sweeper } from "../../engine/sweeper.ts";
+import type { Queue, Traits } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import { Sweeper } from "../../core/lease/sweeper.ts";
 import type { Header, Result, Row } from "./client.ts";
 import { Connections, type ConnectionsOptions } from "./connections.ts";
 import { type Request, Requests, withWakeupLock } from "./requests.ts";

@@ -8,9 +8,9 @@
  *
  * All of it only makes things faster: keep-alives and `recheckMs` find every grant without it.
  */
-import type { Clock, Timer } from "../../engine/clock.ts";
-import { GrantPoller } from "../../engine/grant-poller.ts";
-import type { StoreEvents } from "../../engine/lease-store.ts";
+import type { Clock, Timer } from "../../runtime/clock.ts";
+import { GrantPoller } from "../../core/lease/grant-poller.ts";
+import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Row } from "./client.ts";
 import { bytes, rowsOf, text, tokenOf } from "./rows.ts";
 import type { Session } from "./session.ts";

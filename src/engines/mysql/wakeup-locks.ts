@@ -7,7 +7,7 @@
  *
  * Names are short, lower case and ASCII (64 characters at most in MySQL, where case does not count).
  */
-import type { Clock } from "../../engine/clock.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { type Packet, plainPacket } from "./statements.ts";
 
 const TAKEN_AT_A_TIME = 16;

@@ -3,8 +3,8 @@
  * may share a call go in one transaction, so that many names cost one flush to the disk.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { sleep, type Clock } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import { sleep, type Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { type Connection, connectsWithinMs } from "./connection.ts";
 import { asHoldfastError, failureOf } from "./failure.ts";
 import { arrayOf, type Statement } from "./statements.ts";

@@ -1,6 +1,6 @@
 /** The connections for locking and releasing: opened as they are needed, and which command goes to which. */
-import type { Clock } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { CommandQueue, type Command, type QueueSettings, type WaitingCommand } from "./command-queue.ts";
 
 /** After the server has refused one more connection, how long no other is tried. */

@@ -1,6 +1,6 @@
 /** What `holdfast doctor` finds on PostgreSQL. Writes nothing; the one notification is to ourselves. */
-import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../engine/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
+import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
 import { type Connection, connectsWithinMs } from "./connection.ts";
 import { asHoldfastError } from "./failure.ts";
 import { readServer } from "./server-info.ts";

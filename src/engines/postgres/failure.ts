@@ -1,6 +1,6 @@
 /** What an error of PostgreSQL means for the command that it ended, by its SQLSTATE. Messages may be translated. */
 import { isNativeError } from "node:util/types";
-import { ConfigError, EngineUnavailableError, HoldfastError } from "../../engine/errors.ts";
+import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
 /**
  * - `again`: undone by the server, because of other transactions or a time limit; may be sent again on the same connection.

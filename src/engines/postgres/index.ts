@@ -1,10 +1,10 @@
 /** The postgres engine: locks in tables of a PostgreSQL database. See docs/engines/postgres.md. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { LeaseEngine } from "../../engine/lease-engine.ts";
-import type { LeaseStore } from "../../engine/lease-store.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { LeaseEngine } from "../../core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../core/contract/lease-store.ts";
 import type { Driver } from "./connection.ts";
 import { pgByPool, pgByUrl, type PgPool } from "./pg.ts";
 import { pglite, type Pglite } from "./pglite.ts";

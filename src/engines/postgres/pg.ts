@@ -1,6 +1,6 @@
 /** The `pg` library. Connections of our own are made from a URL, or as a user's pool makes its own. */
 import type { ConnectionOptions } from "node:tls";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver } from "./connection.ts";
 
 /** A `Pool` of `pg`: only its settings and its class of clients are used. It may be exhausted, and is never closed. */

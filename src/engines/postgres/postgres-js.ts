@@ -1,5 +1,5 @@
 /** The `postgres` library (postgres.js). Each of our connections is an instance of its own with one connection. */
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver } from "./connection.ts";
 
 /** An instance made by `postgres(…)`: only its settings are used. */

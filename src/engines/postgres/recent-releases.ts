@@ -2,7 +2,7 @@
  * The releases of the last second. The server acknowledges a release before it is on the disk, so a crash may forget it; repeated
  * afterwards, the lock is free at once and not only when its lease ends.
  */
-import type { Clock } from "../../engine/clock.ts";
+import type { Clock } from "../../runtime/clock.ts";
 
 /** Three times the default `wal_writer_delay` is the longest that PostgreSQL leaves a commit unflushed; some room on top. */
 const FORGETTABLE_MS = 1_000;

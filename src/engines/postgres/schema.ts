@@ -1,6 +1,6 @@
 /** The engine's tables and procedures: made on first use, or only checked. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection } from "./connection.ts";
 import { sqlState } from "./failure.ts";
 

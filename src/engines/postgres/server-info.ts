@@ -1,5 +1,5 @@
 /** What the server says about itself when we connect, and what Holdfast cannot work with. */
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
 import type { Connection } from "./connection.ts";
 import { inSchema, PROCEDURES_VERSION } from "./schema.ts";
 

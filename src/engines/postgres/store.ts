@@ -1,11 +1,11 @@
 /** The lease store in PostgreSQL: each verb of the queue is a call of one procedure (sql/). */
-import type { Clock } from "../../engine/clock.ts";
-import type { Client, Queue, QueueEntry, Traits } from "../../engine/engine.ts";
-import { ConfigError, type LossReason } from "../../engine/errors.ts";
-import { type Finding, heed } from "../../engine/finding.ts";
-import { GrantPoller } from "../../engine/grant-poller.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../engine/lease-store.ts";
-import { Sweeper } from "../../engine/sweeper.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Client, Queue, QueueEntry, Traits } from "../../core/contract/engine.ts";
+import { ConfigError, type LossReason } from "../../runtime/errors.ts";
+import { type Finding, heed } from "../../core/diagnostics/finding.ts";
+import { GrantPoller } from "../../core/lease/grant-poller.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import { Sweeper } from "../../core/lease/sweeper.ts";
 import { CommandQueue, type QueueSettings, type Reply } from "./command-queue.ts";
 import { CommandQueues } from "./command-queues.ts";
 import { type Connection, connectsWithinMs, type Driver } from "./connection.ts";

@@ -1,7 +1,7 @@
 /** What a postgres: URL says. */
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions } from "node:tls";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import type { PgSettings } from "./pg.ts";
 
 export interface UrlOptions {

@@ -1,6 +1,6 @@
 /** The connection on which this process hears of its grants. It renews leases as well: one connection for both. */
-import { Backoff } from "../../engine/backoff.ts";
-import type { Clock } from "../../engine/clock.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import type { Connection } from "./connection.ts";
 
 const FIRST_RETRY_MS = 100;

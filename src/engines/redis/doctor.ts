@@ -1,7 +1,7 @@
 /** What `holdfast doctor` finds on Redis. Writes no key: rights are asked for, and the one message published is to ourselves. */
-import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../engine/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
-import { missingRights, type RedisClient, type ServerInfo } from "../../redis/index.ts";
+import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { missingRights, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
 import { judgeServer, readInfos } from "./server-check.ts";

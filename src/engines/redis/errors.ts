@@ -1,6 +1,6 @@
 /** Errors of Redis as errors of an engine. */
-import { ConfigError, EngineUnavailableError, HoldfastError } from "../../engine/errors.ts";
-import { RedisConfigError, RedisReplyError } from "../../redis/index.ts";
+import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { RedisConfigError, RedisReplyError } from "../../clients/redis/index.ts";
 
 /** Answers that stay the same until the operator changes something. */
 const OPERATOR_ADVICE: Record<string, string> = {

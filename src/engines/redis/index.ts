@@ -1,15 +1,15 @@
 /** The redis engine: a fair queue per name in Redis 6.2 or newer, Valkey, Sentinel or Cluster. See docs/engines/redis.md. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { LeaseEngine } from "../../engine/lease-engine.ts";
-import { fromUrl as clientFromUrl, overClient, parseRedisUrl, type AnyRedisClient } from "../../redis/index.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { LeaseEngine } from "../../core/lease/lease-engine.ts";
+import { fromUrl as clientFromUrl, overClient, parseRedisUrl, type AnyRedisClient } from "../../clients/redis/index.ts";
 import { toEngineError } from "./errors.ts";
 import { DEFAULT_PREFIX } from "./keys.ts";
 import { RedisStore } from "./store.ts";
 
-export type { AnyRedisClient } from "../../redis/index.ts";
+export type { AnyRedisClient } from "../../clients/redis/index.ts";
 
 export interface RedisOptions {
   /**
@@ -99,7 +99,7 @@ export function redisStore(options: RedisOptions): RedisStore {
 const NUMBERS = ["minReplicas", "replicaTimeoutMs", "rememberMs", "commandTimeoutMs", "connectTimeoutMs"] as const;
 
 /**
- * The engine for a Redis URL (src/redis/url.ts has the forms). After the question mark stand the numbers of
+ * The engine for a Redis URL (src/clients/redis/url.ts has the forms). After the question mark stand the numbers of
  * `RedisOptions` and `prefix`, besides what is the client's: `redis://host/0?minReplicas=1`.
  */
 export function fromUrl(url: string): Engine {

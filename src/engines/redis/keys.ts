@@ -1,5 +1,5 @@
 /** Lock names and Redis keys. Every name has one key, and no two names have the same. */
-import { hashSlot } from "../../redis/slot.ts";
+import { hashSlot } from "../../clients/redis/slot.ts";
 
 /** What stands before every key and channel on the server; the least privileges in the docs name it. */
 export const DEFAULT_PREFIX = "holdfast:";

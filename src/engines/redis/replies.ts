@@ -1,7 +1,7 @@
 /** Translates between the lease store's terms and what the scripts take and return. */
-import type { Client, QueueEntry } from "../../engine/engine.ts";
-import type { LossReason } from "../../engine/errors.ts";
-import type { Answer, StoreEvents } from "../../engine/lease-store.ts";
+import type { Client, QueueEntry } from "../../core/contract/engine.ts";
+import type { LossReason } from "../../runtime/errors.ts";
+import type { Answer, StoreEvents } from "../../core/contract/lease-store.ts";
 
 /** The scripts write an exclusive request as limit 0, and a shared one without a limit as this. */
 const NO_LIMIT = 999_999_999_999_999;

@@ -4,7 +4,7 @@
  * Calls on one key are carried out in the order in which they were made, whatever their scripts. See
  * docs/decisions/0009-redis-shared-runs.md.
  */
-import { RedisReplyError } from "../../redis/index.ts";
+import { RedisReplyError } from "../../clients/redis/index.ts";
 import type { Words, Written } from "./script-runner.ts";
 
 /**

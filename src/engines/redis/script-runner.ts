@@ -1,6 +1,6 @@
 /** Runs scripts, with the engine's errors. Where the user wants it, also counts the replicas that have their effects. */
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import { type RedisClient, type Script, sendAgain, type SendOptions } from "../../redis/index.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { type RedisClient, type Script, sendAgain, type SendOptions } from "../../clients/redis/index.ts";
 import { isFromReplica, toEngineError } from "./errors.ts";
 
 export interface Replication {

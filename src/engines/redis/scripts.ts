@@ -1,6 +1,6 @@
 /** The Lua scripts, one for each verb. Each includes the code of the queue, which stands in three files. */
 import { readFileSync } from "node:fs";
-import { createScript, type Script } from "../../redis/index.ts";
+import { createScript, type Script } from "../../clients/redis/index.ts";
 
 export interface Scripts {
   readonly request: Script;

@@ -1,6 +1,6 @@
 /** Whether the server is fit for locks, by what it says about itself. */
-import { broken, type Finding, good, heed, unsafe } from "../../engine/finding.ts";
-import { parseInfo, RedisReplyError, type RedisClient, type ServerInfo } from "../../redis/index.ts";
+import { broken, type Finding, good, heed, unsafe } from "../../core/diagnostics/finding.ts";
+import { parseInfo, RedisReplyError, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
 
 const OLDEST_VERSION = [6, 2] as const;
 

@@ -1,9 +1,9 @@
 /** The lease store in Redis: one script for each verb, each on one key for a name. scripts/queue/storage.lua has its form. */
-import type { Clock } from "../../engine/clock.ts";
-import type { Client, Queue, Traits } from "../../engine/engine.ts";
-import type { Finding } from "../../engine/finding.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../engine/lease-store.ts";
-import type { RedisClient, SendOptions, Subscription } from "../../redis/index.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import type { RedisClient, SendOptions, Subscription } from "../../clients/redis/index.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf, patternOf } from "./keys.ts";
 import { describeClient, limitArgument, passOnWakeup, readAnswers, toAnswer, toQueue } from "./replies.ts";

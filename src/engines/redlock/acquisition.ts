@@ -1,10 +1,10 @@
 /** How one request gets its lock: ballot after ballot, waiting for wake-ups in between, with growing random pauses. */
-import { Backoff } from "../../engine/backoff.ts";
-import { instant, sleep } from "../../engine/clock.ts";
-import type { Client, RequestSpec } from "../../engine/engine.ts";
-import { EngineUnavailableError, NOT_ANSWERED } from "../../engine/errors.ts";
-import { pendingTtlMs, remainingMs } from "../../engine/lease.ts";
-import { newRequestId } from "../../engine/name.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { instant, sleep } from "../../runtime/clock.ts";
+import type { Client, RequestSpec } from "../../core/contract/engine.ts";
+import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { pendingTtlMs, remainingMs } from "../../core/contract/lease.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import type { BallotPace } from "./ballot-pace.ts";
 import { Ballot, type BallotResult } from "./ballot.ts";

@@ -1,7 +1,7 @@
 /** Sees to it that all servers may vote: takes the steps of admission-rule.ts, which may mean to wait, and tells what stands in the way. */
-import type { Alarm, Alarms } from "../../engine/alarms.ts";
-import type { Clock } from "../../engine/clock.ts";
-import { newRequestId } from "../../engine/name.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import { nextStep, type Step } from "./admission-rule.ts";
 import { listOf, textOf, voteKey } from "./members.ts";
 import type { RedlockNode } from "./node.ts";

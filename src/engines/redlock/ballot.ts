@@ -5,8 +5,8 @@
  * Source: Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) for the leases on a majority;
  * the token is agreed on as a ballot number is in Paxos. See docs/engines/redlock.md.
  */
-import type { Alarm } from "../../engine/alarms.ts";
-import { instant, type Instant } from "../../engine/clock.ts";
+import type { Alarm } from "../../runtime/alarms.ts";
+import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";

@@ -1,12 +1,18 @@
 /** What `holdfast doctor` finds on the nodes of Redlock. Writes no key: nodes without a vote stay without. */
-import type { Clock } from "../../engine/clock.ts";
-import { examine, judgeRoundTrips, judgeWakeups, measure, type RoundTrips } from "../../engine/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
-import { newRequestId } from "../../engine/name.ts";
-import { InFlight } from "../../redis/in-flight.ts";
-import { parseInfo } from "../../redis/info.ts";
-import { parseAddress } from "../../redis/connection.ts";
-import { missingRights } from "../../redis/rights.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import {
+  examine,
+  judgeRoundTrips,
+  judgeWakeups,
+  measure,
+  type RoundTrips,
+} from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { newRequestId } from "../../core/contract/name.ts";
+import { InFlight } from "../../clients/redis/in-flight.ts";
+import { parseInfo } from "../../clients/redis/info.ts";
+import { parseAddress } from "../../clients/redis/connection.ts";
+import { missingRights } from "../../clients/redis/rights.ts";
 import { nextStep } from "./admission-rule.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";

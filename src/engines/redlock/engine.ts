@@ -2,14 +2,14 @@
  * Locks that a majority of independent Redis servers agree on. Requests of one process for one name wait in its `LocalQueue`; the
  * first of them competes with other processes. See docs/engines/redlock.md.
  */
-import { Alarms } from "../../engine/alarms.ts";
-import type { Clock } from "../../engine/clock.ts";
-import { ReleaseRetries } from "../../engine/release-retries.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../engine/engine.ts";
-import type { Finding } from "../../engine/finding.ts";
-import { ClosedError } from "../../engine/errors.ts";
-import { pendingTtlMs } from "../../engine/lease.ts";
-import { newRequestId } from "../../engine/name.ts";
+import { Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import { ClosedError } from "../../runtime/errors.ts";
+import { pendingTtlMs } from "../../core/contract/lease.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import { Acquisition, type AcquisitionParts } from "./acquisition.ts";
 import { BallotPace } from "./ballot-pace.ts";
 import type { RedlockGrant } from "./grant.ts";

@@ -1,9 +1,9 @@
 /** A lock that a majority of the nodes hold for one request. */
-import { instant } from "../../engine/clock.ts";
-import type { ReleaseRetries } from "../../engine/release-retries.ts";
-import type { Grant, Lease } from "../../engine/engine.ts";
-import { EngineUnavailableError, LockLostError, type LossReason } from "../../engine/errors.ts";
-import { laterLease, remainingMs } from "../../engine/lease.ts";
+import { instant } from "../../runtime/clock.ts";
+import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import type { Grant, Lease } from "../../core/contract/engine.ts";
+import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
+import { laterLease, remainingMs } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { handedOverId, type Passed, type Passing, passOn, TRIES } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";

@@ -3,7 +3,7 @@
  * belongs to nobody and is named after the token, and from there to the request of whoever takes it over. A majority has to have
  * changed each time: so only one can take it over, and nobody else can have had the lock in between.
  */
-import { instant, type Instant } from "../../engine/clock.ts";
+import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";

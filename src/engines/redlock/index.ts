@@ -1,11 +1,11 @@
 /** The redlock engine: locks that a quorum of independent Redis servers agree on. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { RedisConfigError } from "../../redis/errors.ts";
-import { openSource, type AnyRedisClient } from "../../redis/open.ts";
-import { parseRedisUrl } from "../../redis/url.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { RedisConfigError } from "../../clients/redis/errors.ts";
+import { openSource, type AnyRedisClient } from "../../clients/redis/open.ts";
+import { parseRedisUrl } from "../../clients/redis/url.ts";
 import { RedlockEngine } from "./engine.ts";
 import type { Server } from "./node.ts";
 import { settingsOf, type RedlockSettings } from "./settings.ts";

@@ -1,6 +1,6 @@
 /** What the nodes know, put together: who holds, who waits, which names there are; and eviction by hand. */
-import type { Client, Queue, QueueEntry } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Announcement } from "./local-queue.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";

@@ -2,9 +2,9 @@
  * The requests of this process that wait for one name, in the order in which they came. Only the first one competes with other
  * processes, so a process never splits the votes with itself.
  */
-import type { Alarm, Alarms } from "../../engine/alarms.ts";
-import type { ReleaseRetries } from "../../engine/release-retries.ts";
-import type { Client } from "../../engine/engine.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
+import type { Client } from "../../core/contract/engine.ts";
 import type { NodeGroup } from "./node-group.ts";
 import { ANNOUNCE, lockKey, waitKey } from "./scripts.ts";
 

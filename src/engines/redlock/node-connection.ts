@@ -1,10 +1,10 @@
 /** The connection to one node: sends commands, notices when the node is silent, and opens the connection anew when it breaks. */
-import type { Clock } from "../../engine/clock.ts";
-import type { Command, Connection } from "../../redis/connection.ts";
-import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../redis/errors.ts";
-import type { InFlight } from "../../redis/in-flight.ts";
-import { Link } from "../../redis/link.ts";
-import type { Script } from "../../redis/script.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Command, Connection } from "../../clients/redis/connection.ts";
+import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../clients/redis/errors.ts";
+import type { InFlight } from "../../clients/redis/in-flight.ts";
+import { Link } from "../../clients/redis/link.ts";
+import type { Script } from "../../clients/redis/script.ts";
 
 export interface NodeConnectionOptions {
   readonly clock: Clock;

@@ -1,8 +1,8 @@
 /** The servers of a deployment as one client sees them: connected, with a vote or without, their clocks in step or not. */
-import type { Alarm, Alarms } from "../../engine/alarms.ts";
-import type { Clock } from "../../engine/clock.ts";
-import { ConfigError, EngineUnavailableError } from "../../engine/errors.ts";
-import { InFlight } from "../../redis/in-flight.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { InFlight } from "../../clients/redis/in-flight.ts";
 import { Admission } from "./admission.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";

@@ -2,12 +2,12 @@
  * One Redis server: what it says about itself, whether it may vote, and the commands that it is sent. A restart breaks the
  * connection, so the run id that was learned on a connection is right for every command on it.
  */
-import type { Clock } from "../../engine/clock.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import type { Command, Connection, Source } from "../../redis/connection.ts";
-import type { InFlight } from "../../redis/in-flight.ts";
-import { parseInfo, type ServerInfo } from "../../redis/info.ts";
-import type { Script } from "../../redis/script.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
+import type { InFlight } from "../../clients/redis/in-flight.ts";
+import { parseInfo, type ServerInfo } from "../../clients/redis/info.ts";
+import type { Script } from "../../clients/redis/script.ts";
 import type { ClockGuard } from "./clock-guard.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";

@@ -1,5 +1,5 @@
 /** Takes the votes back that the nodes have for one request. */
-import type { ReleaseRetries } from "../../engine/release-retries.ts";
+import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";

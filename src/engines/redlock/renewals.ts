@@ -1,5 +1,5 @@
 /** Renewals of one turn travel together: one command to each node, however many locks are renewed. */
-import { instant, type Clock, type Instant, type Timer } from "../../engine/clock.ts";
+import { instant, type Clock, type Instant, type Timer } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";

@@ -1,6 +1,6 @@
 /** The commands of a node: Lua scripts that stand beside this file, and the keys that they use. */
 import { readFileSync } from "node:fs";
-import { createScript, type Script } from "../../redis/script.ts";
+import { createScript, type Script } from "../../clients/redis/script.ts";
 
 export const VOTE: Script = createScript(readFileSync(new URL("./scripts/vote.lua", import.meta.url), "utf8"));
 export const RAISE: Script = createScript(readFileSync(new URL("./scripts/raise.lua", import.meta.url), "utf8"));

@@ -1,5 +1,5 @@
 /** What all clients of one deployment have to agree on, and the spans of time that follow from it. */
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 
 export interface RedlockSettings {
   /**

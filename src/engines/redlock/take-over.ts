@@ -1,9 +1,9 @@
 /** Takes over a lock that another process has handed over; see hand-over.ts. */
-import { instant } from "../../engine/clock.ts";
-import type { RequestSpec } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import { remainingMs } from "../../engine/lease.ts";
-import { newRequestId } from "../../engine/name.ts";
+import { instant } from "../../runtime/clock.ts";
+import type { RequestSpec } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { remainingMs } from "../../core/contract/lease.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import { type AcquisitionParts, textOf } from "./acquisition.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { RedlockGrant } from "./grant.ts";

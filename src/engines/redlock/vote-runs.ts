@@ -3,8 +3,8 @@
  * node that has nothing else to do they go at once, otherwise together at the end of the turn of the event loop. A release that
  * nobody waits for goes with the next vote. All are carried out in the order in which they were made.
  */
-import type { Clock, Timer } from "../../engine/clock.ts";
-import { RedisReplyError } from "../../redis/errors.ts";
+import type { Clock, Timer } from "../../runtime/clock.ts";
+import { RedisReplyError } from "../../clients/redis/errors.ts";
 
 /** Enough to be worth a run, few enough that the node works on one while we make the next, and serves others in between. */
 const LARGEST_RUN = 16;

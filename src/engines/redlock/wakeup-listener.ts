@@ -1,6 +1,6 @@
 /** Wake-ups from the nodes: one channel for this process, on every node. Opened with the first request that waits. */
-import type { Clock } from "../../engine/clock.ts";
-import { Link } from "../../redis/link.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { Link } from "../../clients/redis/link.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
 

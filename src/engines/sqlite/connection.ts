@@ -1,7 +1,7 @@
 /** One open connection to the lock file: its write transactions, its presence, and its wake-ups. */
-import { instant, type Clock, type Instant } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import type { StoreEvents } from "../../engine/lease-store.ts";
+import { instant, type Clock, type Instant } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { identityOf, type LockFile, openLockFile } from "./lock-file.ts";
 import { Lifetimes } from "./lifetimes.ts";
 import { bootId, pidSpace, randomId } from "./machine.ts";

@@ -5,9 +5,9 @@
 import { accessSync, constants, existsSync, realpathSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import type { Clock } from "../../engine/clock.ts";
-import { examine, judgeRoundTrips, measure, wakeups } from "../../engine/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
 import { accessProblem } from "./access.ts";
 import type { StoreOptions } from "./connection.ts";
 import { isInMemory, refuseNetworkFileSystem } from "./file-system.ts";

@@ -1,6 +1,6 @@
 /** Recognises file systems on which SQLite's locks do not work between machines. */
 import { readFileSync, statfsSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 
 /** The magic numbers of Linux (linux/magic.h and the file systems' own headers). */
 const NETWORK_TYPES: ReadonlyMap<number, string> = new Map([

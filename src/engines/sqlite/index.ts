@@ -1,9 +1,9 @@
 /** The embedded engine: locks in one SQLite file, for all processes of one machine. Needs no server. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { LeaseEngine } from "../../engine/lease-engine.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { LeaseEngine } from "../../core/lease/lease-engine.ts";
 import { describeGroup } from "./process-group.ts";
 import { SqliteStore } from "./store.ts";
 

@@ -1,6 +1,6 @@
 /** How long a request still counts: by its lease, its minimum hold, its process, and the command that it guards. */
-import type { Instant } from "../../engine/clock.ts";
-import type { LockMode, Wish } from "../../engine/queue.ts";
+import type { Instant } from "../../runtime/clock.ts";
+import type { LockMode, Wish } from "../../core/contract/queue.ts";
 import type { Peers } from "./peers.ts";
 import { groupRuns } from "./process-group.ts";
 import type { Statements } from "./statements.ts";

@@ -2,8 +2,8 @@
 import { chmodSync, closeSync, linkSync, openSync, realpathSync, statSync, unlinkSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import type { Clock } from "../../engine/clock.ts";
-import { ConfigError } from "../../engine/errors.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import { newFileMode } from "./access.ts";
 import { refuseNetworkFileSystem } from "./file-system.ts";
 import { randomId } from "./machine.ts";

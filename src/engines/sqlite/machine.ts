@@ -1,7 +1,7 @@
 /** Which monotonic clock this process reads, and in which PID namespace its process ids are meant. */
 import { execFileSync } from "node:child_process";
 import { readFileSync, readlinkSync } from "node:fs";
-import { systemClock, type Clock } from "../../engine/clock.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
 
 /** Everything that makes monotonic times of two processes comparable: same id, same clock. */
 export function bootId(clock: Clock): string {

@@ -1,9 +1,9 @@
 /** The queue of one name inside a write transaction, with the verbs that a lease store offers. */
-import type { Instant } from "../../engine/clock.ts";
-import type { Client, QueueEntry } from "../../engine/engine.ts";
-import type { LossReason } from "../../engine/errors.ts";
-import type { Answer, LeaseRequest, Renewal } from "../../engine/lease-store.ts";
-import { heldPrefix, watched, type Wish } from "../../engine/queue.ts";
+import type { Instant } from "../../runtime/clock.ts";
+import type { Client, QueueEntry } from "../../core/contract/engine.ts";
+import type { LossReason } from "../../runtime/errors.ts";
+import type { Answer, LeaseRequest, Renewal } from "../../core/contract/lease-store.ts";
+import { heldPrefix, watched, type Wish } from "../../core/contract/queue.ts";
 import type { Connection } from "./connection.ts";
 import { ROUNDING_MS, type Row } from "./lifetimes.ts";
 import { QueueFront } from "./queue-front.ts";

@@ -1,5 +1,5 @@
 /** All connections to a lock file: who they are, whether they still live, and what crashed ones have left behind. */
-import type { Clock } from "../../engine/clock.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { PRESENCE_SUFFIX, type OwnPresence, type PresenceFolder, SOCKET_SUFFIX } from "./presence.ts";
 import type { ProcessGroup } from "./process-group.ts";
 import type { Statements } from "./statements.ts";

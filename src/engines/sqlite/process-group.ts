@@ -1,6 +1,6 @@
 /** A process group that keeps locks held as long as it runs: the command of `holdfast run`, which may outlive its supervisor. */
 import { readdirSync, readFileSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import { pidSpace } from "./machine.ts";
 import { systemCode } from "./sqlite-errors.ts";
 

@@ -1,6 +1,6 @@
 /** The front of a name's queue, inside a write transaction: removes requests whose time is up, and grants the next ones. */
-import type { Instant } from "../../engine/clock.ts";
-import { heldPrefix } from "../../engine/queue.ts";
+import type { Instant } from "../../runtime/clock.ts";
+import { heldPrefix } from "../../core/contract/queue.ts";
 import type { Connection } from "./connection.ts";
 import { ROUNDING_MS, type Row } from "./lifetimes.ts";
 

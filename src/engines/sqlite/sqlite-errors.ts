@@ -1,7 +1,7 @@
 /** What SQLite's result codes and the system's error codes mean to somebody who wants a lock. */
 import { statfsSync } from "node:fs";
 import { dirname } from "node:path";
-import { ConfigError, EngineUnavailableError, HoldfastError } from "../../engine/errors.ts";
+import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { accessProblem } from "./access.ts";
 
 const BUSY = 5;

@@ -1,9 +1,9 @@
 /** The lock file as a lease store: each verb is one write transaction. */
-import type { Instant } from "../../engine/clock.ts";
-import type { OpenOptions, Queue, Traits } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import type { Finding } from "../../engine/finding.ts";
-import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../engine/lease-store.ts";
+import type { Instant } from "../../runtime/clock.ts";
+import type { OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { BEFORE_ALL_NAMES, Connection, type StoreOptions } from "./connection.ts";
 import { NameQueue } from "./name-queue.ts";
 

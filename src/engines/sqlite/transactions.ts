@@ -1,5 +1,5 @@
 /** The write transactions of one connection: what is asked for in one turn of the event loop shares a transaction. */
-import { queueMicrotask, setImmediate } from "../../engine/clock.ts";
+import { queueMicrotask, setImmediate } from "../../runtime/clock.ts";
 import type { StatementSync } from "node:sqlite";
 import type { LockFile } from "./lock-file.ts";
 import { engineError } from "./sqlite-errors.ts";

@@ -10,7 +10,7 @@ import { closeSync, constants, openSync } from "node:fs";
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { isAbsolute, join } from "node:path";
-import { sleep, type Clock } from "../../engine/clock.ts";
+import { sleep, type Clock } from "../../runtime/clock.ts";
 import { type PresenceFolder, SOCKET_SUFFIX } from "./presence.ts";
 
 /** Where another connection listens, as written in its row; null: nowhere. */

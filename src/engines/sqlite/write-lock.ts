@@ -3,8 +3,8 @@
  * loop, so that time-out is 0, and trying again is done here, asynchronously.
  */
 import { statSync } from "node:fs";
-import { type Clock, setImmediate, type Timer } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import { type Clock, setImmediate, type Timer } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { isBusy } from "./sqlite-errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 

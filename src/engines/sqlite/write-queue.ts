@@ -10,7 +10,7 @@
  */
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmdirSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
-import type { Clock } from "../../engine/clock.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { shareAs } from "./access.ts";
 import { randomId } from "./machine.ts";
 

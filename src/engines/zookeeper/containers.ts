@@ -3,9 +3,9 @@
  * remembered when it is left, and removed when it has not been used for a while. The server removes empty containers too,
  * but only some 160 a second.
  */
-import type { Clock } from "../../engine/clock.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
-import { type Acl, SessionExpiredError, type ZooKeeper } from "../../zookeeper/index.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { type Acl, SessionExpiredError, type ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
 
 /** A node of this session that was the only child of its container. */

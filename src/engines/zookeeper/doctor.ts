@@ -1,9 +1,9 @@
 /** What `holdfast doctor` finds on ZooKeeper. Makes one ephemeral node, which it removes at once, to see whether watches work. */
 import { posix } from "node:path";
-import { configured, examine, judgeRoundTrips, measure, wakeups } from "../../engine/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../engine/finding.ts";
-import { newRequestId } from "../../engine/name.ts";
-import { fourLetterWord, type Host, parseConnectionString, ZooKeeper } from "../../zookeeper/index.ts";
+import { configured, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { newRequestId } from "../../core/contract/name.ts";
+import { fourLetterWord, type Host, parseConnectionString, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError, hasCode } from "./errors.ts";
 import { checkKind, markerPath } from "./root.ts";
 import type { SessionSettings } from "./sessions.ts";

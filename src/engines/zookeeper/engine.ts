@@ -3,12 +3,12 @@
  * (queue-request.ts). That creates a node, waits until nobody is ahead (node-watcher.ts), and becomes a grant (node-grant.ts), which lasts
  * until it is released, its node is removed by somebody else, or the session ends.
  */
-import { Alarms } from "../../engine/alarms.ts";
-import type { Clock } from "../../engine/clock.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../engine/engine.ts";
-import { ClosedError, ConfigError, NOT_ANSWERED } from "../../engine/errors.ts";
-import type { Finding } from "../../engine/finding.ts";
-import type { WatchEvent, ZooKeeper } from "../../zookeeper/index.ts";
+import { Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import { ClosedError, ConfigError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import type { WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError, isSessionOver } from "./errors.ts";
 import { lockPath } from "./lock-path.ts";
 import { AGAIN, type LockRequest } from "./lock-request.ts";

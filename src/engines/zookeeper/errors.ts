@@ -1,6 +1,6 @@
 /** What errors of the ZooKeeper client mean for a lock. */
-import { ClosedError, ConfigError, EngineUnavailableError, HoldfastError } from "../../engine/errors.ts";
-import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../zookeeper/index.ts";
+import { ClosedError, ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../clients/zookeeper/index.ts";
 
 /** Errors that only a change of the settings can end. */
 const SETTINGS = new Set<ZooKeeperErrorCode>([

@@ -1,9 +1,9 @@
 /** The zookeeper engine: locks as ephemeral nodes of Apache ZooKeeper 3.6+. See docs/engines/zookeeper.md. */
-import { systemClock, type Clock } from "../../engine/clock.ts";
-import type { Engine } from "../../engine/engine.ts";
-import { ConfigError } from "../../engine/errors.ts";
-import { checkKnown } from "../../engine/known-options.ts";
-import { type Acl, type AuthOptions, parseConnectionString, type TlsOptions } from "../../zookeeper/index.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../../core/contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { type Acl, type AuthOptions, parseConnectionString, type TlsOptions } from "../../clients/zookeeper/index.ts";
 import { ZooKeeperEngine } from "./engine.ts";
 import { engineError } from "./errors.ts";
 import { urlOptions } from "./url.ts";

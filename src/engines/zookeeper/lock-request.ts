@@ -2,8 +2,8 @@
  * What both kinds of requests have in common: one request for a lock, within one session. The caller may give up at any moment
  * and then has its answer at once; the nodes of the request are removed afterwards.
  */
-import type { Client, Grant, RequestSpec } from "../../engine/engine.ts";
-import { EngineUnavailableError } from "../../engine/errors.ts";
+import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { engineError, hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 import { type HeldNode, NodeGrant } from "./node-grant.ts";

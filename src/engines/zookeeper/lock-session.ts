@@ -1,9 +1,9 @@
 /** One ZooKeeper session as the locks see it: its lease, its end, and the removals that could not be made yet. */
-import type { Alarms } from "../../engine/alarms.ts";
-import { type Clock, instant } from "../../engine/clock.ts";
-import type { Lease } from "../../engine/engine.ts";
-import { remainingMs } from "../../engine/lease.ts";
-import type { Acl, ZooKeeper } from "../../zookeeper/index.ts";
+import type { Alarms } from "../../runtime/alarms.ts";
+import { type Clock, instant } from "../../runtime/clock.ts";
+import type { Lease } from "../../core/contract/engine.ts";
+import { remainingMs } from "../../core/contract/lease.ts";
+import type { Acl, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { Containers } from "./containers.ts";
 import { hasCode, isSessionOver, maybeApplied } from "./errors.ts";
 import { Generations } from "./generations.ts";

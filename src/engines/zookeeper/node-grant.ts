@@ -1,9 +1,9 @@
 /** A lock that a node of this session holds. */
-import type { Alarm } from "../../engine/alarms.ts";
-import type { Grant, Lease } from "../../engine/engine.ts";
-import { LockLostError, type LossReason } from "../../engine/errors.ts";
-import { deadlineMs } from "../../engine/lease.ts";
-import type { WatchEvent } from "../../zookeeper/index.ts";
+import type { Alarm } from "../../runtime/alarms.ts";
+import type { Grant, Lease } from "../../core/contract/engine.ts";
+import { LockLostError, type LossReason } from "../../runtime/errors.ts";
+import { deadlineMs } from "../../core/contract/lease.ts";
+import type { WatchEvent } from "../../clients/zookeeper/index.ts";
 import { engineError, hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 

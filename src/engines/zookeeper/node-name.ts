@@ -2,7 +2,7 @@
  * The names of requests' nodes, `<request id>-<mode>-lock-<sequence>`, and the queue that the children of a container form. The sequence
  * alone gives the order. The end of the name is as Curator writes it, so Curator's locks see our requests in their order.
  */
-import type { Wish } from "../../engine/queue.ts";
+import type { Wish } from "../../core/contract/queue.ts";
 
 /** The server's counter stops near 2^31, or becomes negative: numbers from here on, and negative ones, are never valid. */
 export const FIRST_INVALID_SEQUENCE: number = 2 ** 31 - 2 ** 16;

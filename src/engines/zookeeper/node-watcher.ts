@@ -1,6 +1,6 @@
 /** Watches the nodes that a request waits for. Watches are set by reading, so none is left on a node that is gone. */
-import type { Alarm } from "../../engine/alarms.ts";
-import type { WatchEvent } from "../../zookeeper/index.ts";
+import type { Alarm } from "../../runtime/alarms.ts";
+import type { WatchEvent } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 

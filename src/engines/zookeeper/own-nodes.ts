@@ -1,6 +1,6 @@
 /** The nodes of one request: created at the end of a queue, found again after a lost reply, removed in the end. */
-import type { RequestSpec } from "../../engine/engine.ts";
-import { newRequestId } from "../../engine/name.ts";
+import type { RequestSpec } from "../../core/contract/engine.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import { follows, type OnlyChild } from "./containers.ts";
 import { hasCode, maybeApplied } from "./errors.ts";
 import { clientData } from "./lock-request.ts";

@@ -1,7 +1,7 @@
 /** Who holds and who waits, read from the server by somebody who takes no part; and eviction. */
-import type { Queue, QueueEntry } from "../../engine/engine.ts";
-import { heldPrefix, type Wish } from "../../engine/queue.ts";
-import type { NodeData, ZooKeeper } from "../../zookeeper/index.ts";
+import type { Queue, QueueEntry } from "../../core/contract/engine.ts";
+import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
+import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath, nameOf } from "./lock-path.ts";

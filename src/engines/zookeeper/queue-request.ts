@@ -3,8 +3,8 @@
  * The lowest number has the lock, and each waiter watches only the node that it waits for. One round trip to lock, one event
  * to pass the lock on.
  */
-import type { RequestSpec } from "../../engine/engine.ts";
-import { watched } from "../../engine/queue.ts";
+import type { RequestSpec } from "../../core/contract/engine.ts";
+import { watched } from "../../core/contract/queue.ts";
 import { hasCode, isSessionOver, maybeApplied } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath } from "./lock-path.ts";

@@ -3,8 +3,8 @@
  * Tokens have to grow even when the servers have lost all data, and with it their transaction numbers. The root is then made
  * again, later than before: so tokens start at the time at which the marker was written.
  */
-import { ConfigError } from "../../engine/errors.ts";
-import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../zookeeper/index.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
 
 /** A child of the root that no lock name can be. Its data: "fair" or "unfair". */

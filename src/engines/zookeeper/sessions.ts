@@ -1,8 +1,14 @@
 /** The sessions of one lock manager: one that takes new requests, made when needed, and full ones until they are unused. */
-import type { Alarms } from "../../engine/alarms.ts";
-import type { Clock } from "../../engine/clock.ts";
-import { ClosedError } from "../../engine/errors.ts";
-import { type Acl, type AuthOptions, type OpenSocket, type TlsOptions, ZooKeeper } from "../../zookeeper/index.ts";
+import type { Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ClosedError } from "../../runtime/errors.ts";
+import {
+  type Acl,
+  type AuthOptions,
+  type OpenSocket,
+  type TlsOptions,
+  ZooKeeper,
+} from "../../clients/zookeeper/index.ts";
 import { engineError } from "./errors.ts";
 import { LockSession } from "./lock-session.ts";
 import { Marker } from "./root.ts";

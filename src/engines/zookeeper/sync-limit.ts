@@ -1,6 +1,6 @@
 /** How much earlier than its time-out a session may end although a server still answers its pings; asked of that server. */
-import type { Clock } from "../../engine/clock.ts";
-import { ConfigError, EngineUnavailableError } from "../../engine/errors.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import {
   DEFAULT_SYNC_LIMIT_MS,
   ensembleSettings,
@@ -8,7 +8,7 @@ import {
   toSyncLimitMs,
   type TlsOptions,
   type ZooKeeper,
-} from "../../zookeeper/index.ts";
+} from "../../clients/zookeeper/index.ts";
 
 const ASK_WITHIN_MS = 2_000;
 /** What has to be left of a session's time-out for the lease. */

@@ -6,9 +6,9 @@
  * The holder creates a second node in the same transaction, named after its request, and both are removed in one transaction: so
  * a late release removes its own lock or nothing, never the next holder's.
  */
-import type { RequestSpec } from "../../engine/engine.ts";
-import { newRequestId } from "../../engine/name.ts";
-import type { NodeData, TransactionRequest } from "../../zookeeper/index.ts";
+import type { RequestSpec } from "../../core/contract/engine.ts";
+import { newRequestId } from "../../core/contract/name.ts";
+import type { NodeData, TransactionRequest } from "../../clients/zookeeper/index.ts";
 import { hasCode, maybeApplied } from "./errors.ts";
 import { lockPath } from "./lock-path.ts";
 import { type AGAIN, clientData, LockRequest } from "./lock-request.ts";

@@ -1,7 +1,7 @@
 /** URLs of the zookeeper engine. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../../engine/errors.ts";
-import type { TlsOptions } from "../../zookeeper/index.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import type { TlsOptions } from "../../clients/zookeeper/index.ts";
 import type { ZooKeeperOptions } from "./index.ts";
 
 const URL_PARTS = /^zookeeper:\/\/(?:([^/?#@]*)@)?([^/?#@]+)(\/[^?#]*)?(?:\?([^#]*))?$/i;

@@ -1,8 +1,8 @@
 /** The memory engine under test. It has no server, so its faults are made between the locks and the store. */
-import { systemClock, type Clock } from "../../../src/engine/clock.ts";
-import type { Engine } from "../../../src/engine/engine.ts";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
-import type { LeaseStore } from "../../../src/engine/lease-store.ts";
+import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
+import type { Engine } from "../../../src/core/contract/engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";

@@ -2,10 +2,10 @@
 import { createPool } from "mysql2/promise";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { startMariadb, type MariadbServer } from "../../../servers/mariadb.ts";
-import { systemClock, type Clock } from "../../../src/engine/clock.ts";
-import type { Traits } from "../../../src/engine/engine.ts";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
-import type { LeaseStore } from "../../../src/engine/lease-store.ts";
+import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
+import type { Traits } from "../../../src/core/contract/engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { fromUrl, mysqlStore, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";

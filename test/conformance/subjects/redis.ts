@@ -2,10 +2,10 @@
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { startRedisCluster, startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import { startRedis, type RedisServer } from "../../../servers/redis.ts";
-import { systemClock, type Clock } from "../../../src/engine/clock.ts";
-import type { Traits } from "../../../src/engine/engine.ts";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
-import type { LeaseStore } from "../../../src/engine/lease-store.ts";
+import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
+import type { Traits } from "../../../src/core/contract/engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { redis, redisStore, type RedisOptions } from "../../../src/engines/redis/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { FaultHooks, Subject } from "../../../engine-kit/subject.ts";

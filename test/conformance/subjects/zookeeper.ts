@@ -2,14 +2,14 @@
 import { startFaultProxy, type FaultProxy, type Filter } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
 import { startEnsemble, type ZooKeeperEnsemble } from "../../../servers/zookeeper-ensemble.ts";
-import { systemClock, type Clock } from "../../../src/engine/clock.ts";
-import type { Traits } from "../../../src/engine/engine.ts";
+import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
+import type { Traits } from "../../../src/core/contract/engine.ts";
 import type { ZooKeeperEngine } from "../../../src/engines/zookeeper/engine.ts";
 import { fromUrl, zookeeperEngine } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
-import { FrameReader } from "../../../src/zookeeper/frames.ts";
-import { ZooKeeper } from "../../../src/zookeeper/index.ts";
+import { FrameReader } from "../../../src/clients/zookeeper/frames.ts";
+import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 /** Sessions end in steps of a tick. */
 const TICK_MS = 500;

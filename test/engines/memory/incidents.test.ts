@@ -1,9 +1,9 @@
 /** Public incidents. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { LeaseRequest, StoreEvents } from "../../../src/engine/lease-store.ts";
+import type { LeaseRequest, StoreEvents } from "../../../src/core/contract/lease-store.ts";
 import { connect } from "../../../src/index.ts";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";

@@ -1,9 +1,9 @@
 /** A private MariaDB for the tests of one file, and connections that are closed after each test. */
 import { after, type TestContext } from "node:test";
 import { startMariadb, type MariadbServer, type MariadbServerOptions } from "../../../servers/mariadb.ts";
-import { systemClock } from "../../../src/engine/clock.ts";
-import { newRequestId } from "../../../src/engine/name.ts";
-import type { LeaseRequest, LeaseStore, StoreEvents } from "../../../src/engine/lease-store.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import { newRequestId } from "../../../src/core/contract/name.ts";
+import type { LeaseRequest, LeaseStore, StoreEvents } from "../../../src/core/contract/lease-store.ts";
 import { mysql, mysqlStore, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 

@@ -1,7 +1,7 @@
 /** Who is granted when a request leaves the queue, and what it costs. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { LeaseRequest, LeaseStore } from "../../../src/engine/lease-store.ts";
+import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { pause } from "../../../engine-kit/expect.ts";
 import { ask, database, storeOn } from "./database.ts";
 

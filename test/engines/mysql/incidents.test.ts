@@ -9,7 +9,7 @@ import { CommandQueue } from "../../../src/engines/mysql/command-queue.ts";
 import { openSession } from "../../../src/engines/mysql/session.ts";
 import { plainPacket } from "../../../src/engines/mysql/statements.ts";
 import { urlOptions } from "../../../src/engines/mysql/client.ts";
-import { systemClock } from "../../../src/engine/clock.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import { EngineUnavailableError } from "../../../src/index.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { eventually, nowMs, pause, rejectsWith, stillPending, within } from "../../../engine-kit/expect.ts";

@@ -1,7 +1,7 @@
 /** A private PostgreSQL for the tests of one file, and connections that are closed after each test. */
 import { after, type TestContext } from "node:test";
 import { startPostgres, type PostgresServer, type PostgresServerOptions } from "../../../servers/postgres.ts";
-import type { LeaseStore } from "../../../src/engine/lease-store.ts";
+import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { postgres, postgresStore, type PostgresOptions } from "../../../src/engines/postgres/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 

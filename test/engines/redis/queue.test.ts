@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startRedis, type RedisServer } from "../../../servers/redis.ts";
-import { systemClock } from "../../../src/engine/clock.ts";
-import type { Answer, LeaseRequest, StoreEvents } from "../../../src/engine/lease-store.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import type { Answer, LeaseRequest, StoreEvents } from "../../../src/core/contract/lease-store.ts";
 import { MemorySpace, type MemoryRequest, type Moment } from "../../../src/engines/memory/space.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
-import { fromUrl } from "../../../src/redis/index.ts";
+import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
 
 /** Time moves in steps of this; every lease ends half-way between two steps, so that real time makes no difference. */

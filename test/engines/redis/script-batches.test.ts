@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { redis } from "../../../src/engines/redis/index.ts";
-import type { LeaseRequest } from "../../../src/engine/lease-store.ts";
+import type { LeaseRequest } from "../../../src/core/contract/lease-store.ts";
 import { redisStore } from "../../../src/engines/redis/index.ts";
 import { ConfigError, EngineUnavailableError } from "../../../src/index.ts";
 import { incident, locksOn, pending, scriptCalls, server, sleep } from "./stage.ts";

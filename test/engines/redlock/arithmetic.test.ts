@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { systemClock } from "../../../src/engine/clock.ts";
-import { marginMs } from "../../../src/engine/lease.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import { marginMs } from "../../../src/core/contract/lease.ts";
 import { Proposals } from "../../../src/engines/redlock/proposals.ts";
 import { VoteCount } from "../../../src/engines/redlock/vote-count.ts";
 import {

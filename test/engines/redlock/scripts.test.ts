@@ -23,7 +23,7 @@ import {
   voteWaitKeys,
   waitKey,
 } from "../../../src/engines/redlock/scripts.ts";
-import type { Script } from "../../../src/redis/script.ts";
+import type { Script } from "../../../src/clients/redis/script.ts";
 
 const KEY = "key-1";
 const TTL = "60000";

@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { TestContext } from "node:test";
-import type { Clock } from "../../../src/engine/clock.ts";
-import type { Answer, LeaseRequest, Renewal } from "../../../src/engine/lease-store.ts";
+import type { Clock } from "../../../src/runtime/clock.ts";
+import type { Answer, LeaseRequest, Renewal } from "../../../src/core/contract/lease-store.ts";
 import type { ProcessGroup } from "../../../src/engines/sqlite/process-group.ts";
 import { SqliteStore } from "../../../src/engines/sqlite/store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { DatabaseSync, StatementSync } from "node:sqlite";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { systemClock } from "../../../src/engine/clock.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import { QUEUE_AFTER_MS, WriteQueue } from "../../../src/engines/sqlite/write-queue.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
@@ -196,7 +196,7 @@ test("busy processes do not starve one another", async (t) => {
 
 test("a process may end after an error that came behind a wait for the write lock", (t) => {
   const program = `
-    const { systemClock } = await import(${JSON.stringify(join(import.meta.dirname, "../../../src/engine/clock.ts"))});
+    const { systemClock } = await import(${JSON.stringify(join(import.meta.dirname, "../../../src/runtime/clock.ts"))});
     const folder = ${JSON.stringify(join(import.meta.dirname, "../../../src/engines/sqlite"))};
     const { WriteLock } = await import(folder + "/write-lock.ts");
     const { WriteQueue } = await import(folder + "/write-queue.ts");

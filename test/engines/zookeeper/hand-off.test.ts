@@ -5,7 +5,7 @@ import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { eventually } from "../../../engine-kit/expect.ts";
-import { Permission, ZooKeeper } from "../../../src/zookeeper/index.ts";
+import { Permission, ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 const WAITERS = 8;
 /** So long that no ping is due. */

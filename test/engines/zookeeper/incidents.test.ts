@@ -9,7 +9,7 @@ import { namePrefix } from "../../../src/engines/zookeeper/node-name.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { eventually, pause, stillPending, within } from "../../../engine-kit/expect.ts";
 import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
-import { ZooKeeper } from "../../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 /** Long enough that nothing here is solved by the end of a session. */
 const SESSION_MS = 20_000;

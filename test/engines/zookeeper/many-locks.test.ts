@@ -7,7 +7,7 @@ import { startZooKeeper, type ZooKeeperServer, type ZooKeeperServerOptions } fro
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
-import { ZooKeeper } from "../../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 async function start(t: TestContext, options: ZooKeeperServerOptions = {}): Promise<ZooKeeperServer> {
   const server = await startZooKeeper(options);

@@ -10,7 +10,7 @@ import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { FIRST_INVALID_SEQUENCE, isValid, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
-import { ZooKeeper } from "../../../src/zookeeper/index.ts";
+import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 const PATH = "/holdfast/hot";
 /** Just before our own limit, and where the server's counter itself ends. */

@@ -1,5 +1,5 @@
 /** The article's two ways with ZooKeeper, each with the mistake that its words invite. */
-import { ZooKeeper, ZooKeeperError } from "../../../src/zookeeper/index.ts";
+import { ZooKeeper, ZooKeeperError } from "../../../src/clients/zookeeper/index.ts";
 import type { Doors, PlantedLock } from "./lock.ts";
 
 const SESSION_MS = 1_000;

@@ -1,7 +1,7 @@
 /** The program of a client process: connects, works, and does what the judge tells it over IPC. */
 import { appendFileSync } from "node:fs";
 import { Census } from "./census.ts";
-import { systemClock } from "../../../src/engine/clock.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import { connect, EngineUnavailableError, type LockManager } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { engineFor } from "./deployment.ts";

@@ -2,7 +2,7 @@
  * What one client does: several lanes that lock, write, wait, give up and release, each choosing by its own dice, and telling
  * the history everything. Runs in a process of its own, or beside others in one.
  */
-import { sleep, type Clock } from "../../../src/engine/clock.ts";
+import { sleep, type Clock } from "../../../src/runtime/clock.ts";
 import {
   EngineUnavailableError,
   HoldfastError,

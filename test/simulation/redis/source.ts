@@ -2,7 +2,7 @@
  * The way to simulated Redis servers, in the place of a client library: connections keep their order as TCP does; a lost
  * message is a connection on which nothing moves any more.
  */
-import type { Command, Connection, Source } from "../../../src/redis/connection.ts";
+import type { Command, Connection, Source } from "../../../src/clients/redis/connection.ts";
 import type { Weather } from "../../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess } from "../../../engine-kit/simulation/world.ts";
 import type { Listener, SimulatedRedis } from "./server.ts";

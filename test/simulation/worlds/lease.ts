@@ -1,6 +1,6 @@
 /** The lease engine over a simulated network; the server keeps its queues by the pure rule, and is watched all the same. */
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
-import type { LeaseStore } from "../../../src/engine/lease-store.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
+import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
 import { SimulatedServer, SimulatedStore, type Weather } from "../../../engine-kit/simulation/network.ts";

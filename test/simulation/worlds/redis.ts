@@ -1,7 +1,7 @@
 /** The redis engine with its own scripts, over a simulated network to one simulated server. */
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
-import { RedisClient } from "../../../src/redis/index.ts";
+import { RedisClient } from "../../../src/clients/redis/index.ts";
 import type { Weather } from "../../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess, World } from "../../../engine-kit/simulation/world.ts";
 import type { Setting, SettingKind } from "../play.ts";

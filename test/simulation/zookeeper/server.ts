@@ -2,10 +2,10 @@
  * A simulated ZooKeeper server: sessions that expire, ephemeral and sequential nodes, watches. It speaks the wire protocol, so
  * that the product's client is driven from its first byte to its last. It knows the requests that the locks make.
  */
-import { packet } from "../../../src/zookeeper/frames.ts";
-import { JuteReader, type JuteWriter } from "../../../src/zookeeper/jute.ts";
-import { EventType, OpCode, PASSWORD_BYTES, Xid } from "../../../src/zookeeper/protocol.ts";
-import { readPaths, writePaths } from "../../../src/zookeeper/records.ts";
+import { packet } from "../../../src/clients/zookeeper/frames.ts";
+import { JuteReader, type JuteWriter } from "../../../src/clients/zookeeper/jute.ts";
+import { EventType, OpCode, PASSWORD_BYTES, Xid } from "../../../src/clients/zookeeper/protocol.ts";
+import { readPaths, writePaths } from "../../../src/clients/zookeeper/records.ts";
 import { SimulatedProcess, type World } from "../../../engine-kit/simulation/world.ts";
 import { type Change, NO_NODE, Refusal, Tree, writeStat } from "./tree.ts";
 

@@ -1,8 +1,8 @@
 /** In the place of a TCP connection to the simulated server: bytes keep their order; a lost one is the last that arrives. */
 import type { Weather } from "../../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess } from "../../../engine-kit/simulation/world.ts";
-import { FrameReader } from "../../../src/zookeeper/frames.ts";
-import type { ClientSocket } from "../../../src/zookeeper/index.ts";
+import { FrameReader } from "../../../src/clients/zookeeper/frames.ts";
+import type { ClientSocket } from "../../../src/clients/zookeeper/index.ts";
 import { ServerConnection, type SimulatedZooKeeper } from "./server.ts";
 
 const FAST_MS = 5;

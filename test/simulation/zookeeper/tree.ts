@@ -1,6 +1,6 @@
 /** The nodes of a simulated ZooKeeper: what requests do to them, and whom that concerns. No I/O. */
-import type { JuteWriter } from "../../../src/zookeeper/jute.ts";
-import { EventType } from "../../../src/zookeeper/protocol.ts";
+import type { JuteWriter } from "../../../src/clients/zookeeper/jute.ts";
+import { EventType } from "../../../src/clients/zookeeper/protocol.ts";
 
 export interface Node {
   readonly data: Buffer;

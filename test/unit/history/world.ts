@@ -1,5 +1,5 @@
 /** Valid histories by the thousand: the queue rule on a made-up clock, with processes that wait, pause and are killed. */
-import { heldPrefix, type LockMode } from "../../../src/engine/queue.ts";
+import { heldPrefix, type LockMode } from "../../../src/core/contract/queue.ts";
 import type { HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
 import { Dice } from "../../faults/suite/dice.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, type HeldLock, type Leader } from "../../../src/index.ts";
-import { EngineUnavailableError } from "../../../src/engine/errors.ts";
+import { EngineUnavailableError } from "../../../src/runtime/errors.ts";
 import { memory } from "../../../src/engines/memory/index.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 

@@ -1,7 +1,7 @@
 /** `handOver` and `takeOver` when something goes wrong on the way. `engine-kit/cases/hand-over.ts` has what every engine does. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
 import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";

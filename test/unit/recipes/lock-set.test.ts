@@ -1,12 +1,12 @@
 /** `acquireAll`: all or none, in one order, with one time-out and one signal; lost as soon as one is lost. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LeaseEngine } from "../../../src/engine/lease-engine.ts";
+import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import { connect } from "../../../src/index.ts";
 import { memory } from "../../../src/engines/memory/index.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
-import { inByteOrder } from "../../../src/lock/lock-set.ts";
+import { inByteOrder } from "../../../src/core/locks/lock-set.ts";
 import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 

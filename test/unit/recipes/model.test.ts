@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { heldPrefix, type Wish } from "../../../src/engine/queue.ts";
+import { heldPrefix, type Wish } from "../../../src/core/contract/queue.ts";
 import { memory } from "../../../src/engines/memory/index.ts";
 import { ClosedError, connect, type HeldLock, type LockManager } from "../../../src/index.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type HeldLock } from "../../../src/index.ts";
-import type { Hold } from "../../../src/lock/hold.ts";
-import { Scope } from "../../../src/lock/nesting.ts";
+import type { Hold } from "../../../src/core/locks/hold.ts";
+import { Scope } from "../../../src/core/locks/nesting.ts";
 
 test("a nested request goes on under the same hold, and the hold ends with the outermost", async () => {
   const locks = await connect("memory:");

@@ -1,7 +1,7 @@
 /** The memory engine: clients are stand-ins in one process, faults are made between the locks and the store. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { systemClock } from "../../../../src/engine/clock.ts";
-import { LeaseEngine } from "../../../../src/engine/lease-engine.ts";
+import { systemClock } from "../../../../src/runtime/clock.ts";
+import { LeaseEngine } from "../../../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../../src/engines/memory/store.ts";
 import { Faults, FaultyStore } from "../../../../engine-kit/faulty-store.ts";

@@ -2,7 +2,7 @@
 import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../../servers/redis-topologies.ts";
 import type { RedisServer } from "../../../../servers/redis.ts";
-import { hashSlot } from "../../../../src/redis/slot.ts";
+import { hashSlot } from "../../../../src/clients/redis/slot.ts";
 import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { frozen, restarted } from "../server-faults.ts";

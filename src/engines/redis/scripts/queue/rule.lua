@@ -1,5 +1,5 @@
 -- The rule of the queue: who holds the lock, who is next, and what happens when a lease ends. The same rule as in
--- src/engine/queue.ts.
+-- src/core/contract/queue.ts.
 
 -- Whether a request with this limit may hold the lock beside its present holders.
 local function mayHold(limit)

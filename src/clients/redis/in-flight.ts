@@ -1,0 +1,109 @@
+/** The commands whose replies are awaited, and the time-out of each. They share one timer. */
+import type { Clock, Timer } from "../../runtime/clock.ts";
+
+/** One awaited reply. It is an entry of a linked list itself, so that adding and removing it costs a few assignments. */
+export class AwaitedReply {
+  readonly untilMs: number;
+  readonly expire: () => void;
+  /** @internal */
+  previous: AwaitedReply | undefined;
+  /** @internal */
+  next: AwaitedReply | undefined;
+  /** @internal */
+  listed = false;
+
+  constructor(untilMs: number, expire: () => void) {
+    this.untilMs = untilMs;
+    this.expire = expire;
+  }
+}
+
+/** A timer that fires later than this after its time shows that the event loop was blocked. */
+const LATE_MS = 5;
+/** How long we wait for replies after a blocked event loop, at most. */
+const LONGEST_EXTENSION_MS = 1_000;
+
+export class InFlight {
+  readonly #clock: Clock;
+  /** In the order in which they were added. */
+  #first: AwaitedReply | undefined;
+  #last: AwaitedReply | undefined;
+  #timer: Timer | undefined;
+  #timerAtMs = Infinity;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Calls `expire` in `timeoutMs`, unless the reply is removed before. `nowMs`: for a caller that has just read the clock. */
+  add(timeoutMs: number, expire: () => void, nowMs: number = this.#clock.monotonicMs()): AwaitedReply {
+    const reply = new AwaitedReply(nowMs + timeoutMs, expire);
+    reply.listed = true;
+    reply.previous = this.#last;
+    if (this.#last === undefined) this.#first = reply;
+    else this.#last.next = reply;
+    this.#last = reply;
+    if (reply.untilMs < this.#timerAtMs) this.#setTimer(reply.untilMs, timeoutMs);
+    return reply;
+  }
+
+  /** The reply came. Returns false when it has expired already. */
+  remove(reply: AwaitedReply): boolean {
+    if (!reply.listed) return false;
+    reply.listed = false;
+    const { previous, next } = reply;
+    if (previous === undefined) this.#first = next;
+    else previous.next = next;
+    if (next === undefined) this.#last = previous;
+    else next.previous = previous;
+    // Otherwise a caller that still has this entry would keep all later ones in memory.
+    reply.previous = undefined;
+    reply.next = undefined;
+    return true;
+  }
+
+  /** Expires everything now. */
+  clear(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#timerAtMs = Infinity;
+    this.#expireUntil(Infinity);
+  }
+
+  #setTimer(atMs: number, delayMs: number): void {
+    this.#timer?.cancel();
+    this.#timerAtMs = atMs;
+    this.#timer = this.#clock.after(delayMs, () => this.#timerFired());
+  }
+
+  #timerFired(): void {
+    const nowMs = this.#clock.monotonicMs();
+    const lateMs = nowMs - this.#timerAtMs;
+    if (lateMs <= LATE_MS) {
+      this.#expireDue(nowMs);
+      return;
+    }
+    // The event loop was blocked, and runs timers before it reads what the server has answered meanwhile.
+    this.#timer = this.#clock.after(Math.min(lateMs, LONGEST_EXTENSION_MS), () => this.#expireDue(nowMs));
+  }
+
+  /** The timer is not moved whenever a reply comes. It looks when it fires, and is set again for the next time-out. */
+  #expireDue(dueMs: number): void {
+    this.#timer = undefined;
+    this.#timerAtMs = Infinity;
+    const nextMs = this.#expireUntil(dueMs);
+    if (nextMs < this.#timerAtMs) this.#setTimer(nextMs, Math.max(0, Math.ceil(nextMs - this.#clock.monotonicMs())));
+  }
+
+  /** Expires what was due at `dueMs`. Returns when the next reply is due. */
+  #expireUntil(dueMs: number): number {
+    const due: AwaitedReply[] = [];
+    let nextMs = Infinity;
+    for (let reply = this.#first; reply !== undefined; reply = reply.next) {
+      if (reply.untilMs > dueMs) nextMs = Math.min(nextMs, reply.untilMs);
+      else due.push(reply);
+    }
+    for (const reply of due) if (this.remove(reply)) reply.expire();
+    return nextMs;
+  }
+}

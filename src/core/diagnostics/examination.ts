@@ -1,0 +1,114 @@
+/** What the engines' doctors have in common: how findings are collected, and what is measured in the same way. */
+import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { broken, type Finding, good, unsafe } from "./finding.ts";
+
+/** Collects what an engine's doctor finds. An error is a finding as well, and the last one. `toError` makes it one of ours. */
+export async function examine(
+  clock: Clock,
+  findings: AsyncIterable<Finding>,
+  toError: (error: unknown) => unknown,
+  subject: string = "connection",
+): Promise<readonly Finding[]> {
+  const found: Finding[] = [];
+  // Idle connections of ours keep no process alive.
+  const alive = clock.stayAlive();
+  try {
+    for await (const finding of findings) found.push(finding);
+  } catch (cause) {
+    const error = toError(cause);
+    // Other messages say what to do.
+    const isAway = subject === "connection" && !(error instanceof ConfigError);
+    const advice = isAway ? "check that the server runs, and its address, port and firewall" : "";
+    found.push(broken(subject, error instanceof Error ? error.message : String(error), advice));
+  } finally {
+    alive.cancel();
+  }
+  return found;
+}
+
+/** What `look` finds. What is set wrongly is a finding too; another error ends the examination. */
+export async function configured(
+  subject: string,
+  look: () => Promise<Finding>,
+  toError: (error: unknown) => unknown,
+): Promise<Finding> {
+  try {
+    return await look();
+  } catch (cause) {
+    const error = toError(cause);
+    if (error instanceof ConfigError) return broken(subject, error.message, "");
+    throw error;
+  }
+}
+
+const ROUND_TRIPS = 7;
+/** A lease is renewed after a third of it. The rest has room for about 20 attempts. */
+const ROUND_TRIPS_IN_A_LEASE = 30;
+const SHORTEST_LEASE_MS = 100;
+/** Far beyond what a clock that is kept right is off by. */
+const LARGEST_DIFFERENCE_MS = 1_000;
+
+export interface RoundTrips {
+  readonly usualMs: number;
+  readonly slowestMs: number;
+}
+
+/** Measures `ask`, one round trip to the server. */
+export async function measure(clock: Clock, ask: () => Promise<unknown>): Promise<RoundTrips> {
+  const times: number[] = [];
+  await ask(); // the first may have to prepare something
+  for (let n = 0; n < ROUND_TRIPS; n++) {
+    const fromMs = clock.monotonicMs();
+    await ask();
+    times.push(clock.monotonicMs() - fromMs);
+  }
+  times.sort((left, right) => left - right);
+  return { usualMs: times[Math.floor(times.length / 2)] ?? 0, slowestMs: times.at(-1) ?? 0 };
+}
+
+/** `hasLeases`: whether `ttlMs` can be set on this engine. */
+export function judgeRoundTrips({ usualMs, slowestMs }: RoundTrips, hasLeases = true): Finding {
+  const leaseMs = Math.max(SHORTEST_LEASE_MS, Math.ceil((slowestMs * ROUND_TRIPS_IN_A_LEASE) / 100) * 100);
+  const found = `${usualMs.toFixed(1)} ms, the slowest of ${ROUND_TRIPS} took ${slowestMs.toFixed(1)} ms`;
+  return good("round trip", hasLeases ? `${found}; leases (ttlMs) may be as short as ${leaseMs} ms` : found);
+}
+
+/** Compares clocks. `readMs` asks the server for its wall clock, in ms since 1970. */
+export async function clockDifference(clock: Clock, readMs: () => Promise<number>): Promise<Finding> {
+  const fromMs = clock.wallMs();
+  const serverMs = await readMs();
+  const differenceMs = Math.round(serverMs - (fromMs + clock.wallMs()) / 2);
+  const found = `the server's clock is ${Math.abs(differenceMs)} ms ${differenceMs < 0 ? "behind" : "ahead of"} this machine's`;
+  if (Math.abs(differenceMs) <= LARGEST_DIFFERENCE_MS) return good("clock", found);
+  return unsafe(
+    "clock",
+    found,
+    "leases are judged by the server's clock alone, but a clock that is set right in one step ends them early: " +
+      "let NTP keep both, and slew",
+  );
+}
+
+const NO_POOLER = "if a pooler or a proxy is in between, connect to the server itself";
+/** A message that has not arrived by then will not. */
+const WAKEUP_MS = 1_000;
+
+/** Whether a message that `send` sends on one connection arrives on another one, which then calls `arrived`. */
+export async function wakeups(
+  clock: Clock,
+  send: (arrived: () => void) => Promise<unknown>,
+  advice?: string,
+): Promise<Finding> {
+  const arrival = Promise.withResolvers<boolean>();
+  await send(() => arrival.resolve(true));
+  const late = clock.after(WAKEUP_MS, () => arrival.resolve(false));
+  const hasArrived = await arrival.promise;
+  late.cancel();
+  return judgeWakeups(hasArrived, advice);
+}
+
+/** Without wake-ups it is slower, but safe. */
+export function judgeWakeups(work: boolean, advice: string = NO_POOLER): Finding {
+  if (work) return good("wake-ups", "waiters are told at once");
+  return good("wake-ups", "messages do not arrive, so waiters ask at intervals", advice);
+}

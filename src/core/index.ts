@@ -1,0 +1,31 @@
+/**
+ * `holdfast/engine`: for those who build an engine. Implement `LeaseStore` and hand it to a `LeaseEngine`, or implement `Engine`
+ * where the server has sessions or quorums of its own. The conformance kit says when it is done.
+ */
+export type {
+  Client,
+  Engine,
+  Grant,
+  Lease,
+  Obstacle,
+  OpenOptions,
+  Queue,
+  QueueEntry,
+  RequestSpec,
+  Traits,
+} from "./contract/engine.ts";
+export type { Finding } from "./diagnostics/finding.ts";
+export { LeaseEngine } from "./lease/lease-engine.ts";
+export type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "./contract/lease-store.ts";
+export { heldPrefix, type LockMode, mayHold, type Wish, watched } from "./contract/queue.ts";
+export { type Clock, type Instant, instant, sleep, systemClock, type Timer } from "../runtime/clock.ts";
+export {
+  ClosedError,
+  ConfigError,
+  EngineUnavailableError,
+  HoldfastError,
+  LockLostError,
+  LockTimeoutError,
+  NotSupportedError,
+} from "../runtime/errors.ts";
+export type { ErrorCode, LossReason } from "../runtime/errors.ts";

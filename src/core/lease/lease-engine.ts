@@ -1,0 +1,126 @@
+/**
+ * An engine on top of a `LeaseStore`: waiting, keep-alives, wake-ups, lost replies, withdrawal, batches and deadlines, the
+ * same for every store. See docs/decisions/0001-one-lease-engine.md.
+ */
+import { Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Engine, Grant, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import { ClosedError } from "../../runtime/errors.ts";
+import type { LeaseConnection } from "./lease-connection.ts";
+import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
+import { PendingRequest } from "./pending-request.ts";
+import { ReleaseRetries } from "./release-retries.ts";
+import { RenewalBatches } from "./renewal-batches.ts";
+import { takeOver } from "./take-over.ts";
+
+/** How long `close` waits for what is being withdrawn; afterwards leases end the rest. */
+const CLOSE_PATIENCE_MS = 2_000;
+
+export class LeaseEngine implements Engine {
+  readonly clock: Clock;
+  readonly watch: Engine["watch"];
+  readonly diagnose: Engine["diagnose"];
+  readonly #store: LeaseStore;
+  readonly #connection: LeaseConnection;
+  #closing: Promise<void> | undefined;
+
+  constructor(store: LeaseStore, clock: Clock) {
+    this.clock = clock;
+    this.watch = store.watch?.bind(store);
+    this.diagnose = store.diagnose?.bind(store);
+    this.#store = store;
+    const alarms = new Alarms(clock);
+    this.#connection = {
+      store,
+      clock,
+      alarms,
+      renewals: new RenewalBatches(store),
+      releases: new ReleaseRetries(clock, alarms),
+      requests: new Map(),
+    };
+  }
+
+  /** Read through: a store may know some traits only once it is open. */
+  get traits(): Traits {
+    return this.#store.traits;
+  }
+
+  open(options?: OpenOptions): Promise<void> {
+    const { requests } = this.#connection;
+    const events: StoreEvents = {
+      granted: (requestId, token) => {
+        const request = requests.get(requestId);
+        if (request instanceof PendingRequest) request.granted(token);
+      },
+      check: (requestId) => requests.get(requestId)?.check(),
+      checkAll: () => {
+        for (const request of requests.values()) request.check();
+      },
+    };
+    return this.#store.open(events, options);
+  }
+
+  async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
+    for (;;) {
+      if (this.#closing !== undefined) throw new ClosedError();
+      signal?.throwIfAborted();
+      const outcome = await new PendingRequest(this.#connection, spec).wait(signal);
+      if (outcome === "busy") return null;
+      if (outcome !== "lapsed") return outcome;
+      // Its lease ran out while we live (a paused process, a server that forgot): it queues again, as a new request.
+    }
+  }
+
+  takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
+    if (this.#closing !== undefined) return Promise.reject(new ClosedError());
+    const { clock, releases } = this.#connection;
+    const taking = this.#takeOver(spec, token);
+    const settled = taking.then(
+      () => {},
+      () => {},
+    );
+    // `close` waits for it, so that the lock can be given back.
+    void releases.release(() => settled, clock.monotonicMs() + spec.ttlMs);
+    return taking;
+  }
+
+  async #takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
+    const grant = await takeOver(this.#connection, spec, token);
+    if (grant === null || this.#closing === undefined) return grant;
+    await grant.discard();
+    throw new ClosedError();
+  }
+
+  inspect(name: string): Promise<Queue> {
+    return this.#store.inspect(name);
+  }
+
+  names(prefix = ""): AsyncIterable<string> {
+    return this.#store.names(prefix);
+  }
+
+  evict(name: string, token: bigint, graceMs?: number): Promise<boolean> {
+    return this.#store.evict(name, token, graceMs);
+  }
+
+  withdraw(reason: ClosedError): void {
+    for (const request of this.#connection.requests.values()) {
+      if (request instanceof PendingRequest && !request.isInner) request.abandon(reason);
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    const { alarms, releases, requests } = this.#connection;
+    for (const request of requests.values()) {
+      if (request instanceof PendingRequest) request.abandon(new ClosedError());
+    }
+    await releases.finish(CLOSE_PATIENCE_MS);
+    alarms.clear();
+    await this.#store.close();
+  }
+}

@@ -1,0 +1,131 @@
+/** A granted request of a lease engine: its token and its lease. Renews and releases when told to; has no timers. */
+import { instant } from "../../runtime/clock.ts";
+import type { Grant, Lease } from "../contract/engine.ts";
+import { LockLostError, type LossReason } from "../../runtime/errors.ts";
+import { laterLease } from "../contract/lease.ts";
+import type { LeaseConnection } from "./lease-connection.ts";
+import type { LeaseRequest } from "../contract/lease-store.ts";
+
+export class LeaseGrant implements Grant {
+  readonly token: bigint;
+  readonly #connection: LeaseConnection;
+  #request: LeaseRequest;
+  #lease: Lease;
+  /** When the lease ends in the store if nobody renews it, as far as we know: later than ours after it was made shorter. */
+  #takenUntilMs = 0;
+  #renewing: Promise<void> | undefined;
+  #releasing: Promise<void> | undefined;
+  #loss: LossReason | undefined;
+  #lossListener: ((reason: LossReason) => void) | undefined;
+
+  constructor(connection: LeaseConnection, request: LeaseRequest, token: bigint, lease: Lease) {
+    this.#connection = connection;
+    this.#request = request;
+    this.token = token;
+    this.#lease = lease;
+    connection.requests.set(request.requestId, this);
+  }
+
+  lease(): Lease {
+    return this.#lease;
+  }
+
+  renew(ttlMs: number = this.#request.ttlMs): Promise<void> {
+    if (this.#loss !== undefined || this.#releasing !== undefined) {
+      return Promise.reject(new LockLostError(this.#request.name, this.#loss ?? "closed"));
+    }
+    if (ttlMs !== this.#request.ttlMs) {
+      this.#request = { ...this.#request, ttlMs };
+      // A renewal that is under way sets the former length.
+      const again = (): Promise<void> => this.renew();
+      if (this.#renewing !== undefined) return this.#renewing.then(again, again);
+    }
+    this.#renewing ??= this.#renew().finally(() => (this.#renewing = undefined));
+    return this.#renewing;
+  }
+
+  async #renew(): Promise<void> {
+    const sentAt = instant(this.#connection.clock);
+    const answer = await this.#connection.renewals.renew(this.#request);
+    if (this.#releasing !== undefined) return;
+    if (answer.state === "held" && answer.token === this.token) {
+      const lease = { from: answer.from ?? sentAt, ttlMs: answer.ttlMs };
+      this.#takenUntilMs = Math.max(this.#takenUntilMs, this.#lease.from.monoMs + this.#lease.ttlMs);
+      // The holder has asked for a shorter lease, and is to renew it as often.
+      this.#lease = lease.ttlMs < this.#lease.ttlMs ? lease : laterLease(this.#lease, lease);
+      return;
+    }
+    const reason = answer.state === "gone" ? answer.reason : "expired";
+    this.#lose(reason);
+    // It may be in the queue again: a request that was sent twice, a server that lost its last seconds.
+    if (answer.state !== "gone") void this.discard();
+    throw new LockLostError(this.#request.name, reason);
+  }
+
+  /** The store has a hint that something happened to the request. */
+  check(): void {
+    // A renewal that is under way may have been answered before it happened, so another one follows.
+    const underWay = this.#renewing?.catch(() => {});
+    const renewed = underWay === undefined ? this.renew() : underWay.then(() => this.renew());
+    renewed.catch(() => {});
+  }
+
+  release(): Promise<void> {
+    const { store } = this.#connection;
+    const { name, requestId } = this.#request;
+    // An evicted holder may have been given time to stop: now that it has stopped, the lock need not stay taken.
+    if (this.#loss === "evicted")
+      this.#releasing ??= this.#leave(async () => void (await store.evict(name, this.token)));
+    if (this.#loss !== undefined) return this.#releasing ?? Promise.resolve();
+    this.#releasing ??= this.#leave(() => store.release(name, requestId, this.token));
+    return this.#releasing;
+  }
+
+  discard(): Promise<void> {
+    const { name, requestId } = this.#request;
+    this.#releasing ??= this.#leave(() => this.#connection.store.withdraw(name, requestId));
+    return this.#releasing;
+  }
+
+  async handOver(ttlMs: number): Promise<void> {
+    const { name, requestId } = this.#request;
+    if (this.#loss !== undefined || this.#releasing !== undefined)
+      throw new LockLostError(name, this.#loss ?? "closed");
+    const { clock, releases, renewals, requests, store } = this.#connection;
+    requests.delete(requestId);
+    const kept = store.evict(name, this.token, ttlMs);
+    const settled = kept.then(
+      () => {},
+      () => {},
+    );
+    // What a renewal under way says from now on is no loss. The engine does not close before the answer is there.
+    this.#releasing = releases.release(() => settled, clock.monotonicMs() + ttlMs);
+    try {
+      if (!(await kept)) throw new LockLostError(name, "expired");
+    } catch (error) {
+      // It may have been handed over all the same, and nobody will be told.
+      this.#takenUntilMs = Math.max(this.#takenUntilMs, clock.monotonicMs() + ttlMs);
+      this.#releasing = this.#leave(async () => void (await store.evict(name, this.token)));
+      throw error;
+    }
+    // The store forgets the request with this answer.
+    renewals.renew(this.#request).catch(() => {});
+  }
+
+  onLoss(listener: (reason: LossReason) => void): void {
+    this.#lossListener = listener;
+    if (this.#loss !== undefined) listener(this.#loss);
+  }
+
+  #leave(send: () => Promise<void>): Promise<void> {
+    this.#connection.requests.delete(this.#request.requestId);
+    const untilMs = Math.max(this.#takenUntilMs, this.#lease.from.monoMs + this.#lease.ttlMs);
+    return this.#connection.releases.release(send, untilMs);
+  }
+
+  #lose(reason: LossReason): void {
+    this.#loss = reason;
+    this.#connection.requests.delete(this.#request.requestId);
+    this.#lossListener?.(reason);
+  }
+}

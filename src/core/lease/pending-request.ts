@@ -1,0 +1,272 @@
+/**
+ * A request of a lease engine on its way to a grant: it asks the store, is kept alive while it waits, and looks again when
+ * a lease ahead of it ends. It is granted by an answer of the store or by a wake-up, and then ends in a `LeaseGrant`.
+ */
+import type { Alarm } from "../../runtime/alarms.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
+import type { Lease, Obstacle, RequestSpec } from "../contract/engine.ts";
+import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { deadlineMs, laterLease, pendingTtlMs, remainingMs, renewalDueMs } from "../contract/lease.ts";
+import type { LeaseConnection } from "./lease-connection.ts";
+import { LeaseGrant } from "./lease-grant.ts";
+import type { Answer, AnsweredLease, LeaseRequest } from "../contract/lease-store.ts";
+import { newRequestId } from "../contract/name.ts";
+
+/** "lapsed": it left the queue although this process lives, and has to be made anew. */
+export type Outcome = LeaseGrant | "busy" | "lapsed";
+
+const ASK_TRIES = 3;
+const FIRST_RETRY_MS = 20;
+/** A grant whose lease is nearly over is renewed before it is handed on; after so many slow answers we give up. */
+const SLOW_ANSWERS = 3;
+
+/** The request as the store gets it, with an id of its own. */
+export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
+  return {
+    name: spec.name,
+    requestId: newRequestId(clock),
+    mode: spec.mode,
+    limit: spec.limit,
+    ttlMs: spec.ttlMs,
+    pendingTtlMs: pendingTtlMs(spec.ttlMs, spec.graceMs),
+    minHoldMs: spec.minHoldMs,
+    wait: spec.wait,
+    steal: spec.steal,
+    client: spec.client,
+    value: spec.value,
+  };
+}
+
+export class PendingRequest {
+  readonly request: LeaseRequest;
+  readonly isInner: boolean;
+  readonly #connection: LeaseConnection;
+  readonly #graceMs: number;
+  readonly #obstacle: Obstacle | undefined;
+  /** Undefined once the wait is over. */
+  #settle: ((outcome: Outcome) => void) | undefined;
+  #fail: ((error: unknown) => void) | undefined;
+  #grant: LeaseGrant | undefined;
+  /** The last command that adds the request, settled either way. */
+  #added: Promise<void> = Promise.resolve();
+  #answeredOnce = false;
+  /** As last confirmed; before the first answer, the one that the first command asks for. */
+  #lease: Lease | undefined;
+  /**
+   * Whether it has certainly been in the queue ever since it was first added. Otherwise a late copy of its first command may
+   * have added it a second time, and a wake-up may be about the first time.
+   */
+  #unbroken = true;
+  /** A command is under way, and whether to look again afterwards: it may have been answered before the hint came. */
+  #asking = true;
+  #checkAgain = false;
+  /** The token of a wake-up that came before the first answer. */
+  #wokenWith: bigint | undefined;
+  #slowAnswers = 0;
+  #alarm: Alarm | undefined;
+  #backoff: Backoff | undefined;
+
+  constructor(connection: LeaseConnection, spec: RequestSpec) {
+    this.#connection = connection;
+    this.#graceMs = spec.graceMs;
+    this.isInner = spec.isInner === true;
+    this.#obstacle = spec.obstacle;
+    this.request = leaseRequestOf(spec, connection.clock);
+  }
+
+  /** Asks the store and waits for the outcome. Rejects with the signal's reason, or when the engine fails for good. */
+  wait(signal: AbortSignal | undefined): Promise<Outcome> {
+    return new Promise((resolve, reject) => {
+      const onAbort = (): void => this.abandon(signal?.reason);
+      this.#settle = (outcome) => {
+        signal?.removeEventListener("abort", onAbort);
+        resolve(outcome);
+      };
+      this.#fail = (error) => {
+        signal?.removeEventListener("abort", onAbort);
+        reject(error);
+      };
+      // First of all: a store may be at work while we do the rest.
+      this.#ask(1);
+      this.#noteReason(NOT_ANSWERED);
+      signal?.addEventListener("abort", onAbort, { once: true });
+      this.#connection.requests.set(this.request.requestId, this);
+    });
+  }
+
+  /** Ends the wait: the caller gets `error` at once, the request is withdrawn in the background. */
+  abandon(error: unknown): void {
+    const fail = this.#fail;
+    if (fail === undefined) return;
+    this.#withdraw();
+    fail(error);
+  }
+
+  /** A wake-up: the store has granted the request with `token`. */
+  granted(token: bigint): void {
+    if (this.#settle === undefined) return;
+    if (!this.#answeredOnce) this.#wokenWith = token;
+    else if (this.#unbroken && this.#remainingMs(this.#now()) >= this.request.pendingTtlMs / 3) this.#end(token);
+    else this.check();
+  }
+
+  /** Asks the store how things stand, which also keeps the request alive. */
+  check(): void {
+    if (this.#settle === undefined) return;
+    if (this.#asking) {
+      this.#checkAgain = true;
+      return;
+    }
+    this.#asking = true;
+    const sentAt = this.#now();
+    this.#connection.renewals.renew(this.request).then(
+      (answer) => this.#answered(answer, sentAt),
+      (error: unknown) => this.#checkFailed(error),
+    );
+  }
+
+  #ask(tries: number): void {
+    const sentAt = this.#now();
+    this.#lease ??= { from: sentAt, ttlMs: this.request.pendingTtlMs };
+    this.#added = this.#connection.store.request(this.request).then(
+      (answer) => this.#answered(answer, sentAt),
+      (error: unknown) => this.#askFailed(error, tries),
+    );
+  }
+
+  #askFailed(error: unknown, tries: number): void {
+    if (this.#settle === undefined) return;
+    this.#noteReason(error instanceof Error ? error.message : String(error));
+    if (!(error instanceof EngineUnavailableError) || tries === ASK_TRIES) {
+      this.abandon(error);
+      return;
+    }
+    // Its reply may be what got lost; asking again with the same request id is harmless.
+    this.#after(this.#retryMs(), () => this.#ask(tries + 1));
+  }
+
+  #checkFailed(error: unknown): void {
+    this.#asking = false;
+    if (this.#settle === undefined) return;
+    this.#noteReason(error instanceof Error ? error.message : String(error));
+    const leftMs = this.#lease === undefined ? 0 : deadlineMs(this.#lease) - this.#connection.clock.monotonicMs();
+    if (leftMs > 0) this.#after(Math.min(this.#retryMs(), leftMs), () => this.check());
+    else this.abandon(new EngineUnavailableError("the engine has not answered while waiting", { cause: error }));
+  }
+
+  #answered(answer: Answer, sentAt: Instant): void {
+    this.#asking = false;
+    this.#backoff = undefined;
+    // The answer to a keep-alive that was under way when a wake-up granted the request: the grant looks for itself.
+    if (answer.state === "gone") this.#grant?.check();
+    if (answer.state !== "held") this.#noteReason(undefined);
+    if (this.#obstacle !== undefined && "holder" in answer) this.#obstacle.holder = answer.holder;
+    if (this.#settle === undefined) return;
+    if (answer.state === "busy") this.#finish("busy");
+    else if (answer.state === "gone") this.#lapse();
+    else {
+      const now = this.#now();
+      this.#learnLease(answer, sentAt, now);
+      if (answer.state === "held") this.#held(answer.token, now);
+      else this.#waitOn(answer.recheckMs);
+    }
+  }
+
+  /** What a time-out will say. */
+  #noteReason(reason: string | undefined): void {
+    if (this.#obstacle !== undefined) this.#obstacle.reason = reason;
+  }
+
+  #learnLease({ from, ttlMs }: AnsweredLease, sentAt: Instant, now: Instant): void {
+    const lease = { from: from ?? sentAt, ttlMs };
+    // A store that says when the lease began runs in this process: no copy of a command is on its way to it.
+    if (from === undefined && this.#remainingMs(now) + this.#graceMs <= 0) this.#unbroken = false;
+    this.#lease = laterLease(this.#lease ?? lease, lease);
+    this.#answeredOnce = true;
+  }
+
+  /** The store says that the request is held. It is handed on, but never with a lease that is nearly over. */
+  #held(token: bigint, now: Instant): void {
+    const leftMs = this.#remainingMs(now);
+    if (leftMs >= this.request.pendingTtlMs / 3 || (this.#slowAnswers > 0 && leftMs > 0)) {
+      this.#end(token);
+    } else if (this.#slowAnswers === SLOW_ANSWERS) {
+      this.abandon(new EngineUnavailableError(`the engine answers too slowly for a ttlMs of ${this.request.ttlMs}`));
+    } else {
+      this.#slowAnswers++;
+      this.check();
+    }
+  }
+
+  #waitOn(recheckMs: number | null): void {
+    const wokenWith = this.#wokenWith;
+    this.#wokenWith = undefined;
+    const { clock } = this.#connection;
+    const keepAliveMs = this.#lease === undefined ? 0 : renewalDueMs(this.#lease) - clock.monotonicMs();
+    this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
+    if (wokenWith !== undefined) this.granted(wokenWith);
+    else if (this.#checkAgain) {
+      this.#checkAgain = false;
+      this.check();
+    }
+  }
+
+  /** What is left of the lease for a holder that wants its grace. */
+  #remainingMs(now: Instant): number {
+    return this.#lease === undefined ? 0 : remainingMs(this.#lease, now) - this.#graceMs;
+  }
+
+  #now(): Instant {
+    return instant(this.#connection.clock);
+  }
+
+  #end(token: bigint): void {
+    if (this.#lease === undefined) return;
+    this.#grant = new LeaseGrant(this.#connection, this.request, token, this.#lease);
+    if (this.#checkAgain) this.#grant.check();
+    this.#finish(this.#grant);
+  }
+
+  /**
+   * It has left the queue before it was handed on. It is withdrawn all the same: SQLite keeps a request beyond its lease
+   * while the command of this process runs, and the next request of this process would wait behind it.
+   */
+  #lapse(): void {
+    const settle = this.#settle;
+    this.#withdraw();
+    settle?.("lapsed");
+  }
+
+  #withdraw(): void {
+    const { clock, releases, store } = this.#connection;
+    const { name, requestId, ttlMs } = this.request;
+    const added = this.#added;
+    this.#finish(undefined);
+    // Behind the command that adds the request, so as not to overtake it.
+    void releases.release(() => added.then(() => store.withdraw(name, requestId)), clock.monotonicMs() + ttlMs);
+  }
+
+  #finish(outcome: Outcome | undefined): void {
+    const settle = this.#settle;
+    this.#alarm?.cancel();
+    this.#settle = undefined;
+    this.#fail = undefined;
+    if (outcome === undefined || outcome === "busy") this.#connection.requests.delete(this.request.requestId);
+    if (outcome !== undefined) settle?.(outcome);
+  }
+
+  /** One alarm at a time: what comes next. */
+  #after(delayMs: number, run: () => void): void {
+    const { alarms, clock } = this.#connection;
+    this.#alarm?.cancel();
+    this.#alarm = alarms.set(clock.monotonicMs() + delayMs, run);
+  }
+
+  /** How long to wait before the next try; grows until an answer comes. */
+  #retryMs(): number {
+    const longestMs = Math.max(FIRST_RETRY_MS, this.request.pendingTtlMs / 6);
+    this.#backoff ??= new Backoff(this.#connection.clock, FIRST_RETRY_MS, longestMs);
+    return this.#backoff.next();
+  }
+}

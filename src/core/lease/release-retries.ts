@@ -1,0 +1,62 @@
+/** Releases and withdrawals: sent again until the store has confirmed them or the lease has run out. */
+import type { Alarms } from "../../runtime/alarms.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import type { Clock } from "../../runtime/clock.ts";
+
+const FIRST_RETRY_MS = 20;
+const LONGEST_RETRY_MS = 1_000;
+
+export class ReleaseRetries {
+  readonly #clock: Clock;
+  readonly #alarms: Alarms;
+  /** The releases under way, with what gives each of them up. */
+  readonly #underWay = new Map<Promise<void>, () => void>();
+  #closed = false;
+
+  constructor(clock: Clock, alarms: Alarms) {
+    this.#clock = clock;
+    this.#alarms = alarms;
+  }
+
+  /**
+   * Calls `send` until it resolves. Resolves then, or at `untilMs` (monotonic), when the lease has ended by itself, or when
+   * the engine closes. Never rejects.
+   */
+  release(send: () => Promise<void>, untilMs: number): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    let settled = false;
+    let backoff: Backoff | undefined;
+    const settle = (): void => {
+      if (settled) return;
+      settled = true;
+      lapse.cancel();
+      this.#underWay.delete(promise);
+      resolve();
+    };
+    const failed = (): void => {
+      if (this.#closed) settle();
+      if (settled) return;
+      backoff ??= new Backoff(this.#clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
+      this.#alarms.set(this.#clock.monotonicMs() + backoff.next(), () => settled || attempt());
+    };
+    const attempt = (): void => void send().then(settle, failed);
+    // First of all: a store may be at work while we do the rest.
+    attempt();
+    const lapse = this.#alarms.set(untilMs, settle);
+    this.#underWay.set(promise, settle);
+    return promise;
+  }
+
+  /** Resolves when nothing is under way, at the latest after `patienceMs`; what is left is then given up. */
+  async finish(patienceMs: number): Promise<void> {
+    await new Promise<void>((resolve) => {
+      const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);
+      void Promise.all(this.#underWay.keys()).then(() => {
+        alarm.cancel();
+        resolve();
+      });
+    });
+    this.#closed = true;
+    for (const giveUp of this.#underWay.values()) giveUp();
+  }
+}

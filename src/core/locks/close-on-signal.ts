@@ -1,0 +1,95 @@
+/**
+ * Closes lock managers at SIGTERM and SIGINT. Afterwards the signal ends the process, as it would have without us, unless the
+ * program listens to it as well: then the program decides. See docs/decisions/0052-closing-on-a-signal.md.
+ */
+import { constants } from "node:os";
+import { systemClock } from "../../runtime/clock.ts";
+import type { CloseOptions } from "./options.ts";
+
+interface Closable {
+  close(options?: CloseOptions): Promise<void>;
+}
+
+/** Marks the listener of every copy of this module: a program may have loaded several. */
+const OURS = Symbol.for("holdfast.closeOnSignal");
+/** Ctrl-C under `npm start` comes twice: from the terminal, and passed on by npm. */
+const SAME_SIGNAL_MS = 500;
+
+const managers = new Map<Closable, CloseOptions>();
+/** While the managers close: since when (monotonic), and the signal that is to end the process then, if one is. */
+let closing: { readonly sinceMs: number; endsWith: NodeJS.Signals | undefined } | undefined;
+
+/** From now on the signals close `manager`, with these options. */
+export function closeOnSignal(manager: Closable, options: CloseOptions): void {
+  if (managers.size === 0) {
+    // First of all listeners: those that were added with `once` can still be counted then.
+    process.prependListener("SIGTERM", onSignal);
+    process.prependListener("SIGINT", onSignal);
+  }
+  managers.set(manager, options);
+}
+
+/** `manager` has closed. Behind the last one no listener stays. */
+export function closedForSignals(manager: Closable): void {
+  if (managers.delete(manager) && managers.size === 0) stopListening();
+}
+
+const onSignal = Object.assign(
+  (signal: NodeJS.Signals): void => {
+    const nowMs = systemClock.monotonicMs();
+    const endsWith = isHandledByOthers(signal) ? undefined : signal;
+    if (closing === undefined) {
+      closing = { sinceMs: nowMs, endsWith };
+      const all = [...managers].map(([manager, options]) => manager.close(options));
+      void Promise.allSettled(all).then(allClosed);
+      return;
+    }
+    // Who listened before may have stopped since, to let the signal through. Or listens to the first signal alone.
+    closing.endsWith ??= endsWith;
+    if (nowMs - closing.sinceMs < SAME_SIGNAL_MS) return;
+    for (const manager of managers.keys()) void manager.close();
+  },
+  { [OURS]: true },
+);
+
+function stopListening(): void {
+  process.off("SIGTERM", onSignal);
+  process.off("SIGINT", onSignal);
+}
+
+function allClosed(): void {
+  const signal = closing?.endsWith;
+  closing = undefined;
+  if (signal === undefined) return;
+  stopListening();
+  // Another copy of this module is not ready yet, and does the rest.
+  if (process.listeners(signal).some(isOurs)) return;
+  // The first process of a container ignores a signal that it sends to itself.
+  if (process.pid === 1) process.exit(128 + constants.signals[signal]);
+  process.kill(process.pid, signal);
+}
+
+function isOurs(listener: object): boolean {
+  return OURS in listener;
+}
+
+/** Whether the program, or a library that it uses, decides what the signal does. */
+function isHandledByOthers(signal: NodeJS.Signals): boolean {
+  const others = process.listeners(signal).filter((listener) => !isOurs(listener));
+  return others.length > waitingForOthers();
+}
+
+/**
+ * How many listeners belong to the package signal-exit, which many others load. It ends the process, but leaves that to others
+ * as long as somebody else listens: each of us would wait for the other.
+ */
+function waitingForOthers(): number {
+  const emitters: unknown[] = [
+    Reflect.get(process, "__signal_exit_emitter__"),
+    Reflect.get(globalThis, Symbol.for("signal-exit emitter")),
+  ];
+  return emitters.reduce<number>((sum, emitter) => {
+    const count: unknown = typeof emitter === "object" && emitter !== null ? Reflect.get(emitter, "count") : 0;
+    return sum + (typeof count === "number" ? count : 0);
+  }, 0);
+}

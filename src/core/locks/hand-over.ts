@@ -1,0 +1,41 @@
+/** The text with which a lock passes from one process to another. */
+import { ConfigError } from "../../runtime/errors.ts";
+import type { LockMode } from "../contract/queue.ts";
+import { checkName } from "./options.ts";
+
+/** What the next holder has to know. Nothing of it is secret: whoever can reach the engine can also evict its holders. */
+export interface HandedOver {
+  readonly name: string;
+  readonly mode: LockMode;
+  /** How many may be held at once; see `Wish.limit`. */
+  readonly limit: number;
+  /** Of the holder that has handed it over. */
+  readonly token: bigint;
+}
+
+export function textOf({ name, mode, limit, token }: HandedOver): string {
+  return JSON.stringify({ lock: name, mode, limit: limit === Infinity ? null : limit, token: String(token) });
+}
+
+/** Throws `TypeError` or `ConfigError`. */
+export function readHandedOver(text: unknown): HandedOver {
+  if (typeof text !== "string") throw new TypeError("takeOver needs the text that handOver() returned");
+  const { lock, mode, limit, token } = parsed(text);
+  const isRight =
+    typeof lock === "string" &&
+    (mode === "exclusive" || mode === "shared") &&
+    (limit === null || Number.isInteger(limit)) &&
+    typeof token === "string" &&
+    /^\d{1,19}$/.test(token);
+  if (!isRight) throw new ConfigError("this text is not what handOver() returned");
+  checkName(lock);
+  return { name: lock, mode, limit: limit === null ? Infinity : Number(limit), token: BigInt(token) };
+}
+
+function parsed(text: string): Partial<Record<string, unknown>> {
+  try {
+    return { ...(JSON.parse(text) as object | null) };
+  } catch {
+    return {};
+  }
+}

@@ -1,0 +1,308 @@
+/** The locks of one connection: requests go in, held locks come out. */
+import type { Engine, Traits } from "../contract/engine.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
+import { type Election, QueueElection } from "./election.ts";
+import { readHandedOver } from "./hand-over.ts";
+import type { HeldLock } from "./held-lock.ts";
+import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
+import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
+import { checkFilter, type LockInfo, queryEngine, type QueryFilter, type QueryResult } from "./query.ts";
+import { readWriteLock, type ReadWriteLock } from "./read-write-lock.ts";
+import { Requests } from "./requests.ts";
+import { type Semaphore, semaphore, type SemaphoreOptions } from "./semaphore.ts";
+import {
+  type AcquireOptions,
+  callbackOf,
+  checkFinish,
+  checkGrace,
+  checkLease,
+  checkName,
+  checkObject,
+  type CloseOptions,
+  describe,
+  forAttempt,
+  forWait,
+  LEASE_OPTIONS,
+  type LeaseOptions,
+  type RequestOptions,
+  type TryOptions,
+} from "./options.ts";
+
+export interface LockManager extends AsyncDisposable {
+  /** What the engine behind it promises. */
+  readonly traits: Traits;
+  /**
+   * Runs `callback` while holding `name`; resolves to what it returns, after the release. The Web Locks shape.
+   * Errors: those of `acquire`; `LockLostError` when the lock was lost before the callback ended (the callback's own
+   * error is then its cause); otherwise the callback's own. Cost: one round trip to lock, one to unlock.
+   * @example
+   * const total = await locks.request("invoice:42", { waitMs: 5_000 }, async (lock) => {
+   *   lock.signal.throwIfAborted(); // hand the signal to whatever takes long
+   *   return 42;
+   * });
+   */
+  request<T>(name: string, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
+  request<T>(
+    name: string,
+    options: RequestOptions & { ifAvailable?: false | undefined },
+    callback: (lock: HeldLock) => T,
+  ): Promise<Awaited<T>>;
+  request<T>(name: string, options: RequestOptions, callback: (lock: HeldLock | null) => T): Promise<Awaited<T>>;
+  /**
+   * Waits for `name` and holds it until released. Prefer `request`, or `await using`.
+   * Errors: `LockTimeoutError` (waitMs), the signal's reason, `EngineUnavailableError`, `ClosedError`, `ConfigError` (a wrong
+   * name or option), `NotSupportedError` (the engine lacks the feature, see `traits`).
+   * Cost: one round trip when free; while waiting, a keep-alive every third of the pending lease.
+   * @example
+   * const lock = await locks.acquire("invoice:42");
+   * try {
+   *   lock.assertHeld(); // before each write
+   * } finally {
+   *   await lock.release();
+   * }
+   */
+  acquire(name: string, options?: AcquireOptions): Promise<HeldLock>;
+  /**
+   * Holds `name` if it is free now, else resolves to null and leaves nothing behind. Cost: one round trip.
+   * @example
+   * const lock = await locks.tryAcquire("invoice:42");
+   * if (lock === null) console.log("somebody else is at work");
+   * else await lock.release();
+   */
+  tryAcquire(name: string, options?: TryOptions): Promise<HeldLock | null>;
+  /**
+   * Goes on with a lock that another process has handed over (`lock.handOver()` returned `text`). The token is a new, higher one.
+   * Null when somebody has taken it over already, or its time has run out: then others may have held it, so begin anew with
+   * `acquire`. Errors: as `tryAcquire`. Cost: one round trip.
+   * @example
+   * const text = await locks.request("video:7", (lock) => lock.handOver({ ttlMs: 600_000 }));
+   * // … in the worker:
+   * const lock = await locks.takeOver(text);
+   * await lock?.release();
+   */
+  takeOver(text: string, options?: LeaseOptions): Promise<HeldLock | null>;
+  /**
+   * Waits for all of `names` and holds them until released: all or none, with one time-out and one signal for all. They are
+   * taken one after the other in the order of their bytes; while it waits for one it holds those before it.
+   * Errors: as `acquire`; `LockLostError` when one is lost before the last is there. Cost: one round trip per name.
+   * @example
+   * const accounts = await locks.acquireAll(["account:9", "account:7"]);
+   * console.log(accounts.tokens.get("account:7"));
+   * await accounts.release();
+   */
+  acquireAll(names: readonly string[], options?: AcquireOptions): Promise<LockSet>;
+  /**
+   * One exclusive lock by name, with defaults for its requests; `reentrant` for the scoped form. No I/O.
+   * @example
+   * const ledger = locks.mutex("ledger", { waitMs: 10_000 });
+   * await ledger.request(async () => "alone");
+   */
+  mutex(name: string, defaults?: MutexOptions): Mutex;
+  /**
+   * Many readers or one writer, in order, so that neither starves. Throws `NotSupportedError` where `traits.shared` is
+   * false.
+   * @example
+   * const { read, write } = locks.readWriteLock("catalogue");
+   * await Promise.all([read.request(async () => "beside"), read.request(async () => "each other")]);
+   * await write.request(async () => "alone");
+   */
+  readWriteLock(name: string, defaults?: RecipeOptions): ReadWriteLock;
+  /**
+   * At most `permits` holders at once. Throws `NotSupportedError` where `traits.limits` is false.
+   * @example
+   * const encoders = locks.semaphore("encoders", { permits: 3 });
+   * await encoders.request(async () => "one of three");
+   */
+  semaphore(name: string, options: SemaphoreOptions): Semaphore;
+  /**
+   * One leader among all that stand for it.
+   * @example
+   * const stop = new AbortController();
+   * await locks.election("scheduler").lead(
+   *   async (term) => {
+   *     while (!term.signal.aborted) stop.abort(); // one round of work
+   *   },
+   *   { signal: stop.signal },
+   * );
+   */
+  election(name: string, defaults?: LeaseOptions): Election;
+  /**
+   * Who holds and who waits, name by name; the pending requests of a name in the order of its queue. A snapshot for people
+   * and dashboards, not to decide by.
+   * `prefix` filters names, `limit` bounds the answer (default 10,000 entries).
+   * @example
+   * const { held, pending } = await locks.query({ prefix: "invoice:" });
+   * for (const { name, label } of held) console.log(name, "is held by", label);
+   */
+  query(filter?: QueryFilter): Promise<QueryResult>;
+  /**
+   * Ends the request that holds `name` with `token`, by hand: its holder's signal aborts at its next renewal at the
+   * latest. Resolves to false when nobody holds it with that token. The next request is granted at once, while the evicted
+   * holder may still be at work: fencing tokens protect then. With `graceMs` it is granted when the evicted holder has
+   * released the lock or that time is over.
+   * @example
+   * const [holder] = (await locks.query({ name: "invoice:42" })).held;
+   * if (holder?.token) await locks.evict("invoice:42", holder.token, { graceMs: 5_000 });
+   */
+  evict(name: string, token: bigint, options?: EvictOptions): Promise<boolean>;
+  /**
+   * Withdraws what is pending (it rejects with `ClosedError`), releases what is held, then lets go of the engine. With
+   * `finishMs` what is held may finish first: callbacks of `request` and handles have that long to end, and the callbacks
+   * may still ask for other locks. Resolves as soon as nothing is held. Called again meanwhile, the shorter time counts.
+   * Never takes more than a few seconds longer, whatever the server does.
+   */
+  close(options?: CloseOptions): Promise<void>;
+  /**
+   * Closes, with these options, when the process is told to end by SIGTERM or SIGINT; a second signal ends the time to finish.
+   * Then the signal ends the process as usual. When the program listens to the signal itself, this only closes, and the
+   * program has to end. Call it once, right after `connect`; nothing of it stays after `close`.
+   * @example
+   * locks.closeOnSignal({ finishMs: 20_000 });
+   */
+  closeOnSignal(options?: CloseOptions): void;
+}
+
+export interface EvictOptions {
+  /**
+   * How long the name stays taken while the evicted holder stops, in ms. Default 0; at most 86,400,000. Evicting it once more frees the
+   * name at once. A holder that releases before it has learned of the eviction does not end this time. On MySQL it learns of it only by
+   * its next renewal: leave more than a third of its `ttlMs`.
+   * Without effect where `traits.minHold` is false.
+   */
+  graceMs?: number | undefined;
+}
+
+export type { LockInfo };
+
+/** The largest integer that databases keep. */
+const HIGHEST_TOKEN = 2n ** 63n - 1n;
+
+class EngineLockManager implements LockManager {
+  readonly #requests: Requests;
+  #closing: Promise<void> | undefined;
+
+  constructor(engine: Engine, defaults: LeaseOptions) {
+    this.#requests = new Requests(engine, defaults);
+  }
+
+  get traits(): Traits {
+    return this.#requests.engine.traits;
+  }
+
+  request<T>(name: string, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
+  request<T>(name: string, options: RequestOptions, callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
+  async request<T>(
+    name: string,
+    second: RequestOptions | null | undefined | ((lock: HeldLock) => T),
+    third?: (lock: HeldLock) => T,
+  ): Promise<Awaited<T>> {
+    const { options, run } = callbackOf(second, third);
+    return await this.#requests.scoped(name, this.#requests.check(name, options), run);
+  }
+
+  async acquire(name: string, options: AcquireOptions = {}): Promise<HeldLock> {
+    return await this.#requests.handle(name, this.#requests.check(name, forWait(options)));
+  }
+
+  async tryAcquire(name: string, options: TryOptions = {}): Promise<HeldLock | null> {
+    return await this.#requests.handleIfFree(name, this.#requests.check(name, forAttempt(options)));
+  }
+
+  async takeOver(text: string, options: LeaseOptions = {}): Promise<HeldLock | null> {
+    const handedOver = readHandedOver(text);
+    const { name, mode, limit } = handedOver;
+    const wanted = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
+    return await this.#requests.takeOver(handedOver, wanted);
+  }
+
+  async acquireAll(names: readonly string[], options: AcquireOptions = {}): Promise<LockSet> {
+    const ordered = inByteOrder(names);
+    return await acquireSet(this.#requests, ordered, this.#requests.check(ordered[0] ?? "", forWait(options)));
+  }
+
+  mutex(name: string, options: MutexOptions = {}): Mutex {
+    const { reentrant = false, ...defaults } = options ?? {};
+    return new RecipeLock(this.#requests, name, { mode: "exclusive", limit: 1, reentrant }, defaults);
+  }
+
+  readWriteLock(name: string, defaults: RecipeOptions = {}): ReadWriteLock {
+    return readWriteLock(this.#requests, name, defaults);
+  }
+
+  semaphore(name: string, options: SemaphoreOptions): Semaphore {
+    return semaphore(this.#requests, name, options);
+  }
+
+  election(name: string, defaults: LeaseOptions = {}): Election {
+    return new QueueElection(this.#requests, name, defaults);
+  }
+
+  async query(filter: QueryFilter = {}): Promise<QueryResult> {
+    checkFilter(filter);
+    this.#requests.checkOpen();
+    return await this.#requests.keeper.during(queryEngine(this.#requests.engine, filter));
+  }
+
+  async evict(name: string, token: bigint, options: EvictOptions = {}): Promise<boolean> {
+    checkName(name);
+    const graceMs = checkGrace(options);
+    if (typeof token !== "bigint") throw new TypeError("a token is a bigint");
+    this.#requests.checkOpen();
+    // No engine gives such a token, and not every one can be asked about it.
+    if (token < 1n || token > HIGHEST_TOKEN) return false;
+    return await this.#requests.keeper.during(this.#requests.engine.evict(name, token, graceMs));
+  }
+
+  async close(options: CloseOptions = {}): Promise<void> {
+    const finishMs = checkFinish(options);
+    const { keeper } = this.#requests;
+    this.#closing ??= keeper.during(this.#close(finishMs));
+    void keeper.finish(finishMs);
+    await this.#closing;
+  }
+
+  closeOnSignal(options: CloseOptions = {}): void {
+    checkFinish(options);
+    this.#requests.checkOpen();
+    closeOnSignal(this, { ...options });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  async #close(finishMs: number): Promise<void> {
+    const { engine, keeper } = this.#requests;
+    if (finishMs > 0) {
+      this.#requests.close();
+      await keeper.finish(finishMs);
+    }
+    // Grants that come meanwhile are given back.
+    this.#requests.shut();
+    keeper.endAll(finishMs > 0 ? "closing" : "closed");
+    // The engine waits for these releases.
+    try {
+      await engine.close();
+    } finally {
+      keeper.close();
+      closedForSignals(this);
+    }
+  }
+}
+
+/** Opens `engine` and puts a lock manager on it. The manager owns the engine from then on. */
+export async function openLockManager(engine: Engine, defaults: LeaseOptions = {}): Promise<LockManager> {
+  if (typeof engine?.request !== "function") {
+    throw new ConfigError(`connect takes a URL or an engine, not ${describe(engine)}`);
+  }
+  checkObject(defaults, LEASE_OPTIONS);
+  await engine.open();
+  try {
+    checkLease({}, defaults, engine.traits);
+  } catch (error) {
+    await engine.close();
+    throw error;
+  }
+  return new EngineLockManager(engine, { ...defaults });
+}

@@ -1,0 +1,274 @@
+/** Options, and the checks that every call makes before anything else happens. Units stand in the names. */
+import { ConfigError, NotSupportedError } from "../../runtime/errors.ts";
+import type { Obstacle, Traits } from "../contract/engine.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { nameProblem } from "../contract/name.ts";
+import type { LockMode } from "../contract/queue.ts";
+import type { HeldLock } from "./held-lock.ts";
+import { checkLabel } from "./label.ts";
+
+export interface LeaseOptions {
+  /**
+   * The lease, in ms: how long the lock outlives a crashed holder. Renewed every third of it while held.
+   * Default 30,000; 100 to 86,400,000; fractions are rounded up. Sets nothing on session engines (`traits.lease`).
+   */
+  ttlMs?: number | undefined;
+  /**
+   * The name stays taken for this long after the grant, even after release, exit or crash, in ms. Default 0; at most
+   * 86,400,000. `NotSupportedError` where `traits.minHold` is false.
+   */
+  minHoldMs?: number | undefined;
+  /** The lock is lost (reason "max-hold") and released when held for so long, in ms. More than `graceMs`. Default: no limit. */
+  maxHoldMs?: number | undefined;
+  /** `signal` aborts this long before the deadline, to leave time to stop, in ms. Default 0; at most half of `ttlMs`. */
+  graceMs?: number | undefined;
+  /**
+   * Who this is, for people: shown by `query()`, by `holdfast ls` and to those for whom the lock is busy. At most 100
+   * characters. Default: the environment variable HOLDFAST_LABEL, else host and pid.
+   */
+  label?: string | undefined;
+}
+
+export interface TryOptions extends LeaseOptions {
+  /** "exclusive" (the default) or "shared". */
+  mode?: LockMode | undefined;
+}
+
+export interface AcquireOptions extends TryOptions {
+  /** Give up with `LockTimeoutError` after so many ms. Default: wait for ever. 0: one attempt. */
+  waitMs?: number | undefined;
+  /** Withdraws the request while it is pending; ignored once granted. */
+  signal?: AbortSignal | undefined;
+}
+
+export interface RequestOptions extends AcquireOptions {
+  /** Call back with null at once when the lock is not free. */
+  ifAvailable?: boolean | undefined;
+  /** End all holders and go to the front. They may still be at work when the callback begins: fencing tokens protect then. */
+  steal?: boolean | undefined;
+}
+
+export interface CloseOptions {
+  /**
+   * For how long held locks and running callbacks may finish, in ms. Default 0; at most 86,400,000. Their signals abort (reason
+   * "closing") when a tenth of it is left, or the lock's own `graceMs` if that is more; those of elections' terms at once.
+   */
+  finishMs?: number | undefined;
+}
+
+export interface RenewOptions {
+  /**
+   * The length of the lease from now on, in ms: 100 to 86,400,000, at least twice the lock's `graceMs`. A shorter lease counts for
+   * the holder at once; if the holder crashes, the lock stays taken until the longer one ends. Default: as it is.
+   */
+  ttlMs?: number | undefined;
+}
+
+/** Options after the checks, with defaults filled in. */
+export interface Wanted {
+  readonly mode: LockMode;
+  /** How many may be held at once: 1, a semaphore's permits, `Infinity` for readers. */
+  readonly limit: number;
+  readonly ttlMs: number;
+  readonly minHoldMs: number;
+  readonly maxHoldMs: number;
+  readonly graceMs: number;
+  readonly waitMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly ifAvailable: boolean;
+  readonly steal: boolean;
+  readonly label: string | undefined;
+  readonly isElection: boolean;
+  /** Filled by the engine while the request waits; undefined when it waits for ever. */
+  readonly obstacle: Obstacle | undefined;
+  /** Published with the request; elections only. */
+  readonly value: string | undefined;
+}
+
+export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label"];
+const TRY_OPTIONS: readonly string[] = [...LEASE_OPTIONS, "mode"];
+export const ACQUIRE_OPTIONS: readonly string[] = [...TRY_OPTIONS, "waitMs", "signal"];
+const REQUEST_OPTIONS: readonly string[] = [...ACQUIRE_OPTIONS, "ifAvailable", "steal"];
+
+const DEFAULT_TTL_MS = 30_000;
+const SHORTEST_TTL_MS = 100;
+const LONGEST_TTL_MS = 86_400_000;
+
+/** Checks `name`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
+export function checkName(name: unknown): asserts name is string {
+  if (Array.isArray(name)) throw new TypeError("a lock name must be a string; acquireAll takes an array of names");
+  if (typeof name !== "string") throw new TypeError(`a lock name must be a string, not ${describe(name)}`);
+  if (name.startsWith("-")) throw new NotSupportedError("a lock name must not start with '-'");
+  const problem = nameProblem(name);
+  if (problem !== undefined) throw new ConfigError(problem);
+}
+
+/** Checks options against each other and against `traits`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
+export function checkOptions(given: RequestOptions, defaults: LeaseOptions, traits: Traits): Wanted {
+  const { signal } = given;
+  const mode: unknown = given.mode === undefined ? "exclusive" : given.mode;
+  if (mode !== "exclusive" && mode !== "shared") {
+    throw new TypeError(`mode must be "exclusive" or "shared", not ${describe(mode)}`);
+  }
+  if (signal !== undefined && !(signal instanceof AbortSignal)) {
+    throw new TypeError(`signal must be an AbortSignal, not ${describe(signal)}`);
+  }
+  const ifAvailable = flag("ifAvailable", given.ifAvailable);
+  const steal = flag("steal", given.steal);
+  checkCombination(given, mode, ifAvailable, steal);
+  if (steal && !traits.steal)
+    throw new NotSupportedError(`the ${traits.engine} engine does not support steal; evict() ends a holder by hand`);
+  if (mode === "shared" && !traits.shared) {
+    throw new NotSupportedError(`the ${traits.engine} engine, as configured, supports exclusive locks only`);
+  }
+  const limit = mode === "exclusive" ? 1 : Infinity;
+  const waitMs = wait(given.waitMs);
+  const lease = checkLease(given, defaults, traits);
+  const obstacle = waitMs === Infinity ? undefined : {};
+  return { mode, limit, signal, ifAvailable, steal, waitMs, isElection: false, obstacle, value: undefined, ...lease };
+}
+
+function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
+  if (steal && ifAvailable) throw new NotSupportedError("steal and ifAvailable exclude each other");
+  if (steal && mode === "shared") throw new NotSupportedError("steal is for exclusive locks only");
+  if (!steal && !ifAvailable) return;
+  const option = steal ? "steal" : "ifAvailable";
+  if (given.signal !== undefined) throw new NotSupportedError(`signal and ${option} exclude each other`);
+  if (given.waitMs !== undefined) throw new NotSupportedError(`waitMs and ${option} exclude each other`);
+}
+
+/** Null stands for no options, as in Web Locks. Throws `TypeError` or `ConfigError`. */
+export function checkObject(options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object") throw new TypeError(`options must be an object, not ${describe(options)}`);
+  checkKnown(options, known);
+}
+
+/** The options of the handle form that waits. */
+export function forWait(options: AcquireOptions | null): AcquireOptions {
+  checkObject(options, ACQUIRE_OPTIONS);
+  return options ?? {};
+}
+
+/** The options of the handle form that does not wait. */
+export function forAttempt(options: TryOptions | null): RequestOptions {
+  checkObject(options, TRY_OPTIONS);
+  return { ...options, ifAvailable: true };
+}
+
+/** `given`, with `defaults` where it says nothing. */
+export function filled<Options extends object>(defaults: Options, given: Options): Options {
+  const entries = Object.entries(given).filter(([, value]) => value !== undefined);
+  return { ...defaults, ...Object.fromEntries(entries) };
+}
+
+/** The two forms of `request`: with and without options. */
+export function callbackOf<T>(
+  first: RequestOptions | null | undefined | ((lock: HeldLock) => T),
+  second: ((lock: HeldLock) => T) | ((lock: HeldLock | null) => T) | undefined,
+): { readonly options: RequestOptions; readonly run: (lock: HeldLock | null) => T } {
+  const callback: unknown = typeof first === "function" ? first : second;
+  if (typeof callback !== "function") throw new TypeError("request needs a callback");
+  if (typeof first === "function" && second !== undefined) throw new TypeError("the options stand before the callback");
+  const options = typeof first === "function" ? {} : (first ?? {});
+  checkObject(options, REQUEST_OPTIONS);
+  return { options, run: callback as (lock: HeldLock | null) => T };
+}
+
+/** Returns the new length of the lease, if it is to change. Throws `TypeError`, `ConfigError` or `NotSupportedError`. */
+export function checkRenewal(options: RenewOptions, graceMs: number, hasLease: boolean): number | undefined {
+  checkObject(options, ["ttlMs"]);
+  if (options?.ttlMs === undefined) return undefined;
+  const ttlMs = Math.ceil(between("ttlMs", options.ttlMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
+  checkGraceOf(ttlMs, graceMs);
+  if (!hasLease)
+    throw new NotSupportedError("ttlMs cannot be changed: the lease is that of the session with the server");
+  return ttlMs;
+}
+
+/** Throws `NotSupportedError`. */
+export function checkHandOver(traits: Traits): void {
+  if (traits.handOver) return;
+  throw new NotSupportedError(`the ${traits.engine} engine cannot hand a lock over to another process`);
+}
+
+/** For how long a lock that is handed over stays taken. Throws `TypeError` or `ConfigError`. */
+export function checkTransit(options: RenewOptions, usualMs: number): number {
+  checkObject(options, ["ttlMs"]);
+  return Math.ceil(between("ttlMs", options?.ttlMs ?? usualMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
+}
+
+function checkGraceOf(ttlMs: number, graceMs: number): void {
+  if (graceMs <= ttlMs / 2) return;
+  throw new ConfigError(
+    `graceMs (${graceMs}) must be at most half of ttlMs (${ttlMs}): the other half is for renewing`,
+  );
+}
+
+type Leasing = Pick<Wanted, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs" | "label">;
+
+/** Checks lease options alone; `connect` does so with its defaults. */
+export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: Traits): Leasing {
+  // Whole milliseconds: 1000 / 3 is a reasonable ttlMs, but not every server takes fractions.
+  const ttlMs = Math.ceil(
+    between("ttlMs", firstGiven(given.ttlMs, defaults.ttlMs, DEFAULT_TTL_MS), SHORTEST_TTL_MS, LONGEST_TTL_MS),
+  );
+  const minHoldMs = Math.ceil(
+    between("minHoldMs", firstGiven(given.minHoldMs, defaults.minHoldMs, 0), 0, LONGEST_TTL_MS),
+  );
+  const graceMs = Math.floor(between("graceMs", firstGiven(given.graceMs, defaults.graceMs, 0), 0, LONGEST_TTL_MS));
+  const maxHoldMs = between("maxHoldMs", firstGiven(given.maxHoldMs, defaults.maxHoldMs, Infinity), 1, Infinity);
+  if (maxHoldMs <= graceMs) {
+    throw new ConfigError(
+      `maxHoldMs (${maxHoldMs}) must be more than graceMs (${graceMs}): the signal would abort at once`,
+    );
+  }
+  checkGraceOf(ttlMs, graceMs);
+  if (minHoldMs > 0 && !traits.minHold) {
+    throw new NotSupportedError(`the ${traits.engine} engine does not support minHoldMs`);
+  }
+  return { ttlMs, minHoldMs, maxHoldMs, graceMs, label: checkLabel(given.label ?? defaults.label) };
+}
+
+/** For `evict`. Throws `TypeError` or `ConfigError`. */
+export function checkGrace(options: { readonly graceMs?: number | undefined }): number {
+  checkObject(options, ["graceMs"]);
+  return Math.ceil(between("graceMs", options?.graceMs ?? 0, 0, LONGEST_TTL_MS));
+}
+
+/** For `close`. Throws `TypeError` or `ConfigError`. */
+export function checkFinish(options: CloseOptions): number {
+  checkObject(options, ["finishMs"]);
+  const { finishMs = 0 } = options ?? {};
+  return between("finishMs", finishMs, 0, LONGEST_TTL_MS);
+}
+
+function wait(waitMs: number | undefined): number {
+  return waitMs === undefined ? Infinity : between("waitMs", waitMs, 0, Infinity);
+}
+
+function flag(option: string, value: unknown): boolean {
+  if (value !== undefined && typeof value !== "boolean") {
+    throw new TypeError(`${option} must be true or false, not ${describe(value)}`);
+  }
+  return value ?? false;
+}
+
+/** Not `??`: null is no number, and refused. */
+function firstGiven(given: number | undefined, usual: number | undefined, otherwise: number): number {
+  if (given !== undefined) return given;
+  return usual === undefined ? otherwise : usual;
+}
+
+function between(option: string, value: unknown, least: number, most: number): number {
+  if (typeof value !== "number") {
+    throw new TypeError(`${option} must be a number of milliseconds, not ${describe(value)}`);
+  }
+  if (!(value >= least && value <= most)) {
+    throw new ConfigError(`${option} must be from ${least} to ${most} milliseconds, not ${value}`);
+  }
+  return value;
+}
+
+export function describe(value: unknown): string {
+  return typeof value === "string" ? JSON.stringify(value.slice(0, 40)) : String(value);
+}
