@@ -4,7 +4,7 @@ import { nameProblem } from "../core/contract/name.ts";
 import { type CommandSpec, type OptionSpec, optionsOf } from "./commands.ts";
 import { parseDuration } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "../config/nearest.ts";
 import { redactUrl } from "./secrets.ts";
 import { shellLine } from "./shell-words.ts";
 

@@ -4,7 +4,7 @@ import { nodeProblem } from "../runtime/node-version.ts";
 import { type Arguments, parseArguments, UsageError } from "./arguments.ts";
 import { COMMANDS, commandNamed } from "./commands.ts";
 import { EXIT, exitCodeOf, Failure, QuietExit } from "./exit-codes.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "../config/nearest.ts";
 import { sayLast } from "./report.ts";
 
 type Handler = (given: Arguments) => Promise<number>;

@@ -1,6 +1,6 @@
 /** `holdfast sql mysql` and `holdfast sql postgres`: the tables and the least privileges, for a database in which the locks may not make tables. */
 import { type Arguments, UsageError } from "./arguments.ts";
-import { nearest } from "./nearest.ts";
+import { nearest } from "../config/nearest.ts";
 import { print } from "./output.ts";
 
 /** The engines whose tables may be made by hand, and what prints them. */

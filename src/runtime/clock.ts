@@ -59,9 +59,10 @@ function fillRandom(bytes: Buffer): Buffer {
  * otherwise tear the clocks apart: a held lock would look like one of a suspended machine.
  */
 const { Date, setTimeout, clearTimeout, setInterval } = globalThis;
-/** Jest fakes these two as well. */
+/** Jest fakes these as well. */
 export const queueMicrotask: typeof globalThis.queueMicrotask = globalThis.queueMicrotask;
 export const setImmediate: typeof globalThis.setImmediate = globalThis.setImmediate;
+export const nextTick: (run: () => void) => void = process.nextTick.bind(process);
 const hrtime = process.hrtime;
 
 class SystemClock implements Clock {

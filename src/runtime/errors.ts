@@ -1,4 +1,5 @@
 /** Every error of the library, with a literal `code` to decide by. Nobody needs to read a message. */
+import { redact, revealsSecret } from "./secrets.ts";
 
 export type ErrorCode =
   "LOCK_TIMEOUT" | "LOCK_LOST" | "STALE_TOKEN" | "ENGINE_UNAVAILABLE" | "CONFIG" | "CLOSED" | "NOT_SUPPORTED";
@@ -21,7 +22,7 @@ export class HoldfastError extends Error {
   readonly code: ErrorCode;
 
   constructor(code: ErrorCode, message: string, options?: ErrorOptions) {
-    super(message, options);
+    super(redact(message), revealsSecret(options?.cause) ? undefined : options);
     this.code = code;
   }
 }

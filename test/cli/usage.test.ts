@@ -6,7 +6,7 @@ import { parseArguments } from "../../src/cli/arguments.ts";
 import { commandNamed, COMMANDS, optionsOf } from "../../src/cli/commands.ts";
 import { describeMs, parseDuration } from "../../src/cli/duration.ts";
 import { EXIT, exitCodeOf, Failure } from "../../src/cli/exit-codes.ts";
-import { nearest } from "../../src/cli/nearest.ts";
+import { nearest } from "../../src/config/nearest.ts";
 import { readRunOptions, type RunOptions } from "../../src/cli/run/options.ts";
 import { printable, shellQuote } from "../../src/cli/shell-words.ts";
 import { holdfast } from "./command-line.ts";

@@ -2,7 +2,7 @@
 import type { Clock } from "../../runtime/clock.ts";
 import type { Command, Connection, Source } from "./connection.ts";
 import { redact, RedisOutcomeUnknownError, RedisReplyError, sendAgain, translate } from "./errors.ts";
-import { InFlight } from "./in-flight.ts";
+import { Timeouts } from "../../runtime/timeouts.ts";
 import { Link } from "./link.ts";
 import { Replicator, type Replicated } from "./replicator.ts";
 import type { Script } from "./script.ts";
@@ -45,7 +45,7 @@ export class RedisClient {
   readonly #options: ClientOptions;
   readonly #main: Link;
   readonly #subscriptions = new Set<Link>();
-  readonly #inFlight: InFlight;
+  readonly #inFlight: Timeouts;
   readonly #replicators = new Map<string, Replicator>();
   readonly #reloads = new Map<string, Promise<unknown>>();
   readonly #release: () => void;
@@ -56,7 +56,7 @@ export class RedisClient {
   constructor(source: Source, options: ClientOptions, release: () => void = () => {}) {
     this.#source = source;
     this.#options = options;
-    this.#inFlight = new InFlight(options.clock);
+    this.#inFlight = new Timeouts(options.clock);
     this.#main = this.#link(() => source.open());
     this.#release = release;
   }

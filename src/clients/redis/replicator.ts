@@ -5,7 +5,7 @@
  */
 import type { Command, Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError, RedisReplyError, translate } from "./errors.ts";
-import type { InFlight } from "./in-flight.ts";
+import type { Timeouts } from "../../runtime/timeouts.ts";
 import type { Link } from "./link.ts";
 import type { Script } from "./script.ts";
 
@@ -18,7 +18,7 @@ export interface Replicated {
 export interface ReplicatorOptions {
   /** Leads to one master. It is closed with the replicator. */
   readonly link: Link;
-  readonly inFlight: InFlight;
+  readonly inFlight: Timeouts;
   readonly commandTimeoutMs: number;
   readonly secrets: readonly string[];
 }

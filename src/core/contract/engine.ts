@@ -2,6 +2,8 @@
 import type { Clock, Instant } from "../../runtime/clock.ts";
 import type { ClosedError, LossReason } from "../../runtime/errors.ts";
 import type { Finding } from "../diagnostics/finding.ts";
+import type { Client } from "./client.ts";
+import type { Markers } from "./markers.ts";
 import type { LockMode } from "./queue.ts";
 
 /** What an engine promises, in code. Tests, documentation and `ConfigError`s go by these. */
@@ -32,14 +34,6 @@ export interface Traits {
   readonly survivesFailover: boolean;
   /** Exclusion survives a jump of the judging clock. */
   readonly survivesClockJump: boolean;
-}
-
-/** Who asks; shown by `query()`. */
-export interface Client {
-  readonly clientId: string;
-  /** The machine, and behind a tab the label of the request if it has one: engines keep it as it is. */
-  readonly host: string;
-  readonly pid: number;
 }
 
 /** What stands in the way of a request, as far as the engine has learned it by the way: for the message of a time-out. */
@@ -164,6 +158,10 @@ export interface Engine {
    */
   takeOver?(spec: RequestSpec, token: bigint): Promise<Grant | null>;
   inspect(name: string): Promise<Queue>;
+  /** Optional: the queues of up to 500 names, in order. Without it, `inspect` is called concurrently for each name. */
+  inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
+  /** Optional: storage for the records of scheduled jobs. Without it, a record is a minimum hold (`traits.minHold`). */
+  readonly markers?: Markers | undefined;
   /** The names that have a queue, in no order; `prefix` filters. */
   names(prefix?: string): AsyncIterable<string>;
   /**
@@ -191,4 +189,4 @@ export interface Engine {
   diagnose?: (() => Promise<readonly Finding[]>) | undefined;
 }
 
-export type { LockMode };
+export type { Client, LockMode };

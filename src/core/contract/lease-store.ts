@@ -46,6 +46,8 @@ export interface Renewal {
   readonly requestId: string;
   readonly ttlMs: number;
   readonly pendingTtlMs: number;
+  /** True for a waiter's keep-alive, which a store sends after holders' renewals. One batch never mixes the two. */
+  readonly isWaiting?: boolean | undefined;
 }
 
 /** The lease that a command has set; a store never shortens one. */
@@ -90,7 +92,10 @@ export interface LeaseStore {
   open(events: StoreEvents, options?: OpenOptions): Promise<void>;
   /** Adds the request at the end of the queue (steal: at the front) unless it is there; then answers its state. Also renews. */
   request(ask: LeaseRequest): Promise<Answer>;
-  /** Renews what is still there and answers the state of each, in order. Names may differ; at most 500 a call. */
+  /**
+   * Renews up to 500 requests of any names and returns the state of each, in order. "busy" means that this one request could
+   * not be renewed now (its row is locked, for example): its lease is unchanged and the caller retries.
+   */
   renew(renewals: readonly Renewal[]): Promise<readonly Answer[]>;
   /**
    * Releases the request that holds `token`. The lock stays taken until its `minHoldMs` is over. Nothing happens when the
@@ -105,6 +110,8 @@ export interface LeaseStore {
    */
   takeOver?(request: LeaseRequest, token: bigint): Promise<Answer>;
   inspect(name: string): Promise<Queue>;
+  /** Optional: the queues of up to 500 names, in order. Without it, `inspect` is called concurrently for each name. */
+  inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
   names(prefix: string): AsyncIterable<string>;
   /**
    * Ends the hold with this token, also one that is released and kept by `minHoldMs`. False when there is none. The next

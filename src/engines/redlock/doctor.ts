@@ -9,7 +9,7 @@ import {
 } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
 import { newRequestId } from "../../core/contract/name.ts";
-import { InFlight } from "../../clients/redis/in-flight.ts";
+import { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
 import { parseAddress } from "../../clients/redis/connection.ts";
 import { missingRights } from "../../clients/redis/rights.ts";
@@ -33,7 +33,7 @@ export function diagnose(
 async function* look(open: () => Promise<readonly Server[]>, settings: Settings, clock: Clock): AsyncIterable<Finding> {
   const servers = await open();
   const guard = new ClockGuard({ maxSkewMs: settings.maxClockSkewMs, quarantineMs: quarantineMs(settings) });
-  const inFlight = new InFlight(clock);
+  const inFlight = new Timeouts(clock);
   const parts = { settings, clock, guard, inFlight, changed: () => {} };
   const all = servers.map((server, index) => new RedlockNode(index, server, parts));
   try {

@@ -2,13 +2,13 @@
 import type { Clock } from "../../runtime/clock.ts";
 import type { Command, Connection } from "../../clients/redis/connection.ts";
 import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../clients/redis/errors.ts";
-import type { InFlight } from "../../clients/redis/in-flight.ts";
+import type { Timeouts } from "../../runtime/timeouts.ts";
 import { Link } from "../../clients/redis/link.ts";
 import type { Script } from "../../clients/redis/script.ts";
 
 export interface NodeConnectionOptions {
   readonly clock: Clock;
-  readonly inFlight: InFlight;
+  readonly inFlight: Timeouts;
   /** A connection without any reply for so long, while something was asked, is given up. */
   readonly patienceMs: number;
   /** Never to appear in an error. */
@@ -25,7 +25,7 @@ interface Asked {
   readonly connection: Connection;
   readonly sentMs: number;
   answered: boolean;
-  waiting: ReturnType<InFlight["add"]> | undefined;
+  waiting: ReturnType<Timeouts["add"]> | undefined;
 }
 
 /** For connecting, logging in and the first look. */

@@ -2,7 +2,7 @@
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import { InFlight } from "../../clients/redis/in-flight.ts";
+import { Timeouts } from "../../runtime/timeouts.ts";
 import { Admission } from "./admission.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";
@@ -26,7 +26,7 @@ export class NodeGroup {
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly #guard: ClockGuard;
-  readonly #inFlight: InFlight;
+  readonly #inFlight: Timeouts;
   readonly #admission: Admission;
   readonly #onChange = new Set<() => void>();
   readonly #warned = new Set<string>();
@@ -38,7 +38,7 @@ export class NodeGroup {
     this.clock = clock;
     this.alarms = alarms;
     this.#guard = new ClockGuard({ maxSkewMs: settings.maxClockSkewMs, quarantineMs: quarantineMs(settings) });
-    this.#inFlight = new InFlight(clock);
+    this.#inFlight = new Timeouts(clock);
     const parts = { settings, clock, guard: this.#guard, inFlight: this.#inFlight, changed: () => this.#nodeChanged() };
     this.nodes = servers.map((server, index) => new RedlockNode(index, server, parts));
     const votesChanged = (): void => this.#tellChange();

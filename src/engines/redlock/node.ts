@@ -5,7 +5,7 @@
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
-import type { InFlight } from "../../clients/redis/in-flight.ts";
+import type { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo, type ServerInfo } from "../../clients/redis/info.ts";
 import type { Script } from "../../clients/redis/script.ts";
 import type { ClockGuard } from "./clock-guard.ts";
@@ -30,7 +30,7 @@ export interface NodeParts {
   readonly settings: Settings;
   readonly clock: Clock;
   readonly guard: ClockGuard;
-  readonly inFlight: InFlight;
+  readonly inFlight: Timeouts;
   /** A connection was made or lost, or a server refused to vote. */
   readonly changed: () => void;
 }

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { InFlight, type AwaitedReply } from "../../src/clients/redis/in-flight.ts";
+import { Timeouts, type AwaitedReply } from "../../src/runtime/timeouts.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 test("expiring calls back what is due, in order, whatever the callbacks add and remove", async () => {
   const clock = new ManualClock();
-  const inFlight = new InFlight(clock);
+  const inFlight = new Timeouts(clock);
   const expired: string[] = [];
   const listed: AwaitedReply[] = [];
   const add = (name: string, ms: number, then = () => {}) => {
@@ -44,7 +44,7 @@ test("expiring calls back what is due, in order, whatever the callbacks add and 
 test("a command that never gets its answer keeps none of those behind it in memory", async () => {
   setFlagsFromString("--expose-gc");
   const collect = runInNewContext("gc") as () => void;
-  const inFlight = new InFlight(new ManualClock());
+  const inFlight = new Timeouts(new ManualClock());
   const never = inFlight.add(1_000, () => {});
   const behind = overlapping(inFlight, never);
   await turn();
@@ -54,7 +54,7 @@ test("a command that never gets its answer keeps none of those behind it in memo
 });
 
 /** Each is removed once the next has come. Returns one in the middle. */
-function overlapping(inFlight: InFlight, first: AwaitedReply): WeakRef<AwaitedReply> {
+function overlapping(inFlight: Timeouts, first: AwaitedReply): WeakRef<AwaitedReply> {
   let before = first;
   let middle = new WeakRef(first);
   for (let n = 0; n < 10; n++) {

@@ -1,5 +1,5 @@
-/** The commands whose replies are awaited, and the time-out of each. They share one timer. */
-import type { Clock, Timer } from "../../runtime/clock.ts";
+/** Timeouts for I/O. They share one timer, and a blocked event loop does not count as a silent server. */
+import type { Clock, Timer } from "./clock.ts";
 
 /** One awaited reply. It is an entry of a linked list itself, so that adding and removing it costs a few assignments. */
 export class AwaitedReply {
@@ -23,7 +23,7 @@ const LATE_MS = 5;
 /** How long we wait for replies after a blocked event loop, at most. */
 const LONGEST_EXTENSION_MS = 1_000;
 
-export class InFlight {
+export class Timeouts {
   readonly #clock: Clock;
   /** In the order in which they were added. */
   #first: AwaitedReply | undefined;
@@ -106,4 +106,23 @@ export class InFlight {
     for (const reply of due) if (this.remove(reply)) reply.expire();
     return nextMs;
   }
+}
+
+/** A single timeout, for code outside the hot path. It does not keep the process alive. */
+export function startTimeout(clock: Clock, timeoutMs: number, expire: () => void): Timer {
+  const timeouts = new Timeouts(clock);
+  const reply = timeouts.add(timeoutMs, expire);
+  return {
+    cancel: () => {
+      if (timeouts.remove(reply)) timeouts.clear();
+    },
+  };
+}
+
+/** Settles like `work`, or rejects after `timeoutMs` with the result of `expire`, which should also abort the work. */
+export function withTimeout<T>(clock: Clock, timeoutMs: number, work: Promise<T>, expire: () => Error): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = startTimeout(clock, timeoutMs, () => reject(expire()));
+    work.finally(() => timer.cancel()).then(resolve, reject);
+  });
 }

@@ -1,0 +1,116 @@
+/** Each engine declares its options once, in a table that serves both its factory and its URL. */
+import { ConfigError } from "../runtime/errors.ts";
+import { warnOnce } from "../runtime/warning.ts";
+import { checkKnown } from "./known-options.ts";
+import { editDistance } from "./nearest.ts";
+
+export interface Option<T> {
+  /** Completes "NAME must be …". */
+  readonly expected: string;
+  readonly accepts: (value: unknown) => value is T;
+  /** Converts the text of a URL parameter. Without it, the option exists only in the factory. */
+  readonly parse?: (text: string) => unknown;
+  /** The name of the URL parameter, if it differs from that of the option. */
+  readonly parameter?: string;
+}
+
+export type OptionTable = Readonly<Record<string, Option<unknown>>>;
+export type OptionValues<Table extends OptionTable> = {
+  -readonly [Name in keyof Table]?: Table[Name] extends Option<infer T> ? T : never;
+};
+
+export const booleanOption: Option<boolean> = {
+  expected: "true or false",
+  accepts: (value) => typeof value === "boolean",
+  parse: (text) => (/^(true|1|on|yes|)$/i.test(text) ? true : /^(false|0|off|no)$/i.test(text) ? false : text),
+};
+
+export function numberOption(min: number, max: number): Option<number> {
+  return {
+    expected: `between ${min} and ${max}`,
+    accepts: (value): value is number => typeof value === "number" && value >= min && value <= max,
+    parse: (text) => (text.trim() === "" || Number.isNaN(Number(text)) ? text : Number(text)),
+  };
+}
+
+export function stringOption(expected = "a string", pattern?: RegExp): Option<string> {
+  return {
+    expected,
+    accepts: (value): value is string => typeof value === "string" && (pattern?.test(value) ?? true),
+    parse: (text) => text,
+  };
+}
+
+/** An option that a URL cannot express, such as a client or a clock. The engine validates it. */
+export function factoryOption<T>(): Option<T> {
+  return { expected: "defined", accepts: (value): value is T => value !== undefined };
+}
+
+/**
+ * Validates and merges factory options and URL parameters, and removes the table's entries from `parameters`. A factory
+ * option overrides the URL, with a warning. Options that are set in neither place are absent from the result.
+ */
+export function readOptions<Table extends OptionTable>(
+  table: Table,
+  options: object,
+  parameters: Map<string, string> = new Map(),
+): OptionValues<Table> {
+  if (typeof options !== "object" || options === null) {
+    throw new ConfigError(`options must be an object; received ${describe(options)}`);
+  }
+  checkKnown(options, Object.keys(table));
+  const values: Record<string, unknown> = {};
+  for (const [name, { expected, accepts, parse, parameter = name }] of Object.entries(table)) {
+    const text = parse && parameters.get(parameter);
+    if (text !== undefined) parameters.delete(parameter);
+    const fromUrl = text === undefined ? undefined : parse?.(text);
+    const value = (options as Record<string, unknown>)[name] ?? fromUrl;
+    if (value === undefined) continue;
+    if (!accepts(value)) {
+      throw new ConfigError(`${value === fromUrl ? parameter : name} must be ${expected}; received ${describe(value)}`);
+    }
+    if (fromUrl !== undefined && JSON.stringify(fromUrl) !== JSON.stringify(value)) {
+      warnOnce("HOLDFAST_OPTION_CONFLICT", `the option ${name} overrides a different value of ${parameter} in the URL`);
+    }
+    values[name] = value;
+  }
+  return values as OptionValues<Table>;
+}
+
+/** Never quotes a string, which could be a misplaced secret. */
+function describe(value: unknown): string {
+  if (typeof value === "string") return value === "" ? "an empty string" : "a string that is not valid here";
+  return typeof value === "number" || typeof value === "boolean" || value === null
+    ? String(value)
+    : `type ${typeof value}`;
+}
+
+/**
+ * Examines the parameters that no table consumed. `foreign` lists those of drivers, ORMs and providers, which pass silently.
+ * A near miss of one of our options is a `ConfigError`, because ignoring `minReplica=1` would weaken the lock. Any other name
+ * produces a warning.
+ */
+export function checkUnknownParameters(
+  parameters: ReadonlyMap<string, string>,
+  tables: readonly OptionTable[],
+  foreign: readonly string[] = [],
+): void {
+  const own = tables.flatMap((table) =>
+    Object.entries(table).flatMap(([name, option]) => (option.parse ? [option.parameter ?? name] : [])),
+  );
+  for (const name of parameters.keys()) {
+    if (foreign.includes(name) || own.includes(name)) continue;
+    const shown = name.length > 64 ? "with a very long name" : JSON.stringify(name);
+    const meant = own.find((candidate) => isNearMiss(name, candidate));
+    if (meant !== undefined) throw new ConfigError(`unknown URL parameter ${shown}. Did you mean ${meant}?`);
+    warnOnce("HOLDFAST_UNKNOWN_PARAMETER", `Holdfast does not recognize the URL parameter ${shown}`);
+  }
+}
+
+function isNearMiss(name: string, candidate: string): boolean {
+  const [left = "", right = ""] = [name, candidate].map((each) => each.toLowerCase().replaceAll(/[-_\s]|^amp;/g, ""));
+  if (Math.abs(left.length - right.length) > 2) return false;
+  const distance = editDistance(left, right);
+  const isTransposed = distance === 2 && left.split("").sort().join() === right.split("").sort().join();
+  return isTransposed || distance <= (right.length > 7 ? 2 : right.length > 2 ? 1 : 0);
+}

@@ -1,0 +1,80 @@
+/** The TLS parameters that every server URL accepts. TLS is never weakened silently: contradictions are errors. */
+import { readFileSync } from "node:fs";
+import { ConfigError } from "../runtime/errors.ts";
+import { warn } from "../runtime/warning.ts";
+import { booleanOption, type Option, readOptions, stringOption } from "./option-table.ts";
+
+const pemFile = stringOption("the path of a PEM file", /./);
+
+export const TLS_OPTIONS: Record<"tls" | "insecureTls", Option<boolean>> &
+  Record<"ca" | "cert" | "key", Option<string>> = {
+  tls: booleanOption,
+  insecureTls: booleanOption,
+  ca: pemFile,
+  cert: pemFile,
+  key: pemFile,
+};
+
+/** Options for `tls.connect()`. */
+export interface TlsSettings {
+  readonly rejectUnauthorized: boolean;
+  readonly ca?: string;
+  readonly cert?: string;
+  readonly key?: string;
+}
+
+export interface TlsContext {
+  /** The product name, for messages. */
+  readonly server: string;
+  /** Another part of the URL that turns TLS on, such as `rediss://`. */
+  readonly enabledBy?: string | undefined;
+  /** Another part of the URL that turns TLS off, such as `sslmode=disable`. */
+  readonly disabledBy?: string | undefined;
+  /** Another part of the URL that requires a verified certificate, such as `sslmode=verify-full`. */
+  readonly verifiedBy?: string | undefined;
+}
+
+/** Removes the TLS parameters from `parameters` and reads the files they name. Returns undefined if TLS is off. */
+export function readTls(parameters: Map<string, string>, context: TlsContext): TlsSettings | undefined {
+  const { tls, insecureTls = false, ...files } = readOptions(TLS_OPTIONS, {}, parameters);
+  const enabledBy = tls === true ? "tls=true" : (context.enabledBy ?? context.verifiedBy);
+  const disabledBy = tls === false ? "tls=false" : context.disabledBy;
+  if (enabledBy === undefined) {
+    const [needsTls] = insecureTls ? ["insecureTls"] : Object.keys(files);
+    if (needsTls !== undefined) throw new ConfigError(`${needsTls} in the URL requires tls=true`);
+    return undefined;
+  }
+  if (disabledBy !== undefined) throw contradiction(disabledBy, enabledBy);
+  if (insecureTls && context.verifiedBy !== undefined) throw contradiction("insecureTls=true", context.verifiedBy);
+  if ((files.cert === undefined) !== (files.key === undefined)) {
+    throw new ConfigError("a client certificate requires both cert and key in the URL");
+  }
+  if (insecureTls) warnUnverified("insecureTls=true", context.server);
+  const contents = Object.entries(files).map(([name, path]) => [name, readPem(name, path)] as const);
+  return { rejectUnauthorized: !insecureTls, ...Object.fromEntries(contents) };
+}
+
+export function contradiction(one: string, other: string): ConfigError {
+  return new ConfigError(`${one} contradicts ${other}. Remove one of them from the URL.`);
+}
+
+export function warnUnverified(setting: string, server: string): void {
+  warn("HOLDFAST_INSECURE_TLS", `${setting}: the certificate of the ${server} server is not verified`);
+}
+
+/** Reads the file that the URL parameter `name` refers to. */
+export function readPem(name: string, path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch (error) {
+    // The value may be a private key instead of its path, so it is quoted neither here nor through a cause.
+    const shown = /key/i.test(name) || path.includes("-----") ? "" : ` ${path}`;
+    const { code } = error as NodeJS.ErrnoException;
+    throw new ConfigError(`${name} in the URL must be the path of a readable PEM file; cannot read${shown} (${code})`);
+  }
+}
+
+/** The name to send with SNI. `tls.connect()` sends none by default, and RFC 6066 does not allow IP addresses. */
+export function serverName(host: string): { servername?: string } {
+  return /^[\d.]+$|:/.test(host) ? {} : { servername: host };
+}

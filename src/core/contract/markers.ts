@@ -1,0 +1,24 @@
+/** Named records that outlive the client that wrote them. Scheduled jobs use one per period. */
+import type { Client } from "./client.ts";
+
+/** The longest period of a job (31 days) plus the time for which a late host must still find the record. */
+export const MAX_MARKER_TTL_MS: number = 40 * 86_400_000;
+
+export interface Marker {
+  /** The client that wrote it. */
+  readonly client: Client;
+  /** When it was written, in milliseconds since the Unix epoch. */
+  readonly sinceMs: number;
+}
+
+/**
+ * Marker names follow the rules of lock names. The caller serializes writes to a name with a lock. Every method rejects with
+ * `EngineUnavailableError` instead of guessing.
+ */
+export interface Markers {
+  /** Stores a marker for at least `ttlMs`. The store or any later client deletes it some time after that. */
+  set(name: string, ttlMs: number, client: Client): Promise<void>;
+  /** Reflects every `set` and `delete` that has resolved, on any client. */
+  get(name: string): Promise<Marker | null>;
+  delete(name: string): Promise<void>;
+}
