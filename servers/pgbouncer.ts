@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { chmod, chown, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Client } from "pg";
+import { POSTGRES_PASSWORD, POSTGRES_USER } from "./postgres.ts";
 import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 
 const PROGRAM = "/usr/sbin/pgbouncer";
@@ -15,26 +16,28 @@ export interface PgbouncerServer {
   stop(): Promise<void>;
 }
 
-export async function startPgbouncer(server: { readonly port: number }): Promise<PgbouncerServer> {
+export async function startPgbouncer(server: { readonly port: number }, poolSize = 10): Promise<PgbouncerServer> {
   await ensureDebianPackage({ what: "PgBouncer", packages: ["pgbouncer"], present: () => existsSync(PROGRAM) });
   const directory = await temporaryDirectory("pgbouncer");
   const port = await freePort();
-  const url = `postgres://holdfast@127.0.0.1:${port}/postgres`;
+  const url = `postgres://${POSTGRES_USER}:${POSTGRES_PASSWORD}@127.0.0.1:${port}/postgres`;
   const settings = [
     "[databases]",
-    `* = host=127.0.0.1 port=${server.port} user=holdfast`,
+    `* = host=127.0.0.1 port=${server.port}`,
     "[pgbouncer]",
     "listen_addr = 127.0.0.1",
     `listen_port = ${port}`,
     "unix_socket_dir =",
-    "auth_type = any",
+    "auth_type = scram-sha-256",
+    "auth_file = users.txt",
     "pool_mode = transaction",
-    "default_pool_size = 10",
+    `default_pool_size = ${poolSize}`,
     "max_client_conn = 500",
     "ignore_startup_parameters = extra_float_digits",
   ];
   const file = join(directory.path, "pgbouncer.ini");
   await writeFile(file, settings.join("\n") + "\n");
+  await writeFile(join(directory.path, "users.txt"), `"${POSTGRES_USER}" "${POSTGRES_PASSWORD}"\n`);
   const isRoot = process.getuid?.() === 0;
   if (isRoot) {
     await chown(directory.path, NOBODY, NOBODY);

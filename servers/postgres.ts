@@ -1,7 +1,7 @@
 /** One private PostgreSQL server on 127.0.0.1, for tests, faults and benchmarks. Ready in about two seconds; never a service of the system. */
 import { execFile } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { chmod, chown, copyFile } from "node:fs/promises";
+import { chmod, chown, copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
@@ -13,6 +13,11 @@ import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from 
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
 const run = promisify(execFile);
+
+/** The account of `PostgresServer.url`. */
+export const POSTGRES_USER = "app";
+export const POSTGRES_PASSWORD = "pg-app-s3cret";
+const ADMIN_PASSWORD = "pg-admin-s3cret";
 
 export interface PostgresServerOptions {
   /** Settings of postgresql.conf. */
@@ -35,13 +40,15 @@ export interface PostgresServerOptions {
 export interface PostgresServer {
   readonly port: number;
   readonly pid: number;
-  /** `postgres://holdfast@127.0.0.1:PORT/postgres`: a superuser; everybody on this machine is let in. */
+  /** An ordinary role with a SCRAM password. It may create schemas in the database `postgres`, and tables in `public`. */
   readonly url: string;
+  /** The superuser. */
+  readonly adminUrl: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
   /** What the server wrote. */
   output(): string;
-  /** Runs statements on a connection of their own; the rows of the last one. */
+  /** Runs statements as the superuser on a new connection, and returns the rows of the last one. */
   query(sql: string): Promise<Record<string, unknown>[]>;
   /** SIGKILL to all its processes. */
   kill(): Promise<void>;
@@ -110,6 +117,7 @@ async function user(): Promise<{
 class PrivatePostgres implements PostgresServer {
   readonly port: number;
   readonly url: string;
+  readonly adminUrl: string;
   readonly certificate: Certificate | undefined;
   readonly #directory: TemporaryDirectory;
   readonly #options: PostgresServerOptions;
@@ -125,7 +133,8 @@ class PrivatePostgres implements PostgresServer {
     certificate: Certificate | undefined,
   ) {
     this.port = port;
-    this.url = `postgres://holdfast@127.0.0.1:${port}/postgres`;
+    this.url = `postgres://${POSTGRES_USER}:${POSTGRES_PASSWORD}@127.0.0.1:${port}/postgres`;
+    this.adminUrl = `postgres://admin:${ADMIN_PASSWORD}@127.0.0.1:${port}/postgres`;
     this.certificate = certificate;
     this.#directory = directory;
     this.#options = options;
@@ -139,10 +148,11 @@ class PrivatePostgres implements PostgresServer {
       await chown(this.#directory.path, ...ids);
       await chmod(this.#directory.path, 0o700);
     }
+    await writeFile(join(this.#directory.path, "password"), ADMIN_PASSWORD);
     const [first = "", ...others] = [...prefix, ...this.#makeData()];
     const make = (): Promise<unknown> => run(first, others, { cwd: this.#directory.path });
     if (this.#options.replicaOf !== undefined) await make();
-    else await makeOrCopyData(this.#data, join(this.#programs, "initdb"), make);
+    else await makeOrCopyData(this.#data, join(this.#programs, "postgres"), make);
     const server = [...prefix, join(this.#programs, "postgres"), "-D", this.#data, "-p", String(this.port)];
     for (const [name, value] of Object.entries(await this.#settings(ids))) server.push("-c", `${name}=${value}`);
     const [command = "postgres", ...args] = server;
@@ -154,6 +164,12 @@ class PrivatePostgres implements PostgresServer {
       env: this.#shim?.env,
       ready: () => this.#answers(),
     });
+    if (this.#options.replicaOf !== undefined) return;
+    await this.query(`
+      SET synchronous_commit = local;
+      CREATE ROLE ${POSTGRES_USER} LOGIN PASSWORD '${POSTGRES_PASSWORD}';
+      GRANT CREATE ON DATABASE postgres TO ${POSTGRES_USER};
+      GRANT CREATE ON SCHEMA public TO ${POSTGRES_USER}`);
   }
 
   get pid(): number {
@@ -165,7 +181,7 @@ class PrivatePostgres implements PostgresServer {
   }
 
   async query(sql: string): Promise<Record<string, unknown>[]> {
-    const client = new Client({ connectionString: this.url });
+    const client = new Client({ connectionString: this.adminUrl });
     client.on("error", () => {});
     await client.connect();
     try {
@@ -231,7 +247,7 @@ class PrivatePostgres implements PostgresServer {
         "-D",
         this.#data,
         "-d",
-        replicaOf.url,
+        replicaOf.adminUrl,
         "-R",
         "-X",
         "stream",
@@ -239,7 +255,17 @@ class PrivatePostgres implements PostgresServer {
         "fast",
       ];
     }
-    const options = ["-U", "holdfast", "-A", "trust", "-E", "UTF8", "--no-locale", "--no-sync"];
+    const options = [
+      "-U",
+      "admin",
+      "-A",
+      "scram-sha-256",
+      "--pwfile=password",
+      "-E",
+      "UTF8",
+      "--no-locale",
+      "--no-sync",
+    ];
     return [join(this.#programs, "initdb"), "-D", this.#data, ...options];
   }
 
