@@ -1,53 +1,74 @@
-/** From a URL to its engine. Engines are loaded only when asked for, so an unused one costs nothing and needs no client. */
+/** Maps URL schemes to engines. Engines load on demand, so an unused one costs nothing and needs no driver. */
+import { nearest } from "../config/nearest.ts";
+import { urlText } from "../config/url.ts";
 import type { Engine } from "../core/contract/engine.ts";
 import { ConfigError } from "../runtime/errors.ts";
 
-/** Makes the engine for a URL; does no I/O yet. Throws `ConfigError` when the URL is not one of its own. */
-export type EngineFactory = (url: string) => Engine;
+/** Creates the engine for a URL without connecting. Throws `ConfigError` if the URL is invalid. */
+export type EngineFactory = (url: string) => Engine | Promise<Engine>;
 
-const redis = async (): Promise<EngineFactory> => (await import("./redis/index.ts")).fromUrl;
+const redis: EngineFactory = async (url) => (await import("./redis/index.ts")).fromUrl(url);
+const postgres: EngineFactory = async (url) => (await import("./postgres/index.ts")).fromUrl(url);
+const mysql: EngineFactory = async (url) => (await import("./mysql/index.ts")).fromUrl(url);
 
-const postgres = async (): Promise<EngineFactory> => (await import("./postgres/index.ts")).fromUrl;
+const BUILT_IN = new Map<string, EngineFactory>([
+  ["memory", async (url) => (await import("./memory/index.ts")).fromUrl(url)],
+  ["redlock", async (url) => (await import("./redlock/index.ts")).fromUrl(url)],
+  ["sqlite", async (url) => (await import("./sqlite/index.ts")).fromUrl(url)],
+  ["mysql", mysql],
+  ["postgres", postgres],
+  ["redis", redis],
+  ["zookeeper", async (url) => (await import("./zookeeper/index.ts")).fromUrl(url)],
+]);
 
-const LOADERS: Record<string, () => Promise<EngineFactory>> = {
-  memory: async () => (await import("./memory/index.ts")).fromUrl,
-  redlock: async () => (await import("./redlock/index.ts")).fromUrl,
-  sqlite: async () => (await import("./sqlite/index.ts")).fromUrl,
-  mysql: async () => (await import("./mysql/index.ts")).fromUrl,
-  mariadb: async () => (await import("./mysql/index.ts")).fromUrl,
-  postgres,
-  postgresql: postgres,
-  redis,
-  rediss: redis,
-  "redis+sentinel": redis,
-  "rediss+sentinel": redis,
-  "redis+cluster": redis,
-  "rediss+cluster": redis,
-  zookeeper: async () => (await import("./zookeeper/index.ts")).fromUrl,
-};
+/** One scheme for each built-in engine. */
+export const SCHEMES: readonly string[] = [...BUILT_IN.keys()];
 
-/** The URL schemes that `connect` knows. */
-export const SCHEMES: readonly string[] = Object.keys(LOADERS);
+function builtIn(scheme: string): EngineFactory | undefined {
+  if (/^(redis|valkey)s?(\+(sentinel|cluster))?$/.test(scheme)) return redis;
+  if (scheme === "postgresql") return postgres;
+  return scheme === "mariadb" ? mysql : BUILT_IN.get(scheme);
+}
 
-const IN_A_PASSWORD = "in a user name or password write / ? # @ % as %2F %3F %23 %40 %25";
+/** Global, because the bundled CLI and the CommonJS build each contain their own copy of this module. */
+function registered(): Map<string, EngineFactory> {
+  const global = globalThis as Record<symbol, Map<string, EngineFactory> | undefined>;
+  return (global[Symbol.for("holdfast.engines")] ??= new Map());
+}
 
-/** The engine for `url`. Errors: `ConfigError` when no engine has the scheme. Never repeats the URL: it may hold a secret. */
-export async function engineForUrl(url: string): Promise<Engine> {
-  const scheme = /^([a-z][a-z0-9+.-]*):/i.exec(url)?.[1]?.toLowerCase();
-  const load = scheme === undefined ? undefined : LOADERS[scheme];
-  if (load === undefined) {
-    const known = SCHEMES.map((each) => `${each}:`).join(", ");
-    const given = scheme === undefined ? "this URL has no scheme" : `no engine has the scheme ${scheme}:`;
-    throw new ConfigError(`${given}; use one of ${known} (for example sqlite:./locks.db)`);
+/**
+ * Makes `connect`, `diagnose` and the CLI accept URLs with `scheme` in this thread. Registering a scheme again replaces its
+ * factory. Throws `ConfigError` for a malformed or built-in scheme.
+ * @example
+ * import { connect, registerEngine } from "holdfast";
+ * import { memory } from "holdfast/engines/memory";
+ *
+ * registerEngine("custom", () => memory());
+ * await (await connect("custom://example")).close();
+ */
+export function registerEngine(scheme: string, factory: EngineFactory): void {
+  if (typeof scheme !== "string" || !/^[a-z][a-z0-9+.-]*$/.test(scheme)) {
+    throw new ConfigError('scheme must be a lower-case URL scheme without the colon, such as "etcd"');
   }
-  const factory = await load();
-  // No URL of ours has a fragment. A driver would read a password with a # as a host, and show it in its error.
-  if (url.includes("#") && url.includes("@")) throw new ConfigError(`this URL has a #; ${IN_A_PASSWORD}`);
-  try {
-    return factory(url);
-  } catch (error) {
-    const isCutOff = /:\/\/[^/?@]*[/?].*@/.test(url);
-    if (!isCutOff || !(error instanceof ConfigError)) throw error;
-    throw new ConfigError(`${error.message}; ${IN_A_PASSWORD}`, { cause: error });
-  }
+  if (builtIn(scheme) !== undefined) throw new ConfigError(`the scheme ${scheme} is built in and cannot be replaced`);
+  if (typeof factory !== "function") throw new TypeError("factory must be a function that returns an engine");
+  registered().set(scheme, factory);
+}
+
+/** The built-in and registered schemes, without aliases. */
+export function schemes(): string[] {
+  return [...SCHEMES, ...registered().keys()];
+}
+
+/** Rejects with `ConfigError`, which never quotes the URL because it may contain a password. */
+export async function engineForUrl(url: string | URL): Promise<Engine> {
+  const text = urlText(url);
+  const scheme = /^([a-z][a-z0-9+.-]{0,63}):/i.exec(text)?.[1]?.toLowerCase() ?? "";
+  const factory = builtIn(scheme) ?? registered().get(scheme);
+  if (factory !== undefined) return await factory(text);
+  const known = schemes().map((each) => `${each}:`);
+  const meant = nearest(scheme, schemes());
+  const problem = scheme === "" ? "this URL has no scheme" : `no engine has the scheme ${scheme}:`;
+  const advice = meant === undefined ? "" : `. Did you mean ${meant}:?`;
+  throw new ConfigError(`${problem}; use one of ${known.join(", ")} (for example sqlite:./locks.db)${advice}`);
 }
