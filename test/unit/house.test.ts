@@ -63,7 +63,7 @@ const ARROWS: Record<string, readonly string[]> = {
   "core/diagnostics": BASE,
   "core/contract": CONTRACT,
   "core/lease": CONTRACT,
-  "core/locks": CONTRACT,
+  "core/locks": [...CONTRACT, "core/jobs"],
   "core/jobs": [...CONTRACT, "core/locks"],
   core: [...CONTRACT, "core/lease"],
   "clients/redis": BASE,
