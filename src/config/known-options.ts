@@ -1,12 +1,23 @@
-/** A misspelled option is refused: ignored, `{ timeout: 5_000 }` would wait for ever, and `{ minReplica: 1 }` for no replica. */
+/** A misspelled option is refused: ignored, `{ timeout: 5_000 }` would wait forever, and `{ minReplica: 1 }` for no replica. */
 import { ConfigError } from "../runtime/errors.ts";
+import { warnOnce } from "../runtime/warning.ts";
 
 /** Throws `ConfigError` for an option that is not one of `known`. Options that are undefined count as left out. */
 export function checkKnown(options: object | null, known: readonly string[]): void {
+  const problem = unknownOption(options, known);
+  if (problem !== undefined) throw new ConfigError(problem);
+}
+
+/** For functions that released versions let pass with unknown options, so that an error would break working programs. */
+export function warnUnknown(options: object | null, known: readonly string[], functionName: string): void {
+  const problem = unknownOption(options, known);
+  if (problem !== undefined) warnOnce("HOLDFAST_UNKNOWN_OPTION", `${functionName}() ignores an option: ${problem}`);
+}
+
+function unknownOption(options: object | null, known: readonly string[]): string | undefined {
   for (const option in options) {
     if (known.includes(option) || options[option as keyof typeof options] === undefined) continue;
-    throw new ConfigError(
-      `there is no option ${JSON.stringify(option.slice(0, 40))} here; there are ${known.join(", ")}`,
-    );
+    return `there is no option ${JSON.stringify(option.slice(0, 40))} here; valid options are ${known.join(", ")}`;
   }
+  return undefined;
 }
