@@ -5,7 +5,8 @@ import { copyFile, mkdir, rename, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { ensureDebianPackage } from "./server-process.ts";
+import { requireFacility } from "./facilities.ts";
+import { requireProgram } from "./programs.ts";
 
 const run = promisify(execFile);
 const SOURCE = fileURLToPath(new URL("clockshim.c", import.meta.url));
@@ -21,11 +22,7 @@ export interface ClockShim {
 
 /** Puts the shim into `directory`; the first call compiles it (about 0.1 s). Linux with glibc and gcc only; installs gcc where it may. */
 export async function createClockShim(directory: string): Promise<ClockShim> {
-  await ensureDebianPackage({
-    what: "A C compiler (for the clock shim)",
-    packages: ["gcc", "libc6-dev"],
-    present: () => existsSync("/usr/bin/gcc"),
-  });
+  requireFacility("linux");
   if (!isCompiled()) await compile(`${COMPILED}.${basename(directory)}`);
   // A copy: the server may be a user who cannot read our folders.
   const library = join(directory, "clockshim.so");
@@ -45,7 +42,8 @@ function isCompiled(): boolean {
 /** Renamed when it is complete: other processes may want it at the same moment. */
 async function compile(library: string): Promise<void> {
   await mkdir(CACHE, { recursive: true });
-  await run("gcc", ["-O1", "-shared", "-fPIC", "-o", library, SOURCE, "-ldl", "-lpthread"]);
+  const gcc = await requireProgram("gcc", { debian: ["gcc", "libc6-dev"] });
+  await run(gcc, ["-O1", "-shared", "-fPIC", "-o", library, SOURCE, "-ldl", "-lpthread"]);
   await rename(library, COMPILED);
 }
 

@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { createHash, randomUUID } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
-import { mkdir, rename, rm } from "node:fs/promises";
+import { cp, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -10,9 +10,14 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 const CACHE = fileURLToPath(new URL("../node_modules/.cache", import.meta.url));
 
-/** Fills the folder `data` with what `make` has made there before for the same version of `program`, or lets it do so now. */
-export async function makeOrCopyData(data: string, program: string, make: () => Promise<unknown>): Promise<void> {
-  const version = JSON.stringify([program, statSync(program).mtimeMs]);
+/** Fills the folder `data` with what `make` has made there before for the same version of `program` and the same `variant`, or lets it do so now. */
+export async function makeOrCopyData(
+  data: string,
+  program: string,
+  make: () => Promise<unknown>,
+  variant = "",
+): Promise<void> {
+  const version = JSON.stringify([program, statSync(program).mtimeMs, process.getuid?.(), variant]);
   const kept = join(CACHE, `data-${createHash("sha256").update(version).digest("hex").slice(0, 16)}`);
   if (existsSync(kept)) {
     await copy(kept, data);
@@ -28,5 +33,6 @@ export async function makeOrCopyData(data: string, program: string, make: () => 
 /** With owners and modes: PostgreSQL insists on both. */
 async function copy(from: string, to: string): Promise<void> {
   await mkdir(to, { recursive: true });
-  await run("cp", ["-a", `${from}/.`, to]);
+  if (process.platform === "win32") await cp(from, to, { recursive: true });
+  else await run("cp", ["-a", `${from}/.`, to]);
 }

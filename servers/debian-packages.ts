@@ -1,9 +1,10 @@
-/** Installs what a server needs where that is possible, and says in one line how to get it where it is not. */
+/** Installs Debian packages for tests that run as root. */
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { UnavailableError } from "./unavailable.ts";
 
 const run = promisify(execFile);
 
@@ -15,27 +16,27 @@ export interface DebianPackage {
   readonly present: () => boolean;
 }
 
-/**
- * Returns at once when `present()`. Otherwise installs the packages if this is Debian and we are root, without starting
- * any system service. Rejects with one clear line where it cannot.
- */
+/** Installs the packages unless `present()`. Rejects with `UnavailableError` if they cannot be installed here. */
 export async function ensureDebianPackage({ what, packages, present }: DebianPackage): Promise<void> {
   if (present()) return;
-  // Somebody else may be installing packages at this moment.
+  if (!canInstallDebianPackages()) {
+    throw new UnavailableError(what, `Install it with "sudo apt-get install ${packages.join(" ")}".`);
+  }
+  await installDebianPackages(packages);
+}
+
+export function canInstallDebianPackages(): boolean {
+  return existsSync("/etc/debian_version") && process.getuid?.() === 0;
+}
+
+/** Installs the packages without starting their system services. */
+export async function installDebianPackages(packages: readonly string[]): Promise<void> {
   const command = `apt-get install -y --no-install-recommends -o DPkg::Lock::Timeout=300 ${packages.join(" ")}`;
-  if (!existsSync("/etc/debian_version") || process.getuid?.() !== 0) {
-    throw new Error(`${what} is not installed. On Debian or Ubuntu: sudo ${command}`);
-  }
-  try {
-    // One at a time: several test processes may want the same package.
-    await run("flock", [join(tmpdir(), "holdfast-apt.lock"), "sh", "-c", install(command)], {
-      env: { ...process.env, DEBIAN_FRONTEND: "noninteractive" },
-      maxBuffer: 64 * 1024 * 1024,
-    });
-  } catch (error) {
-    throw new Error(`${what} could not be installed. Tried: ${command}`, { cause: error });
-  }
-  if (!present()) throw new Error(`${what} was installed but is not where it was expected. Tried: ${command}`);
+  // Several test processes may need packages at the same time.
+  await run("flock", [join(tmpdir(), "holdfast-apt.lock"), "sh", "-c", install(command)], {
+    env: { ...process.env, DEBIAN_FRONTEND: "noninteractive" },
+    maxBuffer: 64 * 1024 * 1024,
+  });
 }
 
 /** policy-rc.d that exits with 101 keeps the packages from starting their services. */

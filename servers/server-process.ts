@@ -7,6 +7,8 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { killAtExit } from "./exit-cleanup.ts";
+import { requireFacility } from "./facilities.ts";
+import { findProgram } from "./programs.ts";
 
 export { ensureDebianPackage } from "./debian-packages.ts";
 export { temporaryDirectory, type TemporaryDirectory } from "./exit-cleanup.ts";
@@ -22,7 +24,7 @@ export interface ProcessOptions {
   readonly cwd?: string | undefined;
   /** Asked every 20 ms until it says true; a rejection counts as false. */
   readonly ready: () => Promise<boolean>;
-  /** Default 30,000 ms. */
+  /** Default 120,000 ms. */
   readonly readyTimeoutMs?: number | undefined;
 }
 
@@ -54,7 +56,7 @@ export async function startProcess(options: ProcessOptions): Promise<ServerProce
 const OUTPUT_LIMIT = 64 * 1024;
 const FREEZE_PATIENCE_MS = 2_000;
 /** Makes the kernel kill the server when this program dies without a chance to clean up. */
-const SETPRIV = ["/usr/bin/setpriv", "/bin/setpriv"].find((path) => existsSync(path));
+const SETPRIV = findProgram("setpriv");
 
 class RunningProcess implements ServerProcess {
   readonly name: string;
@@ -110,6 +112,7 @@ class RunningProcess implements ServerProcess {
   }
 
   freeze(): void {
+    requireFacility("posix");
     if (!this.running) return;
     this.#signal("SIGSTOP");
     const until = performance.now() + FREEZE_PATIENCE_MS;
@@ -117,7 +120,7 @@ class RunningProcess implements ServerProcess {
   }
 
   thaw(): void {
-    this.#signal("SIGCONT");
+    if (process.platform !== "win32") this.#signal("SIGCONT");
   }
 
   async restart(between?: () => Promise<void> | void): Promise<void> {
@@ -136,7 +139,7 @@ class RunningProcess implements ServerProcess {
   }
 
   async #waitUntilReady(child: ChildProcess): Promise<void> {
-    const { ready, readyTimeoutMs = 30_000 } = this.#options;
+    const { ready, readyTimeoutMs = 120_000 } = this.#options;
     const until = performance.now() + readyTimeoutMs;
     while (child.pid !== undefined && child.exitCode === null && child.signalCode === null) {
       if (await ready().catch(() => false)) return;

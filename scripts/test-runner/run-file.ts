@@ -1,0 +1,100 @@
+/** Runs one test file, once, and classifies its results. */
+import { resolve } from "node:path";
+import { Readable } from "node:stream";
+import { text } from "node:stream/consumers";
+import { run, type EventData } from "node:test";
+import { spec, type TestEvent } from "node:test/reporters";
+import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
+import { UNAVAILABLE } from "../../servers/unavailable.ts";
+
+const FILE_TIMEOUT_MS = 900_000;
+const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
+
+export interface Outcome {
+  readonly file: string;
+  readonly passed: number;
+  /** The names of the failed tests. */
+  readonly failures: readonly string[];
+  /** The reason for each skipped test. */
+  readonly skips: readonly string[];
+  readonly retries: readonly string[];
+  readonly report: string;
+  readonly seconds: number;
+}
+
+/** With `requireAll`, a missing prerequisite is a failure instead of a skip. */
+export async function runFile(file: string, requireAll: boolean): Promise<Outcome> {
+  const startMs = performance.now();
+  // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
+  const stream = run({ files: [file], signal: AbortSignal.timeout(FILE_TIMEOUT_MS) });
+  const all = ((await stream.toArray()) as TestEvent[]).filter(
+    ({ type, data }) => type !== "test:diagnostic" || !FILE_COUNTS.test(data.message),
+  );
+  const events = requireAll ? all : skipUnavailable(file, all);
+  let passed = 0;
+  const failures: string[] = [];
+  const skips: string[] = [];
+  const retries: string[] = [];
+  for (const { type, data } of events) {
+    if (type === "test:diagnostic" && data.message.startsWith(RETRY_PREFIX)) {
+      retries.push(data.message.slice(RETRY_PREFIX.length));
+    } else if (type === "test:fail") {
+      if (failureType(data) !== "subtestsFailed" || failures.length === 0) failures.push(data.name);
+    } else if (type === "test:pass") {
+      const reason = data.skip ?? data.todo;
+      if (typeof reason === "string") skips.push(reason);
+      else if (reason === true) failures.push(`${data.name} (skipped without a reason)`);
+      else if (data.details.type !== "suite") passed++;
+    }
+  }
+  const report = await text(Readable.from(events).pipe(new spec()));
+  return { file, passed, failures, skips, retries, report, seconds: Math.ceil((performance.now() - startMs) / 1_000) };
+}
+
+function failureType({ details }: EventData.TestFail): string | undefined {
+  return (details.error as { failureType?: string }).failureType;
+}
+
+function missingPrerequisite({ details: { error } }: EventData.TestFail): string | undefined {
+  return UNAVAILABLE.exec(`${error.message}\n${String(error.cause)}`)?.[1];
+}
+
+/** Turns the failures that an `UnavailableError` caused into skips. Other failures in the same file remain failures. */
+function skipUnavailable(file: string, events: readonly TestEvent[]): TestEvent[] {
+  const failures = events.filter((event) => event.type === "test:fail").map(({ data }) => data);
+  const stderr = events.map(({ type, data }) => (type === "test:stderr" ? data.message : "")).join("\n");
+  const isFile = (failure: EventData.TestFail): boolean => resolve(failure.name) === resolve(file);
+  // An error at the top level of a module arrives as text: on stderr, or as a diagnostic once a test has been registered.
+  const notes = events.map(({ type, data }) => (type === "test:diagnostic" ? data.message : "")).join("\n");
+  const uncaught = UNAVAILABLE.exec(`${stderr}\n${notes}`)?.[1]?.replace(/" which triggered .*/, "");
+  const first = uncaught ?? failures.map(missingPrerequisite).find((reason) => reason !== undefined);
+  if (first === undefined) return [...events];
+
+  function reasonFor(failure: EventData.TestFail): string | undefined {
+    if (failureType(failure) === "cancelledByParent") {
+      // A parent is reported after its children.
+      const parent = failures.slice(failures.indexOf(failure)).find(({ nesting }) => nesting < failure.nesting);
+      return parent === undefined ? uncaught : reasonFor(parent);
+    }
+    return (
+      missingPrerequisite(failure) ??
+      (isFile(failure) && failureType(failure) === "testCodeFailure" ? uncaught : undefined)
+    );
+  }
+
+  return events.flatMap((event): TestEvent[] => {
+    if (event.type === "test:stderr" && uncaught !== undefined) return [];
+    if (event.type !== "test:fail") return [event];
+    const { data } = event;
+    const { error, ...details } = data.details;
+    const skip = reasonFor(data);
+    // An `after` hook cannot stop a server that never started.
+    const isCleanup =
+      failureType(data) === "hookFailed" && /of undefined|not iterable|before initialization/.test(String(error.cause));
+    if (skip !== undefined && details.type !== "suite")
+      return [{ type: "test:pass", data: { ...data, details, skip } }];
+    if (skip === undefined && !isCleanup && failureType(data) !== "subtestsFailed") return [event];
+    // Suites are not counted; their children carry the results.
+    return [{ type: "test:pass", data: { ...data, details: { ...details, type: "suite" } } }];
+  });
+}

@@ -1,0 +1,69 @@
+/** The test runner, run on small projects with known results. */
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+
+const PRELUDE = `
+import assert from "node:assert/strict";
+import fs from "node:fs";
+import { after, before, describe, test } from "node:test";
+import { requireProgram } from "${import.meta.resolve("../../servers/programs.ts")}";
+import { assumeTiming, timingSensitive } from "${import.meta.resolve("./timing.ts")}";
+const start = () => requireProgram("holdfast-absent", { what: "AbsentDB", brew: "absent" });
+let server;
+`;
+
+async function runProject(files: Record<string, string>, CI = "") {
+  const { path } = await temporaryDirectory("runner");
+  mkdirSync(join(path, "test"));
+  writeFileSync(join(path, "package.json"), '{ "type": "module" }');
+  for (const [name, source] of Object.entries(files))
+    writeFileSync(join(path, `test/${name}.test.ts`), PRELUDE + source);
+  const { status, stdout } = spawnSync(process.execPath, [join(import.meta.dirname, "../../scripts/test.ts")], {
+    cwd: path,
+    env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined },
+    encoding: "utf8",
+  });
+  const [retries, counts] = stdout.trimEnd().split("\n").slice(-2);
+  return { status, stdout, retries, counts };
+}
+
+test("only an unmet timing assumption in an opted-in test is retried", async () => {
+  const { status, stdout, retries, counts } = await runProject({
+    retries: `
+      test("fails once", () => { const seen = fs.existsSync("seen"); fs.writeFileSync("seen", ""); assert.ok(seen); });
+      test("assertion", timingSensitive("why", (t, scale) => assert.ok(scale > 1)));
+      test("slow once", timingSensitive("why", (t, scale) => assumeTiming(scale > 1, "fast")));
+      test("always slow", timingSensitive("why", () => assumeTiming(false, "fast")));
+      test("no reason", { skip: true });
+      describe("mixed", () => { test("missing", start); test("broken", () => assert.fail()); });`,
+  });
+  assert.deepEqual(
+    [status, retries, counts],
+    [1, "4 retries of timing-sensitive tests", "1 passed, 5 failed, 1 skipped"],
+    stdout,
+  );
+});
+
+test("a missing server is a listed skip, wherever the test starts it", async () => {
+  const hooks = `before(async () => { server = await start(); }); after(() => server.stop());`;
+  const { status, stdout, counts } = await runProject({
+    module: `await start();`,
+    late: `test("a", () => {}); await start();`,
+    hook: `${hooks} test("a", () => {}); describe("suite", () => { test("b", () => {}); });`,
+    suite: `describe("outer", () => { ${hooks} describe("inner", () => { test("a", () => {}); }); }); test("b", () => {});`,
+  });
+  assert.deepEqual([status, counts], [0, "2 passed, 0 failed, 5 skipped"], stdout);
+  assert.match(stdout, /^skipped \(5\): AbsentDB\. Install it with "brew install absent"\.$/m);
+});
+
+test("a missing server is a failure in CI", async () => {
+  const { status, counts } = await runProject(
+    { ci: `test("a", start); test("b", { skip: "not applicable" }); test("c", () => {});` },
+    "true",
+  );
+  assert.deepEqual([status, counts], [1, "1 passed, 1 failed, 1 skipped"]);
+});
