@@ -42,6 +42,8 @@ export interface Obstacle {
   holder?: Client | undefined;
   /** Why nobody is granted anything now. */
   reason?: string | undefined;
+  /** The store has been unavailable for a while, so a wait that ends now fails with `EngineUnavailableError`. */
+  isOutage?: boolean | undefined;
 }
 
 /** One wish for one name, checked by the caller. */
@@ -55,6 +57,11 @@ export interface RequestSpec {
   readonly minHoldMs: number;
   /** False: `request` resolves to null when the lock is not free, and leaves nothing behind. */
   readonly wait: boolean;
+  /**
+   * Once the store has told the request to wait, it outlasts an outage of this length, counted from the first failure, and
+   * queues again if necessary. `Infinity` if the signal bounds the wait. Default: 0.
+   */
+  readonly outageMs?: number | undefined;
   /** End all holders and go to the front. */
   readonly steal: boolean;
   readonly client: Client;
@@ -145,6 +152,8 @@ export interface Engine {
    * same for engines whose session renews.
    */
   readonly renewsItself?: boolean | undefined;
+  /** The longest `ttlMs` that the engine accepts, if it has a limit of its own. */
+  readonly maxTtlMs?: number | undefined;
   /** Rejects when the server cannot be reached or its settings are wrong. Called once, before all else. */
   open(options?: OpenOptions): Promise<void>;
   /**

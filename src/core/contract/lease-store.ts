@@ -105,6 +105,11 @@ export interface LeaseStore {
   /** Removes the request, pending or held, and no `minHoldMs` applies. Nothing happens when it is not there. */
   withdraw(name: string, requestId: string): Promise<void>;
   /**
+   * Acts like `evict(name, token, ttlMs)` if the request still holds the lock. Otherwise it changes nothing and resolves to
+   * false. Without this method the engine renews and then evicts, which is not atomic.
+   */
+  handOver?: ((name: string, requestId: string, token: bigint, ttlMs: number) => Promise<boolean>) | undefined;
+  /**
    * Where `traits.handOver`: a hold that has this token, and that only its minimum hold keeps, becomes the hold of `request`, with a
    * new token; mode and limit stay. "gone" when there is none. A request that is there already is renewed.
    */
