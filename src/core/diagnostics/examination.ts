@@ -1,6 +1,7 @@
 /** What the engines' doctors have in common: how findings are collected, and what is measured in the same way. */
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { redact } from "../../runtime/secrets.ts";
 import { broken, type Finding, good, unsafe } from "./finding.ts";
 
 /** Collects what an engine's doctor finds. An error is a finding as well, and the last one. `toError` makes it one of ours. */
@@ -19,12 +20,12 @@ export async function examine(
     const error = toError(cause);
     // Other messages say what to do.
     const isAway = subject === "connection" && !(error instanceof ConfigError);
-    const advice = isAway ? "check that the server runs, and its address, port and firewall" : "";
+    const advice = isAway ? "check the address, port and firewall, and that the server is running" : "";
     found.push(broken(subject, error instanceof Error ? error.message : String(error), advice));
   } finally {
     alive.cancel();
   }
-  return found;
+  return found.map((finding) => ({ ...finding, found: redact(finding.found), advice: redact(finding.advice) }));
 }
 
 /** What `look` finds. What is set wrongly is a finding too; another error ends the examination. */
@@ -84,12 +85,11 @@ export async function clockDifference(clock: Clock, readMs: () => Promise<number
   return unsafe(
     "clock",
     found,
-    "leases are judged by the server's clock alone, but a clock that is set right in one step ends them early: " +
-      "let NTP keep both, and slew",
+    "leases use only the server's clock, but stepping it forward expires them early: run NTP in slew mode on both hosts",
   );
 }
 
-const NO_POOLER = "if a pooler or a proxy is in between, connect to the server itself";
+const NO_POOLER = "for faster handoffs, connect directly instead of through a pooler or proxy";
 /** A message that has not arrived by then will not. */
 const WAKEUP_MS = 1_000;
 
@@ -109,6 +109,6 @@ export async function wakeups(
 
 /** Without wake-ups it is slower, but safe. */
 export function judgeWakeups(work: boolean, advice: string = NO_POOLER): Finding {
-  if (work) return good("wake-ups", "waiters are told at once");
-  return good("wake-ups", "messages do not arrive, so waiters ask at intervals", advice);
+  if (work) return good("wake-ups", "waiters are notified immediately");
+  return good("wake-ups", "notifications do not arrive, so waiters poll", advice);
 }

@@ -1,15 +1,23 @@
-/** What a look at the place where locks live brings to light: `diagnose()` and `holdfast doctor`. */
+/** The results of `diagnose()` and `holdfast doctor`. */
 import { ConfigError } from "../../runtime/errors.ts";
+import { warn } from "../../runtime/warning.ts";
 
-/** One thing that was looked at. Never holds a secret. */
+/** The result of one check. Never contains a secret. */
 export interface Finding {
-  /** What was looked at: "version", "persistence", "wake-ups" … */
+  /** What was checked, such as "version", "persistence" or "wake-ups". */
   readonly subject: string;
   readonly found: string;
-  /** "unsafe": it works, but a lock may be lost, or held by two. "broken": no lock can be had until it is mended. */
-  readonly verdict: "good" | "unsafe" | "broken";
-  /** What to do. Empty when there is nothing to do. */
+  /**
+   * "unsafe": locks work, but one may be lost or granted twice. "broken": no lock can be acquired. "unknown": the server did not
+   * allow the check.
+   */
+  readonly verdict: "good" | "unsafe" | "broken" | "unknown";
+  /** The recommended action, or an empty string. */
   readonly advice: string;
+}
+
+export function unknown(subject: string, found: string, advice = ""): Finding {
+  return { subject, found, verdict: "unknown", advice };
 }
 
 export function good(subject: string, found: string, advice = ""): Finding {
@@ -24,10 +32,10 @@ export function broken(subject: string, found: string, advice: string): Finding 
   return { subject, found, verdict: "broken", advice };
 }
 
-/** For those who connect: throws `ConfigError` for what is broken, and emits a process warning with `code` for what is unsafe. */
+/** Applies findings at connect: "broken" throws `ConfigError`, and "unsafe" emits a warning with `code`. */
 export function heed(findings: readonly Finding[], code: string): void {
   for (const { verdict, found, advice } of findings) {
     if (verdict === "broken") throw new ConfigError(`${found}: ${advice}`);
-    if (verdict === "unsafe") process.emitWarning(`${found}: ${advice}`, { code });
+    if (verdict === "unsafe") warn(code, `${found}: ${advice}`);
   }
 }
