@@ -7,8 +7,8 @@ import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import { chooseStore, engineOf } from "./store.ts";
 
-const MARKS = { good: "ok    ", unsafe: "UNSAFE", broken: "BROKEN" } as const;
-const COLOURS = { good: "\x1b[32m", unsafe: "\x1b[33m", broken: "\x1b[31m" } as const;
+const MARKS = { good: "ok    ", unknown: "unknown", unsafe: "UNSAFE", broken: "BROKEN" } as const;
+const COLOURS = { good: "\x1b[32m", unknown: "\x1b[36m", unsafe: "\x1b[33m", broken: "\x1b[31m" } as const;
 const PLAIN = "\x1b[0m";
 
 export async function doctor(given: Arguments): Promise<number> {
@@ -30,11 +30,12 @@ function withoutPasswords({ subject, found, verdict, advice }: Finding): Finding
 function linesOf({ subject, found, verdict, advice }: Finding): string {
   const mark = lookOf(process.env).colour ? COLOURS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
   const todo = advice === "" ? "" : `${" ".repeat(21)}-> ${printable(advice)}\n`;
-  return `${mark} ${subject.padEnd(13)} ${printable(found)}\n${todo}`;
+  return `${mark} ${subject.padEnd(19 - MARKS[verdict].length)} ${printable(found)}\n${todo}`;
 }
 
 function summaryOf(findings: readonly Finding[]): string {
   const count = (wanted: Finding["verdict"]): number => findings.filter(({ verdict }) => verdict === wanted).length;
   if (count("broken") > 0) return "Locks do not work here.";
-  return count("unsafe") > 0 ? "Locks work here, but they are not safe." : "Locks are safe here.";
+  if (count("unsafe") > 0) return "Locks work here, but they are not safe.";
+  return count("unknown") > 0 ? "Locks work here, but some settings could not be checked." : "Locks are safe here.";
 }
