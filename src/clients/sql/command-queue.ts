@@ -1,0 +1,121 @@
+/** The commands that wait for a connection, and the rule that selects the next batch. */
+
+/** In descending order. A holder's renewal is never delayed by a waiter, and a release unblocks other clients. */
+const PRIORITIES = ["renewal", "release", "keep-alive", "request"] as const;
+export type Priority = (typeof PRIORITIES)[number];
+
+/** Per priority, so that a burst of requests cannot cause a renewal or a release to be refused. */
+export const MAX_QUEUED = 50_000;
+/** Bounds the search for a batch when most queued names cannot be sent. */
+const MAX_SKIPPED = 4_096;
+
+export interface Queued {
+  /** The lock name, or a unique value for a command that needs no ordering. */
+  readonly key: unknown;
+  readonly priority: Priority;
+}
+
+interface Lane<Call> {
+  /** Keys take turns, so a long queue for one name does not delay the others. */
+  readonly byKey: Map<unknown, Call[]>;
+  size: number;
+}
+
+export class CommandQueue<Call extends Queued> {
+  readonly #lanes: readonly Lane<Call>[] = PRIORITIES.map(() => ({ byKey: new Map(), size: 0 }));
+  /** One name uses one connection at a time. That keeps its commands in order, and a blocked row cannot fill the pool. */
+  readonly #busyKeys = new Set<unknown>();
+
+  get isEmpty(): boolean {
+    return this.#lanes.every((lane) => lane.size === 0);
+  }
+
+  /** Returns false if the queue is full. */
+  add(call: Call): boolean {
+    if (this.#laneOf(call).size >= MAX_QUEUED) return false;
+    this.#reserve(call).push(call);
+    return true;
+  }
+
+  /** The most urgent call that may be sent now and satisfies `accepts`. It stays in the queue. */
+  peek(accepts: (call: Call) => boolean): Call | undefined {
+    for (const lane of this.#lanes) {
+      let skipped = 0;
+      for (const [call] of lane.byKey.values()) {
+        if (call !== undefined && this.#isReady(call.key, lane) && accepts(call)) return call;
+        if (++skipped === MAX_SKIPPED) break;
+      }
+    }
+    return undefined;
+  }
+
+  /** Removes `first` and the calls of its priority that `fit`. Their keys are busy until `finish` or `putBack`. */
+  take(first: Call, maxSize: number, fits: (call: Call) => boolean): Call[] {
+    const lane = this.#laneOf(first);
+    const batch: Call[] = [];
+    const takeFrom = (key: unknown, calls: Call[]): boolean => {
+      const before = batch.length;
+      for (const call of calls) {
+        if (batch.length >= maxSize || (call !== first && !fits(call))) break;
+        batch.push(call);
+      }
+      if (batch.length === before) return false;
+      calls.splice(0, batch.length - before);
+      this.#busyKeys.add(key);
+      lane.byKey.delete(key);
+      if (calls.length > 0) lane.byKey.set(key, calls);
+      return true;
+    };
+    takeFrom(first.key, lane.byKey.get(first.key) ?? []);
+    let skipped = 0;
+    for (const [key, calls] of lane.byKey) {
+      if (batch.length >= maxSize || skipped === MAX_SKIPPED) break;
+      if (!this.#isReady(key, lane) || !takeFrom(key, calls)) skipped++;
+    }
+    lane.size -= batch.length;
+    return batch;
+  }
+
+  finish(batch: readonly Call[]): void {
+    for (const { key } of batch) this.#busyKeys.delete(key);
+  }
+
+  /** Queues calls again, ahead of later calls with the same key. */
+  putBack(batch: readonly Call[]): void {
+    this.finish(batch);
+    for (const call of batch.toReversed()) this.#reserve(call).unshift(call);
+  }
+
+  /** Removes and returns the queued calls that match. */
+  remove(matches: (call: Call) => boolean): Call[] {
+    const removed: Call[] = [];
+    for (const lane of this.#lanes) {
+      for (const [key, calls] of lane.byKey) {
+        const kept: Call[] = [];
+        for (const call of calls) (matches(call) ? removed : kept).push(call);
+        lane.size -= calls.length - kept.length;
+        if (kept.length === 0) lane.byKey.delete(key);
+        else lane.byKey.set(key, kept);
+      }
+    }
+    return removed;
+  }
+
+  /** A request must not overtake a release of the same name that is waiting for a particular connection. */
+  #isReady(key: unknown, lane: Lane<Call>): boolean {
+    return !this.#busyKeys.has(key) && this.#lanes.find((each) => each.byKey.has(key)) === lane;
+  }
+
+  /** Counts the call and returns the list that it must be added to. */
+  #reserve(call: Call): Call[] {
+    const lane = this.#laneOf(call);
+    const calls = lane.byKey.get(call.key) ?? [];
+    lane.byKey.set(call.key, calls);
+    lane.size++;
+    return calls;
+  }
+
+  #laneOf(call: Call): Lane<Call> {
+    return this.#lanes[PRIORITIES.indexOf(call.priority)] as Lane<Call>;
+  }
+}

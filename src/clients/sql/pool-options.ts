@@ -1,0 +1,40 @@
+/** What an engine supplies to the SQL pool. */
+import type { Priority } from "./command-queue.ts";
+import type { Connector, SqlConnection } from "./connection.ts";
+
+/**
+ * - `conflict`: the server rolled the batch back (deadlock, lock timeout). Each name is retried separately.
+ * - `refused`: a retry would fail too. The connection is still usable.
+ * - `broken`: the connection is unusable, and the batch may or may not have been applied.
+ */
+export type Failure = "conflict" | "refused" | "broken";
+
+export interface PoolOptions<Connection extends SqlConnection, Command, Result> extends Connector<Connection> {
+  /** The number of connections that commands other than renewals may occupy. */
+  readonly size: number;
+  /** Additional connections that only renewals may occupy. */
+  readonly reserved: number;
+  /** How long the server may stay silent while a command is queued or in flight. */
+  readonly commandTimeoutMs: number;
+  readonly maxBatchSize: number;
+  /** Whether `other` may join the batch that starts with `first`. Both have the same priority. */
+  canShare(first: Command, other: Command): boolean;
+  /** Resolves to one result per command, in order. Must be `async`, and must leave no transaction open. */
+  run(connection: Connection, commands: readonly Command[]): Promise<readonly Result[]>;
+  /** A round trip without side effects. */
+  ping(connection: Connection): Promise<unknown>;
+  classify(error: unknown): Failure;
+  /** Converts any error, including the pool's own, to the one that the caller receives. */
+  toError(error: unknown): Error;
+}
+
+export interface SendOptions<Connection> {
+  /** Commands with the same name and priority run in order. Omit it for renewals, which must not wait for their name. */
+  readonly name?: string | undefined;
+  /** Default: "request". */
+  readonly priority?: Priority | undefined;
+  /** False if the command must not be sent twice. An idle connection is then pinged first. Default: true. */
+  readonly isIdempotent?: boolean | undefined;
+  /** The connection that must run the command, for as long as it is in the pool. */
+  readonly connection?: Connection | undefined;
+}

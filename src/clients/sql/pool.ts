@@ -1,0 +1,370 @@
+/**
+ * The connection pool of the PostgreSQL and MySQL engines. It connects only while commands are waiting, and sends nothing
+ * when idle. It batches in its own queue rather than with `Batcher`, because a batch forms when a connection becomes free.
+ * See docs/design/sql.md.
+ */
+import { Backoff } from "../../runtime/backoff.ts";
+import { queueMicrotask } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { type AwaitedReply, Timeouts } from "../../runtime/timeouts.ts";
+import { CommandQueue, MAX_QUEUED, type Queued } from "./command-queue.ts";
+import { connectWithDeadline, endConnection, type SqlConnection } from "./connection.ts";
+import type { PoolOptions, SendOptions } from "./pool-options.ts";
+
+/** A connection that was unused for this long may have been dropped by a NAT or during a serverless freeze. */
+const IDLE_MS = 250;
+/** If such a connection stays silent for this long, a replacement is opened and the two race. */
+const SUSPECT_AFTER_MS = 500;
+/** How long the pool does not grow after the server refused an additional connection. */
+const GROWTH_PAUSE_MS = 2_000;
+const FIRST_RETRY_MS = 4;
+const MAX_RETRY_MS = 100;
+/** How often queued commands are checked per `commandTimeoutMs`. */
+const QUEUE_CHECKS = 8;
+
+interface Call<Connection, Command, Result> extends Queued {
+  readonly command: Command;
+  readonly options: SendOptions<Connection>;
+  readonly queuedAtMs: number;
+  readonly resolve: (result: Result) => void;
+  readonly reject: (error: Error) => void;
+  wasResent: boolean;
+  /** Set by the first conflict. From then on the call shares a batch only with calls of its own name. */
+  retry: { readonly untilMs: number; readonly backoff: Backoff } | undefined;
+}
+
+interface Slot<Connection> {
+  readonly connection: Connection;
+  heardAtMs: number;
+  isBusy: boolean;
+  /** Probably dead. It is destroyed once a replacement has connected, because the server may accept no new connection. */
+  isSuspect: boolean;
+}
+
+/** A batch in flight. */
+interface Flight<Connection, Command, Result> {
+  readonly slot: Slot<Connection>;
+  readonly calls: readonly Call<Connection, Command, Result>[];
+  readonly sentAtMs: number;
+  readonly timers: AwaitedReply[];
+  isPinging: boolean;
+}
+
+export class SqlPool<Connection extends SqlConnection, Command, Result> {
+  readonly #options: PoolOptions<Connection, Command, Result>;
+  readonly #queue = new CommandQueue<Call<Connection, Command, Result>>();
+  readonly #slots = new Map<Connection, Slot<Connection>>();
+  readonly #flights = new Set<Flight<Connection, Command, Result>>();
+  readonly #timeouts: Timeouts;
+  #connecting: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
+  #growAtMs = -Infinity;
+  #heardAtMs = -Infinity;
+  #isScheduled = false;
+  #isWatchingQueue = false;
+  #isClosed = false;
+
+  constructor(options: PoolOptions<Connection, Command, Result>) {
+    this.#options = options;
+    this.#timeouts = new Timeouts(options.clock);
+  }
+
+  get connections(): readonly Connection[] {
+    return [...this.#slots.keys()];
+  }
+
+  /** Connects now, unless the pool has a connection. */
+  async open(): Promise<void> {
+    if (this.#isClosed) throw this.#closedError();
+    if (this.#slots.size === 0) await this.#connect();
+  }
+
+  /** Takes ownership of a connection that is ready for commands. */
+  adopt(connection: Connection): void {
+    if (this.#isClosed || this.#isFull) {
+      endConnection(connection);
+      return;
+    }
+    const heardAtMs = this.#options.clock.monotonicMs();
+    this.#slots.set(connection, { connection, heardAtMs, isBusy: false, isSuspect: false });
+    connection.onEnd(() => {
+      if (this.#slots.delete(connection)) this.#schedule();
+    });
+    this.#schedule();
+  }
+
+  /** Queues a command. Commands of one turn of the event loop are sent together if `canShare` allows it. */
+  send(command: Command, options: SendOptions<Connection> = {}): Promise<Result> {
+    if (this.#isClosed) return Promise.reject(this.#closedError());
+    return new Promise((resolve, reject) => {
+      const { clock, server } = this.#options;
+      const { name: key = Symbol(), priority = "request" } = options;
+      const queuedAtMs = clock.monotonicMs();
+      const call = { key, priority, command, options, queuedAtMs, resolve, reject, wasResent: false, retry: undefined };
+      if (this.#queue.add(call)) this.#schedule();
+      else reject(new EngineUnavailableError(`more than ${MAX_QUEUED} commands are waiting for ${server}`));
+    });
+  }
+
+  /** Closes the idle connections. The next command reconnects. */
+  dropIdle(): void {
+    for (const { connection, isBusy } of this.#slots.values()) {
+      if (!isBusy && this.#slots.delete(connection)) endConnection(connection);
+    }
+  }
+
+  /** Rejects all commands and closes all connections. The pool cannot be used again. */
+  close(): void {
+    this.#isClosed = true;
+    const error = this.#closedError();
+    this.#connecting?.controller.abort(error);
+    this.dropIdle();
+    for (const flight of this.#flights) this.#abandon(flight, error, false);
+    this.#timeouts.clear();
+    this.#rejectQueued(() => true, error);
+  }
+
+  get #isFull(): boolean {
+    return this.#slots.size >= this.#options.size + this.#options.reserved;
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || this.#queue.isEmpty) return;
+    this.#isScheduled = true;
+    queueMicrotask(() => {
+      this.#isScheduled = false;
+      this.#dispatch();
+    });
+  }
+
+  #dispatch(): void {
+    while (!this.#queue.isEmpty) {
+      let occupied = 0;
+      for (const { calls } of this.#flights) if (calls[0]?.priority !== "renewal") occupied++;
+      const mayRun = (call: Queued): boolean => occupied < this.#options.size || call.priority === "renewal";
+      const first = this.#queue.peek((call) => mayRun(call) && this.#slotFor(call) !== undefined);
+      const slot = first && this.#slotFor(first);
+      if (first === undefined || slot === undefined) {
+        if (this.#needsConnection(mayRun)) void this.#connect();
+        this.#watchQueue();
+        return;
+      }
+      const calls = this.#queue.take(
+        first,
+        this.#options.maxBatchSize,
+        (call) =>
+          (call.key === first.key || (call.retry === undefined && first.retry === undefined)) &&
+          (this.#pinnedSlot(call) ?? slot) === slot &&
+          this.#options.canShare(first.command, call.command),
+      );
+      void this.#run(slot, calls);
+    }
+  }
+
+  #needsConnection(mayRun: (call: Queued) => boolean): boolean {
+    if (this.#slots.size === 0 || [...this.#slots.values()].some((slot) => slot.isSuspect)) return true;
+    if (this.#isFull || this.#options.clock.monotonicMs() < this.#growAtMs) return false;
+    return this.#queue.peek((call) => mayRun(call) && this.#pinnedSlot(call) === undefined) !== undefined;
+  }
+
+  #pinnedSlot({ options }: Call<Connection, Command, Result>): Slot<Connection> | undefined {
+    return options.connection && this.#slots.get(options.connection);
+  }
+
+  /** Prefers the most recently used connection, which is the least likely to be dead. */
+  #slotFor(call: Call<Connection, Command, Result>): Slot<Connection> | undefined {
+    const pinned = this.#pinnedSlot(call);
+    // A renewal cannot afford to wait for a replacement that may never connect.
+    const takesSuspect = call.priority === "renewal" && !call.wasResent;
+    let best: Slot<Connection> | undefined;
+    for (const slot of pinned === undefined ? this.#slots.values() : [pinned]) {
+      if (slot.isBusy || (slot.isSuspect && !takesSuspect)) continue;
+      if (best === undefined || slot.heardAtMs > best.heardAtMs) best = slot;
+    }
+    return best;
+  }
+
+  async #run(slot: Slot<Connection>, calls: readonly Call<Connection, Command, Result>[]): Promise<void> {
+    const options = this.#options;
+    const sentAtMs = options.clock.monotonicMs();
+    const wasIdle = sentAtMs - slot.heardAtMs >= IDLE_MS;
+    const isPinging = wasIdle && calls.some((call) => call.options.isIdempotent === false);
+    const timeOut = (): void => this.#abandon(flight, this.#timeoutError(), false);
+    const timers = [this.#timeouts.add(options.commandTimeoutMs, timeOut, sentAtMs)];
+    const flight: Flight<Connection, Command, Result> = { slot, calls, sentAtMs, timers, isPinging };
+    if (wasIdle || calls[0]?.priority === "renewal") {
+      timers.push(this.#timeouts.add(SUSPECT_AFTER_MS, () => this.#race(flight), sentAtMs));
+    }
+    slot.isBusy = true;
+    this.#flights.add(flight);
+    try {
+      if (isPinging) {
+        await options.ping(slot.connection);
+        if (!this.#flights.has(flight)) return;
+        flight.isPinging = false;
+        this.#heard(slot);
+      }
+      const commands = calls.map((call) => call.command);
+      const results = await options.run(slot.connection, commands);
+      if (!this.#finish(flight)) return;
+      this.#heard(slot);
+      this.#queue.finish(calls);
+      calls.forEach((call, index) => call.resolve(results[index] as Result));
+    } catch (error) {
+      this.#failed(flight, error);
+    }
+  }
+
+  /** Returns false if the flight was abandoned earlier. */
+  #finish(flight: Flight<Connection, Command, Result>): boolean {
+    if (!this.#flights.delete(flight)) return false;
+    for (const timer of flight.timers) this.#timeouts.remove(timer);
+    flight.slot.isBusy = false;
+    this.#schedule();
+    return true;
+  }
+
+  #heard(slot: Slot<Connection>): void {
+    slot.heardAtMs = this.#heardAtMs = this.#options.clock.monotonicMs();
+    if (!slot.isSuspect) return;
+    for (const each of this.#slots.values()) if (each === slot || !each.isBusy) each.isSuspect = false;
+  }
+
+  #failed(flight: Flight<Connection, Command, Result>, error: unknown): void {
+    const failure = this.#options.classify(error);
+    if (failure === "broken") this.#abandon(flight, error, true);
+    if (!this.#finish(flight)) return;
+    this.#heard(flight.slot);
+    if (failure === "conflict") {
+      for (const calls of Map.groupBy(flight.calls, (call) => call.key).values()) {
+        this.#retry(calls, flight.sentAtMs, error);
+      }
+    } else {
+      this.#queue.finish(flight.calls);
+      this.#reject(flight.calls, error);
+    }
+  }
+
+  /** Retries the calls of one name after a pause, during which they occupy no connection. */
+  #retry(calls: readonly Call<Connection, Command, Result>[], sentAtMs: number, error: unknown): void {
+    const { clock, commandTimeoutMs } = this.#options;
+    const [first] = calls;
+    if (first?.retry !== undefined && clock.monotonicMs() >= first.retry.untilMs) {
+      this.#queue.finish(calls);
+      this.#reject(calls, error);
+      // Otherwise each command behind them would wait for the same row in turn.
+      this.#rejectQueued((call) => call.key === first.key, error);
+      return;
+    }
+    const retry = first?.retry ?? {
+      untilMs: sentAtMs + commandTimeoutMs,
+      backoff: new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS),
+    };
+    for (const call of calls) call.retry = retry;
+    const alive = clock.stayAlive();
+    this.#timeouts.add(retry.backoff.next(), () => {
+      alive.cancel();
+      this.#queue.putBack(calls);
+      this.#schedule();
+    });
+  }
+
+  /** Gives up on a batch and its connection. */
+  #abandon(flight: Flight<Connection, Command, Result>, error: unknown, resends: boolean): void {
+    if (!this.#finish(flight)) return;
+    this.#destroy(flight.slot);
+    this.#suspectIdle(flight.sentAtMs);
+    const { again = [], failed = [] } = Object.groupBy(flight.calls, (call) =>
+      resends && mayResend(flight, call) ? "again" : "failed",
+    );
+    for (const call of again) call.wasResent = true;
+    this.#queue.finish(failed);
+    this.#reject(failed, error);
+    this.#queue.putBack(again);
+    this.#schedule();
+  }
+
+  /** A slow server also delays the replacement, so only a connection that loses the race is treated as dead. */
+  #race(flight: Flight<Connection, Command, Result>): void {
+    if (!flight.calls.every((call) => mayResend(flight, call))) return;
+    flight.slot.isSuspect = true;
+    this.#suspectIdle(flight.sentAtMs);
+    void this.#connect();
+  }
+
+  /** Whatever killed one connection has probably killed all that have been silent for as long. */
+  #suspectIdle(silentSinceMs: number): void {
+    for (const slot of this.#slots.values()) if (!slot.isBusy && slot.heardAtMs <= silentSinceMs) slot.isSuspect = true;
+  }
+
+  #destroy({ connection }: Slot<Connection>): void {
+    this.#slots.delete(connection);
+    connection.destroy();
+  }
+
+  /** Opens one connection at a time. Queued commands use whichever connection is free first. */
+  #connect(): Promise<void> {
+    if (this.#connecting !== undefined) return this.#connecting.done;
+    const controller = new AbortController();
+    const done = connectWithDeadline(this.#options, controller).then(
+      (connection) => {
+        this.#connecting = undefined;
+        const error = new EngineUnavailableError(`the connection to ${this.#options.server} stopped responding`);
+        for (const flight of this.#flights) if (flight.slot.isSuspect) this.#abandon(flight, error, true);
+        for (const slot of this.#slots.values()) if (slot.isSuspect) this.#destroy(slot);
+        this.adopt(connection);
+      },
+      (error: unknown) => {
+        this.#connecting = undefined;
+        for (const slot of this.#slots.values()) slot.isSuspect = false;
+        if (this.#slots.size === 0) this.#rejectQueued(() => true, error);
+        else this.#growAtMs = this.#options.clock.monotonicMs() + GROWTH_PAUSE_MS;
+        this.#schedule();
+        throw this.#options.toError(error);
+      },
+    );
+    // Only `open` awaits the result.
+    done.catch(() => {});
+    this.#connecting = { controller, done };
+    return done;
+  }
+
+  /** A long queue alone is no timeout: a queued command fails only if the server answers nothing at all. */
+  #watchQueue(): void {
+    if (this.#isWatchingQueue || this.#isClosed || this.#queue.isEmpty) return;
+    const { clock, commandTimeoutMs } = this.#options;
+    this.#isWatchingQueue = true;
+    // The scheduled time, not the actual one, so that a blocked event loop does not count as silence.
+    const limitMs = clock.monotonicMs() + commandTimeoutMs / QUEUE_CHECKS - commandTimeoutMs;
+    this.#timeouts.add(commandTimeoutMs / QUEUE_CHECKS, () => {
+      this.#isWatchingQueue = false;
+      if (this.#heardAtMs <= limitMs) this.#rejectQueued((call) => call.queuedAtMs <= limitMs, this.#timeoutError());
+      this.#schedule();
+    });
+  }
+
+  #rejectQueued(matches: (call: Call<Connection, Command, Result>) => boolean, error: unknown): void {
+    this.#reject(this.#queue.remove(matches), error);
+  }
+
+  #reject(calls: readonly Call<Connection, Command, Result>[], error: unknown): void {
+    if (calls.length === 0) return;
+    const reason = this.#options.toError(error);
+    for (const call of calls) call.reject(reason);
+  }
+
+  #timeoutError(): Error {
+    const { server, commandTimeoutMs } = this.#options;
+    return new EngineUnavailableError(`${server} did not respond within ${commandTimeoutMs} ms`);
+  }
+
+  #closedError(): Error {
+    return new EngineUnavailableError(`the connection to ${this.#options.server} is closed`);
+  }
+}
+
+function mayResend(
+  flight: { readonly isPinging: boolean },
+  call: { readonly wasResent: boolean; readonly options: SendOptions<unknown> },
+): boolean {
+  return !call.wasResent && (flight.isPinging || call.options.isIdempotent !== false);
+}

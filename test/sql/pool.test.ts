@@ -1,0 +1,194 @@
+/** The scheduling rules of the SQL pool, on a manual clock. The engines' tests repeat the main ones on real servers. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { MAX_QUEUED } from "../../src/clients/sql/command-queue.ts";
+import { SqlPool } from "../../src/clients/sql/pool.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
+
+/** A pool with `open` connections. The test settles each batch and each connection attempt. */
+function setUp(t, { open = 1, ...options } = {}) {
+  const clock = new ManualClock();
+  const [batches, attempts, connections] = [[], [], []];
+  const outcomes = new Map();
+  const newConnection = () => {
+    const connection = {
+      isDestroyed: false,
+      onEnd: (listener) => (connection.ended = listener),
+      destroy: () => (connection.isDestroyed = true),
+    };
+    connections.push(connection);
+    return connection;
+  };
+  const run = (connection, commands) =>
+    new Promise((resolve, reject) => {
+      batches.push({ connection, commands, answer: () => resolve(commands), fail: (kind) => reject(new Error(kind)) });
+    });
+  const pool = new SqlPool({
+    clock,
+    server: "SQL",
+    size: 1,
+    reserved: 0,
+    commandTimeoutMs: 5_000,
+    connectTimeoutMs: 10_000,
+    maxBatchSize: 3,
+    connect: (signal) =>
+      new Promise((resolve, reject) => attempts.push({ signal, accept: () => resolve(newConnection()), reject })),
+    canShare: () => true,
+    run,
+    ping: (connection) => run(connection, ["ping"]),
+    classify: (error) => error.message,
+    toError: (error) => error,
+    ...options,
+  });
+  for (let n = 0; n < open; n++) pool.adopt(newConnection());
+  t.after(() => pool.close());
+  /** The first letter of a command is its lock name. */
+  const send = (commands, sendOptions = {}) => {
+    for (const command of commands.split(" ")) {
+      pool.send(command, { name: command[0], ...sendOptions }).then(
+        (result) => outcomes.set(command, result),
+        (error) => outcomes.set(command, error.message),
+      );
+    }
+    return nextTurn();
+  };
+  const pass = async (ms = 0) => {
+    await nextTurn();
+    await clock.advance(ms);
+    await nextTurn();
+  };
+  const sent = () => batches.map((batch) => batch.commands.join(" "));
+  return { pool, batches, attempts, connections, outcomes, send, pass, sent };
+}
+
+test("batches follow priority, and names take turns", async (t) => {
+  const { send, sent, batches, pass } = setUp(t);
+  await send("a1 a2 a3 a4 b1");
+  await send("k", { priority: "keep-alive" });
+  await send("a0", { priority: "release" });
+  await send("r", { priority: "renewal" });
+  for (const batch of batches) {
+    batch.answer();
+    await pass();
+  }
+  assert.deepEqual(sent(), ["a1 a2 a3", "r", "a0", "k", "b1 a4"]);
+});
+
+test("a name occupies one connection, and only a renewal uses the reserved one", async (t) => {
+  const { send, sent } = setUp(t, { open: 3, size: 2, reserved: 1 });
+  for (const command of ["a1", "a2", "b1", "c1"]) await send(command);
+  await send("r", { priority: "renewal" });
+  assert.deepEqual(sent(), ["a1", "b1", "r"]);
+});
+
+test("a pinned release waits for its connection and is not overtaken", async (t) => {
+  const { send, sent, batches, pass } = setUp(t, { open: 2, size: 2 });
+  await send("x");
+  await send("a0", { priority: "release", connection: batches[0].connection });
+  await send("a1");
+  batches[0].answer();
+  await pass();
+  assert.deepEqual(sent(), ["x", "a0"]);
+  assert.equal(batches[1].connection, batches[0].connection);
+});
+
+test("after a conflict only the blocked name fails", async (t) => {
+  const { send, batches, pass, outcomes } = setUp(t);
+  await send("a b c");
+  for (const batch of batches) {
+    if (batch.commands.includes("b")) batch.fail("conflict");
+    else batch.answer();
+    await pass(100);
+  }
+  assert.deepEqual(Object.fromEntries(outcomes), { a: "a", b: "conflict", c: "c" });
+});
+
+test("the timeout measures server silence, not time in the queue", async (t) => {
+  const { send, batches, pass, outcomes } = setUp(t, { maxBatchSize: 1 });
+  await send("a b c d e");
+  for (let n = 0; n < 3; n++) {
+    await pass(4_000);
+    batches[n].answer();
+  }
+  await pass(6_000);
+  const timeout = "SQL did not respond within 5000 ms";
+  assert.deepEqual([...outcomes.values()], ["a", "b", "c", timeout, timeout]);
+});
+
+for (const death of ["reset", "silence"]) {
+  test(`after ${death}, all idle connections are replaced and the command is resent once`, async (t) => {
+    const { send, batches, attempts, connections, pass, outcomes } = setUp(t, { open: 3, size: 3 });
+    await pass(2_000);
+    await send("a");
+    if (death === "reset") batches[0].fail("broken");
+    await pass(600);
+    attempts[0].accept();
+    await pass();
+    assert.deepEqual(
+      connections.filter((each) => !each.isDestroyed),
+      [batches[1].connection],
+    );
+    batches[1].fail("broken");
+    await pass();
+    assert.equal(outcomes.get("a"), "broken");
+  });
+}
+
+test("a slow connection that answers before its replacement is kept", async (t) => {
+  const { pool, send, sent, batches, attempts, connections, pass } = setUp(t);
+  await send("r", { priority: "renewal" });
+  await pass(600);
+  batches[0].answer();
+  await pass();
+  attempts[0].accept();
+  await pass();
+  assert.deepEqual([sent(), pool.connections, connections[1].isDestroyed], [["r"], [connections[0]], true]);
+});
+
+test("a command that is not idempotent follows a ping and is never resent", async (t) => {
+  const { send, sent, batches, pass, outcomes, attempts } = setUp(t);
+  await pass(2_000);
+  await send("e", { isIdempotent: false });
+  batches[0].answer();
+  await pass(1_000);
+  batches[1].fail("broken");
+  await pass();
+  assert.deepEqual([sent(), outcomes.get("e"), attempts.length], [["ping", "e"], "broken", 0]);
+});
+
+test("at the server's connection limit the remaining connection serves everything", async (t) => {
+  const { send, batches, attempts, pass, outcomes } = setUp(t, { open: 2, size: 2 });
+  await send("a");
+  batches[0].fail("broken");
+  await pass();
+  attempts[0].reject(new Error("too many connections"));
+  await pass();
+  batches[1].answer();
+  await pass();
+  assert.equal(outcomes.get("a"), "a");
+});
+
+test("an idle pool does not reconnect, and a connection attempt has a deadline", async (t) => {
+  const { send, attempts, connections, pass, outcomes } = setUp(t, { connectTimeoutMs: 1_000 });
+  connections[0].ended();
+  await pass(60_000);
+  assert.equal(attempts.length, 0);
+  await send("a");
+  await pass(1_100);
+  assert.equal(outcomes.get("a"), "could not connect to SQL within 1000 ms");
+  attempts[0].accept();
+  await pass();
+  assert.ok(attempts[0].signal.aborted && connections[1].isDestroyed);
+});
+
+test("a full queue refuses requests but accepts renewals, and close rejects the rest", async (t) => {
+  const { pool, send, sent } = setUp(t);
+  const queued = Promise.allSettled(Array.from({ length: MAX_QUEUED }, () => pool.send("a", { name: "a" })));
+  const refused = assert.rejects(pool.send("b"), /more than 50000 commands/);
+  await send("r", { priority: "renewal" });
+  await refused;
+  assert.deepEqual(sent(), ["r"]);
+  pool.close();
+  assert.ok((await queued).every((each) => each.status === "rejected"));
+});
