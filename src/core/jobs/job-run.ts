@@ -1,0 +1,128 @@
+/** One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second run. */
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { ConfigError, EngineUnavailableError, LockTimeoutError } from "../../runtime/errors.ts";
+import type { Client } from "../contract/engine.ts";
+import type { Marker } from "../contract/markers.ts";
+import type { HeldLock } from "../locks/held-lock.ts";
+import { labelled, withLabel } from "../locks/label.ts";
+import type { Wanted } from "../locks/options.ts";
+import type { Requests } from "../locks/requests.ts";
+import { markersOf } from "./hold-markers.ts";
+import type { JobCallback, JobDone, JobResult, JobStatus } from "./job.ts";
+import { JobRecords, retentionMs, runId } from "./job-records.ts";
+import { type JobPeriod, maxLengthMs, periodAt, type Schedule } from "./period.ts";
+
+const MAX_ATTEMPTS = 12;
+
+export class JobRun {
+  readonly period: JobPeriod;
+  readonly #requests: Requests;
+  readonly #name: string;
+  readonly #schedule: Schedule;
+  readonly #id: string;
+  readonly #records: JobRecords;
+
+  constructor(requests: Requests, name: string, schedule: Schedule, atMs: number) {
+    this.period = periodAt(schedule, atMs);
+    this.#requests = requests;
+    this.#name = name;
+    this.#schedule = schedule;
+    this.#id = runId(schedule, this.period);
+    this.#records = new JobRecords(markersOf(requests.engine), name);
+  }
+
+  async status(): Promise<JobStatus> {
+    const queue = await this.#requests.engine.inspect(this.#name);
+    const holder = queue.find(({ token }) => token !== null);
+    // A run publishes its id with its lock.
+    const isThisRun = holder?.value === this.#id;
+    const record = isThisRun ? null : await this.#records.readRun(this.#id);
+    if (record !== null) return { status: "done", ...this.#describe(record) };
+    if (holder === undefined) return { status: "due", period: this.period };
+    return { status: "running", ...this.#describe(holder), skipped: !isThisRun };
+  }
+
+  async attempt<T>(wanted: Wanted, retryFailed: boolean, callback: JobCallback<T>): Promise<JobResult<Awaited<T>>> {
+    const { clock, client } = this.#requests;
+    const backoff = new Backoff(clock, 10, 1_000);
+    for (let attempts = 1; ; attempts++) {
+      const waitMs = attempts === 1 ? wanted.waitMs : 0;
+      // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
+      const status = await this.status();
+      if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
+      let isGranted = false;
+      try {
+        this.#requests.checkOpen();
+        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, (lock) => {
+          isGranted = true;
+          return this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
+        });
+      } catch (error) {
+        if (isGranted || !(error instanceof LockTimeoutError)) throw error;
+        // A refusal does not prove that the job is running: after a split vote, every contender is refused.
+        if (attempts === MAX_ATTEMPTS) throw new EngineUnavailableError(error.message, { cause: error });
+      }
+      if (attempts > 1) await sleep(clock, backoff.next(), wanted.signal);
+    }
+  }
+
+  /** The caller holds the job's lock. */
+  async clear(): Promise<JobPeriod | null> {
+    if ((await this.#records.readRun(this.#id)) === null) return null;
+    await this.#records.deleteRun(this.#id);
+    return this.period;
+  }
+
+  async #run<T>(
+    lock: HeldLock,
+    client: Client,
+    retryFailed: boolean,
+    callback: JobCallback<T>,
+  ): Promise<JobResult<Awaited<T>>> {
+    const { period } = this;
+    const record = await this.#records.readRun(this.#id);
+    if (record !== null) return { status: "done", ...this.#describe(record) };
+    const nowMs = this.#requests.clock.wallMs();
+    if (nowMs > (period.endMs ?? Infinity) + retentionMs(this.#schedule)) {
+      throw new ConfigError(
+        `the period ${period.key} ended too long ago to tell whether it ran. Use a run key to run it now.`,
+      );
+    }
+    await this.#records.writeSchedule(this.#schedule, client, nowMs);
+    if (!retryFailed) {
+      await this.#record(lock, client);
+      // The store must confirm the lock after the write: only then has every later holder seen the record.
+      await this.#persist(lock, () => lock.renew());
+    }
+    lock.assertHeld();
+    const value = await callback(lock, period);
+    // A callback that returns because its signal aborted has not necessarily finished its work.
+    if (retryFailed && !lock.signal.aborted) await this.#record(lock, client);
+    return { status: "ran", period, value };
+  }
+
+  #record(lock: HeldLock, client: Client): Promise<void> {
+    const remainingMs = (this.period.endMs ?? 0) - this.#requests.clock.wallMs();
+    const ttlMs = Math.max(remainingMs, maxLengthMs(this.#schedule)) + retentionMs(this.#schedule);
+    return this.#persist(lock, () => this.#records.writeRun(this.#id, ttlMs, client));
+  }
+
+  /** Retries through a short outage, because giving up here would drop the period or run it again. */
+  async #persist(lock: HeldLock, operation: () => Promise<void>): Promise<void> {
+    const backoff = new Backoff(this.#requests.clock, 50, 2_000);
+    for (let attempts = 1; ; attempts++) {
+      try {
+        return await operation();
+      } catch (error) {
+        if (!(error instanceof EngineUnavailableError) || attempts === MAX_ATTEMPTS) throw error;
+      }
+      await sleep(this.#requests.clock, backoff.next(), lock.signal);
+    }
+  }
+
+  #describe({ client, sinceMs }: Marker): Omit<JobDone, "status"> {
+    const { label, host, pid } = labelled(client);
+    return { period: this.period, by: { label, host, pid }, sinceMs };
+  }
+}
