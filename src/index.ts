@@ -93,3 +93,18 @@ export type {
   RequestOptions,
   TryOptions,
 } from "./core/locks/options.ts";
+export type {
+  JobCallback,
+  JobDone,
+  JobDue,
+  JobEvent,
+  JobOptions,
+  JobRan,
+  JobResult,
+  JobRunning,
+  JobSchedule,
+  JobStatus,
+  ScheduledJobs,
+} from "./core/jobs/job.ts";
+export type { JobPeriod } from "./core/jobs/period.ts";
+export { type EngineFactory, registerEngine } from "./engines/registry.ts";

@@ -29,3 +29,20 @@ export {
   NotSupportedError,
 } from "../runtime/errors.ts";
 export type { ErrorCode, LossReason } from "../runtime/errors.ts";
+export type { Marker, Markers } from "./contract/markers.ts";
+export { GrantPoller } from "./lease/grant-poller.ts";
+export { Sweeper } from "./lease/sweeper.ts";
+export { Backoff } from "../runtime/backoff.ts";
+export {
+  booleanOption,
+  checkUnknownParameters,
+  factoryOption,
+  numberOption,
+  type Option,
+  type OptionTable,
+  type OptionValues,
+  readOptions,
+  stringOption,
+} from "../config/option-table.ts";
+export { readTls, TLS_OPTIONS, type TlsContext, type TlsSettings } from "../config/tls.ts";
+export { parseUrl, type ServerUrl } from "../config/url.ts";

@@ -8,13 +8,10 @@
  * If a name would be too long, the JSON part is replaced by its SHA-256 digest.
  */
 import type { Client } from "../contract/engine.ts";
-import { MAX_MARKER_TTL_MS, type Marker, type Markers } from "../contract/markers.ts";
+import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Marker, type Markers } from "../contract/markers.ts";
 import { nameProblem } from "../contract/name.ts";
 import { labelled, withLabel } from "../locks/label.ts";
 import { checkSchedule, DAY_MS, type JobPeriod, maxLengthMs, type Schedule } from "./period.ts";
-
-/** `query()` omits names with this prefix. */
-export const JOB_RECORD_PREFIX = "holdfast:job:";
 
 export function runId({ length, runKey }: Schedule, { key }: JobPeriod): string {
   return runKey === undefined ? `${length}@${key}` : `#${runKey}`;

@@ -19,6 +19,7 @@ const CLOSE_PATIENCE_MS = 2_000;
 export class LeaseEngine implements Engine {
   readonly clock: Clock;
   readonly watch: Engine["watch"];
+  readonly inspectMany: Engine["inspectMany"];
   readonly diagnose: Engine["diagnose"];
   readonly #store: LeaseStore;
   readonly #connection: LeaseConnection;
@@ -27,6 +28,7 @@ export class LeaseEngine implements Engine {
   constructor(store: LeaseStore, clock: Clock) {
     this.clock = clock;
     this.watch = store.watch?.bind(store);
+    this.inspectMany = store.inspectMany?.bind(store);
     this.diagnose = store.diagnose?.bind(store);
     this.#store = store;
     const alarms = new Alarms(clock);

@@ -1,6 +1,9 @@
 /** The locks of one connection: requests go in, held locks come out. */
 import type { Engine, Traits } from "../contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
+import type { JobPeriod } from "../jobs/period.ts";
+import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
@@ -29,7 +32,7 @@ import {
   type TryOptions,
 } from "./options.ts";
 
-export interface LockManager extends AsyncDisposable {
+export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /** What the engine behind it promises. */
   readonly traits: Traits;
   /**
@@ -236,6 +239,22 @@ class EngineLockManager implements LockManager {
 
   election(name: string, defaults: LeaseOptions = {}): Election {
     return new QueueElection(this.#requests, name, defaults);
+  }
+
+  oncePer<T>(
+    name: string,
+    period: number | string | JobOptions,
+    callback: JobCallback<T>,
+  ): Promise<JobResult<Awaited<T>>> {
+    return oncePer(this.#requests, name, period, callback);
+  }
+
+  jobStatus(name: string, schedule?: JobSchedule): Promise<JobStatus | null> {
+    return jobStatus(this.#requests, name, schedule);
+  }
+
+  clearJob(name: string, schedule?: JobSchedule): Promise<JobPeriod | null> {
+    return clearJob(this.#requests, name, schedule);
   }
 
   async query(filter: QueryFilter = {}): Promise<QueryResult> {

@@ -1,6 +1,10 @@
 /** The picture of who holds and who waits. */
 import type { Engine, QueueEntry } from "../contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { serializable } from "../../runtime/json.ts";
+import { warnUnknown } from "../../config/known-options.ts";
+import { inspectMany, MAX_INSPECTED_NAMES } from "../contract/inspect-many.ts";
+import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { labelled, type LabelledClient } from "./label.ts";
 import { checkName } from "./options.ts";
@@ -39,28 +43,45 @@ const DEFAULT_LIMIT = 10_000;
 /** Throws `TypeError` or `ConfigError`. */
 export function checkFilter(filter: QueryFilter): void {
   if (typeof filter !== "object" || filter === null) throw new TypeError("a filter must be an object");
+  warnUnknown(filter, ["name", "prefix", "limit"], "query");
   const { name, prefix, limit = DEFAULT_LIMIT } = filter;
   if (name !== undefined) checkName(name);
   if (prefix !== undefined && typeof prefix !== "string") throw new TypeError("prefix must be a string");
   if (!(limit >= 1)) throw new ConfigError("limit must be a number from 1");
 }
 
-/** One `inspect` per name. Cost: one round trip per name and those of the listing. */
 export async function queryEngine(engine: Engine, filter: QueryFilter): Promise<QueryResult> {
-  const limit = filter.limit ?? DEFAULT_LIMIT;
   const result: QueryResult = { held: [], pending: [] };
-  let room = limit;
-  const names = filter.name === undefined ? engine.names(filter.prefix ?? "") : [filter.name];
-  for await (const name of names) {
-    for (const entry of await engine.inspect(name)) {
-      if (room-- <= 0) return result;
-      (entry.token === null ? result.pending : result.held).push(info(name, entry));
+  let room = filter.limit ?? DEFAULT_LIMIT;
+  const batches = filter.name === undefined ? nameBatches(engine, filter.prefix ?? "", room) : [[filter.name]];
+  for await (const names of batches) {
+    const queues = await inspectMany(engine, names);
+    for (const [index, name] of names.entries()) {
+      for (const entry of queues[index] ?? []) {
+        (entry.token === null ? result.pending : result.held).push(info(name, entry));
+        if (--room <= 0) return result;
+      }
     }
   }
   return result;
 }
 
+/** Batches grow from `firstSize`, so that a small limit reads little but still gets past many empty queues. */
+async function* nameBatches(engine: Engine, prefix: string, firstSize: number): AsyncGenerator<string[]> {
+  const includesJobs = prefix.startsWith(JOB_RECORD_PREFIX);
+  let size = firstSize;
+  let batch: string[] = [];
+  for await (const name of engine.names(prefix)) {
+    if (!includesJobs && name.startsWith(JOB_RECORD_PREFIX)) continue;
+    if (batch.push(name) < Math.min(size, MAX_INSPECTED_NAMES)) continue;
+    yield batch;
+    batch = [];
+    size *= 2;
+  }
+  if (batch.length > 0) yield batch;
+}
+
 function info(name: string, entry: QueueEntry): LockInfo {
   const { mode, limit, token, sinceMs, remainingMs, isReleased = false } = entry;
-  return { name, mode, limit, token, sinceMs, remainingMs, isReleased, ...labelled(entry.client) };
+  return serializable({ name, mode, limit, token, sinceMs, remainingMs, isReleased, ...labelled(entry.client) });
 }

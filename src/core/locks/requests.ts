@@ -25,7 +25,7 @@ export class Requests {
   readonly keeper: HoldKeeper;
   readonly nesting: NestingWatch;
   readonly defaults: LeaseOptions;
-  readonly #client: Client;
+  readonly client: Client;
   readonly #closing = new AbortController();
   #isShut = false;
 
@@ -33,7 +33,7 @@ export class Requests {
     this.engine = engine;
     this.defaults = defaults;
     const client = { clientId: newRequestId(engine.clock), host: hostname(), pid: process.pid };
-    this.#client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
+    this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.nesting = new NestingWatch(this.keeper.alarms, engine.clock);
   }
@@ -108,7 +108,7 @@ export class Requests {
   #specOf(name: string, wanted: Wanted): RequestSpec {
     const wait = !wanted.ifAvailable && wanted.waitMs > 0;
     const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = wanted;
-    const client = withLabel(this.#client, label);
+    const client = withLabel(this.client, label);
     const { isInside: isInner } = this.nesting;
     return { name, mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, steal, client, isInner, obstacle, value };
   }
@@ -216,7 +216,7 @@ export class Requests {
   /** With what the engine has learned of the reason. */
   timeout(name: string, { waitMs, obstacle }: Pick<Wanted, "waitMs" | "obstacle">): LockTimeoutError {
     const holder = obstacle?.holder === undefined ? undefined : labelled(obstacle.holder);
-    const isOurs = holder !== undefined && holder.clientId === this.#client.clientId;
+    const isOurs = holder !== undefined && holder.clientId === this.client.clientId;
     const reason = obstacle?.reason ?? (isOurs ? `held by this process (${holder.label})` : undefined);
     return new LockTimeoutError(name, waitMs, holder, reason);
   }
