@@ -7,12 +7,14 @@ import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
 import { ClosedError, ConfigError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError, isSessionOver } from "./errors.ts";
 import { lockPath } from "./lock-path.ts";
 import { AGAIN, type LockRequest } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
+import { MarkerNodes } from "./markers.ts";
 import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./queue-reader.ts";
 import { QueueRequest } from "./queue-request.ts";
 import { type SessionSettings, Sessions } from "./sessions.ts";
@@ -21,6 +23,11 @@ import { UnfairRequest } from "./unfair-request.ts";
 export class ZooKeeperEngine implements Engine {
   readonly traits: Traits;
   readonly clock: Clock;
+  readonly markers: Markers = {
+    set: (name, ttlMs, client) => this.#inSession((session) => new MarkerNodes(session).set(name, ttlMs, client)),
+    get: (name) => this.#inSession((session) => new MarkerNodes(session).get(name)),
+    delete: (name) => this.#inSession((session) => new MarkerNodes(session).delete(name)),
+  };
   readonly #settings: SessionSettings;
   readonly #alarms: Alarms;
   readonly #sessions: Sessions;
@@ -78,7 +85,7 @@ export class ZooKeeperEngine implements Engine {
   }
 
   async inspect(name: string): Promise<Queue> {
-    return await this.#read((session) => this.#reader.inspect(session, name));
+    return await this.#inSession((session) => this.#reader.inspect(session, name));
   }
 
   async *names(prefix = ""): AsyncIterable<string> {
@@ -90,7 +97,7 @@ export class ZooKeeperEngine implements Engine {
   }
 
   async evict(name: string, token: bigint): Promise<boolean> {
-    return await this.#read((session) => this.#reader.evict(session, name, token));
+    return await this.#inSession((session) => this.#reader.evict(session, name, token));
   }
 
   /** A persistent watch on the container of the name, set again in each new session; needs ZooKeeper 3.6. */
@@ -156,14 +163,14 @@ export class ZooKeeperEngine implements Engine {
     return await this.#session();
   }
 
-  /** Reads again in a new session when the old one turns out to be over. */
-  async #read<T>(read: (session: LockSession) => Promise<T>): Promise<T> {
+  /** Retries `work` in a new session if the current one turns out to have expired. */
+  async #inSession<T>(work: (session: LockSession) => Promise<T>): Promise<T> {
     try {
       try {
-        return await read(await this.#session());
+        return await work(await this.#session());
       } catch (error) {
         if (!isSessionOver(error) || this.#closing !== undefined) throw error;
-        return await read(await this.#session());
+        return await work(await this.#session());
       }
     } catch (error) {
       throw engineError(error);

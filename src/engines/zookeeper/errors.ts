@@ -19,6 +19,13 @@ export function hasCode(error: unknown, code: ZooKeeperErrorCode): boolean {
   return error instanceof ZooKeeperError && error.code === code;
 }
 
+/** For `catch`: turns the given errors into undefined. */
+export function ignore(...codes: readonly ZooKeeperErrorCode[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.some((code) => hasCode(error, code))) throw error;
+  };
+}
+
 /** The request was sent and its reply was lost: the server may have applied it. */
 export function maybeApplied(error: unknown): boolean {
   return error instanceof ConnectionLossError && error.outcome === "unknown";

@@ -7,10 +7,14 @@
 const PLAIN = /^[\w-]+$/;
 const SEGMENT = /^((?:[\w-]|%[\dA-F]{2})+)(?:~([1-9]\d*))?$/;
 
-/** The container of the requests for `name`. Generation 0 has no number; see generation.ts. */
+/** The container of the requests for `name`. Generation 0 has no number; see generations.ts. */
 export function lockPath(root: string, name: string, generation = 0): string {
   const suffix = generation === 0 ? "" : `~${generation}`;
-  return `${root === "/" ? "" : root}/${encodeName(name)}${suffix}`;
+  return childPath(root, `${encodeName(name)}${suffix}`);
+}
+
+export function childPath(parent: string, child: string): string {
+  return `${parent === "/" ? "" : parent}/${child}`;
 }
 
 export function encodeName(name: string): string {
