@@ -1,47 +1,57 @@
 /**
- * A first snapshot for an empty ZooKeeper data directory, in which the sequence counter of one node already stands where
- * a test wants it: the only way to reach its end without two thousand million creations.
+ * The initial snapshot of a ZooKeeper data directory. It provisions nodes and ACLs before the server accepts clients, and
+ * is the only way to reach the end of a sequence counter without creating two billion nodes.
  * Source of the format: `FileSnap` and `DataTree.serialize` of Apache ZooKeeper; seen to load in 3.8.0 and 3.9.6.
  */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { type Acl, writeAcl } from "../src/clients/zookeeper/acl.ts";
 import { JuteWriter } from "../src/clients/zookeeper/jute.ts";
 
 export interface CounterSnapshot {
-  /** The node, made with all above it; everybody may do everything there. */
+  /** The node to create, with its ancestors. */
   readonly path: string;
   /** The number of its next sequential child. */
   readonly nextSequence: number;
 }
 
-/** Access control list 1 is "everybody, everything"; −1 is the server's built-in one. */
-const OPEN = 1n;
+export interface Snapshot extends CounterSnapshot {
+  /** The ACL of `/`. */
+  readonly topAcl: Acl;
+  /** The ACL of the created nodes. */
+  readonly acl: Acl;
+}
+
+/** Keys of the server's ACL cache. */
+const TOP = 1n;
+const CREATED = 2n;
 const BUILT_IN = -1n;
 
 /** Writes `version-2/snapshot.1`. Every server of an ensemble needs it, before its first start. */
-export async function writeCounterSnapshot(dataDirectory: string, snapshot: CounterSnapshot): Promise<void> {
+export async function writeSnapshot(dataDirectory: string, snapshot: Snapshot): Promise<void> {
   const directory = join(dataDirectory, "version-2");
   await mkdir(directory, { recursive: true });
   await writeFile(join(directory, "snapshot.1"), snapshotBytes(snapshot));
 }
 
-function snapshotBytes({ path, nextSequence }: CounterSnapshot): Buffer {
+function snapshotBytes({ path, nextSequence, topAcl, acl }: Snapshot): Buffer {
   const writer = new JuteWriter();
   writer.int32(0x5a4b534e).int32(2).int64(-1n); // "ZKSN", version, database
   writer.int32(0); // sessions
-  writer.int32(1).int64(OPEN).int32(1).int32(31).string("world").string("anyone");
+  writeAcl(writer.int32(2).int64(TOP), topAcl);
+  writeAcl(writer.int64(CREATED), acl);
   for (const [name, cversion] of [
     ["", -1],
     ["/zookeeper", -2],
     ["/zookeeper/quota", 0],
     ["/zookeeper/config", 0],
   ] as const) {
-    writeNode(writer, name, BUILT_IN, cversion);
+    writeNode(writer, name, name === "" ? TOP : BUILT_IN, cversion);
   }
   const parts = path.split("/").slice(1);
   parts.forEach((_, index) => {
     const last = index === parts.length - 1;
-    writeNode(writer, `/${parts.slice(0, index + 1).join("/")}`, OPEN, last ? nextSequence : 1);
+    writeNode(writer, `/${parts.slice(0, index + 1).join("/")}`, CREATED, last ? nextSequence : 1);
   });
   writer.string("/");
   const checksum = adler32(writer.finish());

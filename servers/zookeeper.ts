@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { cp, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
+import { digestId, OPEN_ACL, Permission, READ_ACL } from "../src/clients/zookeeper/acl.ts";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import {
   ensureDebianPackage,
@@ -12,9 +13,26 @@ import {
   type TemporaryDirectory,
   temporaryDirectory,
 } from "./server-process.ts";
-import { type CounterSnapshot, writeCounterSnapshot } from "./zookeeper-snapshot.ts";
+import { type CounterSnapshot, writeSnapshot } from "./zookeeper-snapshot.ts";
+
+const USER = "app";
+const PASSWORD = "zk-s3cret";
+/** The engine's default root, and the only node that the account may change. */
+const ROOT = "/holdfast";
+
+/** The `auth` option for the test account. */
+export const ZOOKEEPER_AUTH = [{ scheme: "digest", secret: `${USER}:${PASSWORD}` }] as const;
+
+/** The URL of the test account, for `host:port,host:port`. A subpath or a query can be appended. */
+export function zookeeperUrl(addresses: string): string {
+  return `zookeeper://${USER}:${PASSWORD}@${addresses}${ROOT}`;
+}
 
 export interface ZooKeeperServerOptions {
+  /** Allows clients without credentials to do everything. Default: false; only the test account can use `/holdfast`. */
+  readonly anonymous?: boolean | undefined;
+  /** Passwords by user name. The server then requires SASL DIGEST-MD5 instead of digest authentication. */
+  readonly saslUsers?: Readonly<Record<string, string>> | undefined;
   /** Default 500 ms; sessions last 2 … 120 ticks. */
   readonly tickTimeMs?: number | undefined;
   /** After how many ticks a follower without a leader gives up, and the other way round. Default 10. */
@@ -38,6 +56,8 @@ export interface ZooKeeperServer {
   readonly certificate: Certificate | undefined;
   /** `host:port`, for a client. */
   readonly address: string;
+  /** With the credentials and the root of the test account. */
+  readonly url: string;
   readonly pid: number;
   readonly running: boolean;
   output(): string;
@@ -129,6 +149,9 @@ class PrivateZooKeeper implements ZooKeeperServer {
       const { certificateFile, keyFile } = this.certificate;
       await writeFile(this.#keyStore, (await readFile(keyFile, "utf8")) + (await readFile(certificateFile, "utf8")));
     }
+    const users = Object.entries(this.#options.saslUsers ?? {}).map(([user, password]) => `user_${user}="${password}"`);
+    const module = "org.apache.zookeeper.server.auth.DigestLoginModule";
+    if (users.length > 0) await writeFile(this.#jaasFile, `Server { ${module} required ${users.join(" ")}; };\n`);
     await this.#prepareData();
   }
 
@@ -148,6 +171,10 @@ class PrivateZooKeeper implements ZooKeeperServer {
 
   get address(): string {
     return `${this.#host}:${this.port}`;
+  }
+
+  get url(): string {
+    return zookeeperUrl(this.address);
   }
 
   get pid(): number {
@@ -234,6 +261,10 @@ class PrivateZooKeeper implements ZooKeeperServer {
     return join(this.#directory.path, "backup");
   }
 
+  get #jaasFile(): string {
+    return join(this.#directory.path, "jaas.conf");
+  }
+
   get #keyStore(): string {
     return join(this.#directory.path, "server.pem");
   }
@@ -241,7 +272,16 @@ class PrivateZooKeeper implements ZooKeeperServer {
   async #prepareData(): Promise<void> {
     await mkdir(this.#data, { recursive: true });
     if (this.#member !== undefined) await writeFile(join(this.#data, "myid"), `${this.#member.id}\n`);
-    if (this.#options.snapshot !== undefined) await writeCounterSnapshot(this.#data, this.#options.snapshot);
+    const { anonymous, saslUsers, snapshot } = this.#options;
+    if (anonymous) {
+      if (snapshot !== undefined) await writeSnapshot(this.#data, { ...snapshot, topAcl: OPEN_ACL, acl: OPEN_ACL });
+      return;
+    }
+    const permissions = Permission.read | Permission.create | Permission.delete;
+    const acl = saslUsers
+      ? Object.keys(saslUsers).map((id) => ({ permissions, scheme: "sasl", id }))
+      : [{ permissions, scheme: "digest", id: digestId(USER, PASSWORD) }];
+    await writeSnapshot(this.#data, { path: ROOT, nextSequence: 0, ...snapshot, topAcl: READ_ACL, acl });
   }
 
   #arguments(): string[] {
@@ -254,6 +294,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
       "-Dznode.container.checkIntervalMs=500",
       // Members that start together miss each other's first votes; by default they repeat them less and less often.
       "-Dzookeeper.fastleader.maxNotificationInterval=400",
+      ...(this.#options.saslUsers ? [`-Djava.security.auth.login.config=${this.#jaasFile}`] : []),
       ...(this.#options.java ?? []),
       "-cp",
       CLASS_PATH.map((name) => `${JARS}/${name}.jar`).join(":"),
@@ -276,11 +317,21 @@ class PrivateZooKeeper implements ZooKeeperServer {
       maxClientCnxns: 0,
       "admin.enableServer": "false",
       "4lw.commands.whitelist": "*",
-      extendedTypesEnabled: "true",
+      ...this.#authSettings(),
       ...this.#tlsSettings(),
       ...settings,
     };
     return [...Object.entries(all).map(([name, value]) => `${name}=${value}`), ...(this.#member?.lines ?? [])];
+  }
+
+  #authSettings(): Record<string, string> {
+    const { anonymous, saslUsers } = this.#options;
+    if (anonymous) return {};
+    return {
+      "enforce.auth.enabled": "true",
+      "enforce.auth.schemes": saslUsers ? "sasl" : "digest",
+      ...(saslUsers && { "authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider" }),
+    };
   }
 
   #tlsSettings(): Record<string, string | number> {

@@ -1,12 +1,13 @@
 /** `holdfast doctor` on an ensemble of ZooKeeper servers. */
 import { test } from "node:test";
+import { zookeeperUrl } from "../../servers/zookeeper.ts";
 import { startEnsemble } from "../../servers/zookeeper-ensemble.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
 test("an ensemble: good; a session that is too short for it; a member that is away", async (t) => {
   const ensemble = await startEnsemble();
   t.after(() => ensemble.stop());
-  const url = `zookeeper://${ensemble.addresses}`;
+  const url = zookeeperUrl(ensemble.addresses);
   await expectGood(url);
   await expectFaults(`${url}?sessionTimeoutMs=5000`, { session: ["broken", /too short.*syncLimitMs/] });
   await ensemble.servers[0]?.kill();

@@ -7,7 +7,7 @@ import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { expectFaults } from "./expect.ts";
 
 test("one server with short sessions, and locks that belong to others", async (t) => {
-  const server = await startZooKeeper({ settings: { maxSessionTimeout: 9_000 } });
+  const server = await startZooKeeper({ anonymous: true, settings: { maxSessionTimeout: 9_000 } });
   t.after(() => server.stop());
   const servers = ["unsafe", /one server alone.*ensemble of three/] as const;
   await expectFaults(`zookeeper://${server.address}`, { servers });

@@ -15,7 +15,7 @@ import { systemClock } from "../../src/runtime/clock.ts";
 let ensemble: ZooKeeperEnsemble;
 
 before(async () => {
-  ensemble = await startEnsemble();
+  ensemble = await startEnsemble({ anonymous: true });
 });
 
 after(async () => {

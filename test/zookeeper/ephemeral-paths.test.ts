@@ -9,7 +9,7 @@ const NAME = "x".repeat(1_000);
 const LIMIT_BYTES = 524_287;
 
 let server: ZooKeeperServer;
-before(async () => void (server = await startZooKeeper()));
+before(async () => void (server = await startZooKeeper({ anonymous: true })));
 after(() => server.stop());
 
 test("incident 89: too many ephemeral nodes are refused, and the server survives the end of the session", async () => {

@@ -12,7 +12,7 @@ const run = promisify(execFile);
 let server: ZooKeeperServer;
 
 before(async () => {
-  server = await startZooKeeper({ settings: { maxSessionTimeout: 60_000 } });
+  server = await startZooKeeper({ anonymous: true, settings: { maxSessionTimeout: 60_000 } });
 });
 
 after(async () => {

@@ -22,7 +22,7 @@ let server: ZooKeeperServer;
 let zk: ZooKeeper;
 
 before(async () => {
-  server = await startZooKeeper();
+  server = await startZooKeeper({ anonymous: true, settings: { extendedTypesEnabled: "true" } });
   zk = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 10_000 });
 });
 

@@ -18,7 +18,7 @@ let server: ZooKeeperServer;
 let witness: ZooKeeper;
 
 before(async () => {
-  server = await startZooKeeper();
+  server = await startZooKeeper({ anonymous: true });
   witness = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 60_000 });
 });
 

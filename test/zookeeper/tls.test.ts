@@ -8,7 +8,7 @@ import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 let server: ZooKeeperServer;
 
 before(async () => {
-  server = await startZooKeeper({ tls: true });
+  server = await startZooKeeper({ anonymous: true, tls: true });
 });
 
 after(async () => {

@@ -1,6 +1,11 @@
 /** The zookeeper engine under test: both recipes, on one node and on an ensemble of three. */
 import { startFaultProxy, type FaultProxy, type Filter } from "../../../servers/fault-proxy.ts";
-import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
+import {
+  startZooKeeper,
+  type ZooKeeperServer,
+  ZOOKEEPER_AUTH as auth,
+  zookeeperUrl,
+} from "../../../servers/zookeeper.ts";
 import { startEnsemble, type ZooKeeperEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { Traits } from "../../../src/core/contract/engine.ts";
@@ -113,13 +118,14 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
   const stand = new Stand(size);
   const lagMs = size === 1 ? 0 : LAG_MS;
   const sessionMs = LEASE_MS + lagMs;
-  const root = fair ? "/queue" : "/race";
+  const subpath = fair ? "/queue" : "/race";
+  const root = `/holdfast${subpath}`;
   const engines = new WeakMap<LockManager, ZooKeeperEngine>();
   const open = async (clock: Clock, defaults: LeaseOptions = {}): Promise<LockManager> => {
     // The lease is the session's: who asks for a longer one gets a session of its own length.
     const wantedMs = typeof defaults.ttlMs === "number" ? defaults.ttlMs + lagMs : sessionMs;
     const sessionTimeoutMs = Math.min(Math.max(wantedMs, sessionMs), LONGEST_SESSION_MS);
-    const engine = zookeeperEngine({ servers: stand.addresses, root, fair, sessionTimeoutMs, clock });
+    const engine = zookeeperEngine({ auth, servers: stand.addresses, root, fair, sessionTimeoutMs, clock });
     const locks = await connect(engine, defaults);
     engines.set(locks, engine);
     return locks;
@@ -130,14 +136,14 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
     start: () => stand.start(),
     stop: () => stand.stop(),
     connect: (defaults) => open(systemClock, defaults),
-    url: () => `zookeeper://${stand.addresses}${root}?fair=${fair}&sessionTimeoutMs=${sessionMs}`,
+    url: () => `${zookeeperUrl(stand.addresses)}${subpath}?fair=${fair}&sessionTimeoutMs=${sessionMs}`,
     hooks: {
       connectWithClock: open,
       connectNowhere: () => connect(fromUrl("zookeeper://127.0.0.1:1?connectWithinMs=500")),
       async loseSession(locks) {
         const session = engines.get(locks)?.session?.zk.session;
         if (session === undefined) throw new Error("the manager has no session");
-        const other = await ZooKeeper.connect(stand.addresses, { session });
+        const other = await ZooKeeper.connect(stand.addresses, { auth, session });
         await other.close();
       },
       async freezeServer() {

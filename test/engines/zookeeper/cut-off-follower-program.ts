@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "../../../servers/free-port.ts";
 import { startNetwork } from "../../../servers/private-network.ts";
 import { PrivateEnsemble } from "../../../servers/zookeeper-ensemble.ts";
-import { startZooKeeper } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
 
@@ -38,8 +38,8 @@ try {
   assert.ok(cut);
 
   const common = { sessionTimeoutMs: SESSION_TIMEOUT_MS, connectWithinMs: 30_000 };
-  const holder = await connect(zookeeper({ ...common, servers: follower.address, syncLimitMs }));
-  const next = await connect(zookeeper({ ...common, servers: others.map(({ address }) => address).join(",") }));
+  const holder = await connect(zookeeper({ ...common, auth, servers: follower.address, syncLimitMs }));
+  const next = await connect(zookeeper({ ...common, auth, servers: others.map(({ address }) => address).join(",") }));
   const held = await holder.acquire(NAME);
   const waiting = next.acquire(NAME);
   await sleep(1_000);

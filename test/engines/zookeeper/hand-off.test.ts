@@ -1,7 +1,7 @@
 /** What a lock and a hand-off cost on the wire, counted by the server, and that nobody overtakes. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { eventually } from "../../../engine-kit/expect.ts";
@@ -41,14 +41,14 @@ async function requestsPerHandOff(managers: readonly LockManager[], name: string
 }
 
 test("waiters of one session: a hand-off is the release and nothing else", async () => {
-  const locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: SESSION_MS }));
+  const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   const each = await requestsPerHandOff([locks], "one session");
   await locks.close();
   assert.ok(each < 1.6, `${each} requests per hand-off`);
 });
 
 test("waiters of several sessions: the release, and a listing only behind a request that had nobody ahead", async () => {
-  const engine = { servers: server.address, sessionTimeoutMs: SESSION_MS };
+  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const managers = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
   const each = await requestsPerHandOff(managers, "two sessions");
   await Promise.all(managers.map((locks) => locks.close()));
@@ -56,7 +56,7 @@ test("waiters of several sessions: the release, and a listing only behind a requ
 });
 
 test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", async () => {
-  const locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: SESSION_MS }));
+  const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   const holder = await locks.acquire("left");
   const leaving = new AbortController();
   const left = locks.acquire("left", { signal: leaving.signal }).catch(() => undefined);
@@ -76,7 +76,7 @@ test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", 
 });
 
 test("a name that nobody else uses: one request to lock and one to unlock", async () => {
-  const locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: SESSION_MS }));
+  const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   await (await locks.acquire("quiet")).release();
   const from = await packets();
   const TURNS = 50;
@@ -88,7 +88,7 @@ test("a name that nobody else uses: one request to lock and one to unlock", asyn
 });
 
 test("a session that was alone lists again as soon as another one has come, and waits for it", async () => {
-  const engine = { servers: server.address, sessionTimeoutMs: SESSION_MS };
+  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const [one, other] = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
   for (let turn = 0; turn < 3; turn++) await (await one.acquire("shared name")).release();
   const holder = await other.acquire("shared name");
@@ -109,9 +109,9 @@ test("a session that was alone lists again as soon as another one has come, and 
 });
 
 test("a session that was alone notices a container that was removed and counts from 0 again", async () => {
-  const engine = { servers: server.address, sessionTimeoutMs: SESSION_MS };
+  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const [one, other] = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
-  const zk = await ZooKeeper.connect(server.address);
+  const zk = await ZooKeeper.connect(server.address, { auth });
   for (const turns of [1, 3]) {
     const name = `restarted${turns}`;
     for (let turn = 0; turn < turns; turn++) await (await one.acquire(name)).release();
@@ -129,7 +129,7 @@ test("a session that was alone notices a container that was removed and counts f
 test("a crowd whose nodes nobody may write to is served all the same", async () => {
   const permissions = Permission.read | Permission.create | Permission.delete;
   const acl = [{ permissions, scheme: "world", id: "anyone" }];
-  const engine = { servers: server.address, sessionTimeoutMs: SESSION_MS, root: "/unwritable", acl };
+  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS, root: "/unwritable", acl };
   const managers = await Promise.all(Array.from({ length: 4 }, () => connect(zookeeper(engine))));
   let inside = 0;
   const turns = managers.flatMap((locks) =>

@@ -1,6 +1,7 @@
 /** Public incidents of an ensemble. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
@@ -11,7 +12,7 @@ const SESSION_MS = 20_000;
 test("incidents 48, 57: members are killed, the leader too: what is held stays held, calls succeed, tokens grow", async (t) => {
   const ensemble = await startEnsemble();
   t.after(() => ensemble.stop());
-  const locks = await connect(zookeeper({ servers: ensemble.addresses, sessionTimeoutMs: SESSION_MS }));
+  const locks = await connect(zookeeper({ auth, servers: ensemble.addresses, sessionTimeoutMs: SESSION_MS }));
   try {
     const held = await locks.acquire("kept");
     let last = 0n;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
-import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import type { ZooKeeperEngine } from "../../../src/engines/zookeeper/engine.ts";
 import { type ZooKeeperOptions, zookeeperEngine } from "../../../src/engines/zookeeper/index.ts";
 import { namePrefix } from "../../../src/engines/zookeeper/node-name.ts";
@@ -21,7 +21,7 @@ let other: ZooKeeper;
 
 before(async () => {
   server = await startZooKeeper();
-  other = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 60_000 });
+  other = await ZooKeeper.connect(server.address, { auth, sessionTimeoutMs: 60_000 });
 });
 
 after(async () => {
@@ -40,7 +40,7 @@ const RECIPES = [
 ] as const;
 
 async function client(t: TestContext, options: Partial<ZooKeeperOptions>): Promise<Client> {
-  const engine = zookeeperEngine({ servers: server.address, sessionTimeoutMs: SESSION_MS, ...options });
+  const engine = zookeeperEngine({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS, ...options });
   const locks = await connect(engine);
   t.after(() => locks.close());
   return { locks, engine };
@@ -48,7 +48,7 @@ async function client(t: TestContext, options: Partial<ZooKeeperOptions>): Promi
 
 async function proxied(t: TestContext, options: Partial<ZooKeeperOptions>): Promise<Client & { proxy: FaultProxy }> {
   const proxy = await startFaultProxy(server.port);
-  const each = await client(t, { servers: proxy.address, ...options });
+  const each = await client(t, { auth, servers: proxy.address, ...options });
   t.after(() => proxy.close());
   return { ...each, proxy };
 }
@@ -181,7 +181,7 @@ test("incident 47: many make the root, the container and the session at once, an
   const sessions = async (): Promise<number> =>
     Number(/^zk_global_sessions\t(\d+)$/m.exec(await server.ask("mntr"))?.[1]);
   const before = await sessions();
-  await (await ZooKeeper.connect(server.address, { session })).close();
+  await (await ZooKeeper.connect(server.address, { auth, session })).close();
   // It may learn that from its next ping, after up to 10 s.
   await eventually(20_000, "the end of the session", () => first.engine.session?.over === true);
   const names = Array.from({ length: 10 }, (_, n) => `after ${n}`);

@@ -12,7 +12,7 @@ let locks: LockManager;
 let other: PeerProgram;
 
 before(async () => {
-  server = await startZooKeeper();
+  server = await startZooKeeper({ anonymous: true });
   locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: 10_000 }));
   other = await curator(server.address, "/holdfast/shared", 1);
 });

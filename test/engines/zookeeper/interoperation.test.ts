@@ -31,7 +31,7 @@ let locks: LockManager;
 
 before(async () => {
   await ensureDebianPackage({ what: "kazoo", packages: ["python3-kazoo"], present: () => existsSync(KAZOO) });
-  server = await startZooKeeper();
+  server = await startZooKeeper({ anonymous: true });
   locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: 10_000 }));
 });
 

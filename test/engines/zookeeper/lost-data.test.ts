@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { within } from "../../../engine-kit/expect.ts";
-import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type HeldLock, LockLostError, type LockManager } from "../../../src/index.ts";
@@ -14,7 +14,7 @@ async function start(t: TestContext): Promise<ZooKeeperServer> {
 }
 
 async function client(t: TestContext, servers: string, sessionTimeoutMs: number): Promise<LockManager> {
-  const locks = await connect(zookeeper({ servers, sessionTimeoutMs }));
+  const locks = await connect(zookeeper({ auth, servers, sessionTimeoutMs }));
   t.after(() => locks.close());
   return locks;
 }

@@ -3,7 +3,12 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { startZooKeeper, type ZooKeeperServer, type ZooKeeperServerOptions } from "../../../servers/zookeeper.ts";
+import {
+  startZooKeeper,
+  type ZooKeeperServer,
+  type ZooKeeperServerOptions,
+  ZOOKEEPER_AUTH as auth,
+} from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
@@ -24,7 +29,7 @@ test("incident 89: a client dies with 3 MB of locks, held and waited for, and th
   const clock = new PausableClock();
   const proxy = await startFaultProxy(server.port);
   t.after(() => proxy.close());
-  const locks = await connect(zookeeper({ servers: proxy.address, sessionTimeoutMs: 10_000, clock }));
+  const locks = await connect(zookeeper({ auth, servers: proxy.address, sessionTimeoutMs: 10_000, clock }));
   t.after(() => (clock.resume(), locks.close()));
   const names = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
   const held = await Promise.all(names.map((name) => locks.acquire(name)));
@@ -48,7 +53,7 @@ test("incident 89: a client dies with 3 MB of locks, held and waited for, and th
 
 test("full sessions are closed when their last lock has been released", async (t) => {
   const server = await start(t);
-  const locks = await connect(zookeeper({ servers: server.address }));
+  const locks = await connect(zookeeper({ auth, servers: server.address }));
   t.after(() => locks.close());
   for (let turn = 0; turn < 2; turn++) {
     const names = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
@@ -79,8 +84,8 @@ test("incident 90: idle names are removed as fast as new ones are made", async (
   // This server itself removes none.
   const server = await start(t, { java: ["-Dznode.container.checkIntervalMs=3600000"] });
   const clock = new LaterClock();
-  const locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: 60_000, clock }));
-  const zk = await ZooKeeper.connect(server.address);
+  const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: 60_000, clock }));
+  const zk = await ZooKeeper.connect(server.address, { auth });
   const containers = async (): Promise<number> => (await zk.getChildren("/holdfast")).children.length - 1;
   const TURNS = 5;
   const NAMES = 300;
@@ -91,7 +96,7 @@ test("incident 90: idle names are removed as fast as new ones are made", async (
   }
   await eventually(5_000, "only the last names", async () => (await containers()) <= NAMES);
   // Removed and used at the same moment, again and again: everybody is served, one after the other.
-  const others = await Promise.all([1, 2].map(() => connect(zookeeper({ servers: server.address, clock }))));
+  const others = await Promise.all([1, 2].map(() => connect(zookeeper({ auth, servers: server.address, clock }))));
   let inside = 0;
   for (let turn = 0; turn < 100; turn++) {
     clock.skip(11_000);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startZooKeeper } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { FIRST_INVALID_SEQUENCE, isValid, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
@@ -47,9 +47,9 @@ for (const size of [1, 3]) {
   for (const nextSequence of STARTS) {
     test(`incident 28: past the end of the counter, from ${nextSequence}, ${size} server(s)`, async () => {
       const servers = await start(size, nextSequence);
-      const engine = { servers: servers.addresses, sessionTimeoutMs: 20_000 };
+      const engine = { auth, servers: servers.addresses, sessionTimeoutMs: 20_000 };
       const managers = await Promise.all(Array.from({ length: 4 }, () => connect(zookeeper(engine))));
-      const zk = await ZooKeeper.connect(servers.addresses);
+      const zk = await ZooKeeper.connect(servers.addresses, { auth });
       try {
         const tokens = await pass(managers, 12);
         assert.equal(tokens.length, 48);

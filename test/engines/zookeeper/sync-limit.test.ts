@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { startZooKeeper } from "../../../servers/zookeeper.ts";
+import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
 
@@ -14,7 +14,7 @@ void test("the server does not say its sync limit: unavailable, and tried again 
   const filter = (bytes: Buffer): Buffer => (mute && isText(bytes) ? Buffer.alloc(0) : bytes);
   const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);
   try {
-    const options = { servers: proxy.address, sessionTimeoutMs: 4_500 };
+    const options = { auth, servers: proxy.address, sessionTimeoutMs: 4_500 };
     await assert.rejects(connect(zookeeper(options)), EngineUnavailableError);
     const patient = await connect(zookeeper({ ...options, syncLimitMs: 1_000 }));
     await patient.close();

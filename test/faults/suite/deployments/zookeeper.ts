@@ -1,7 +1,7 @@
 /** An ensemble of three ZooKeeper servers: members are killed, frozen, cut off and restarted in turn; some seeds lose all data. */
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startEnsemble } from "../../../../servers/zookeeper-ensemble.ts";
-import type { ZooKeeperServer } from "../../../../servers/zookeeper.ts";
+import { type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../../servers/zookeeper.ts";
 import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { hoarderKilled } from "../hoarder.ts";
@@ -23,6 +23,7 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
   const spec: EngineSpec = {
     kind: "zookeeper",
     options: {
+      auth,
       servers: proxies.map(({ address }) => address).join(","),
       sessionTimeoutMs: LEASE_MS + LAG_MS,
       connectWithinMs: 5_000,
