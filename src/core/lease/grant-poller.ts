@@ -1,44 +1,56 @@
-/**
- * For engines whose wake-ups do not always arrive: asks now and then which of the waiting requests have been granted. One question for all
- * requests of the process, at growing intervals.
- */
+/** Replaces wake-ups where they do not arrive. One query finds the waiters that were granted and the holders that were evicted. */
 import type { Clock, Timer } from "../../runtime/clock.ts";
 
-const SHORTEST_PAUSE_MS = 25;
-const LONGEST_PAUSE_MS = 500;
+const MIN_INTERVAL_MS = 25;
+const MAX_INTERVAL_MS = 500;
 const GROWTH = 1.5;
+
+/** A store extends a shorter eviction grace period to this if the holder polls, so that the holder learns of it in time. */
+export const MIN_POLLED_GRACE_MS: number = 2 * MAX_INTERVAL_MS;
+
+type Poll = (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>;
 
 export class GrantPoller {
   readonly #clock: Clock;
-  readonly #askFor: (requestIds: readonly string[]) => Promise<unknown>;
-  readonly #pending = new Set<string>();
-  #pauseMs = SHORTEST_PAUSE_MS;
+  readonly #poll: Poll;
+  /** Request ids and the ends of their leases, after which they are dropped even if `remove` is never called. */
+  readonly #waiters = new Map<string, number>();
+  readonly #holders = new Map<string, number>();
+  #intervalMs = MIN_INTERVAL_MS;
   #timer: Timer | undefined;
   #dueMs = 0;
-  #isAsking = false;
+  #isPolling = false;
   #isStopped = false;
 
-  /** `askFor` tells the requests that were granted; `remove` follows from that. */
-  constructor(clock: Clock, askFor: (requestIds: readonly string[]) => Promise<unknown>) {
+  /** `poll` reports its findings to the store, which then calls `remove` or `addHolder`. One of its lists may be empty. */
+  constructor(clock: Clock, poll: Poll) {
     this.#clock = clock;
-    this.#askFor = askFor;
+    this.#poll = poll;
   }
 
-  /** The longest waiting first. */
+  /** The waiters, oldest first. */
   get requestIds(): readonly string[] {
-    return [...this.#pending];
+    return [...this.#waiters.keys()];
   }
 
-  add(requestId: string): void {
-    if (this.#pending.has(requestId)) return;
-    this.#pending.add(requestId);
-    this.#pauseMs = SHORTEST_PAUSE_MS;
+  /** Polls for a waiter, with exponential backoff, for the next `ttlMs`. */
+  add(requestId: string, ttlMs: number = Infinity): void {
+    if (!this.#waiters.has(requestId)) this.#intervalMs = MIN_INTERVAL_MS;
+    this.#waiters.set(requestId, this.#clock.monotonicMs() + ttlMs);
     this.#schedule();
   }
 
-  /** The request was granted or has left. */
+  /** Polls for a holder, at the longest interval, for at least the next `ttlMs`. */
+  addHolder(requestId: string, ttlMs: number): void {
+    const untilMs = Math.max(this.#holders.get(requestId) ?? -Infinity, this.#clock.monotonicMs() + ttlMs);
+    this.remove(requestId);
+    this.#holders.set(requestId, untilMs);
+    this.#schedule();
+  }
+
   remove(requestId: string): void {
-    if (this.#pending.delete(requestId)) this.#pauseMs = SHORTEST_PAUSE_MS;
+    this.#holders.delete(requestId);
+    if (this.#waiters.delete(requestId)) this.#intervalMs = MIN_INTERVAL_MS;
   }
 
   stop(): void {
@@ -47,27 +59,34 @@ export class GrantPoller {
   }
 
   #schedule(): void {
-    if (this.#isAsking || this.#isStopped || this.#pending.size === 0) return;
-    const dueMs = this.#clock.monotonicMs() + this.#pauseMs;
-    // A new request brings the next question forward, never back.
+    if (this.#isPolling || this.#isStopped || this.#waiters.size + this.#holders.size === 0) return;
+    const delayMs = this.#waiters.size > 0 ? this.#intervalMs : MAX_INTERVAL_MS;
+    const dueMs = this.#clock.monotonicMs() + delayMs;
+    // A new request may advance the next poll but never delays it.
     if (this.#timer !== undefined && this.#dueMs <= dueMs) return;
     this.#timer?.cancel();
     this.#dueMs = dueMs;
-    this.#timer = this.#clock.after(this.#pauseMs, () => {
-      this.#timer = undefined;
-      if (this.#pending.size > 0) void this.#ask();
-    });
+    this.#timer = this.#clock.after(delayMs, () => void this.#run());
   }
 
-  async #ask(): Promise<void> {
-    this.#isAsking = true;
-    this.#pauseMs = Math.min(this.#pauseMs * GROWTH, LONGEST_PAUSE_MS);
+  async #run(): Promise<void> {
+    this.#timer = undefined;
+    const [waiters, holders] = [this.#unexpired(this.#waiters), this.#unexpired(this.#holders)];
+    if (waiters.length + holders.length === 0) return;
+    this.#isPolling = true;
+    this.#intervalMs = Math.min(this.#intervalMs * GROWTH, MAX_INTERVAL_MS);
     try {
-      await this.#askFor(this.requestIds);
+      await this.#poll(waiters, holders);
     } catch {
-      // The next question makes up for it.
+      // The next poll covers the same requests.
     }
-    this.#isAsking = false;
+    this.#isPolling = false;
     this.#schedule();
+  }
+
+  #unexpired(requests: Map<string, number>): string[] {
+    const nowMs = this.#clock.monotonicMs();
+    for (const [requestId, untilMs] of requests) if (untilMs <= nowMs) requests.delete(requestId);
+    return [...requests.keys()];
   }
 }

@@ -1,51 +1,74 @@
 /**
- * Forgets names that nobody uses any more, so that tables do not grow with the number of names ever used. Every client does it as it
- * goes; no job has to be installed. Nothing waits for it, and the next round makes up for a failed one.
+ * Deletes unused names, so that tables do not grow with the number of names ever locked. Clients sweep when they connect and while
+ * they are in use; an idle client must not keep a scale-to-zero database awake. A failed sweep is left to the next one.
  */
 import { sleep, type Clock, type Timer } from "../../runtime/clock.ts";
 
-const SHORTEST_PAUSE_MS = 200;
-const LONGEST_PAUSE_MS = 60_000;
+const MIN_INTERVAL_MS = 200;
+const MAX_INTERVAL_MS = 60_000;
+/** Names that expire this soon after their last use get one trailing sweep. Others wait for the next use of any client. */
+const MAX_TRAILING_DELAY_MS = 5_000;
 
 export class Sweeper {
   readonly #clock: Clock;
-  readonly #pauseMs: number;
+  readonly #rememberMs: number;
   readonly #sweepPage: (after: string) => Promise<string | null>;
-  #timer: Timer | undefined;
-  #isStopped = false;
+  #dueMs = Infinity;
+  #trailing: Timer | undefined;
+  #isStopped = true;
 
-  /** `sweepPage` sweeps the names after the given one and returns the last that it looked at, or null at the end. */
+  /** `sweepPage` sweeps the names after the given one and returns the last name it examined, or null at the end of the table. */
   constructor(clock: Clock, rememberMs: number, sweepPage: (after: string) => Promise<string | null>) {
     this.#clock = clock;
-    this.#pauseMs = Math.min(Math.max(rememberMs / 4, SHORTEST_PAUSE_MS), LONGEST_PAUSE_MS);
+    this.#rememberMs = rememberMs;
     this.#sweepPage = sweepPage;
   }
 
-  start(): void {
+  /**
+   * Sweeps one page, which is all that a short-lived client contributes. `firstPage` should start at a random name, or names
+   * behind a page of long-lived ones are never reached. Never rejects.
+   */
+  async start(firstPage: () => Promise<unknown> = () => this.#sweepPage("")): Promise<void> {
+    this.#isStopped = false;
+    this.#postpone();
+    await firstPage().catch(() => {});
+  }
+
+  /** Called for each request, renewal and release. Starts a sweep of the whole table when one is due. */
+  touch(): void {
     if (this.#isStopped) return;
-    // At random times: many clients share the work without knowing of each other.
-    this.#timer = this.#clock.after(this.#pauseMs * (0.5 + this.#clock.random()), () => {
-      void this.#round().finally(() => this.start());
-    });
+    if (this.#clock.monotonicMs() >= this.#dueMs) void this.#sweep();
+    const delayMs = 2 * this.#rememberMs;
+    if (delayMs > MAX_TRAILING_DELAY_MS) return;
+    this.#trailing?.cancel();
+    this.#trailing = this.#clock.after(delayMs, () => void this.#sweep());
   }
 
   stop(): void {
     this.#isStopped = true;
-    this.#timer?.cancel();
+    this.#trailing?.cancel();
   }
 
-  /** The whole table each time: names may be made faster than any fixed number is forgotten. */
-  async #round(): Promise<void> {
+  /** The jitter lets many clients share the work without coordination. */
+  #postpone(): void {
+    const intervalMs = Math.min(Math.max(this.#rememberMs / 4, MIN_INTERVAL_MS), MAX_INTERVAL_MS);
+    this.#dueMs = this.#clock.monotonicMs() + intervalMs * (0.5 + this.#clock.random());
+  }
+
+  /** Covers the whole table, because names may be created faster than any fixed number is deleted. */
+  async #sweep(): Promise<void> {
+    this.#dueMs = Infinity;
     try {
       let last: string | null = "";
       while (last !== null && !this.#isStopped) {
         const fromMs = this.#clock.monotonicMs();
         last = await this.#sweepPage(last);
-        // At most half of the time, so that locks come first.
+        // Uses the connection at most half of the time.
         if (last !== null) await sleep(this.#clock, this.#clock.monotonicMs() - fromMs);
       }
     } catch {
-      // The server is away: the next round tries again.
+      // The server is unavailable.
     }
+    this.#postpone();
   }
 }

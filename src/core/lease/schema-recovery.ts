@@ -1,0 +1,126 @@
+/**
+ * What a SQL store does when its tables vanish. Recreating them at once would grant locks that are still held, and would break a
+ * restore in progress. The client therefore warns, tells its holders, and leaves the database alone for one lease.
+ */
+import type { Clock } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { warn } from "../../runtime/warning.ts";
+import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
+
+/** The delay of a client that has not requested a lock. */
+const DEFAULT_DELAY_MS = 30_000;
+const RETRY_MS = 1_000;
+const GONE: Answer = { state: "gone", reason: "expired" };
+
+export interface RecoverySettings {
+  readonly clock: Clock;
+  /** As in `holdfast sql ENGINE`. */
+  readonly engine: string;
+  /** Whether a command failed because a table or procedure is missing. */
+  isMissing(error: unknown): boolean;
+  /** Checks the schema and creates what is missing. After `EngineUnavailableError`, waiters keep waiting and it is retried. */
+  repair(): Promise<void>;
+  /** `StoreEvents.checkAll`. */
+  checkAll(): void;
+}
+
+export class SchemaRecovery {
+  readonly #settings: RecoverySettings;
+  /** Waiters that arrived during the delay. The database has never seen them, so no wake-up can grant them. */
+  readonly #parked = new Set<string>();
+  /** The longest lease in recent use, and when it stops being recent. */
+  #leaseMs: number | undefined;
+  #leaseEndsMs = -Infinity;
+  #missingSinceMs: number | undefined;
+  #retryAtMs = -Infinity;
+  #repairing: Promise<void> | undefined;
+
+  constructor(settings: RecoverySettings) {
+    this.#settings = settings;
+  }
+
+  /** Starts the delay. The store calls this only for a loss that it finds outside the methods below. */
+  noticeLoss(): void {
+    if (this.#missingSinceMs !== undefined) return;
+    this.#missingSinceMs = this.#settings.clock.monotonicMs();
+    warn("HOLDFAST_TABLES_MISSING", this.#message());
+    this.#settings.checkAll();
+  }
+
+  /** During the delay, a request that may wait is pending; any other rejects with `EngineUnavailableError`. */
+  async request(request: LeaseRequest, send: () => Promise<Answer>): Promise<Answer> {
+    this.#noteLease(request.ttlMs);
+    if (!request.wait) return await this.run(send);
+    // "gone" makes the caller queue again under a new request id.
+    if (this.#missingSinceMs === undefined || (await this.#recover())) return await this.#attempt(send, () => GONE);
+    this.#parked.add(request.requestId);
+    return this.#answerLocally(request);
+  }
+
+  renew(renewals: readonly Renewal[], send: () => Promise<readonly Answer[]>): Promise<readonly Answer[]> {
+    for (const { ttlMs } of renewals) this.#noteLease(ttlMs);
+    const answerLocally = (): Answer[] => renewals.map((renewal) => this.#answerLocally(renewal));
+    return this.#missingSinceMs === undefined ? this.#attempt(send, answerLocally) : Promise.resolve(answerLocally());
+  }
+
+  /** For releases and withdrawals, which have nothing left to remove once the tables are gone. */
+  async release(requestId: string, send: () => Promise<unknown>): Promise<void> {
+    if (!this.#parked.delete(requestId) && this.#missingSinceMs === undefined) await this.#attempt(send, () => {});
+  }
+
+  /** For all other operations. Rejects with `EngineUnavailableError` during the delay. */
+  async run<T>(send: () => Promise<T>): Promise<T> {
+    const refuse = (): never => {
+      throw new EngineUnavailableError(this.#message());
+    };
+    if (this.#missingSinceMs !== undefined && !(await this.#recover())) refuse();
+    return await this.#attempt(send, refuse);
+  }
+
+  #attempt<T>(send: () => Promise<T>, ifMissing: () => T): Promise<T> {
+    return send().catch((error: unknown) => {
+      if (!this.#settings.isMissing(error)) throw error;
+      this.noticeLoss();
+      return ifMissing();
+    });
+  }
+
+  #answerLocally({ requestId, pendingTtlMs }: Renewal): Answer {
+    const recheckMs = this.#remainingMs();
+    return this.#parked.has(requestId) && recheckMs > 0 ? { state: "pending", ttlMs: pendingTtlMs, recheckMs } : GONE;
+  }
+
+  /** Resolves to whether the database may be used again. */
+  async #recover(): Promise<boolean> {
+    if (this.#remainingMs() > 0) return false;
+    try {
+      await (this.#repairing ??= this.#settings.repair().finally(() => (this.#repairing = undefined)));
+      this.#missingSinceMs = undefined;
+      return true;
+    } catch (error) {
+      if (!(error instanceof EngineUnavailableError)) throw error;
+      this.#retryAtMs = this.#settings.clock.monotonicMs() + RETRY_MS;
+      return false;
+    }
+  }
+
+  #remainingMs(): number {
+    const endMs = (this.#missingSinceMs ?? -Infinity) + (this.#leaseMs ?? DEFAULT_DELAY_MS);
+    return Math.max(endMs, this.#retryAtMs) - this.#settings.clock.monotonicMs();
+  }
+
+  #noteLease(ttlMs: number): void {
+    const nowMs = this.#settings.clock.monotonicMs();
+    if (ttlMs < (this.#leaseMs ?? 0) && (this.#missingSinceMs ?? nowMs) < this.#leaseEndsMs) return;
+    this.#leaseMs = ttlMs;
+    this.#leaseEndsMs = nowMs + ttlMs;
+  }
+
+  #message(): string {
+    return (
+      "Holdfast's tables were dropped or are being restored, and all locks in them are lost. This client waits one lease (ttlMs) " +
+      "before it recreates or uses them. Exclude the tables from schema tools; " +
+      `\`holdfast sql ${this.#settings.engine}\` prints their definition.`
+    );
+  }
+}
