@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { startMariadb, type MariadbServer } from "./mariadb.ts";
 import { freePort } from "./free-port.ts";
+import { requireFile } from "./programs.ts";
 
 const CLUSTER = "6f1b5a3e-0000-11ee-be56-0242ac120002";
 
@@ -34,10 +35,15 @@ export async function startGalera(): Promise<Galera> {
 
 async function startNode(port: number, others: string, position: number): Promise<MariadbServer> {
   const provider = `gmcast.listen_addr=tcp://127.0.0.1:${port};ist.recv_addr=127.0.0.1:${await freePort()};gcache.size=16M;${PATIENCE}`;
+  const library = await requireFile("libgalera_smm.so", {
+    what: "Galera",
+    directories: ["/usr/{lib,lib64}{,/galera,/galera-4}"],
+    debian: ["galera-4"],
+  });
   return await startMariadb({
     settings: [
       "wsrep-on=ON",
-      "wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+      `wsrep-provider=${library}`,
       `wsrep-cluster-address=gcomm://${others}`,
       `wsrep-provider-options="${provider}"`,
       "wsrep-node-address=127.0.0.1",
@@ -52,7 +58,7 @@ async function startNode(port: number, others: string, position: number): Promis
 }
 
 async function synced(node: MariadbServer): Promise<void> {
-  for (let tries = 0; tries < 200; tries++) {
+  for (let tries = 0; tries < 1_200; tries++) {
     const [row] = await node.query("SHOW STATUS LIKE 'wsrep_local_state_comment'");
     if (row?.["Value"] === "Synced") return;
     await sleep(100);

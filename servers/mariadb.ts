@@ -1,8 +1,7 @@
 /**
- * One private MariaDB server on 127.0.0.1, for tests, faults and benchmarks. Ready in about a second. With `HOLDFAST_MYSQLD=/usr/sbin/mysqld` in the
- * environment it is a MySQL instead; another MariaDB is the one that comes first in PATH.
+ * A private MariaDB or MySQL server on 127.0.0.1. `HOLDFAST_MYSQLD=/path/to/mysqld` runs every test on that MySQL server.
  */
-import { execFile } from "node:child_process";
+import { execFile, execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
@@ -13,12 +12,15 @@ import { createConnection, type Connection } from "mysql2/promise";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
 import { makeOrCopyData } from "./data-copy.ts";
-import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
+import { requireProgram } from "./programs.ts";
+import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
 const run = promisify(execFile);
 
 export interface MariadbServerOptions {
+  /** Starts MySQL instead of MariaDB. For long tests only, because it may have to be downloaded. */
+  readonly mysql?: boolean | undefined;
   /** The zone that the server lives in, for example "Europe/Berlin". Default: UTC. */
   readonly timeZone?: string | undefined;
   /** Refuses connections without TLS; the certificate is of a private authority. Default: no. */
@@ -36,8 +38,11 @@ export interface MariadbServerOptions {
 export interface MariadbServer {
   readonly port: number;
   readonly pid: number;
-  /** `mysql://holdfast:secret@127.0.0.1:PORT/holdfast`: a user with all rights in a database of its own. */
+  /** `mysql://holdfast:secret@127.0.0.1:PORT/holdfast`: an account with SELECT, INSERT, UPDATE, DELETE and CREATE on one database. */
   readonly url: string;
+  /** The same database, for an account with all privileges. */
+  readonly adminUrl: string;
+  readonly isMysql: boolean;
   readonly socketPath: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
@@ -61,18 +66,22 @@ export interface MariadbServer {
 }
 
 export async function startMariadb(options: MariadbServerOptions = {}): Promise<MariadbServer> {
-  await ensureDebianPackage({
-    what: "MariaDB",
-    packages: ["mariadb-server"],
-    present: () => MYSQLD !== undefined || (find("mariadbd") !== undefined && find("mariadb-install-db") !== undefined),
-  });
+  const mysqld = process.env["HOLDFAST_MYSQLD"] ?? (options.mysql === true ? await requireMysql() : undefined);
+  const program = mysqld ?? (await requireProgram("mariadbd", MARIADB));
   const memory = options.disk !== true && existsSync(SHARED_MEMORY);
   const directory = await temporaryDirectory("mariadb", memory ? SHARED_MEMORY : undefined);
   try {
     const port = await freePort();
     const shim = options.clock === true ? await createClockShim(directory.path) : undefined;
     const certificate = options.tls === true ? await createCertificate(directory.path) : undefined;
-    const server = new PrivateMariadb(port, directory, options, shim, certificate);
+    const server = new PrivateMariadb(
+      program,
+      port,
+      directory,
+      { ...options, mysql: mysqld !== undefined },
+      shim,
+      certificate,
+    );
     await server.start();
     return server;
   } catch (error) {
@@ -81,12 +90,14 @@ export async function startMariadb(options: MariadbServerOptions = {}): Promise<
   }
 }
 
-function find(program: string): string | undefined {
-  const directories = (process.env["PATH"] ?? "").split(":").concat("/usr/sbin", "/usr/bin");
-  return directories.map((directory) => join(directory, program)).find((path) => existsSync(path));
+/** The path of MySQL's server. MariaDB installs a program of the same name. */
+export function requireMysql(): Promise<string> {
+  const accept = (path: string): boolean =>
+    !execFileSync(path, ["--version"], { encoding: "utf8" }).includes("MariaDB");
+  return requireProgram("mysqld", { what: "MySQL", conda: "mysql-server", brew: "mysql", accept });
 }
 
-const MYSQLD = process.env["HOLDFAST_MYSQLD"];
+const MARIADB = { what: "MariaDB", debian: ["mariadb-server"], brew: "mariadb" };
 const SHARED_MEMORY = "/dev/shm";
 const ADMIN = "holdfast_admin";
 const USER = "holdfast";
@@ -97,6 +108,9 @@ class PrivateMariadb implements MariadbServer {
   readonly url: string;
   readonly socketPath: string;
   readonly certificate: Certificate | undefined;
+  readonly adminUrl: string;
+  readonly isMysql: boolean;
+  readonly #program: string;
   readonly #directory: TemporaryDirectory;
   readonly #options: MariadbServerOptions;
   readonly #shim: ClockShim | undefined;
@@ -105,6 +119,7 @@ class PrivateMariadb implements MariadbServer {
   #admin: Connection | undefined;
 
   constructor(
+    program: string,
     port: number,
     directory: TemporaryDirectory,
     options: MariadbServerOptions,
@@ -117,6 +132,9 @@ class PrivateMariadb implements MariadbServer {
     this.#directory = directory;
     this.#options = options;
     this.#shim = shim;
+    this.#program = program;
+    this.isMysql = options.mysql === true;
+    this.adminUrl = this.urlFor(ADMIN, this.#adminPassword);
     this.url = this.urlFor(USER, PASSWORD);
   }
 
@@ -127,13 +145,13 @@ class PrivateMariadb implements MariadbServer {
     await mkdir(this.#data, { recursive: true });
     const install = (): Promise<void> => this.#install(`--defaults-file=${file}`);
     // Data may depend on settings.
-    if (this.#options.settings !== undefined || MYSQLD !== undefined) await install();
-    else await makeOrCopyData(this.#data, find("mariadbd") ?? "", install);
+    if (this.#options.settings !== undefined && !this.isMysql) await install();
+    else await makeOrCopyData(this.#data, this.#program, install);
     const { dataFile } = this.#options;
     if (dataFile !== undefined) await writeFile(join(this.#data, dataFile.name), dataFile.text);
     this.#process = await startProcess({
       name: "mariadbd",
-      command: MYSQLD ?? find("mariadbd") ?? "mariadbd",
+      command: this.#program,
       args: [`--defaults-file=${file}`],
       cwd: this.#directory.path,
       env: { ...this.#shim?.env, TZ: this.#options.timeZone ?? "UTC" },
@@ -191,17 +209,18 @@ class PrivateMariadb implements MariadbServer {
   }
 
   async #install(settings: string): Promise<void> {
-    if (MYSQLD !== undefined) {
-      await run(MYSQLD, [
+    if (this.isMysql) {
+      await run(this.#program, [
         "--no-defaults",
-        "--initialize-insecure",
+        "--initialize",
+        "--loose-innodb-redo-log-capacity=16M",
         `--user=${userInfo().username}`,
         `--datadir=${this.#data}`,
       ]);
       return;
     }
     const options = [settings, "--skip-test-db", "--auth-root-authentication-method=socket"];
-    await run(find("mariadb-install-db") ?? "mariadb-install-db", options);
+    await run(await requireProgram("mariadb-install-db", MARIADB), options);
   }
 
   get #running(): ServerProcess {
@@ -235,6 +254,7 @@ class PrivateMariadb implements MariadbServer {
       "innodb-buffer-pool-size=16M",
       // MySQL knows other options; what is loose may be unknown.
       "loose-innodb-log-file-size=16M",
+      "loose-innodb-redo-log-capacity=16M",
       "loose-mysqlx=OFF",
       "loose-secure-file-priv=",
       "max-connections=300",
@@ -253,7 +273,7 @@ class PrivateMariadb implements MariadbServer {
       `CREATE USER IF NOT EXISTS ${ADMIN}@'%' IDENTIFIED BY '${this.#adminPassword}';`,
       `GRANT ALL ON *.* TO ${ADMIN}@'%' WITH GRANT OPTION;`,
       `CREATE USER IF NOT EXISTS ${USER}@'%' IDENTIFIED BY '${PASSWORD}';`,
-      `GRANT ALL ON ${USER}.* TO ${USER}@'%';`,
+      `GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON ${USER}.* TO ${USER}@'%';`,
     ];
   }
 
@@ -281,6 +301,9 @@ class PrivateMariadb implements MariadbServer {
     const probe = await this.#connect();
     try {
       await probe.ping();
+      // MySQL accepts a password without TLS or an RSA key only after one login over a secure channel.
+      if (this.isMysql)
+        await (await createConnection({ socketPath: this.socketPath, user: USER, password: PASSWORD })).end();
       return true;
     } finally {
       probe.destroy();

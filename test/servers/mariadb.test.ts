@@ -19,6 +19,8 @@ test("a MariaDB server keeps its data over a kill, and answers after a thaw", as
     assert.deepEqual(await reply, [{ one: 1 }]);
     const user = await createConnection(server.url);
     await user.query("CREATE TABLE u (n INT)");
+    await assert.rejects(user.query("DROP TABLE u"), { errno: 1142 });
+    await assert.rejects(createConnection(server.urlFor("holdfast", "")), { errno: 1045 });
     await user.end();
   } finally {
     await server.stop();
