@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import type { RedisServer } from "./redis.ts";
+import { REDIS_ADMIN_PASSWORD, type RedisServer } from "./redis.ts";
 
 const MIGRATE_TIMEOUT_MS = 5_000;
 const KEYS_AT_ONCE = 100;
@@ -25,7 +25,7 @@ export async function moveSlot(
     const keys = (await from.command("CLUSTER", "GETKEYSINSLOT", slot, KEYS_AT_ONCE)) as string[];
     for (const key of keys) {
       await sleep(pauseMs);
-      await from.command("MIGRATE", "127.0.0.1", to.port, key, 0, MIGRATE_TIMEOUT_MS);
+      await from.command("MIGRATE", "127.0.0.1", to.port, key, 0, MIGRATE_TIMEOUT_MS, "AUTH", REDIS_ADMIN_PASSWORD);
     }
     await sleep(pauseMs);
     if (keys.length === 0) break;
@@ -41,7 +41,7 @@ export async function reshard(from: RedisServer, to: RedisServer, count: number)
   const [fromId, toId] = [await from.command("CLUSTER", "MYID"), await to.command("CLUSTER", "MYID")].map(String);
   const address = `127.0.0.1:${from.port}`;
   const options = ["--cluster-from", fromId, "--cluster-to", toId, "--cluster-slots", count, "--cluster-yes"];
-  const words = ["--cluster", "reshard", address, ...options].map(String);
+  const words = ["-a", REDIS_ADMIN_PASSWORD, "--cluster", "reshard", address, ...options].map(String);
   const { stdout } = await promisify(execFile)("redis-cli", words);
   if (/\[ERR\]|Target key name already exists|BUSYKEY/.test(stdout))
     throw new Error(`redis-cli gave up:\n${stdout.slice(-2_000)}`);

@@ -1,7 +1,7 @@
 /** Several private Redis servers that belong together: a master with replicas, Sentinel, a Cluster. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "./server-process.ts";
-import { startRedis, type RedisServer, type RedisServerOptions } from "./redis.ts";
+import { adminPassword, startRedis, type RedisServer, type RedisServerOptions } from "./redis.ts";
 
 export interface ReplicatedRedis {
   readonly master: RedisServer;
@@ -33,8 +33,9 @@ export interface SentinelRedis extends ReplicatedRedis {
 /** A master, two replicas and three Sentinels that fail over once the master is gone for `downAfterMs` (default 700). */
 export async function startSentinelRedis({
   downAfterMs = 700,
+  sentinelPassword,
   ...options
-}: RedisServerOptions & { downAfterMs?: number } = {}): Promise<SentinelRedis> {
+}: RedisServerOptions & { downAfterMs?: number; sentinelPassword?: string } = {}): Promise<SentinelRedis> {
   const masterName = "main";
   return together(async (start) => {
     const settings = ["repl-timeout 5", ...(options.settings ?? [])];
@@ -47,8 +48,13 @@ export async function startSentinelRedis({
       `sentinel failover-timeout ${masterName} 3000`,
       `sentinel parallel-syncs ${masterName} 2`,
     ];
-    if (options.password !== undefined) watch.push(`sentinel auth-pass ${masterName} ${options.password}`);
-    const sentinels = await Promise.all(Array.from({ length: 3 }, () => start({ sentinel: true, settings: watch })));
+    const password = adminPassword(options);
+    if (password !== undefined) watch.push(`sentinel auth-pass ${masterName} ${password}`);
+    const sentinels = await Promise.all(
+      Array.from({ length: 3 }, () =>
+        start({ sentinel: true, open: sentinelPassword === undefined, password: sentinelPassword, settings: watch }),
+      ),
+    );
     await until("the Sentinels know each other", async () => {
       const states = await Promise.all(sentinels.map((s) => s.command("SENTINEL", "MASTER", masterName)));
       return states.every((state) => {

@@ -8,10 +8,32 @@ import { createClockShim, type ClockShim } from "./clock-shim.ts";
 import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
+/** The least-privilege account that `url` logs in to. */
+export const REDIS_LOGIN = { username: "holdfast", password: "lock-s3cret" } as const;
+/** The password of the default user, who may do everything. */
+export const REDIS_ADMIN_PASSWORD = "admin-s3cret";
+/** For a URL with another address or scheme: `redis://${REDIS_AUTH}${proxy.address}`. */
+export const REDIS_AUTH: string = `${REDIS_LOGIN.username}:${REDIS_LOGIN.password}@`;
+
+/** What the Redis and Redlock engines need. */
+const PRIVILEGES = [
+  "resetkeys ~holdfast* resetchannels &holdfast* -@all",
+  "+evalsha +eval +time +exists +mget +set +del +pexpire +pttl +hget +hset +hdel +hgetall",
+  "+publish +subscribe +unsubscribe +ping +info +scan +wait +select +client|setname +client|info",
+  "+restore +asking +cluster|slots +cluster|shards +cluster|info",
+  "+get +@hash",
+].join(" ");
+
 export interface RedisServerOptions {
+  /** Requires no login, for benchmarks and other libraries. `url` then has no credentials. Default: no. */
+  readonly open?: boolean | undefined;
+  /** Further ACL rules for the account in `url`, for example `+config|get ~app:*`. */
+  readonly privileges?: string | undefined;
+  /** The path of another server program, such as valkey-server. */
+  readonly program?: string | undefined;
   /** Append-only file, written through at every command: a restart keeps everything acknowledged. Default: no. */
   readonly durable?: boolean | undefined;
-  /** Password of the default user. */
+  /** Password of the default user. Default: `REDIS_ADMIN_PASSWORD`. */
   readonly password?: string | undefined;
   /** Further users: name -> the rules of an `ACL SETUSER`, for example `on >secret ~holdfast:* +evalsha`. */
   readonly users?: Readonly<Record<string, string>> | undefined;
@@ -28,8 +50,12 @@ export interface RedisServerOptions {
 export interface RedisServer {
   readonly port: number;
   readonly pid: number;
-  /** `redis://127.0.0.1:PORT` or `rediss://…`, without credentials. */
+  /** `redis://USER:PASSWORD@127.0.0.1:PORT` or `rediss://…`, for the least-privilege account. */
   readonly url: string;
+  /** The same for the default user. */
+  readonly adminUrl: string;
+  /** The same without credentials. */
+  readonly bareUrl: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
   /** What the server wrote. */
@@ -76,9 +102,15 @@ function find(): string | undefined {
   return directories.map((directory) => join(directory, "redis-server")).find((path) => existsSync(path));
 }
 
+export function adminPassword({ open, password }: RedisServerOptions): string | undefined {
+  return password ?? (open === true ? undefined : REDIS_ADMIN_PASSWORD);
+}
+
 class PrivateRedis implements RedisServer {
   readonly port: number;
   readonly url: string;
+  readonly adminUrl: string;
+  readonly bareUrl: string;
   readonly certificate: Certificate | undefined;
   readonly #directory: TemporaryDirectory;
   readonly #options: RedisServerOptions;
@@ -95,7 +127,10 @@ class PrivateRedis implements RedisServer {
     certificate: Certificate | undefined,
   ) {
     this.port = port;
-    this.url = `${certificate === undefined ? "redis" : "rediss"}://127.0.0.1:${port}`;
+    this.bareUrl = `${certificate === undefined ? "redis" : "rediss"}://127.0.0.1:${port}`;
+    const password = adminPassword(options);
+    this.url = options.open === true ? this.bareUrl : this.bareUrl.replace("//", `//${REDIS_AUTH}`);
+    this.adminUrl = this.bareUrl.replace("//", password === undefined ? "//" : `//:${encodeURIComponent(password)}@`);
     this.certificate = certificate;
     this.#directory = directory;
     this.#options = options;
@@ -109,7 +144,7 @@ class PrivateRedis implements RedisServer {
     await chmod(file, 0o600);
     this.#process = await startProcess({
       name: this.#options.sentinel === true ? "redis-sentinel" : "redis-server",
-      command: find() ?? "redis-server",
+      command: this.#options.program ?? find() ?? "redis-server",
       args: this.#options.sentinel === true ? [file, "--sentinel"] : [file],
       cwd: this.#directory.path,
       env: this.#shim?.env,
@@ -194,7 +229,8 @@ class PrivateRedis implements RedisServer {
   }
 
   #settings(): string[] {
-    const { durable, password, users = {}, settings = [], sentinel } = this.#options;
+    const { durable, privileges = "", users = {}, settings = [], sentinel } = this.#options;
+    const password = adminPassword(this.#options);
     const lines = ["bind 127.0.0.1", "protected-mode no", `dir ${this.#data}`, "daemonize no"];
     if (this.certificate === undefined) lines.push(`port ${this.port}`);
     else {
@@ -205,6 +241,8 @@ class PrivateRedis implements RedisServer {
     if (password !== undefined) lines.push(`requirepass ${password}`);
     for (const [name, rules] of Object.entries(users)) lines.push(`user ${name} ${rules}`);
     if (sentinel !== true) {
+      lines.push(`user ${REDIS_LOGIN.username} on >${REDIS_LOGIN.password} ${PRIVILEGES} ${privileges}`);
+      if (password !== undefined) lines.push(`masterauth ${password}`);
       lines.push('save ""', "repl-diskless-sync-delay 0", "repl-ping-replica-period 1");
       if (durable === true) lines.push("appendonly yes", "appendfsync always");
     }
@@ -212,7 +250,7 @@ class PrivateRedis implements RedisServer {
   }
 
   #connect(): Redis {
-    const { password } = this.#options;
+    const password = adminPassword(this.#options);
     const admin = new Redis({
       host: "127.0.0.1",
       port: this.port,

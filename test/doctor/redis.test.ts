@@ -13,7 +13,7 @@ const rules = (/ACL SETUSER app ([^`]+)/.exec(page)?.[1] ?? "").replaceAll(/\s+/
 test("a good server, with the documented privileges: exit code 0, and no key is written", async (t) => {
   const server = await startRedis({ clock: true, durable: true, users: { app: rules, weak: `${rules} -hset -wait` } });
   t.after(() => server.stop());
-  const url = (user: string): string => server.url.replace("//", `//${user}:secret@`);
+  const url = (user: string): string => server.bareUrl.replace("//", `//${user}:secret@`);
   const printed = await expectGood(url("app"));
   assert.doesNotMatch(printed, /secret/);
   assert.equal(await server.command("DBSIZE"), 0);
@@ -31,7 +31,7 @@ test("a good server, with the documented privileges: exit code 0, and no key is 
 
 test("each fault of a badly set master is named, and a replica is refused", async (t) => {
   const settings = ["maxmemory 100mb", "maxmemory-policy allkeys-lru"];
-  const group = await startReplicatedRedis(1, { settings });
+  const group = await startReplicatedRedis(1, { settings, privileges: "+config|get" });
   t.after(() => group.stop());
   const { master, replicas } = group;
   const faults = {

@@ -31,7 +31,7 @@ const ways: Way[] = [
   ...LIBRARIES.map((library): Way => ({
     name: `a client of ${library.name}`,
     open: async (commandTimeoutMs = 5_000) => {
-      const user = await library.single(server.url);
+      const user = await library.single(server.adminUrl);
       const redis = overClient(user.client, { ...OPTIONS, commandTimeoutMs });
       await redis.connect();
       const close = async () => {
@@ -44,7 +44,7 @@ const ways: Way[] = [
   ...["ioredis", "redis"].map((library): Way => ({
     name: `a URL through ${library}`,
     open: async (commandTimeoutMs = 5_000) => {
-      const redis = await fromUrl(`${server.url}?client=${library}`, { ...OPTIONS, commandTimeoutMs });
+      const redis = await fromUrl(`${server.adminUrl}?client=${library}`, { ...OPTIONS, commandTimeoutMs });
       await redis.connect();
       return { redis, close: () => redis.close() };
     },
@@ -159,7 +159,7 @@ for (const { name, open } of ways) {
 describe("a client that the user hands over", () => {
   for (const library of LIBRARIES) {
     test(`${library.name}: stays open, its options and listeners as they were`, async () => {
-      const user = await library.single(server.url);
+      const user = await library.single(server.adminUrl);
       try {
         const options = (user.client as { options?: object }).options;
         const before = snapshot(options);
@@ -182,7 +182,7 @@ describe("a client that the user hands over", () => {
 
   for (const library of LIBRARIES.filter(({ name }) => name.startsWith("ioredis"))) {
     test(`${library.name}: its key prefix is kept`, async () => {
-      const user = await library.single(server.url, "app:");
+      const user = await library.single(server.adminUrl, "app:");
       const redis = overClient(user.client, OPTIONS);
       try {
         await redis.connect();
@@ -231,12 +231,12 @@ test("connections to many servers are made in little time", async () => {
 
 test("a database number", async () => {
   for (const library of ["ioredis", "redis"]) {
-    const redis = await fromUrl(`${server.url}/3?client=${library}`, OPTIONS);
+    const redis = await fromUrl(`${server.adminUrl}/3?client=${library}`, OPTIONS);
     await redis.connect();
     await redis.run(echo, [`db-${library}`], ["1"]);
     assert.equal(await server.command("EXISTS", `db-${library}`), 0);
     await redis.close();
-    const beyond = await fromUrl(`${server.url}/99?client=${library}`, OPTIONS);
+    const beyond = await fromUrl(`${server.adminUrl}/99?client=${library}`, OPTIONS);
     await assert.rejects(beyond.connect(), /DB index is out of range/);
     await beyond.close();
   }

@@ -4,6 +4,7 @@ import { Cluster as Cluster6, Redis as Redis6 } from "ioredis";
 import { Cluster as Cluster5, Redis as Redis5 } from "ioredis5";
 import * as nodeRedis6 from "redis";
 import * as nodeRedis5 from "redis5";
+import { REDIS_LOGIN } from "../../servers/redis.ts";
 import type { AnyRedisClient } from "../../src/clients/redis/index.ts";
 
 export interface UserClient {
@@ -38,8 +39,15 @@ const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6): 
   return {
     name,
     single: async (url, keyPrefix = "") => use(new Redis(url, { keyPrefix })),
-    cluster: async (ports) => use(new Cluster(ports.map((port) => ({ host, port })))),
-    sentinel: async (ports, name) => use(new Redis({ sentinels: ports.map((port) => ({ host, port })), name })),
+    cluster: async (ports) =>
+      use(
+        new Cluster(
+          ports.map((port) => ({ host, port })),
+          { redisOptions: REDIS_LOGIN },
+        ),
+      ),
+    sentinel: async (ports, name) =>
+      use(new Redis({ sentinels: ports.map((port) => ({ host, port })), name, ...REDIS_LOGIN })),
   };
 };
 
@@ -52,17 +60,25 @@ const nodeRedis = (name: string, library: typeof nodeRedis6): Library => ({
     return { client, ping: () => client.ping(), close: async () => client.destroy() };
   },
   cluster: async (ports) => {
-    const cluster = library.createCluster({ rootNodes: ports.map((port) => ({ socket: { host, port } })) });
+    const cluster = library.createCluster({
+      rootNodes: ports.map((port) => ({ socket: { host, port } })),
+      defaults: REDIS_LOGIN,
+    });
     cluster.on("error", quiet);
     await cluster.connect();
-    return { client: cluster, ping: () => cluster.get("ping"), close: async () => cluster.destroy() };
+    return { client: cluster, ping: () => cluster.exists("holdfast:ping"), close: async () => cluster.destroy() };
   },
   sentinel: async (ports, name) => {
     const sentinelRootNodes = ports.map((port) => ({ host, port }));
-    const sentinel = library.createSentinel({ name, sentinelRootNodes, scanInterval: 500 });
+    const sentinel = library.createSentinel({
+      name,
+      sentinelRootNodes,
+      scanInterval: 500,
+      nodeClientOptions: REDIS_LOGIN,
+    });
     sentinel.on("error", quiet);
     await sentinel.connect();
-    return { client: sentinel, ping: () => sentinel.get("ping"), close: async () => sentinel.destroy() };
+    return { client: sentinel, ping: () => sentinel.exists("holdfast:ping"), close: async () => sentinel.destroy() };
   },
 });
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { after, before, test } from "node:test";
 import { startRedisCluster } from "../../servers/redis-topologies.ts";
-import { startRedis, type RedisServer } from "../../servers/redis.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../servers/redis.ts";
 
 let server: RedisServer;
 before(async () => void (server = await startRedis()));
@@ -77,7 +77,7 @@ for (const library of ["ioredis", "redis"]) {
     const hosts = cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",");
     const { code, output } = await run(
       program(
-        `redis+cluster://${hosts}?client=${library}`,
+        `redis+cluster://${REDIS_AUTH}${hosts}?client=${library}`,
         `const redis = await open();
          await redis.subscribe("channel", { message() {}, subscribed() {} });
          const set = createScript("return redis.call('SET', KEYS[1], '1')");

@@ -3,7 +3,7 @@ import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startRedisCluster, startReplicatedRedis, startSentinelRedis } from "../../servers/redis-topologies.ts";
 import type { RedisCluster, ReplicatedRedis } from "../../servers/redis-topologies.ts";
-import { startRedis } from "../../servers/redis.ts";
+import { REDIS_AUTH, startRedis } from "../../servers/redis.ts";
 import { systemClock } from "../../src/runtime/clock.ts";
 import {
   createScript,
@@ -16,6 +16,7 @@ import { LIBRARIES, type UserClient } from "./clients.ts";
 
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 2_000, connectTimeoutMs: 1_000 };
 const set = createScript("redis.call('SET', KEYS[1], ARGV[1]) return 'done'");
+const ANY_KEY = { privileges: "allkeys allchannels +dbsize" };
 const NAMES = ["a", "b", "c", "d", "e", "f"];
 
 interface Way {
@@ -53,13 +54,13 @@ function ways(url: () => string, user: (library: (typeof LIBRARIES)[number]) => 
 
 describe("a Cluster", () => {
   let cluster: RedisCluster;
-  before(async () => void (cluster = await startRedisCluster()));
+  before(async () => void (cluster = await startRedisCluster(ANY_KEY)));
   after(() => cluster.stop());
   const ports = () => cluster.nodes.map(({ port }) => port);
 
   for (const { name, open } of ways(
     () =>
-      `redis+cluster://${ports()
+      `redis+cluster://${REDIS_AUTH}${ports()
         .map((port) => `127.0.0.1:${port}`)
         .join(",")}`,
     (library) => library.cluster(ports()),
@@ -94,12 +95,12 @@ describe("a Cluster", () => {
 });
 
 test("every client reaches the master through Sentinels and follows a failover", { timeout: 120_000 }, async () => {
-  const group = await startSentinelRedis();
+  const group = await startSentinelRedis(ANY_KEY);
   const ports = group.sentinels.map(({ port }) => port);
   const hosts = ports.map((port) => `127.0.0.1:${port}`).join(",");
   const all = await Promise.all(
     ways(
-      () => `redis+sentinel://${hosts}/${group.masterName}`,
+      () => `redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}`,
       (library) => library.sentinel(ports, group.masterName),
     ).map(async ({ name, open }) => ({ name, ...(await open()), subscribed: 0, messages: 0 })),
   );
@@ -131,7 +132,7 @@ test("every client reaches the master through Sentinels and follows a failover",
 
 describe("replicas", () => {
   let group: ReplicatedRedis;
-  before(async () => void (group = await startReplicatedRedis()));
+  before(async () => void (group = await startReplicatedRedis(2, ANY_KEY)));
   after(() => group.stop());
 
   for (const { name, open } of ways(
@@ -189,9 +190,9 @@ describe("TLS and login", () => {
 });
 
 test("a frozen master of a Sentinel group is given up by a client of our own", { timeout: 60_000 }, async () => {
-  const group = await startSentinelRedis();
+  const group = await startSentinelRedis(ANY_KEY);
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
-  const redis = await fromUrl(`redis+sentinel://${hosts}/${group.masterName}?client=ioredis`, {
+  const redis = await fromUrl(`redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=ioredis`, {
     ...OPTIONS,
     commandTimeoutMs: 500,
   });
@@ -209,13 +210,13 @@ test("a frozen master of a Sentinel group is given up by a client of our own", {
 });
 
 test("incident 122: the first Sentinel is frozen, and the others are asked", { timeout: 60_000 }, async () => {
-  const group = await startSentinelRedis();
+  const group = await startSentinelRedis(ANY_KEY);
   const [first] = group.sentinels;
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   first?.freeze();
   try {
     for (const library of ["ioredis", "redis"]) {
-      const url = `redis+sentinel://${hosts}/${group.masterName}?client=${library}`;
+      const url = `redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=${library}`;
       const redis = await fromUrl(url, { ...OPTIONS, connectTimeoutMs: 3_000 });
       try {
         await redis.connect();

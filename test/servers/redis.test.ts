@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { startRedisCluster, startReplicatedRedis, startSentinelRedis } from "../../servers/redis-topologies.ts";
-import { startRedis } from "../../servers/redis.ts";
+import { REDIS_ADMIN_PASSWORD, startRedis } from "../../servers/redis.ts";
 
 test("a Redis server restarts with its data when durable, empty otherwise", async () => {
   const durable = await startRedis({ durable: true });
@@ -109,7 +109,10 @@ test("Sentinel fails over to a replica", async () => {
 
 test("a Cluster of three masters redirects and serves", async () => {
   const cluster = await startRedisCluster();
-  const client = new Redis.Cluster(cluster.nodes.map(({ port }) => ({ host: "127.0.0.1", port })));
+  const client = new Redis.Cluster(
+    cluster.nodes.map(({ port }) => ({ host: "127.0.0.1", port })),
+    { redisOptions: { password: REDIS_ADMIN_PASSWORD } },
+  );
   try {
     for (const key of ["a", "b", "c", "d"]) assert.equal(await client.set(key, key), "OK");
     const [first] = cluster.nodes;

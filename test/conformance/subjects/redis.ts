@@ -1,7 +1,7 @@
 /** The redis engine under test: both libraries, one server, a Cluster and Sentinel, by URL and over a user's client. */
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { startRedisCluster, startSentinelRedis } from "../../../servers/redis-topologies.ts";
-import { startRedis, type RedisServer } from "../../../servers/redis.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
 import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { Traits } from "../../../src/core/contract/engine.ts";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
@@ -46,7 +46,7 @@ interface Deployment {
 async function single(): Promise<Deployment> {
   const server = await startRedis({ durable: true });
   const proxy = await startFaultProxy(server.port);
-  const url = `redis://${proxy.address}`;
+  const url = `redis://${REDIS_AUTH}${proxy.address}`;
   const stop = async (): Promise<void> => {
     await proxy.close();
     await server.stop();
@@ -57,7 +57,7 @@ async function single(): Promise<Deployment> {
 async function cluster(): Promise<Deployment> {
   const group = await startRedisCluster({ durable: true });
   const ports = group.nodes.map(({ port }) => port);
-  const url = `redis+cluster://${ports.map((port) => `127.0.0.1:${port}`).join(",")}`;
+  const url = `redis+cluster://${REDIS_AUTH}${ports.map((port) => `127.0.0.1:${port}`).join(",")}`;
   const hand = (library: Library) => library.cluster(ports);
   return { url, servers: group.nodes, hand, serving: () => group.serving(), stop: () => group.stop() };
 }
@@ -66,7 +66,7 @@ async function sentinel(): Promise<Deployment> {
   // The kit freezes the master; a failover is another test's.
   const group = await startSentinelRedis({ durable: true, downAfterMs: 120_000 });
   const ports = group.sentinels.map(({ port }) => port);
-  const url = `redis+sentinel://${ports.map((port) => `127.0.0.1:${port}`).join(",")}/${group.masterName}`;
+  const url = `redis+sentinel://${REDIS_AUTH}${ports.map((port) => `127.0.0.1:${port}`).join(",")}/${group.masterName}`;
   const hand = (library: Library) => library.sentinel(ports, group.masterName);
   return { url, servers: [group.master], hand, stop: () => group.stop() };
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { test } from "node:test";
 import { createClient } from "redis";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startRedisCluster, startReplicatedRedis } from "../../../servers/redis-topologies.ts";
 import { fromUrl, redis as engine } from "../../../src/engines/redis/index.ts";
@@ -200,7 +201,7 @@ test(
   incident(async (t) => {
     const cluster = await startRedisCluster();
     t.after(() => cluster.stop());
-    const url = `redis+cluster://${cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",")}`;
+    const url = `redis+cluster://${REDIS_AUTH}${cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",")}`;
     const [one, two] = await Promise.all([locksOn(t, url), locksOn(t, url)]);
     const names = Array.from({ length: 60 }, (_, n) => `name-${n}`).concat(["}", "{}", "{a}b", "a{b"]);
     const held = await Promise.all(names.map((name) => one.acquire(name, { ttlMs: 2_000 })));

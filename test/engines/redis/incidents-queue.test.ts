@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { test } from "node:test";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { LeaseRequest, StoreEvents } from "../../../src/core/contract/lease-store.ts";
@@ -47,7 +48,9 @@ test(
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
     proxy.set({ lose: (bytes) => bytes.includes("$7\r\nmessage\r\n") });
-    const all = await Promise.all(Array.from({ length: 10 }, () => locksOn(t, `redis://${proxy.address}`)));
+    const all = await Promise.all(
+      Array.from({ length: 10 }, () => locksOn(t, `redis://${REDIS_AUTH}${proxy.address}`)),
+    );
     let inside = 0;
     let served = 0;
     const started = performance.now();

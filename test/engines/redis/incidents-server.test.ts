@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";
+import { REDIS_LOGIN, REDIS_AUTH } from "../../../servers/redis.ts";
 import { type FaultProxy, startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { redis as createEngine } from "../../../src/engines/redis/index.ts";
 import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";
@@ -101,7 +102,7 @@ test(
     const redis = await server(t);
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
-    const cutOff = await locksOn(t, `redis://${proxy.address}`, { commandTimeoutMs: 500 });
+    const cutOff = await locksOn(t, `redis://${REDIS_AUTH}${proxy.address}`, { commandTimeoutMs: 500 });
     const locks = await locksOn(t, redis);
     const old = await cutOff.acquire("name", { ttlMs: 400 });
     proxy.set({ toServer: "stall" });
@@ -275,7 +276,7 @@ test(
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
     // Sends again what had no reply when the connection was lost.
-    const client = new Redis(proxy.port, { retryStrategy: () => 10 });
+    const client = new Redis(proxy.port, { ...REDIS_LOGIN, retryStrategy: () => 10 });
     t.after(() => client.disconnect());
     const locks = await connect(createEngine({ client, commandTimeoutMs: 5_000 }));
     const others = await locksOn(t, redis);
@@ -301,7 +302,7 @@ test(
     const redis = await server(t);
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
-    const locks = await connect(`redis://127.0.0.1:${proxy.port}`);
+    const locks = await connect(`redis://${REDIS_AUTH}127.0.0.1:${proxy.port}`);
     const others = await locksOn(t, redis);
     const { token } = await others.acquire("asked twice");
     const { held } = await withoutReply(proxy, () => locks.query({ name: "asked twice" }));

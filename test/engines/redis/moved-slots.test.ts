@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { checkHistory, historyArray, HistoryRecorder, type HistoryEvent } from "../../../engine-kit/history/index.ts";
 import { moveSlot, reshard } from "../../../servers/redis-slots.ts";
 import { startRedisCluster, type RedisCluster } from "../../../servers/redis-topologies.ts";
-import type { RedisServer } from "../../../servers/redis.ts";
+import { REDIS_AUTH, type RedisServer } from "../../../servers/redis.ts";
 import type { LockManager } from "../../../src/index.ts";
 import { hashSlot } from "../../../src/clients/redis/slot.ts";
 import { eventually, incident, locksOn, pending, sleep, within } from "./stage.ts";
@@ -118,7 +118,7 @@ async function startCluster(
 }
 
 function urlOf(cluster: RedisCluster, library: string): string {
-  return `redis+cluster://${cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",")}?client=${library}`;
+  return `redis+cluster://${REDIS_AUTH}${cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",")}?client=${library}`;
 }
 
 /** Names whose slots are below `end`. */

@@ -1,6 +1,7 @@
 /** Locks on one Redis as the article writes them. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
+import { REDIS_ADMIN_PASSWORD } from "../../../servers/redis.ts";
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";
 import type { Doors, PlantedLock } from "./lock.ts";
 
@@ -13,7 +14,7 @@ abstract class RedisLock implements PlantedLock {
   protected readonly ttlMs: number;
 
   constructor(port: number, owner: string, ttlMs: number) {
-    this.redis = new Redis({ host: "127.0.0.1", port });
+    this.redis = new Redis({ host: "127.0.0.1", port, password: REDIS_ADMIN_PASSWORD });
     this.redis.on("error", () => {});
     this.owner = owner;
     this.ttlMs = ttlMs;

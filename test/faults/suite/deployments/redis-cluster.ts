@@ -1,7 +1,7 @@
 /** A Cluster of three masters that keep what they acknowledged. The slots of the locks move from one to another. */
 import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../../servers/redis-topologies.ts";
-import type { RedisServer } from "../../../../servers/redis.ts";
+import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { hashSlot } from "../../../../src/clients/redis/slot.ts";
 import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
@@ -20,7 +20,11 @@ export async function redisClusterDeployment(seedDice: Dice): Promise<Deployment
   const hosts = nodes.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const spec: EngineSpec = {
     kind: "redis",
-    options: { url: `redis+cluster://${hosts}`, commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: 1_000 },
+    options: {
+      url: `redis+cluster://${REDIS_AUTH}${hosts}`,
+      commandTimeoutMs: COMMAND_TIMEOUT_MS,
+      connectTimeoutMs: 1_000,
+    },
   };
   const owners = new Map<number, RedisServer>();
   return {

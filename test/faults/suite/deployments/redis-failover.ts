@@ -1,7 +1,7 @@
 /** A master, two replicas, three Sentinels: failovers, with grants that count only once a replica has them, or without. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startSentinelRedis } from "../../../../servers/redis-topologies.ts";
-import type { RedisServer } from "../../../../servers/redis.ts";
+import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { until } from "../server-faults.ts";
@@ -18,7 +18,7 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
   const spec: EngineSpec = {
     kind: "redis",
     options: {
-      url: `redis+sentinel://${addresses}/${group.masterName}`,
+      url: `redis+sentinel://${REDIS_AUTH}${addresses}/${group.masterName}`,
       minReplicas,
       replicaTimeoutMs: 400,
       commandTimeoutMs: COMMAND_TIMEOUT_MS,

@@ -1,7 +1,7 @@
 /** One Redis that keeps what it acknowledged. Some seeds take its data away or bring back older data, others move its clock. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
-import { startRedis, type RedisServer } from "../../../../servers/redis.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../../../servers/redis.ts";
 import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { networkFaults } from "../network.ts";
@@ -15,7 +15,11 @@ export async function redisDeployment(dice: Dice): Promise<Deployment> {
   const settings = redisSettings(dice);
   const server = await startRedis({ durable: true, clock: true, settings });
   const proxy = await startFaultProxy(server.port);
-  const options = { url: `redis://${proxy.address}`, commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: 1_000 };
+  const options = {
+    url: `redis://${REDIS_AUTH}${proxy.address}`,
+    commandTimeoutMs: COMMAND_TIMEOUT_MS,
+    connectTimeoutMs: 1_000,
+  };
   const spec: EngineSpec = { kind: "redis", options };
   // Not both in one run: a server that has forgotten a name and whose clock went back is the one case in which tokens may repeat.
   const forgets = dice.chance(0.5);
