@@ -1,5 +1,6 @@
 /** What can go wrong with a command. None of these ever carries the arguments of a command or a secret. */
 import { isNativeError } from "node:util/types";
+import { ConfigError } from "../../runtime/errors.ts";
 
 /** The server answered with an error: the command has had no effect. */
 export class RedisReplyError extends Error {
@@ -40,10 +41,15 @@ export async function sendAgain<T>(send: () => Promise<T>): Promise<T> {
   }
 }
 
-/** The URL or the client cannot be used; the message says why. Trying again does not help. */
-export class RedisConfigError extends Error {
-  override readonly name = "RedisConfigError";
+export { ConfigError as RedisConfigError };
+
+/** Whether the server refuses the command itself: an ACL denies it, or a managed service has removed it. */
+export function isUnavailableCommand(error: unknown): boolean {
+  const reply = translate(error, []);
+  return reply instanceof RedisReplyError && (reply.code === "NOPERM" || UNAVAILABLE.test(reply.message));
 }
+
+const UNAVAILABLE = /unknown (\w+ )?(sub)?command|not (allowed|available|supported)|unsupported|disabled/i;
 
 /** An error reply starts with a code in capitals; the errors of the clients and of the system do not. */
 function codeOf(message: string): string | undefined {
@@ -56,7 +62,7 @@ function codeOf(message: string): string | undefined {
  */
 export function translate(error: unknown, secrets: readonly string[]): Error {
   if (error instanceof RedisReplyError || error instanceof RedisOutcomeUnknownError) return error;
-  if (error instanceof RedisConfigError) return error;
+  if (error instanceof ConfigError) return error;
   const message = redact(messageOf(error), secrets);
   return codeOf(message) === undefined ? new RedisConnectionLostError(message) : new RedisReplyError(message);
 }

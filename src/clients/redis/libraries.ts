@@ -1,5 +1,4 @@
 /** Connections of our own from a URL. The libraries are optional: loaded here, when a URL asks for one. */
-import { readFileSync } from "node:fs";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Source, SourceSettings } from "./connection.ts";
 import { RedisConfigError, RedisOutcomeUnknownError } from "./errors.ts";
@@ -18,7 +17,8 @@ import {
   type NodeRedisClient,
   type NodeRedisCluster,
 } from "./node-redis.ts";
-import type { HostPort, RedisUrl, TlsSettings } from "./url.ts";
+import type { HostPort } from "../../config/url.ts";
+import type { RedisUrl } from "./url.ts";
 
 interface IoredisModule {
   readonly default: {
@@ -34,10 +34,6 @@ interface NodeRedisModule {
 
 /** Errors: `RedisConfigError` when the library is not installed. */
 export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings, clock: Clock): Promise<Source> {
-  if (url.tls?.verify === false) {
-    const code = "HOLDFAST_INSECURE_TLS";
-    process.emitWarning("insecureTls=true: the certificate of the Redis server is not verified", { code });
-  }
   if (url.library !== "redis") {
     const ioredis = (await load("ioredis")) as IoredisModule | undefined;
     if (ioredis !== undefined) return fromIoredis(ioredis, url, settings);
@@ -65,7 +61,7 @@ async function load(name: "ioredis" | "redis"): Promise<unknown> {
 }
 
 function fromIoredis({ default: Redis }: IoredisModule, url: RedisUrl, settings: SourceSettings): Source {
-  const tls = tlsOptions(url.tls);
+  const tls = url.tls;
   const options = {
     ...defined({ username: url.username, password: url.password, tls }),
     lazyConnect: true,
@@ -129,7 +125,7 @@ function fromNodeRedis(library: NodeRedisModule, url: RedisUrl, settings: Source
   const { connectTimeoutMs } = settings;
   const socket = {
     connectTimeout: connectTimeoutMs,
-    ...(url.tls === undefined ? {} : { tls: true, ...tlsOptions(url.tls) }),
+    ...(url.tls === undefined ? {} : { tls: true, ...url.tls }),
   };
   const login = defined({ username: url.username, password: url.password });
   if (url.topology === "cluster") {
@@ -177,19 +173,6 @@ async function masterOf(
     }
   }
   throw last instanceof RedisConfigError ? last : new RedisOutcomeUnknownError(`no Sentinel answers: ${String(last)}`);
-}
-
-function tlsOptions(tls: TlsSettings | undefined): object | undefined {
-  if (tls === undefined) return undefined;
-  return { rejectUnauthorized: tls.verify, ...(tls.ca === undefined ? {} : { ca: readAuthority(tls.ca) }) };
-}
-
-function readAuthority(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch (error) {
-    throw new RedisConfigError(`the authority named by ca= cannot be read: ${(error as Error).message}`);
-  }
 }
 
 /** Without the entries that are undefined: the libraries take the presence of an option for a choice. */

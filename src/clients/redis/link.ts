@@ -1,28 +1,36 @@
-/** One connection of ours. Whenever it ends, it is opened again, after growing pauses. */
+/** Keeps one connection open for as long as it is needed, and reconnects with backoff. */
 import { isNativeError } from "node:util/types";
+import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError } from "./errors.ts";
 
-const FIRST_PAUSE_MS = 20;
-const LONGEST_PAUSE_MS = 1_000;
+const FIRST_PAUSE_MS = 40;
+const MAX_PAUSE_MS = 1_000;
 
 export interface LinkOptions {
   readonly clock: Clock;
-  /** An attempt to open that takes longer has failed. */
+  /** The deadline of one attempt, including `prepare`. */
   readonly openTimeoutMs: number;
   readonly open: () => Connection;
-  /** Called with each new connection before it is handed out (to subscribe). */
+  /** Runs on each new connection before it becomes the current one. */
   readonly prepare?: (connection: Connection) => Promise<void>;
+  /** Whether to reconnect although no `whenOpen` call is waiting. Default: always. */
+  readonly isNeeded?: () => boolean;
+  /** Called when the current connection has ended or was dropped. */
+  readonly lost?: () => void;
 }
 
 export class Link {
   readonly #options: LinkOptions;
+  readonly #waiting = new Set<(connection: Connection) => void>();
+  /** Connections that are not ready yet. `close` must end them too. */
+  readonly #opening = new Set<Connection>();
   #current: Connection | undefined;
   #attempt: Promise<Connection> | undefined;
-  #waiting: ((connection: Connection) => void)[] = [];
   #timer: Timer | undefined;
-  #failures = 0;
+  #backoff: Backoff | undefined;
   #closed = false;
   #lastError: Error | undefined;
 
@@ -30,36 +38,66 @@ export class Link {
     this.#options = options;
   }
 
-  /** Why the connection was lost, or could not be opened, last. */
+  /** Why the last connection ended or the last attempt failed. */
   get lastError(): Error | undefined {
     return this.#lastError;
   }
 
-  /** The connection while there is one. */
   get current(): Connection | undefined {
     return this.#current;
   }
 
-  /** Opens it unless it is open. Makes one attempt, which concurrent callers share. Rejects with the reason when it fails. */
+  /** Makes one attempt, which concurrent callers share, unless a connection is open. */
   open(): Promise<Connection> {
     if (this.#current !== undefined) return Promise.resolve(this.#current);
     if (this.#closed) return Promise.reject(new RedisOutcomeUnknownError("the connection is closed"));
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#attempt ??= this.#try().finally(() => (this.#attempt = undefined));
+    this.#attempt ??= this.#connect(this.#options.open).then(
+      (connection) => {
+        this.#attempt = undefined;
+        this.#opened(connection);
+        return connection;
+      },
+      (error: unknown) => {
+        this.#attempt = undefined;
+        this.#failed(isNativeError(error) ? error : new Error(String(error)));
+        throw error;
+      },
+    );
     return this.#attempt;
   }
 
-  /** Calls `use` once there is a connection, however many attempts that takes. Returns a function that cancels the call. */
-  whenOpen(use: (connection: Connection) => void): () => void {
-    this.#waiting.push(use);
-    if (this.#timer === undefined) this.#again();
-    return () => {
-      this.#waiting = this.#waiting.filter((each) => each !== use);
-    };
+  /** Starts an attempt in the background, unless a connection is open or a backoff is running. */
+  wake(): void {
+    if ((this.#current ?? this.#attempt ?? this.#timer) === undefined) this.open().catch(() => {});
   }
 
-  /** Closes `connection`, which does not answer, and opens another. Does nothing when it is no longer the present one. */
+  /** Calls `use` with the next connection, however many attempts that takes. Returns a function that cancels the call. */
+  whenOpen(use: (connection: Connection) => void): () => void {
+    this.#waiting.add(use);
+    this.wake();
+    return () => void this.#waiting.delete(use);
+  }
+
+  /**
+   * Opens a second connection and switches to it if the current one `isSilent` even then. Unlike a short timeout, this tells a
+   * dead connection from a slow server. Resolves to whether it switched, and never rejects.
+   */
+  async replace(isSilent: () => boolean, open: () => Connection = this.#options.open): Promise<boolean> {
+    const suspect = this.#current;
+    if (suspect === undefined || this.#opening.size > 0) return false;
+    const fresh = await this.#connect(open).catch(() => undefined);
+    if (fresh === undefined || this.#current !== suspect || !isSilent()) {
+      fresh?.close();
+      return false;
+    }
+    this.#opened(fresh);
+    suspect.close();
+    return true;
+  }
+
+  /** Closes `connection` if it is still the current one. */
   drop(connection: Connection | undefined, error: Error): void {
     if (connection === undefined || connection !== this.#current) return;
     connection.close();
@@ -69,68 +107,62 @@ export class Link {
   close(): void {
     this.#closed = true;
     this.#timer?.cancel();
-    this.#waiting = [];
-    this.#current?.close();
+    this.#waiting.clear();
+    for (const connection of [this.#current, ...this.#opening]) connection?.close();
     this.#current = undefined;
   }
 
-  async #try(): Promise<Connection> {
-    let connection: Connection | undefined;
+  async #connect(open: () => Connection): Promise<Connection> {
+    const { clock, openTimeoutMs, prepare } = this.#options;
+    const connection = open();
+    this.#opening.add(connection);
     try {
-      connection = this.#options.open();
-      await this.#inTime(this.#prepare(connection));
+      // A frozen server accepts the connection and never replies, and the drivers would wait indefinitely.
+      const prepared = connection.ready().then(() => prepare?.(connection));
+      await withTimeout(
+        clock,
+        openTimeoutMs,
+        prepared,
+        () => new RedisOutcomeUnknownError(`no connection within ${openTimeoutMs} ms`),
+      );
       if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
+      return connection;
     } catch (error) {
-      connection?.close();
-      this.#failed(isNativeError(error) ? error : new Error(String(error)));
+      connection.close();
       throw error;
+    } finally {
+      this.#opening.delete(connection);
     }
-    this.#opened(connection);
-    return connection;
-  }
-
-  async #prepare(connection: Connection): Promise<void> {
-    await connection.ready();
-    await this.#options.prepare?.(connection);
-  }
-
-  /** A frozen server accepts connections and never answers, and the library would wait for ever. */
-  #inTime(work: Promise<void>): Promise<void> {
-    const { clock, openTimeoutMs } = this.#options;
-    return new Promise((resolve, reject) => {
-      const late = new RedisOutcomeUnknownError(`no connection within ${openTimeoutMs} ms`);
-      const timer = clock.after(openTimeoutMs, () => reject(late));
-      work.then(resolve, reject).finally(() => timer.cancel());
-    });
   }
 
   #opened(connection: Connection): void {
+    if (this.#closed) return connection.close();
     this.#current = connection;
-    this.#failures = 0;
+    this.#backoff = undefined;
     connection.onEnd((error) => this.#ended(connection, error));
-    for (const use of this.#waiting.splice(0)) use(connection);
+    const waiting = [...this.#waiting];
+    this.#waiting.clear();
+    for (const use of waiting) use(connection);
   }
 
   #ended(connection: Connection, error: Error): void {
     if (this.#current !== connection) return;
     this.#current = undefined;
     this.#failed(error);
+    if (!this.#closed) this.#options.lost?.();
   }
 
-  /** Tries again at once, later after a pause. Its length is partly random, so that clients do not all come at the same time. */
+  /** The first retry is immediate. */
   #failed(error: Error): void {
     this.#lastError = error;
     if (this.#closed) return;
-    const { clock } = this.#options;
-    const pauseMs = this.#failures === 0 ? 0 : Math.min(FIRST_PAUSE_MS * 2 ** this.#failures, LONGEST_PAUSE_MS);
-    this.#failures++;
+    const { clock, isNeeded } = this.#options;
+    const pauseMs = this.#backoff?.next() ?? 0;
+    this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS);
     this.#timer?.cancel();
-    this.#timer = clock.after(pauseMs * (0.5 + clock.random() / 2), () => this.#again());
-  }
-
-  /** When it fails, `#failed` sets the next timer. */
-  #again(): void {
-    this.#timer = undefined;
-    this.open().catch(() => {});
+    this.#timer = clock.after(pauseMs, () => {
+      this.#timer = undefined;
+      if (this.#waiting.size > 0 || isNeeded?.() !== false) this.wake();
+    });
   }
 }

@@ -49,15 +49,19 @@ export interface OpenSource {
 
 /** Over a client of the user's, or from a URL: the way to connections of our own. Errors: `RedisConfigError`. No I/O. */
 export async function openSource(
-  target: string | AnyRedisClient,
+  target: string | RedisUrl | AnyRedisClient,
   options: Pick<OpenOptions, "clock" | "connectTimeoutMs">,
 ): Promise<OpenSource> {
-  if (typeof target !== "string") {
+  if (typeof target !== "string" && !isRedisUrl(target)) {
     return { source: sourceOf(target, settingsOf(options, false)), secrets: [], release: guardErrors(target) };
   }
-  const parsed = parseRedisUrl(target);
+  const parsed = typeof target === "string" ? parseRedisUrl(target) : target;
   const source = await sourceFromUrl(parsed, settingsOf(options, true), options.clock);
   return { source, secrets: secretsOf(parsed), release: () => {} };
+}
+
+function isRedisUrl(target: unknown): target is RedisUrl {
+  return (target as Partial<RedisUrl> | null)?.rest instanceof Map;
 }
 
 function secretsOf(url: RedisUrl): string[] {

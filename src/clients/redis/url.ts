@@ -1,37 +1,25 @@
-/**
- * Redis URLs.
- *
- * | form | means |
- * |---|---|
- * | `redis://user:password@host:6379/0` | one server, database 0 |
- * | `redis+sentinel://user:password@host:26379,host:26379/main/0` | Sentinels, the name of the master, database |
- * | `redis+cluster://user:password@host:7000,host:7001` | some nodes of a Cluster |
- *
- * `rediss`, `rediss+sentinel` and `rediss+cluster` are the same over TLS, verified. User and password are
- * percent-encoded. Parameters after `?`: `client=ioredis` or `client=redis` picks the library (default: whichever is
- * installed, ioredis first), `tls=true` is the same as `rediss`, `ca=FILE` is the authority to trust, `insecureTls=true` trusts
- * any server (a warning says so), `sentinelUser` and `sentinelPassword` are for the Sentinels themselves. Others are left to the
- * caller.
- */
-import { RedisConfigError } from "./errors.ts";
+/** Redis and Valkey URLs. docs/engines/redis.md lists the forms. */
+import {
+  booleanOption,
+  checkUnknownParameters,
+  type OptionTable,
+  readOptions,
+  stringOption,
+} from "../../config/option-table.ts";
+import { contradiction, readTls, TLS_OPTIONS, type TlsSettings } from "../../config/tls.ts";
+import { decode, type HostPort, parseUrl, type ServerUrl } from "../../config/url.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 
 export type Topology = "single" | "sentinel" | "cluster";
 
-export interface HostPort {
-  readonly host: string;
-  readonly port: number;
-}
-
-export interface TlsSettings {
-  /** Path of a PEM file. Default: the authorities that Node trusts. */
-  readonly ca: string | undefined;
-  readonly verify: boolean;
-}
-
 export interface RedisUrl {
   readonly topology: Topology;
-  /** The server, the Sentinels, or some nodes of the Cluster; at least one. */
+  /** The server, the Sentinels, or some nodes of the Cluster. */
   readonly hosts: readonly [HostPort, ...HostPort[]];
+  /** A Unix socket, which replaces the host. */
+  readonly path: string | undefined;
+  /** The IP version; 0 allows both. */
+  readonly family: number;
   /** Sentinel only. */
   readonly masterName: string;
   readonly username: string | undefined;
@@ -39,117 +27,134 @@ export interface RedisUrl {
   readonly sentinelUsername: string | undefined;
   readonly sentinelPassword: string | undefined;
   readonly database: number;
+  readonly keyPrefix: string;
+  readonly connectionName: string | undefined;
   readonly tls: TlsSettings | undefined;
   readonly library: "ioredis" | "redis" | undefined;
-  /** The parameters that are not ours. */
-  readonly rest: ReadonlyMap<string, string>;
+  /** The remaining parameters. The engine reads its own, then calls `checkRedisParameters`. */
+  readonly rest: Map<string, string>;
 }
 
-const FORM = /^(rediss?)(?:\+(sentinel|cluster))?:\/\/(?:([^@/?#]*)@)?([^@/?#]+)((?:\/[^/?#]*)*)(?:\?([^#]*))?$/i;
-const HOST = /^(\[[0-9a-f:.%]+\]|[^:[\]]+)(?::(\d{1,5}))?$/i;
-const MOST_HOSTS = 64;
+const OWN_OPTIONS = {
+  client: stringOption("ioredis or redis", /^(io)?redis$/),
+  sentinelUser: stringOption(),
+  sentinelPassword: stringOption(),
+};
 
-/** Errors: `RedisConfigError`, which never repeats the URL: it may hold a password. */
-export function parseRedisUrl(url: string): RedisUrl {
-  const parts = FORM.exec(url);
-  if (parts === null) {
-    throw new RedisConfigError(
-      "not a Redis URL: use redis://host:6379/0, redis+sentinel://host:26379,host:26379/master/0 or redis+cluster://host:7000,host:7001",
+/**
+ * The ioredis parameters that select the server, the account or the keys. They are read here because node-redis ignores them,
+ * and one URL must lead to the same locks whichever driver a host has installed.
+ */
+const DRIVER_OPTIONS = {
+  db: stringOption("a database number", /^\d{1,5}$/),
+  family: stringOption("0, 4 or 6", /^(0|(IPv)?[46])$/i),
+  host: stringOption("a host name", /./),
+  port: stringOption("a port number", /^[1-9]\d{0,4}$/),
+  path: stringOption("the path of a Unix socket", /./),
+  username: stringOption(),
+  password: stringOption(),
+  sentinelUsername: stringOption(),
+  keyPrefix: stringOption(),
+  connectionName: stringOption(),
+};
+
+/** How the clients of other languages request TLS. Ignoring these would send the password in plain text. */
+const TLS_ALIASES = { ssl: booleanOption, sslmode: stringOption(), ssl_cert_reqs: stringOption() };
+
+/** Driver settings that do not apply, because Holdfast manages the timeouts and retries of its own connections. */
+const IGNORED =
+  `autoResendUnfulfilledCommands autoResubscribe clientInfoTag commandTimeout connectTimeout disableClientInfo
+  disconnectTimeout enableAutoPipelining enableOfflineQueue enableReadyCheck keepAlive lazyConnect maxLoadingRetryTime
+  maxRetriesPerRequest name noDelay protocol readOnly showFriendlyErrorStack socketTimeout stringNumbers`.split(/\s+/);
+
+const EXAMPLE = "redis://user:password@host:6379/0";
+const SCHEME = /^(?:(?:redis|valkey)(s)?(?:\+(sentinel|cluster))?|unix)$/;
+
+/** Reads the TLS files that the URL names. Throws `ConfigError`, which never quotes the URL. */
+export function parseRedisUrl(text: string | URL): RedisUrl {
+  const url = parseUrl(text, EXAMPLE);
+  const [scheme, secure, kind = "single"] = SCHEME.exec(url.scheme) ?? [];
+  if (scheme === undefined) {
+    throw new ConfigError(
+      "a Redis URL must have the scheme redis, rediss, valkey or valkeys, optionally with +sentinel or +cluster",
     );
   }
-  const [, scheme = "", kind, login, hosts = "", path = "", query = ""] = parts;
-  const topology = (kind?.toLowerCase() ?? "single") as Topology;
-  const parameters = new Map(new URLSearchParams(query));
-  const take = (name: string): string | undefined => {
-    const value = parameters.get(name);
-    parameters.delete(name);
-    return value;
-  };
-  const { masterName, database } = parsePath(topology, path);
-  const [username, password] = parseLogin(login);
+  const topology = kind as Topology;
+  const options = readOptions({ ...OWN_OPTIONS, ...DRIVER_OPTIONS }, {}, url.parameters);
+  const path = scheme === "unix" ? decode(url.path) : options.path;
+  if (path === "" || (path !== undefined && topology !== "single")) {
+    throw new ConfigError(
+      "a Unix socket URL must name the socket of a single server, as in redis://?path=/run/redis.sock",
+    );
+  }
   return {
     topology,
-    hosts: parseHosts(topology, hosts),
-    masterName,
-    database,
-    username,
-    password,
-    sentinelUsername: take("sentinelUser"),
-    sentinelPassword: take("sentinelPassword"),
-    tls: parseTls(scheme.toLowerCase() === "rediss", take),
-    library: parseLibrary(take("client")),
-    rest: parameters,
+    hosts: readHosts(topology, url, options),
+    path,
+    family: Number(options.family?.at(-1) ?? 0),
+    ...readPath(topology, scheme === "unix" ? "" : url.path, options.db),
+    username: url.username ?? options.username,
+    password: url.password ?? options.password,
+    sentinelUsername: options.sentinelUser ?? options.sentinelUsername,
+    sentinelPassword: options.sentinelPassword,
+    keyPrefix: options.keyPrefix ?? "",
+    connectionName: options.connectionName,
+    tls: readRedisTls(url.parameters, secure && `${scheme}://`),
+    library: options.client as RedisUrl["library"],
+    rest: url.parameters,
   };
 }
 
-function parseHosts(topology: Topology, text: string): readonly [HostPort, ...HostPort[]] {
-  const standard = topology === "sentinel" ? 26_379 : 6379;
-  const [first, ...others] = text.split(",").map((each): HostPort => {
-    const parts = HOST.exec(each);
-    const port = Number(parts?.[2] ?? standard);
-    if (parts?.[1] === undefined || port < 1 || port > 65_535) {
-      throw new RedisConfigError("a host in the Redis URL is not of the form host, host:port or [IPv6]:port");
-    }
-    return { host: parts[1].replace(/^\[|\]$/g, ""), port };
-  });
-  if (first === undefined || others.length >= MOST_HOSTS) {
-    throw new RedisConfigError(`a Redis URL names 1 to ${MOST_HOSTS} hosts`);
+/** Throws `ConfigError` for a near miss of an option of the client or of `table`, and warns of other unknown parameters. */
+export function checkRedisParameters(rest: ReadonlyMap<string, string>, table: OptionTable): void {
+  checkUnknownParameters(rest, [table, OWN_OPTIONS, TLS_OPTIONS], IGNORED);
+}
+
+function readHosts(topology: Topology, url: ServerUrl, options: { host?: string; port?: string }): RedisUrl["hosts"] {
+  const standard = {
+    host: options.host ?? "localhost",
+    port: Number(options.port ?? (topology === "sentinel" ? 26_379 : 6379)),
+  };
+  if (url.hosts.length > 1 && topology === "single") {
+    throw new ConfigError("a URL with several hosts must start with redis+sentinel:// or redis+cluster://");
   }
-  if (topology === "single" && others.length > 0) {
-    throw new RedisConfigError("several hosts need redis+sentinel:// or redis+cluster://");
+  // An unset variable in redis://$HOST must not give every machine its own local lock server.
+  const hasHost = url.hosts.length > 0 && url.hosts.every(({ host }) => host !== "");
+  if (!hasHost && url.scheme !== "unix" && !("host" in options) && !("path" in options)) {
+    throw new ConfigError(`a Redis URL must name a host, as in ${EXAMPLE}`);
   }
+  const [first = standard, ...others] = url.hosts.map(({ host, port }) => ({
+    host: host || standard.host,
+    port: port ?? standard.port,
+  }));
   return [first, ...others];
 }
 
-function parsePath(topology: Topology, path: string): { masterName: string; database: number } {
-  const segments = path.split("/").slice(1).map(decode);
+function readPath(topology: Topology, path: string, db = "0"): { masterName: string; database: number } {
+  const segments = path.replace(/\/$/, "").split("/").slice(1).map(decode);
   const masterName = topology === "sentinel" ? (segments.shift() ?? "") : "";
   if (topology === "sentinel" && masterName === "") {
-    throw new RedisConfigError("redis+sentinel:// needs the name of the master as its path: …:26379/main");
+    throw new ConfigError("a Sentinel URL must include the name of the master, as in redis+sentinel://host:26379/main");
   }
-  const [database = ""] = segments;
-  if (segments.length > 1 || !/^\d{0,5}$/.test(database)) {
-    throw new RedisConfigError("the database in the Redis URL is not a number");
+  const [database = db] = segments;
+  if (segments.length > 1 || !/^\d{1,5}$/.test(database)) {
+    throw new ConfigError(`the database in a Redis URL must be a number, as in ${EXAMPLE}`);
   }
-  if (topology === "cluster" && Number(database) !== 0) {
-    throw new RedisConfigError("a Redis Cluster has database 0 only");
-  }
+  if (topology === "cluster" && Number(database) !== 0) throw new ConfigError("a Cluster URL must use database 0");
   return { masterName, database: Number(database) };
 }
 
-function parseLogin(login: string | undefined): [username: string | undefined, password: string | undefined] {
-  if (login === undefined || login === "") return [undefined, undefined];
-  const colon = login.indexOf(":");
-  const username = decode(colon < 0 ? login : login.slice(0, colon));
-  const password = colon < 0 ? undefined : decode(login.slice(colon + 1));
-  return [username === "" ? undefined : username, password];
-}
-
-function parseTls(implied: boolean, take: (name: string) => string | undefined): TlsSettings | undefined {
-  const tls = parseFlag("tls", take("tls"));
-  const insecure = parseFlag("insecureTls", take("insecureTls"));
-  const ca = take("ca");
-  if (implied && tls === false) throw new RedisConfigError("tls=false contradicts rediss://: use redis://");
-  if (implied || tls === true) return { ca, verify: insecure !== true };
-  if (ca === undefined && insecure !== true) return undefined;
-  throw new RedisConfigError("ca and insecureTls in a Redis URL need tls=true or rediss://");
-}
-
-function parseFlag(name: string, value: string | undefined): boolean | undefined {
-  if (value === undefined) return undefined;
-  if (value === "true" || value === "false") return value === "true";
-  throw new RedisConfigError(`${name}= in the Redis URL is true or false`);
-}
-
-function parseLibrary(name: string | undefined): "ioredis" | "redis" | undefined {
-  if (name === undefined || name === "ioredis" || name === "redis") return name;
-  throw new RedisConfigError("client= in the Redis URL is ioredis or redis");
-}
-
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw new RedisConfigError("a part of the Redis URL is not well percent-encoded");
+function readRedisTls(parameters: Map<string, string>, secureScheme: string | undefined): TlsSettings | undefined {
+  // An empty value, as from an unset variable, has always left verification on.
+  if (parameters.get("insecureTls") === "") parameters.delete("insecureTls");
+  const { ssl, sslmode, ssl_cert_reqs: certificates = "" } = readOptions(TLS_ALIASES, {}, parameters);
+  const byMode = sslmode === undefined || sslmode === "disable" ? undefined : "sslmode";
+  const enabledBy = secureScheme ?? (ssl === true ? "ssl=true" : byMode);
+  const disabledBy = ssl === false ? "ssl=false" : sslmode === "disable" ? "sslmode=disable" : undefined;
+  const verifiedBy = sslmode?.startsWith("verify") ? "sslmode" : undefined;
+  const tls = readTls(parameters, { server: "Redis", enabledBy, disabledBy, verifiedBy });
+  if (tls?.rejectUnauthorized === false && /required/i.test(certificates)) {
+    throw contradiction("insecureTls=true", "ssl_cert_reqs=required");
   }
+  return tls;
 }

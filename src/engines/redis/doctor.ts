@@ -115,7 +115,6 @@ async function judgeRights(
       ["hgetall", key],
       ...(redis.cluster ? [["restore", key, "0", ""] as const] : []),
       ["publish", channel, ""],
-      ["pubsub", "numsub", channel],
       ...(minReplicas > 0 ? [["wait", "1", "1"] as const] : []),
     ],
   );

@@ -1,0 +1,32 @@
+/** Whether a server keeps acknowledged writes across a crash. */
+import type { Command } from "./connection.ts";
+import { RedisReplyError, translate } from "./errors.ts";
+import type { ServerInfo } from "./info.ts";
+
+export interface Persistence {
+  /** "delayed": the append-only file is flushed after the reply. "unknown": INFO or CONFIG is unavailable. */
+  readonly level: "durable" | "delayed" | "none" | "unknown";
+  /** A description for `doctor`. */
+  readonly found: string;
+}
+
+/** Takes at most one round trip. Rejects only if the server does not reply. */
+export async function readPersistence(
+  info: ServerInfo,
+  send: (command: Command) => Promise<unknown>,
+): Promise<Persistence> {
+  const enabled = info.get("aof_enabled");
+  if (enabled === undefined) return { level: "unknown", found: "unknown: INFO does not report persistence" };
+  if (enabled !== "1") return { level: "none", found: "no append-only file, so a restart loses held locks" };
+  const reply = await send(["config", "get", "appendfsync"]).catch((error: unknown) => {
+    if (!(translate(error, []) instanceof RedisReplyError)) throw error;
+  });
+  // RESP2 returns a list, RESP3 a map.
+  const policy = Object.values((reply ?? {}) as Record<string, string>).at(-1);
+  if (policy === undefined) {
+    return { level: "unknown", found: "append-only file; appendfsync is unknown because CONFIG GET is unavailable" };
+  }
+  const found = `append-only file with appendfsync ${policy}`;
+  if (policy === "always") return { level: "durable", found };
+  return { level: "delayed", found: `${found}, so a host crash loses the most recent locks` };
+}
