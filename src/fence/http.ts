@@ -1,10 +1,11 @@
 /**
- * A guard in front of an HTTP service: holders send their token in a header, the service refuses those from the past. For
- * fetch-style handlers and for node:http. Tokens of one key are taken one request after the other, so a request that was let in
- * has ended before a later holder's first one begins.
+ * A fence for an HTTP service. Requests for one key run in sequence, so an admitted request ends before a later holder's
+ * first request starts.
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
+import { warnUnknown } from "../config/known-options.ts";
+import { canonicalPath, storedPaths } from "./http-path.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export const FENCING_HEADER = "fencing-token";
@@ -19,30 +20,31 @@ export const FENCING_HEADER = "fencing-token";
  *   console.log(headers);
  * });
  */
-export function fencingHeaders(fencing: Fencing, { epoch = 0 }: FenceOptions = {}): { "fencing-token": string } {
+export function fencingHeaders(fencing: Fencing, options: FenceOptions = {}): { "fencing-token": string } {
+  warnUnknown(options, ["epoch"], "fencingHeaders");
+  const { epoch = 0 } = options;
   const mark = markOf(fencing, checkEpoch(epoch));
   return { [FENCING_HEADER]: mark.epoch === 0 ? String(mark.token) : `${mark.token};epoch=${mark.epoch}` };
 }
 
 export interface HttpFenceOptions {
-  /** What a request is about: each key is guarded by itself. Default: the path of its URL. */
+  /** Identifies the resource of a request. Default: the normalized, case-sensitive path of its URL. */
   key?: ((request: { readonly method: string; readonly url: string }) => string) | undefined;
   /**
-   * Keeps the latest token of each key elsewhere, and rejects with `StaleTokenError` when this one is older. Needed where
-   * several processes serve one key: then let the handler write through a fence of the database, and enter it here.
-   * Default: the memory of this process.
+   * Stores marks externally and throws `StaleTokenError` for a stale token; required if several processes serve one key.
+   * Without `key`, it is called for up to three spellings of the path. Default: marks are kept in memory.
    */
   enter?: ((key: string, fencing: Mark) => void | Promise<void>) | undefined;
-  /** So many keys are remembered in memory, and requests for others are refused with 503. Default 100,000. */
+  /** The maximum number of keys in memory. Requests for further keys get status 503. Default: 100,000. */
   mostKeys?: number | undefined;
 }
 
 export interface HttpFence {
-  /** Guards a fetch-style handler. `fencing` is undefined for a safe request (GET, HEAD, OPTIONS) without a token. */
+  /** Wraps a fetch-style handler. `fencing` is undefined for a GET, HEAD or OPTIONS request without a token. */
   fetch(
     handler: (request: Request, fencing: Mark | undefined) => Response | Promise<Response>,
   ): (request: Request) => Promise<Response>;
-  /** Guards a listener of node:http. It has to return a promise that settles when its writes are done. */
+  /** Wraps a node:http listener, which must return a promise that settles when its writes are complete. */
   node(
     listener: (request: IncomingMessage, response: ServerResponse, fencing: Mark | undefined) => Promise<void>,
   ): RequestListener;
@@ -76,13 +78,13 @@ class Refusal extends Error {
 const PROBLEM = { "content-type": "application/problem+json" };
 
 class HeaderFence implements HttpFence {
-  readonly #key: (request: { readonly method: string; readonly url: string }) => string;
+  readonly #key: HttpFenceOptions["key"];
   readonly #enterElsewhere: HttpFenceOptions["enter"];
   readonly #mostKeys: number;
   readonly #guarded = new Map<string, Guarded>();
 
-  constructor({ key = pathOf, enter, mostKeys = DEFAULT_MOST_KEYS }: HttpFenceOptions) {
-    if (!(mostKeys >= 1)) throw new ConfigError("mostKeys must be a number from 1");
+  constructor({ key, enter, mostKeys = DEFAULT_MOST_KEYS }: HttpFenceOptions) {
+    if (!(mostKeys >= 1)) throw new ConfigError("mostKeys must be at least 1");
     this.#key = key;
     this.#enterElsewhere = enter;
     this.#mostKeys = mostKeys;
@@ -109,15 +111,10 @@ class HeaderFence implements HttpFence {
       const { method = "GET", url = "/" } = request;
       const header = request.headers[FENCING_HEADER];
       const value = Array.isArray(header) ? header.join(", ") : header;
-      this.#guard({ method, url }, value, (fencing) => listener(request, response, fencing)).catch((error: unknown) => {
-        if (!(error instanceof Refusal || error instanceof StaleTokenError)) {
-          // The listener's own failure: nothing that we could answer better than by breaking off.
-          response.destroy(error instanceof Error ? error : undefined);
-          return;
-        }
-        const refusal = refusalFor(error);
-        response.writeHead(refusal.status, PROBLEM).end(refusal.body);
-      });
+      this.#guard({ method, url }, value, (fencing) => listener(request, response, fencing))
+        .catch((error: unknown) => refuse(response, error))
+        // The listener failed, or its status line is out already. Closing the connection is the only way left to report it.
+        .catch((error: unknown) => response.destroy(error instanceof Error ? error : undefined));
     };
   }
 
@@ -131,9 +128,11 @@ class HeaderFence implements HttpFence {
       throw new Refusal(428, "TOKEN_REQUIRED", `send the fencing token of your lock in the header ${FENCING_HEADER}`);
     }
     const mark = parse(header);
-    const key = this.#key(request);
-    if (this.#enterElsewhere === undefined) return await this.#inTurn(key, mark, handle);
-    await this.#enterElsewhere(key, mark);
+    if (this.#enterElsewhere === undefined) {
+      return await this.#inTurn(this.#key ? this.#key(request) : canonicalPath(request.url), mark, handle);
+    }
+    for (const key of this.#key ? [this.#key(request)] : storedPaths(request.url))
+      await this.#enterElsewhere(key, mark);
     return await handle(mark);
   }
 
@@ -156,16 +155,12 @@ class HeaderFence implements HttpFence {
   #remember(key: string, seen: Mark): Guarded {
     if (this.#guarded.size >= this.#mostKeys) {
       // Forgetting one would let its stale holders in.
-      throw new Refusal(503, "TOO_MANY_KEYS", `this guard remembers ${this.#mostKeys} keys and can take no more`);
+      throw new Refusal(503, "TOO_MANY_KEYS", `the fence has reached its limit of ${this.#mostKeys} keys (mostKeys)`);
     }
     const guarded = { seen, last: Promise.resolve() };
     this.#guarded.set(key, guarded);
     return guarded;
   }
-}
-
-function pathOf({ url }: { readonly url: string }): string {
-  return new URL(url, "http://localhost").pathname;
 }
 
 function parse(header: string): Mark {
@@ -175,7 +170,15 @@ function parse(header: string): Mark {
   } catch {
     // Too large: as wrong as anything else.
   }
-  throw new Refusal(400, "TOKEN_MALFORMED", `the header ${FENCING_HEADER} is one number, or "TOKEN;epoch=N"`);
+  throw new Refusal(400, "TOKEN_MALFORMED", `the header ${FENCING_HEADER} must be one number or "TOKEN;epoch=N"`);
+}
+
+function refuse(response: ServerResponse, error: unknown): void {
+  const { status, body } = refusalFor(error);
+  if (response.headersSent) throw error;
+  // These describe the body that the listener meant to send.
+  for (const name of ["content-length", "content-encoding"]) response.removeHeader(name);
+  response.writeHead(status, PROBLEM).end(body);
 }
 
 function refusalFor(error: unknown): Refusal {
@@ -185,8 +188,8 @@ function refusalFor(error: unknown): Refusal {
 }
 
 /**
- * Refuses with 412 (STALE_TOKEN), 428 (TOKEN_REQUIRED), 400 (TOKEN_MALFORMED) or 503 (TOO_MANY_KEYS), as
- * `application/problem+json` with that `code`.
+ * Creates an HTTP fence. It rejects requests with 412 (STALE_TOKEN), 428 (TOKEN_REQUIRED), 400 (TOKEN_MALFORMED) or 503
+ * (TOO_MANY_KEYS), as `application/problem+json` with that `code`.
  * @example
  * import { createServer } from "node:http";
  * import { httpFence } from "holdfast/fence";
@@ -195,5 +198,6 @@ function refusalFor(error: unknown): Refusal {
  * const service = createServer(fence.node(async (request, response) => void response.end("written")));
  */
 export function httpFence(options: HttpFenceOptions = {}): HttpFence {
+  warnUnknown(options, ["key", "enter", "mostKeys"], "httpFence");
   return new HeaderFence(options);
 }

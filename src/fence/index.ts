@@ -1,9 +1,6 @@
 /**
- * `holdfast/fence`: guards at the resource that refuse a holder from the past, by its fencing token. A lock alone cannot: its
- * owner may be paused between looking at the lock and writing.
- *
- * Three rules. `enter` comes before the first *read* of what is guarded. Every write carries the token and is checked in the
- * same atomic step. Guards are for exclusive holders.
+ * `holdfast/fence`: fences let a resource reject writes from a stale holder. Call `enter` before the first read, send the
+ * token with every write, and use exclusive locks.
  */
 export { StaleTokenError } from "../runtime/errors.ts";
 export { FENCING_HEADER, fencingHeaders, httpFence, type HttpFence, type HttpFenceOptions } from "./http.ts";

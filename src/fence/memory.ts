@@ -1,5 +1,6 @@
-/** A guard for something in this process's memory. */
+/** A fence for data in this process. */
 import { StaleTokenError } from "../runtime/errors.ts";
+import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export interface MemoryFenceOptions extends FenceOptions {
@@ -8,11 +9,11 @@ export interface MemoryFenceOptions extends FenceOptions {
 }
 
 export interface MemoryFence {
-  /** Before the first read. From now on every lower token is refused. Errors: `StaleTokenError`. */
+  /** Call it before the first read. Lower tokens are rejected afterwards. Throws `StaleTokenError`. */
   enter(fencing: Fencing): void;
   /**
-   * Checks and changes in one step, so `change` has to be synchronous. Resolves to nothing: returns what it returns.
-   * Errors: `StaleTokenError`, and `change` does not run; `TypeError` when `change` turns out to be asynchronous.
+   * Checks the token, runs `change` and returns its result. Throws `StaleTokenError` without running it, or `TypeError` if
+   * it is asynchronous.
    */
   write<T>(fencing: Fencing, change: () => T): T;
 }
@@ -46,7 +47,7 @@ class WatermarkFence implements MemoryFence {
 }
 
 /**
- * A guard of one thing: make one for each. Lasts as long as the process, like what it guards.
+ * Creates a fence for one resource in the memory of this process.
  * @example
  * import { memoryFence } from "holdfast/fence";
  *
@@ -55,5 +56,6 @@ class WatermarkFence implements MemoryFence {
  * await locks.request("balance", (lock) => fence.write(lock, () => (balance -= 5)));
  */
 export function memoryFence(options: MemoryFenceOptions = {}): MemoryFence {
+  warnUnknown(options, ["name", "epoch"], "memoryFence");
   return new WatermarkFence(options);
 }

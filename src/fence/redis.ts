@@ -1,16 +1,17 @@
-/** A guard inside Redis: a check and a command, or a script, in one atomic step. For `ioredis` and `redis` clients. */
+/** A fence in Redis: the check and the command or script run as one atomic operation. */
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
+import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark.ts";
 
-/** What is needed of an `ioredis` client or cluster. */
+/** The methods that the fence uses on an `ioredis` client or cluster. */
 export interface IoredisScripting {
   evalsha(sha: string, keyCount: number, ...keysAndArguments: string[]): Promise<unknown>;
   eval(script: string, keyCount: number, ...keysAndArguments: string[]): Promise<unknown>;
 }
 
-/** What is needed of a `redis` (node-redis) client or cluster. */
+/** The methods that the fence uses on a `redis` client or cluster. */
 export interface NodeRedisScripting {
   evalSha(sha: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
   eval(script: string, options: { keys: string[]; arguments: string[] }): Promise<unknown>;
@@ -18,33 +19,27 @@ export interface NodeRedisScripting {
 
 export interface RedisFenceOptions extends FenceOptions {
   /**
-   * The key where the fence of a resource is kept. Default `holdfast:fence:{RESOURCE}`. In Cluster it has to be in the slot
-   * of the keys that are written with it, so those keep `{RESOURCE}` in their names.
+   * The key that stores the mark of a resource. Default: `holdfast:fence:{RESOURCE}`. In a cluster it must be in the same
+   * slot as the keys it protects.
    */
   key?: ((resource: string) => string) | undefined;
-  /**
-   * Forget a fence when it was not used for so long, in ms. After that a holder from before it is no longer refused.
-   * Default: never.
-   */
+  /** Deletes a mark that is unused for this many milliseconds, after which stale tokens are accepted. Default: never. */
   rememberMs?: number | undefined;
 }
 
 export interface RedisFence {
-  /** Before the first read. From now on every lower token is refused. Errors: `StaleTokenError`. Cost: one round trip. */
+  /** Call it before the first read. Lower tokens are rejected afterwards. Rejects with `StaleTokenError`. One round trip. */
   enter(resource: string, fencing: Fencing): Promise<void>;
   /**
-   * One command whose first argument is its only key, for example `["SET", "cart:7", "…", "EX", "60"]`.
-   * Errors: `StaleTokenError`, and it does not run. Cost: one round trip.
+   * Runs a command whose first argument is its only key, such as `["SET", "cart:7", "apple"]`, or rejects with
+   * `StaleTokenError`. One round trip.
    */
   write(
     resource: string,
     fencing: Fencing,
     command: readonly [name: string, key: string, ...args: string[]],
   ): Promise<unknown>;
-  /**
-   * A Lua script of the caller's, with its own `KEYS` and `ARGV`, as the server runs it by itself.
-   * Errors: `StaleTokenError`, and it does not run. Cost: one round trip.
-   */
+  /** Runs a Lua script with its own `KEYS` and `ARGV`, or rejects with `StaleTokenError`. One round trip. */
   eval(
     resource: string,
     fencing: Fencing,
@@ -76,9 +71,10 @@ class ScriptedFence implements RedisFence {
   constructor(client: IoredisScripting | NodeRedisScripting, options: RedisFenceOptions) {
     const { epoch = 0, rememberMs = 0, key = (resource) => `holdfast:fence:{${resource}}` } = options;
     if (typeof (client as Partial<IoredisScripting> | undefined)?.eval !== "function") {
-      throw new ConfigError("redisFence takes a client of ioredis or redis");
+      throw new ConfigError("redisFence requires an ioredis or redis client");
     }
-    if (!(rememberMs >= 0)) throw new ConfigError(`rememberMs must be a number of milliseconds, not ${rememberMs}`);
+    if (!(rememberMs >= 0))
+      throw new ConfigError(`rememberMs must be a number of milliseconds; received ${rememberMs}`);
     this.#client = client;
     this.#key = key;
     this.#rememberMs = String(Math.ceil(rememberMs));
@@ -139,7 +135,7 @@ class ScriptedFence implements RedisFence {
       return known ? client.evalSha(sha, options) : client.eval(source, options);
     };
     try {
-      return await once(true);
+      return await reply(once(true));
     } catch (error) {
       // The server has restarted, or never saw it. It was not run, so sending it again is harmless.
       if (!(error instanceof Error && error.message.startsWith("NOSCRIPT"))) throw error;
@@ -158,15 +154,24 @@ class ScriptedFence implements RedisFence {
   }
 }
 
+/** A pipeline, a transaction or a callback-style client returns before the server has checked the token. */
+function reply(result: Promise<unknown>): Promise<unknown> {
+  if (typeof (result as Partial<Promise<unknown>> | undefined)?.then === "function") return result;
+  throw new ConfigError(
+    "redisFence requires a client that returns promises, not a pipeline, multi() or legacy-mode client",
+  );
+}
+
 function refusal(error: unknown, resource: string, mark: Mark): StaleTokenError | undefined {
   const seen = error instanceof Error ? REFUSED.exec(error.message)?.groups?.["token"] : undefined;
   return seen === undefined ? undefined : new StaleTokenError(resource, mark.token, BigInt(seen), { cause: error });
 }
 
 /**
- * A guard that lives in the Redis which it guards. It has to keep what it acknowledged: a server that was restarted empty, or
- * evicted the fence's key, refuses nobody.
+ * Creates a fence that stores its marks in the Redis it protects. A server that loses or evicts a mark accepts stale
+ * tokens.
  */
 export function redisFence(client: IoredisScripting | NodeRedisScripting, options: RedisFenceOptions = {}): RedisFence {
+  warnUnknown(options, ["key", "rememberMs", "epoch"], "redisFence");
   return new ScriptedFence(client, options);
 }

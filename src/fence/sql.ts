@@ -1,35 +1,36 @@
 /**
- * A guard inside the caller's own database transaction, for PostgreSQL, MySQL, MariaDB and SQLite. `enter` comes first in
- * every transaction that reads or writes the guarded rows. It refuses a holder from the past and takes a row's lock until
- * the transaction ends, so nobody else can enter between the check and the commit.
+ * A fence inside the caller's transaction. `enter` locks a row until the transaction ends, so no other holder can enter
+ * between the check and the commit.
  */
 import { readFileSync } from "node:fs";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
-import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
-import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import { warnUnknown } from "../config/known-options.ts";
+import { checkEpoch, checkResource, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import { readMark } from "./sql-result.ts";
 
 export type SqlDialect = "postgres" | "mysql" | "mariadb" | "sqlite";
 
-/** Runs one statement in the caller's transaction and returns its rows (anything for a statement without rows). */
+/** Runs one statement in the caller's transaction and returns `rows`, `{ rows }` or `[rows, metadata]`. */
 export type SqlQuery = (sql: string, values: (string | Buffer)[]) => unknown;
 
 export interface SqlFenceOptions extends FenceOptions {
   /** The fence's table, `schema.table` or `table`. Default "holdfast_fence". */
   table?: string | undefined;
+  /** The style of parameters in statements. Knex requires "?". Default: "$1" for PostgreSQL, otherwise "?". */
+  placeholders?: "?" | "$1" | undefined;
 }
 
 export interface SqlFence {
-  /** Makes the table, unless it is there: one statement, for your migrations. */
+  /** A `CREATE TABLE IF NOT EXISTS` statement for your migrations. */
   readonly schema: string;
   /**
-   * First in the transaction, before it reads. `resource` names what is guarded: 1 to 512 bytes, often the lock's name.
-   * Errors: `StaleTokenError` (roll back); whatever `query` throws, deadlocks and serialisation failures among it (roll back
-   * and try again, as always). Cost: one statement; on MySQL and MariaDB two.
-   *
-   * SQLite: begin with `BEGIN IMMEDIATE`. PostgreSQL and MySQL: any isolation level.
+   * Call it first in the transaction, before any read. `resource` has 1 to 512 bytes and is often the lock name. Rejects
+   * with `StaleTokenError`, with `ConfigError` if the result of `query` is not recognized, or with the error of `query`;
+   * roll back in each case. Costs one statement, or two on MySQL and MariaDB. On SQLite, start the transaction with `BEGIN
+   * IMMEDIATE`.
    */
   enter(query: SqlQuery, resource: string, fencing: Fencing): Promise<void>;
-  /** The same for drivers whose calls return rows at once: node:sqlite, better-sqlite3. */
+  /** Like `enter`, for synchronous drivers such as node:sqlite and better-sqlite3. */
   enterSync(query: SqlQuery, resource: string, fencing: Fencing): void;
 }
 
@@ -45,17 +46,19 @@ class RowFence implements SqlFence {
   readonly schema: string;
   readonly #enter: Statement;
   readonly #seen: Statement;
-  /** Whether `enter` itself tells, by a row, that the token was taken. */
-  readonly #tells: boolean;
   readonly #epoch: number;
 
-  constructor(dialect: SqlDialect, { table = "holdfast_fence", epoch = 0 }: SqlFenceOptions) {
-    if (!PLAIN_TABLE.test(table)) throw new ConfigError(`${JSON.stringify(table)} is no plain table name`);
-    const statements = readStatements(dialect, table);
+  constructor(dialect: SqlDialect, { table = "holdfast_fence", epoch = 0, placeholders }: SqlFenceOptions) {
+    if (!PLAIN_TABLE.test(table))
+      throw new ConfigError(
+        `table must have the form table or schema.table, without quotes; received ${JSON.stringify(table)}`,
+      );
+    const style: unknown = placeholders ?? (dialect === "postgres" ? "$1" : "?");
+    if (style !== "?" && style !== "$1") throw new ConfigError('placeholders must be "?" or "$1"');
+    const statements = readStatements(dialect, table, style === "$1");
     this.schema = statements("schema").sql;
     this.#enter = statements("enter");
     this.#seen = statements("seen");
-    this.#tells = dialect === "postgres" || dialect === "sqlite";
     this.#epoch = checkEpoch(epoch);
   }
 
@@ -63,7 +66,7 @@ class RowFence implements SqlFence {
     const mark = markOf(fencing, this.#epoch);
     const values = argumentsOf(resource, mark);
     const rows = await run(query, this.#enter, values);
-    if (this.#tells && hasRows(rows)) return;
+    if (isSame(mark, readMark(rows))) return;
     decide(resource, mark, await run(query, this.#seen, values));
   }
 
@@ -71,18 +74,18 @@ class RowFence implements SqlFence {
     const mark = markOf(fencing, this.#epoch);
     const values = argumentsOf(resource, mark);
     const rows = run(query, this.#enter, values);
-    if (rows instanceof Promise) throw new ConfigError("this driver answers later: use enter() and await it");
-    if (this.#tells && hasRows(rows)) return;
+    if (rows instanceof Promise) {
+      rows.catch(() => {});
+      throw new ConfigError("this driver is asynchronous. Use await enter() instead of enterSync().");
+    }
+    if (isSame(mark, readMark(rows))) return;
     decide(resource, mark, run(query, this.#seen, values));
   }
 }
 
 function argumentsOf(resource: string, { epoch, token }: Mark): Record<string, string | Buffer> {
-  const name = Buffer.from(resource);
-  if (name.length === 0 || name.length > LONGEST_NAME_BYTES || !resource.isWellFormed()) {
-    throw new ConfigError(`a guarded resource is named by 1 to ${LONGEST_NAME_BYTES} bytes of well-formed Unicode`);
-  }
-  return { name, epoch: String(epoch), token: String(token) };
+  checkResource(resource);
+  return { name: Buffer.from(resource), epoch: String(epoch), token: String(token) };
 }
 
 function run(query: SqlQuery, { sql, names }: Statement, values: Record<string, string | Buffer>): unknown {
@@ -92,17 +95,18 @@ function run(query: SqlQuery, { sql, names }: Statement, values: Record<string, 
   );
 }
 
-function hasRows(rows: unknown): rows is [object, ...object[]] {
-  if (Array.isArray(rows)) return rows.length > 0;
-  throw new ConfigError("query has to return the rows of its statement, as an array");
+function isSame(mark: Mark, seen: Mark | undefined): boolean {
+  return seen?.epoch === mark.epoch && seen.token === mark.token;
 }
 
-function decide(resource: string, mark: Mark, rows: unknown): void {
-  if (!hasRows(rows))
-    throw new ConfigError("the fence's row is not visible to the transaction that has just written it");
-  const { epoch, token } = rows[0] as { epoch: string; token: string };
-  const seen = { epoch: Number(epoch), token: BigInt(token) };
-  if (isStale(mark, seen)) throw new StaleTokenError(resource, mark.token, seen.token);
+/** Fails closed: the holder is admitted only if the database returned its own mark. */
+function decide(resource: string, mark: Mark, result: unknown): void {
+  const seen = readMark(result);
+  if (isSame(mark, seen)) return;
+  if (seen !== undefined && isStale(mark, seen)) throw new StaleTokenError(resource, mark.token, seen.token);
+  throw new ConfigError(
+    "the fence could not read back its row. query must run the statement in the current transaction and return rows, { rows } or [rows, metadata].",
+  );
 }
 
 const MYSQL = readFileSync(new URL("./sql/mysql.sql", import.meta.url), "utf8");
@@ -114,16 +118,16 @@ const TEXTS: Readonly<Record<SqlDialect, string>> = {
 };
 
 /** The statements of a dialect, with its placeholders. */
-function readStatements(dialect: SqlDialect, table: string): (name: string) => Statement {
+function readStatements(dialect: SqlDialect, table: string, numbered: boolean): (name: string) => Statement {
   if (!Object.hasOwn(TEXTS, dialect)) {
-    throw new ConfigError(`no fence for ${dialect}: use ${Object.keys(TEXTS).join(", ")}`);
+    throw new ConfigError(`dialect must be one of ${Object.keys(TEXTS).join(", ")}`);
   }
   const sections = TEXTS[dialect].split(/^-- name: /m).slice(1);
   return (name) => {
     const section = sections.find((each) => each.startsWith(`${name}\n`)) ?? "";
     const lines = section.slice(name.length).split("\n");
     const sql = lines.map((line) => line.replace(/\s*--.*$/, "")).filter((line) => line !== "");
-    return prepared(sql.join("\n").replaceAll("holdfast_fence", table), dialect === "postgres");
+    return prepared(sql.join("\n").replaceAll("holdfast_fence", table), numbered);
   };
 }
 
@@ -139,7 +143,7 @@ function prepared(sql: string, numbered: boolean): Statement {
 }
 
 /**
- * A guard that lives in the database which it guards.
+ * Creates a fence that stores its marks in the database it protects.
  * @example
  * import { DatabaseSync } from "node:sqlite";
  * import { sqlFence } from "holdfast/fence";
@@ -154,5 +158,6 @@ function prepared(sql: string, numbered: boolean): Statement {
  * });
  */
 export function sqlFence(dialect: SqlDialect, options: SqlFenceOptions = {}): SqlFence {
+  warnUnknown(options, ["table", "epoch", "placeholders"], "sqlFence");
   return new RowFence(dialect, options);
 }

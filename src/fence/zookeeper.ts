@@ -1,9 +1,5 @@
-/**
- * A guard inside ZooKeeper: a node keeps the latest token that entered, and every change of the caller's carries a check of
- * that node's version in the same transaction. Whoever enters later changes the version.
- */
+/** A fence in ZooKeeper: a znode stores the latest token, and every transaction checks that znode's version. */
 import { ConfigError, EngineUnavailableError, StaleTokenError } from "../runtime/errors.ts";
-import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
 import {
   type TransactionRequest,
   TransactionError,
@@ -11,30 +7,31 @@ import {
   type ZooKeeper,
   ZooKeeperError,
 } from "../clients/zookeeper/index.ts";
-import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import { warnUnknown } from "../config/known-options.ts";
+import { checkEpoch, checkResource, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export interface ZooKeeperFenceOptions extends FenceOptions {
-  /** The node below which fences are kept; made when missing. Default "/holdfast-fence". */
+  /** The parent znode of the marks, created if missing. Default: "/holdfast-fence". */
   root?: string | undefined;
 }
 
 export interface ZooKeeperEntry {
-  /** A part for a `multi` of your own: it fails with BAD_VERSION when a later holder has entered. */
+  /** An operation for your own `multi`. It fails with BAD_VERSION once a later holder has entered. */
   readonly check: TransactionRequest;
-  /** Your changes, together with the check: all or none. Errors: `StaleTokenError`, and those of `ZooKeeper.multi`. */
+  /** Applies the operations atomically with the check. Rejects with `StaleTokenError` or like `ZooKeeper.multi`. */
   multi(parts: readonly TransactionRequest[]): Promise<TransactionResult[]>;
 }
 
 export interface ZooKeeperFence {
   /**
-   * Before the first read. From now on every lower token is refused. One entry serves for the whole hold.
-   * Errors: `StaleTokenError`, those of the client, `EngineUnavailableError` when others enter all the time.
-   * Cost: two round trips; one when this token has entered before.
+   * Call it once per lock, before the first read. Lower tokens are rejected afterwards. Rejects with `StaleTokenError`, the
+   * client's errors, or `EngineUnavailableError` under constant contention. Costs up to two round trips once the mark
+   * exists.
    */
   enter(resource: string, fencing: Fencing): Promise<ZooKeeperEntry>;
 }
 
-/** What is needed of the client. */
+/** The methods that the fence uses on the client. */
 export type ZooKeeperTransactions = Pick<ZooKeeper, "create" | "getData" | "setData" | "multi">;
 
 /** Others that enter at the same moment make an attempt fail; so many in a row are no accident. */
@@ -46,7 +43,8 @@ class VersionFence implements ZooKeeperFence {
   readonly #epoch: number;
 
   constructor(client: ZooKeeperTransactions, { root = "/holdfast-fence", epoch = 0 }: ZooKeeperFenceOptions) {
-    if (!/^(\/[^/]+)+$/.test(root)) throw new ConfigError(`${JSON.stringify(root)} is no path of a node`);
+    if (!/^(\/[^/]+)+$/.test(root))
+      throw new ConfigError(`root must be an absolute znode path; received ${JSON.stringify(root)}`);
     this.#client = client;
     this.#root = root;
     this.#epoch = checkEpoch(epoch);
@@ -59,7 +57,9 @@ class VersionFence implements ZooKeeperFence {
       const version = await this.#attempt(path, resource, mark);
       if (version !== undefined) return this.#entry(path, version, resource, mark);
     }
-    throw new EngineUnavailableError(`${TRIES} others entered ${JSON.stringify(resource)} at the same moment`);
+    throw new EngineUnavailableError(
+      `the fence of ${JSON.stringify(resource)} changed concurrently in ${TRIES} consecutive attempts`,
+    );
   }
 
   /** The version of the fence while `mark` is the latest; undefined: somebody else changed it meanwhile. */
@@ -105,9 +105,7 @@ class VersionFence implements ZooKeeperFence {
 
 /** One name, one node: percent-encoding is injective, and the dash keeps "." and ".." from being names. */
 function nodeName(resource: string): string {
-  if (resource === "" || !resource.isWellFormed() || Buffer.byteLength(resource) > LONGEST_NAME_BYTES) {
-    throw new ConfigError(`a guarded resource is named by 1 to ${LONGEST_NAME_BYTES} bytes of well-formed Unicode`);
-  }
+  checkResource(resource);
   return `-${encodeURIComponent(resource)}`;
 }
 
@@ -117,7 +115,8 @@ function format({ epoch, token }: Mark): string {
 
 function parse(data: Buffer, path: string): Mark {
   const [, epoch, token] = /^(\d+):(\d+)$/.exec(data.toString()) ?? [];
-  if (epoch === undefined || token === undefined) throw new ConfigError(`${path} is no fence: it holds something else`);
+  if (epoch === undefined || token === undefined)
+    throw new ConfigError(`${path} contains data that is not a fence mark. Choose another root.`);
   return { epoch: Number(epoch), token: BigInt(token) };
 }
 
@@ -134,7 +133,8 @@ async function unlessThere<T>(created: Promise<T>): Promise<T | undefined> {
   }
 }
 
-/** A guard that lives in the ensemble which it guards. Takes the client of `holdfast/zookeeper`. */
+/** Creates a fence that stores its marks in the ensemble it protects. Takes a `holdfast/zookeeper` client. */
 export function zookeeperFence(client: ZooKeeperTransactions, options: ZooKeeperFenceOptions = {}): ZooKeeperFence {
+  warnUnknown(options, ["root", "epoch"], "zookeeperFence");
   return new VersionFence(client, options);
 }

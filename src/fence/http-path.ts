@@ -1,0 +1,34 @@
+/** The default keys of the HTTP fence. Routers treat several spellings of a path as one resource, so the fence must too. */
+import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
+
+const ORIGIN = "http://localhost";
+/** Characters that RFC 3986 allows unescaped in a path segment. */
+const SEGMENT_CHARACTER = /[\w.~!$&'()*+,;=:@-]/;
+/** Characters that `encodeURIComponent` leaves unescaped. */
+const COMPONENT_CHARACTER = /[\w.~!'()*-]/;
+
+/** The path with normalized percent-encoding, and without empty or dot segments. Letter case and `%2F` stay significant. */
+export function canonicalPath(url: string): string {
+  return spell(url, SEGMENT_CHARACTER);
+}
+
+/**
+ * The keys to enter in an external store. Marks may exist under the path as a client spelled it, so these include the
+ * request's own spelling and that of `encodeURIComponent`. Sorted, so that concurrent requests lock them in the same order.
+ */
+export function storedPaths(url: string): string[] {
+  const normalized = [canonicalPath(url), spell(url, COMPONENT_CHARACTER)];
+  const storable = normalized.filter((path, index) => index === 0 || path.length <= LONGEST_NAME_BYTES);
+  return [...new Set([...storable, URL.parse(url, ORIGIN)?.pathname ?? "/"])].sort();
+}
+
+function spell(url: string, unescaped: RegExp): string {
+  // Resolved against a base, the first segment of "//a/b" would become the host.
+  const { pathname } = new URL(url.startsWith("/") ? ORIGIN + url : url, ORIGIN);
+  const path = pathname.replaceAll(/%([0-9a-f]{2})|[^/]/gi, (match, hex: string | undefined) => {
+    const byte = hex === undefined ? match.charCodeAt(0) : Number.parseInt(hex, 16);
+    const character = String.fromCharCode(byte);
+    return unescaped.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+  });
+  return `/${path.split("/").filter(Boolean).join("/")}`;
+}
