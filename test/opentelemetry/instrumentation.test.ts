@@ -160,3 +160,10 @@ test("the version is the package's", () => {
   const { version } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as { version: string };
   assert.equal(instrumentation.instrumentationVersion, version);
 });
+
+test("metrics: attempts of scheduled jobs are counted by outcome", async () => {
+  for (let n = 0; n < 3; n++) await locks.oncePer("job", { period: "1d", runKey: "one" }, () => {});
+  const text = await scrape();
+  assert.match(text, /^holdfast_job_attempts_total\{.*outcome="ran".*\} 1$/m);
+  assert.match(text, /^holdfast_job_attempts_total\{.*outcome="done".*\} 2$/m);
+});

@@ -1,6 +1,5 @@
 /**
- * `holdfast/opentelemetry`: metrics and spans of locks, made from the diagnostics channels. Needs `@opentelemetry/api` alone.
- * docs/guide/telemetry.md lists them.
+ * `holdfast/opentelemetry`: metrics and spans for locks. Requires only `@opentelemetry/api`. See docs/guide/telemetry.md.
  */
 import type { AsyncLocalStorage } from "node:async_hooks";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
@@ -18,14 +17,14 @@ import {
   type TracerProvider,
 } from "@opentelemetry/api";
 import { systemClock } from "../../runtime/clock.ts";
-import type { AcquireEvent, HoldEvent, RunEvent } from "../../index.ts";
+import type { AcquireEvent, HoldEvent, JobEvent, RunEvent } from "../../index.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
 
 export interface HoldfastInstrumentationConfig {
   /** Default: true. */
   enabled?: boolean;
   /**
-   * Puts the lock's name on metrics and spans. Only for programs with few names: each is a time series of its own. Default: false.
+   * Adds the lock name to metrics and spans. Each name becomes a time series, so use it only with few names. Default: false.
    */
   lockNames?: boolean;
 }
@@ -40,8 +39,7 @@ interface Ongoing {
 }
 
 /**
- * Give it to `registerInstrumentations()` or `NodeSDK`, as any other instrumentation. It can be made before or after the locks are.
- *
+ * An instrumentation for `registerInstrumentations()` or `NodeSDK`. It can be created before or after `connect`.
  * @example
  * import { registerInstrumentations } from "@opentelemetry/instrumentation";
  * import { HoldfastInstrumentation } from "holdfast/opentelemetry";
@@ -105,6 +103,10 @@ export class HoldfastInstrumentation {
       this.#end(event, { "error.type": typeOf(loss), "holdfast.lock.loss_reason": loss?.reason }, loss);
     },
     "holdfast:released": (event: HoldEvent) => this.#end(event, {}),
+    "holdfast:job": ({ engine, name, outcome }: JobEvent) => {
+      const named = this.#config.lockNames === true && { "holdfast.lock.name": name };
+      this.#instruments.jobs.add(1, { "holdfast.engine": engine, "holdfast.job.outcome": outcome, ...named });
+    },
     "tracing:holdfast:run:start": (event: RunEvent) => this.#enterSpan(event),
     "tracing:holdfast:run:end": (event: RunEvent) => this.#leaveSpan.get(event)?.(),
   }) as [string, (event: unknown) => void][];

@@ -6,6 +6,7 @@ export interface Instruments {
   readonly holdDuration: Histogram;
   readonly active: UpDownCounter;
   readonly losses: Counter;
+  readonly jobs: Counter;
 }
 
 /** In seconds, from an uncontended lock in memory to a job that waits for half an hour. The SDK's own are for milliseconds. */
@@ -25,6 +26,10 @@ export function createInstruments(meter: Meter): Instruments {
     active: meter.createUpDownCounter("holdfast.lock.active", {
       unit: "{lock}",
       description: "Locks that this process waits for or holds now.",
+    }),
+    jobs: meter.createCounter("holdfast.job.attempts", {
+      unit: "{attempt}",
+      description: "Attempts to run a scheduled job, by outcome.",
     }),
     losses: meter.createCounter("holdfast.lock.losses", {
       unit: "{lock}",

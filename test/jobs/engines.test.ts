@@ -1,0 +1,73 @@
+/** Scheduled jobs on every engine. Periods are selected with `at`, so no result depends on the speed of the machine. */
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { connect } from "../../src/index.ts";
+import { ENGINES, startStore } from "../support/stores.ts";
+
+const at = Date.now();
+const minute = (n, options = {}) => ({ period: "1m", at: at + n * 60_000, ...options });
+
+for (const engine of ENGINES) {
+  describe(engine, () => {
+    let store;
+    let hosts = [];
+    before(async () => {
+      store = await startStore(engine);
+      hosts = await Promise.all(["a", "b", "c"].map((label) => connect(store.url, { label })));
+    });
+    after(async () => {
+      await Promise.all(hosts.map((host) => host.close()));
+      await store?.stop();
+    });
+
+    test("three simultaneous hosts run each period once, and a lagging host runs none again", async () => {
+      const runs = [];
+      const periods = [...Array(20).keys()];
+      for (const n of periods)
+        await Promise.all(hosts.map((host) => host.oncePer("race", minute(n), () => runs.push(n))));
+      for (const n of periods) assert.equal((await hosts[0].oncePer("race", minute(n), assert.fail)).status, "done");
+      assert.deepEqual(runs, periods);
+      assert.deepEqual(
+        (await hosts[0].query()).held.filter(({ name }) => name !== "race"),
+        [],
+      );
+    });
+
+    test("a run that outlasts its period makes the next one skip", async () => {
+      const [a, b] = hosts;
+      await a.oncePer("slow", minute(0), async () => {
+        for (const n of [0, 1]) {
+          const { status, skipped, by } = await b.oncePer("slow", minute(n), assert.fail);
+          assert.deepEqual([status, skipped, by.label], ["running", n === 1, "a"]);
+        }
+        await assert.rejects(b.clearJob("slow"), { code: "LOCK_TIMEOUT" });
+      });
+      assert.equal((await b.oncePer("slow", minute(1, { waitMs: 60_000 }), () => 7)).value, 7);
+    });
+
+    test("a failed run uses up its period unless retryFailed is set", async () => {
+      for (const retryFailed of [false, true]) {
+        const attempt = (host, work) => host.oncePer(`fail ${retryFailed}`, minute(0, { retryFailed }), work);
+        await assert.rejects(
+          attempt(hosts[0], () => assert.fail("failed")),
+          /failed/,
+        );
+        assert.equal((await attempt(hosts[1], () => {})).status, retryFailed ? "ran" : "done");
+        assert.equal((await attempt(hosts[2], assert.fail)).status, "done");
+      }
+    });
+
+    test("a 31-day record outlives its client, and another host can show and clear it", async () => {
+      const [name, options] = ["é/'".repeat(128), { period: "31d", runKey: "run #1@é" }];
+      const writer = await connect(store.url, { label: "writer" });
+      await writer.oncePer(name, options, () => {});
+      await writer.close();
+      const { status, period, by } = await hosts[0].jobStatus(name);
+      assert.deepEqual([status, period.key, by.label], ["done", options.runKey, "writer"]);
+      assert.deepEqual(await hosts[0].clearJob(name), period);
+      assert.equal((await hosts[1].jobStatus(name)).status, "due");
+      assert.equal((await hosts[1].oncePer(name, options, () => {})).status, "ran");
+      assert.equal((await hosts[2].oncePer(name, options, assert.fail)).status, "done");
+    });
+  });
+}
