@@ -20,6 +20,13 @@ export const hostname = (): string => "browser";
 /** Scopes of re-entrant locks: the laboratory has none. */
 export class AsyncLocalStorage {
   getStore(): undefined {}
+  disable(): void {}
+}
+
+export class AsyncResource {
+  runInAsyncScope<T>(run: () => T): T {
+    return run();
+  }
 }
 
 /** Diagnostics channels: nobody subscribes here. */

@@ -42,10 +42,19 @@ function addresses(redis: RedisServer, mariadb: MariadbServer, postgres: Postgre
 }
 
 before(async () => {
-  const started = await Promise.all([startRedis(), startMariadb(), startPostgres(), startZooKeeper()]);
+  const started = await Promise.all([
+    startRedis({ privileges: "allkeys allchannels +@all" }),
+    startMariadb(),
+    startPostgres(),
+    startZooKeeper({ anonymous: true }),
+  ]);
   stops = started.map((server) => () => server.stop());
   servers = { ...addresses(...started), "9464": String(await freePort()) }; // where Prometheus' exporter listens
-  const quorum = await Promise.all([startRedis(), startRedis(), startRedis()]);
+  const quorum = await Promise.all([
+    startRedis({ privileges: "allkeys allchannels +@all" }),
+    startRedis({ privileges: "allkeys allchannels +@all" }),
+    startRedis({ privileges: "allkeys allchannels +@all" }),
+  ]);
   stops.push(...quorum.map((server) => () => server.stop()));
   quorum.forEach(({ url }, index) => {
     // New servers, and nobody can hold a lock of theirs.

@@ -29,10 +29,10 @@ const directory = await temporaryDirectory("paused-owner");
 
 before(async () => {
   [redis, mariadb, postgres, zookeeper] = await Promise.all([
-    startRedis(),
+    startRedis({ privileges: "allkeys allchannels +@all" }),
     startMariadb(),
     startPostgres(),
-    startZooKeeper(),
+    startZooKeeper({ anonymous: true }),
   ]);
 });
 
@@ -98,7 +98,7 @@ test("lock in ZooKeeper, guard in ZooKeeper", () =>
   pausedOwner(`zookeeper://${zookeeper.address}?sessionTimeoutMs=4000`, "zookeeper", zookeeper.address));
 
 test("lock in Redis, guard in ZooKeeper", async () => {
-  const other = await startZooKeeper();
+  const other = await startZooKeeper({ anonymous: true });
   try {
     await pausedOwner(redis.url, "zookeeper", other.address);
   } finally {

@@ -5,7 +5,7 @@ import { Redis } from "ioredis";
 import { Redis as Redis5 } from "ioredis5";
 import { createClient, createCluster } from "redis";
 import { createClient as createClient5 } from "redis5";
-import { startRedis, type RedisServer } from "../../servers/redis.ts";
+import { REDIS_LOGIN, startRedis, type RedisServer } from "../../servers/redis.ts";
 import { startRedisCluster, type RedisCluster } from "../../servers/redis-topologies.ts";
 import { redisFence, type IoredisScripting, type NodeRedisScripting, type RedisFence } from "../../src/fence/index.ts";
 import { guardCases, refuses, type Guarded } from "./guard-cases.ts";
@@ -19,12 +19,12 @@ let nodeRedis5: ReturnType<typeof createClient5>;
 let nodeCluster: ReturnType<typeof createCluster>;
 
 before(async () => {
-  [server, cluster] = await Promise.all([startRedis(), startRedisCluster()]);
+  [server, cluster] = await Promise.all([startRedis({ privileges: "allkeys allchannels +@all" }), startRedisCluster({ privileges: "allkeys +@all" })]);
   ioredis = new Redis(server.url, { keyPrefix: "app:" });
   ioredis5 = new Redis5(server.url);
   nodeRedis = createClient({ url: server.url });
   nodeRedis5 = createClient5({ url: server.url });
-  nodeCluster = createCluster({ rootNodes: [{ url: cluster.nodes[0]?.url ?? "" }] });
+  nodeCluster = createCluster({ rootNodes: [{ url: cluster.nodes[0]?.url ?? "" }], defaults: REDIS_LOGIN });
   for (const client of [nodeRedis, nodeRedis5, nodeCluster]) {
     client.on("error", () => {});
     await client.connect();

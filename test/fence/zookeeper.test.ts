@@ -10,7 +10,7 @@ let server: ZooKeeperServer;
 let client: ZooKeeper;
 
 before(async () => {
-  server = await startZooKeeper();
+  server = await startZooKeeper({ anonymous: true });
   client = await ZooKeeper.connect(server.address);
   await client.create("/things");
 });
