@@ -1,17 +1,17 @@
-/** `npm run check`: everything that a change must pass. Types, lint, format and package are checked side by side, then the tests run. */
+/** `npm run check`: runs the type, lint, format and package checks concurrently, then the tests. */
 import { spawn } from "node:child_process";
 import { text } from "node:stream/consumers";
+import { npmCommand } from "../servers/npm.ts";
 
 const CHECKS = ["types", "lint:code", "lint:format", "package"];
 
 /** Prints what the script says once it has ended. Returns whether it passed. */
 async function passes(script: string): Promise<boolean> {
   const from = performance.now();
-  const child = spawn("npm", ["run", "--silent", script], {
+  const child = spawn(...npmCommand(["run", "--silent", script]), {
     stdio: ["ignore", "pipe", "pipe"],
     // They share the processors, and a second thread that checks types does much of what the first one does.
     env: { ...process.env, GOMAXPROCS: "1" },
-    shell: process.platform === "win32",
   });
   const ended = new Promise<number | null>((resolve, reject) => child.on("close", resolve).on("error", reject));
   const [code, output, errors] = await Promise.all([ended, text(child.stdout), text(child.stderr)]);
@@ -24,6 +24,4 @@ const outcomes = await Promise.all(CHECKS.map(passes));
 if (outcomes.includes(false)) process.exit(1);
 // The check of the package has built it.
 const env = { ...process.env, HOLDFAST_BUILT: "1" };
-spawn("npm", ["test"], { stdio: "inherit", env, shell: process.platform === "win32" }).on("close", (code) =>
-  process.exit(code ?? 1),
-);
+spawn(...npmCommand(["test"]), { stdio: "inherit", env }).on("close", (code) => process.exit(code ?? 1));
