@@ -1,10 +1,10 @@
-/** One case of the conformance kit, and what decides whether an engine runs it, refuses it, or cannot be asked. */
+/** A conformance case, and the rules that decide whether it applies to an engine. */
 import type { Traits } from "../src/core/contract/engine.ts";
 import type { AcquireOptions, RequestOptions } from "../src/index.ts";
 import type { Stage } from "./stage.ts";
 import type { HookName, Subject } from "./subject.ts";
 
-/** The promises of the model. */
+/** The safety and liveness guarantees. */
 export const PROMISES = ["S1", "S2", "S3", "S4", "S5", "L1", "L2", "L3", "L4", "L5"] as const;
 
 /** Every option of `request`, and so of `acquire`: adding one to the library without a case here does not compile. */
@@ -22,7 +22,7 @@ const OPTION_LIST: Record<keyof Required<RequestOptions & AcquireOptions>, true>
 };
 export const OPTIONS = Object.keys(OPTION_LIST) as (keyof RequestOptions)[];
 
-/** The other parts of the interface that users see. */
+/** The remaining areas of the public API. */
 export const SURFACE = [
   "connect",
   "request",
@@ -43,7 +43,7 @@ export const SURFACE = [
 
 export type Covered = (typeof PROMISES)[number] | keyof RequestOptions | (typeof SURFACE)[number];
 
-/** A trait that a case needs. Engines without it have to refuse, or keep a weaker promise. */
+/** A trait that a case needs. An engine without it must refuse the feature or meet a weaker guarantee. */
 export type NeededTrait =
   "shared" | "limits" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
 
@@ -55,18 +55,33 @@ export interface Needs {
    * "alone": another process uses locks of its own.
    */
   readonly peers?: "sharing" | "alone";
+  /** A client with extra network latency. */
+  readonly latency?: boolean;
+  /** No other case may use the engine at the same time. */
+  readonly alone?: boolean;
+  /** POSIX signals. */
+  readonly signals?: boolean;
 }
 
 export interface CaseDefinition {
   /** `promise/what-it-is-about`. */
   readonly id: `${Covered}/${string}`;
   readonly title: string;
-  /** The public incidents that this case is proof against: numbers of docs/incidents.md. */
+  /** The numbers of the failure modes in docs/incidents.md that this case covers. */
   readonly incidents?: readonly number[];
   readonly needs: Needs;
+  /** Why the case depends on real time. It is then repeated with longer leases after a `TimingError`, and after no other error. */
+  readonly timingSensitive?: string;
   readonly body: (stage: Stage) => Promise<void>;
   /** The case for engines without a needed trait: they refuse with the right error. */
   readonly otherwise?: { readonly title: string; readonly body: (stage: Stage) => Promise<void> };
+}
+
+export interface RunOptions {
+  /** Whether a timing-sensitive case is repeated when one of its timing assumptions is not met. Default: true. */
+  readonly retry?: boolean;
+  /** Called for each retry. Default: `console.warn`. */
+  readonly onRetry?: (message: string) => void;
 }
 
 /** A case for one engine, ready to run in any test runner. */
@@ -77,12 +92,12 @@ export interface Case {
   /** Numbers of docs/incidents.md. Empty unless the case itself runs. */
   readonly incidents: readonly number[];
   readonly needs: Needs;
-  /** "runs": the promise itself. "refuses": the engine does not offer it, and has to say so. Or why neither. */
+  /** "runs" tests the guarantee; "refuses" tests that the engine rejects a feature it lacks. Report any other status as skipped. */
   readonly status: "runs" | "refuses" | `not applicable: ${string}`;
-  /** It disturbs the whole engine: no other case of this subject may run at the same time. */
+  /** If true, no other case of this subject may run at the same time. */
   readonly alone: boolean;
-  /** Rejects with an assertion error when the promise is broken. Does nothing where not applicable. */
-  run(): Promise<void>;
+  /** Rejects if the guarantee is violated. Does nothing if the case is not applicable. */
+  run(options?: RunOptions): Promise<void>;
 }
 
 const HAS: Record<NeededTrait, (traits: Traits) => boolean> = {
@@ -90,7 +105,7 @@ const HAS: Record<NeededTrait, (traits: Traits) => boolean> = {
   limits: (traits) => traits.limits,
   steal: (traits) => traits.steal,
   minHold: (traits) => traits.minHold,
-  handOver: (traits) => traits.handOver,
+  handOver: (traits) => traits.handOver ?? false,
   fair: (traits) => traits.fair,
   lease: (traits) => traits.lease === "lease",
   session: (traits) => traits.lease === "session",
@@ -105,13 +120,18 @@ export function lacking(traits: Traits, needs: Needs): NeededTrait | undefined {
 const PRIVATE_HOOKS = new Set<HookName>(["connectWithClock", "connectNowhere", "loseSession"]);
 
 export function disturbs(needs: Needs): boolean {
-  return needs.hooks?.some((hook) => !PRIVATE_HOOKS.has(hook)) ?? false;
+  return needs.alone ?? needs.hooks?.some((hook) => !PRIVATE_HOOKS.has(hook)) ?? false;
 }
 
 /** What `subject` lacks for a case with these needs; undefined when the case can run. */
 export function missing(subject: Subject, needs: Needs): string | undefined {
   const hook = needs.hooks?.find((name) => subject.hooks?.[name] === undefined);
   if (hook !== undefined) return because(subject, hook);
+  if (needs.signals === true && process.platform === "win32") return "Windows has no POSIX signals";
+  if (needs.latency === true && subject.connectWithLatency === undefined) {
+    if (subject.traits.scope !== "network") return "the engine uses no network";
+    if (subject.url === undefined) return "url missing";
+  }
   if (needs.peers === undefined) return undefined;
   if (needs.peers === "sharing" && subject.traits.scope === "process") {
     return subject.hooks?.connectWithClock === undefined ? because(subject, "connectWithClock") : undefined;

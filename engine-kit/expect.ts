@@ -1,11 +1,11 @@
-/** Assertions about promises and time. Bounds are generous, because the machine may be busy. */
+/** Assertions about promises. Timeouts count running time, so a stalled machine does not trip them. */
 import assert from "node:assert/strict";
 import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { ErrorCode } from "../src/index.ts";
 import { HoldfastError } from "../src/index.ts";
 
-/** Between two looks at a condition, in ms. */
-const LOOK_EVERY_MS = 15;
+const POLL_INTERVAL_MS = 15;
+const TICK_MS = 100;
 
 export async function pause(ms: number): Promise<void> {
   await sleep(systemClock, ms);
@@ -15,6 +15,11 @@ export function nowMs(): number {
   return systemClock.monotonicMs();
 }
 
+/** Resolves after this process has been responsive for `ms`. A stall of any length counts as one tick. */
+export async function runningTime(ms: number, signal?: AbortSignal): Promise<void> {
+  for (let leftMs = ms; leftMs > 0; leftMs -= TICK_MS) await sleep(systemClock, Math.min(leftMs, TICK_MS), signal);
+}
+
 /** Passes `promise` on, or fails when it has not settled after `ms`. */
 export async function within<T>(ms: number, what: string, promise: Promise<T>): Promise<T> {
   const settled = new AbortController();
@@ -22,7 +27,7 @@ export async function within<T>(ms: number, what: string, promise: Promise<T>): 
     () => settled.abort(),
     () => settled.abort(),
   );
-  const late = sleep(systemClock, ms, settled.signal).then(
+  const late = runningTime(ms, settled.signal).then(
     () => assert.fail(`${what} took longer than ${ms} ms`),
     () => promise,
   );
@@ -40,10 +45,11 @@ export async function stillPending(ms: number, what: string, promise: Promise<un
 
 /** Waits until `condition` says true; fails after `ms`. */
 export async function eventually(ms: number, what: string, condition: () => Promise<boolean> | boolean): Promise<void> {
-  const untilMs = nowMs() + ms;
-  while (!(await condition())) {
-    assert.ok(nowMs() < untilMs, `${what}: not so after ${ms} ms`);
-    await pause(LOOK_EVERY_MS);
+  let leftMs = ms;
+  for (let startMs = nowMs(); !(await condition()); startMs = nowMs()) {
+    assert.ok(leftMs > 0, `timed out after ${ms} ms waiting for: ${what}`);
+    await pause(POLL_INTERVAL_MS);
+    leftMs -= Math.min(nowMs() - startMs, 5 * TICK_MS);
   }
 }
 

@@ -1,9 +1,6 @@
-/**
- * A lease store with faults in front of it: one that freezes, loses replies, wake-ups or connections. For stores without
- * a server that could do these things by itself, and for tests of what stands on top of a store.
- */
+/** Injects faults between a `LeaseEngine` and its store: freezes, lost replies, lost wake-ups and connection resets. */
 import { sleep, type Clock } from "../src/runtime/clock.ts";
-import type { Queue, Traits } from "../src/core/contract/engine.ts";
+import type { OpenOptions, Queue, Traits } from "../src/core/contract/engine.ts";
 import { EngineUnavailableError } from "../src/runtime/errors.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../src/core/contract/lease-store.ts";
 import { PausableClock } from "../src/testing/pausable-clock.ts";
@@ -48,6 +45,8 @@ export class Faults {
 }
 
 export class FaultyStore implements LeaseStore {
+  readonly handOver: LeaseStore["handOver"];
+  readonly inspectMany: LeaseStore["inspectMany"];
   readonly #store: LeaseStore;
   readonly #faults: Faults;
   readonly #clock: Clock;
@@ -56,23 +55,30 @@ export class FaultyStore implements LeaseStore {
     this.#store = store;
     this.#faults = faults;
     this.#clock = clock;
+    const handOver = store.handOver?.bind(store);
+    const inspectMany = store.inspectMany?.bind(store);
+    this.handOver = handOver && ((...args) => this.#command(() => handOver(...args)));
+    this.inspectMany = inspectMany && ((names) => this.#command(() => inspectMany(names)));
   }
 
   get traits(): Traits {
     return this.#store.traits;
   }
 
-  open(events: StoreEvents): Promise<void> {
+  open(events: StoreEvents, options?: OpenOptions): Promise<void> {
     const faults = this.#faults;
-    return this.#store.open({
-      granted: (requestId, token) => {
-        if (!faults.wakeupsDropped) this.#whenRunning(() => events.granted(requestId, token));
+    return this.#store.open(
+      {
+        granted: (requestId, token) => {
+          if (!faults.wakeupsDropped) this.#whenRunning(() => events.granted(requestId, token));
+        },
+        check: (requestId) => {
+          if (!faults.wakeupsDropped) this.#whenRunning(() => events.check(requestId));
+        },
+        checkAll: () => this.#whenRunning(() => events.checkAll()),
       },
-      check: (requestId) => {
-        if (!faults.wakeupsDropped) this.#whenRunning(() => events.check(requestId));
-      },
-      checkAll: () => this.#whenRunning(() => events.checkAll()),
-    });
+      options,
+    );
   }
 
   request(request: LeaseRequest): Promise<Answer> {
@@ -118,12 +124,15 @@ export class FaultyStore implements LeaseStore {
   async #command<T>(run: () => Promise<T>): Promise<T> {
     this.#faults.commands++;
     const { connection } = this.#faults;
-    const effect = this.#faults.thawed().then(run);
+    const thawed = this.#faults.thawed();
+    const effect = thawed.then(run);
     effect.catch(() => {}); // nobody may be listening by then
     const done = new AbortController();
     const lost = this.#lost(AbortSignal.any([connection, done.signal]));
     try {
-      const result = await Promise.race([effect, lost]);
+      // Only an injected fault times out. A store that is slow on a busy machine has its own timeout.
+      await Promise.race([thawed, lost]);
+      const result = await effect;
       if (this.#faults.repliesLost) await lost;
       connection.throwIfAborted();
       return result;

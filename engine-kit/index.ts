@@ -1,6 +1,6 @@
-/** For those who build engines: the conformance kit, histories with their checker, and a lease store whose faults a test controls. */
+/** Tools for engine authors: the conformance kit, the history checker, fault injection and simulation. */
 export { PROMISES, OPTIONS, SURFACE } from "./case.ts";
-export type { Case, Covered, Needs, NeededTrait } from "./case.ts";
+export type { Case, Covered, Needs, NeededTrait, RunOptions } from "./case.ts";
 export { conformanceCases } from "./conformance.ts";
 export { Faults, FaultyStore } from "./faulty-store.ts";
 export * from "./history/index.ts";

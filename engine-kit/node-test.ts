@@ -1,52 +1,43 @@
-/** Hands the conformance kit to node:test. */
-import { after, before, describe, test } from "node:test";
-import { systemClock } from "../src/runtime/clock.ts";
-import type { Case, Covered } from "./case.ts";
+/** Runs the conformance kit under node:test. */
 import { conformanceCases } from "./conformance.ts";
+import type { Case, Covered } from "./case.ts";
 import type { Subject } from "./subject.ts";
 
 export interface ConformanceOptions {
-  /** How many cases run at the same time; those that disturb the whole engine always run alone. Default 8. */
+  /** The number of cases that run concurrently. Cases that affect the whole engine always run alone. Default: 8. */
   readonly concurrency?: number | undefined;
-  /** A case that has not settled by then failed, in ms. Default 60,000. */
+  /** A wall-clock limit for each case, in milliseconds. Default: none, because `Subject.patienceMs` bounds each attempt. */
   readonly timeoutMs?: number | undefined;
-  /** Only cases about these promises, options and parts of the interface. Default: all. */
+  /** Selects the cases for these guarantees, options and API areas. Default: all. */
   readonly only?: readonly Covered[] | undefined;
 }
 
-/** Registers every case for `subject` as a test. What is not applicable is said by name in the test's diagnostics. */
+/** Registers each case as a test. Cases that do not apply to `subject` are skipped with the reason. */
 export function registerConformance(subject: Subject, options: ConformanceOptions = {}): void {
-  const { concurrency = 8, timeoutMs: timeout = 60_000, only } = options;
+  // Loaded on demand, because `holdfast/testing` includes this module and must load in Jest and in bundles.
+  const { after, before, describe, test } = process.getBuiltinModule("node:test");
+  const { concurrency = 8, timeoutMs: timeout = Infinity, only } = options;
   const cases = conformanceCases(subject).filter(({ promise }) => only?.includes(promise) ?? true);
   const register = (each: Case): void => {
-    void test(`${each.id}: ${each.title}${against(each)}`, { timeout }, async (context) => {
-      if (each.status !== "runs") context.diagnostic(`${each.id}: ${each.status}`);
-      await each.run();
-    });
+    const skip = each.status.startsWith("not applicable") && each.status;
+    void test(`${each.id}: ${each.title}${incidentSuffix(each)}`, { timeout, skip }, (context) =>
+      each.run({ onRetry: (message) => context.diagnostic(message) }),
+    );
   };
-  void describe(`conformance of ${subject.name}`, { concurrency: 1 }, () => {
-    const startMs = systemClock.monotonicMs();
+  void describe(`conformance of ${subject.name} (${summary(cases)})`, { concurrency: 1 }, () => {
     before(async () => await subject.start?.());
     after(async () => await subject.stop?.());
-    void describe("side by side", { concurrency }, () => cases.filter((each) => !each.alone).forEach(register));
-    void describe("alone", { concurrency: 1 }, () => cases.filter((each) => each.alone).forEach(register));
-    void test("what was asked of this engine", (context) => {
-      for (const line of summary(cases)) context.diagnostic(line);
-      context.diagnostic(`the kit took ${Math.round(systemClock.monotonicMs() - startMs)} ms`);
-    });
+    void describe("concurrent", { concurrency }, () => cases.filter((each) => !each.alone).forEach(register));
+    void describe("serial", { concurrency: 1 }, () => cases.filter((each) => each.alone).forEach(register));
   });
 }
 
-function against({ incidents }: Case): string {
+function incidentSuffix({ incidents }: Case): string {
   if (incidents.length === 0) return "";
   return ` (incident${incidents.length > 1 ? "s" : ""} ${incidents.join(", ")})`;
 }
 
-function summary(cases: readonly Case[]): string[] {
-  const count = (status: string): number => cases.filter((each) => each.status === status).length;
-  const others = cases.filter((each) => each.status.startsWith("not applicable"));
-  return [
-    `${cases.length} cases: ${count("runs")} run, ${count("refuses")} refusals, ${others.length} not applicable`,
-    ...others.map((each) => `${each.id}: ${each.status}`),
-  ];
+function summary(cases: readonly Case[]): string {
+  const count = (status: string): number => cases.filter((each) => each.status.startsWith(status)).length;
+  return `${cases.length} cases: ${count("runs")} run, ${count("refuses")} refusals, ${count("not")} not applicable`;
 }

@@ -1,4 +1,5 @@
 /** The program of a peer process: takes commands over IPC and ends when its parent does. */
+import { existsSync } from "node:fs";
 import * as modules from "node:module";
 import { connect, LockLostError, type LeaseOptions } from "../src/index.ts";
 import { threaded } from "../src/thread/index.ts";
@@ -19,6 +20,8 @@ async function run(method: string, parameters: readonly unknown[]): Promise<unkn
   switch (method) {
     case "connect": {
       const [url, defaults, maxBlockedMs] = parameters as [string, LeaseOptions?, number?];
+      const [preload] = process.argv.slice(2);
+      if (preload !== undefined) await import(preload);
       const engine = maxBlockedMs === undefined ? url : threaded(url, { maxBlockedMs });
       hands = new PeerHands(await connect(engine, defaults));
       saveCompiledModules();
@@ -50,7 +53,21 @@ function saveCompiledModules(): void {
   (modules as { flushCompileCache?: () => void }).flushCompileCache?.();
 }
 
+/** Blocks the event loop until `file` exists. */
+function blockUntil(file: string): void {
+  const parent = process.ppid;
+  const cell = new Int32Array(new SharedArrayBuffer(4));
+  while (!existsSync(file)) {
+    process.kill(parent, 0); // Throws, and so ends this process, if the parent is gone.
+    Atomics.wait(cell, 0, 0, 20);
+  }
+}
+
 process.on("message", ([id, method, ...parameters]: Command) => {
+  if (method === "suspend") {
+    process.send?.([id, undefined], undefined, undefined, () => blockUntil(String(parameters[0])));
+    return;
+  }
   const send = (reply: Reply): void => void (process.connected && process.send?.(reply));
   run(method, parameters).then(
     (result) => send([id, result]),

@@ -1,5 +1,7 @@
 /** Other users of the same locks: processes that are stopped and killed, or stand-ins inside this one. */
-import { fork, type ChildProcess } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
+import { writeFile } from "node:fs/promises";
+import { dirname, extname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { LeaseOptions, LockManager } from "../src/index.ts";
 import { PausableClock } from "../src/testing/pausable-clock.ts";
@@ -10,6 +12,11 @@ export interface Peer extends PeerHandsInterface {
   /** Stops it in the middle of whatever it does (SIGSTOP). What it is told meanwhile waits. */
   pause(): void;
   resume(): void;
+  /**
+   * Stops it between two turns of its event loop, until the returned function is called. Unlike `pause`, this works on Windows and never
+   * stops it inside a SQLite transaction, which would block all other clients. `directory` must be empty.
+   */
+  suspend(directory: string): Promise<() => Promise<void>>;
   /** Ends it without a chance to clean up (SIGKILL). */
   kill(): Promise<void>;
 }
@@ -70,21 +77,35 @@ export interface ProcessPeer extends Peer {
   rest(idle: boolean): void;
 }
 
-/** Runs from the compiled package and from source alike. */
-const PROGRAM = fileURLToPath(new URL(`./peer-process${import.meta.url.slice(-3)}`, import.meta.url));
+/** Resolved on demand and from source, ES modules and CommonJS alike, so that loading this module in a bundle is harmless. */
+function peerProgram(): string {
+  const file = import.meta.url ? fileURLToPath(import.meta.url) : __filename;
+  return join(dirname(file), `peer-process${extname(file)}`);
+}
 
 /** Of this process's own flags, those that say how modules are found and read. */
 const LOADING = /^--(import|require|loader|experimental-(strip|transform)-types|conditions|no-warnings)\b/;
+
+function loadingFlags(): string[] {
+  return process.execArgv.filter((word, index, words) =>
+    LOADING.test(word.startsWith("-") ? word : (words[index - 1] ?? "")),
+  );
+}
 
 const running = new Set<ChildProcess>();
 const killAll = (): void => {
   for (const child of running) child.kill("SIGKILL"); // a stopped one would never notice that we are gone
 };
 
-export async function startPeer(): Promise<ProcessPeer> {
+/** The peer imports `preload` before it connects. */
+export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-  const execArgv = process.execArgv.filter((flag) => LOADING.test(flag));
-  const child = fork(PROGRAM, { serialization: "advanced", execArgv, env });
+  const { fork } = process.getBuiltinModule("node:child_process");
+  const child = fork(peerProgram(), preload === undefined ? [] : [String(preload)], {
+    serialization: "advanced",
+    execArgv: loadingFlags(),
+    env,
+  });
   if (running.size === 0) process.on("exit", killAll);
   running.add(child);
   const waiting = new Map<number, (reply: Reply) => void>();
@@ -122,6 +143,11 @@ export async function startPeer(): Promise<ProcessPeer> {
     // Not child.kill: Deno then believes that the child has ended.
     pause: () => signal("SIGSTOP"),
     resume: () => signal("SIGCONT"),
+    suspend: async (directory) => {
+      const file = join(directory, "resume");
+      await call("suspend", [file]);
+      return () => writeFile(file, "");
+    },
     kill: async () => {
       child.kill("SIGKILL");
       await exited;
@@ -151,6 +177,10 @@ export async function standIn(connect: (clock: PausableClock) => Promise<LockMan
     ...handsOver(call),
     pause: () => clock.pause(),
     resume: () => clock.resume(),
+    suspend: async () => {
+      clock.pause();
+      return async () => clock.resume();
+    },
     kill: async () => clock.pause(),
   };
 }

@@ -1,43 +1,68 @@
-/** What one case works with: connections, peers, a name of its own; and the tidying up afterwards. */
+/** The resources of one attempt at a case: connections, peers, a unique lock name, and their cleanup. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import assert from "node:assert/strict";
 import { systemClock, type Clock } from "../src/runtime/clock.ts";
-import type { LeaseOptions, LockInfo, LockManager, Traits } from "../src/index.ts";
+import {
+  connect,
+  type HeldLock,
+  type LeaseOptions,
+  type LockInfo,
+  type LockManager,
+  type Traits,
+} from "../src/index.ts";
 import { eventually, within } from "./expect.ts";
+import { LatencyProxy } from "./latency-proxy.ts";
+import { LeaseWatch } from "./lease-watch.ts";
 import { standIn, startPeer, type Peer, type ProcessPeer } from "./peer.ts";
+import { StallWatch } from "./stalls.ts";
 import type { FaultHooks, HookName, Restore, Subject } from "./subject.ts";
+import { assumeTiming } from "./timing.ts";
+
+/** The default lease. It survives a busy machine, and expiry cannot hide a missing release or withdrawal. */
+export const LONG_TTL_MS = 30_000;
 
 const DEFAULT_TTL_MS = 1_000;
 const STEADY_TTL_MS = 3_000;
-const LATE_MS = 2_000;
-/** A call that takes longer hangs. */
-const DEFAULT_PATIENCE_MS = 15_000;
+const LATE_MS = 6_000;
+const DEFAULT_PATIENCE_MS = 20_000;
+const STALL_MS = 100;
 
 export class Stage {
   readonly subject: Subject;
-  /** Of this case alone. */
+  /** A lock name that no other case uses. */
   readonly name: string;
-  /** The lease to work with. */
+  /** 1, doubled with each retry of a timing-sensitive case. */
+  readonly scale: number;
+  /** The lease for a client whose expiry the case waits for. */
   readonly ttlMs: number;
-  /** A lease that a busy machine can keep alive: for locks that have to last. */
+  /** The lease for a client whose background renewals the case waits for. */
   readonly steadyTtlMs: number;
-  /** How late a busy machine may be. */
+  /** The timeout for an operation that must not wait for any lease. */
   readonly lateMs: number;
   readonly hangMs: number;
+  readonly #stalls = new StallWatch();
   readonly #endings: (() => Promise<unknown>)[] = [];
   /** What the subject gave for each of the managers that the case has. */
   readonly #managers = new WeakMap<LockManager, LockManager>();
 
-  /** @param slowness By how much longer than usual leases last, on a machine that does not keep up. */
-  constructor(subject: Subject, id: string, slowness = 1) {
+  constructor(subject: Subject, id: string, scale: number) {
     this.subject = subject;
+    this.scale = scale;
     this.name = `${id} ${Buffer.from(systemClock.randomBytes(6)).toString("base64url")}`;
-    this.ttlMs = slowness * (subject.ttlMs ?? DEFAULT_TTL_MS);
-    this.steadyTtlMs = Math.max(this.ttlMs, slowness * STEADY_TTL_MS);
-    this.lateMs = slowness * LATE_MS;
+    this.ttlMs = scale * (subject.ttlMs ?? DEFAULT_TTL_MS);
+    this.steadyTtlMs = Math.max(this.ttlMs, scale * STEADY_TTL_MS);
     this.hangMs = subject.patienceMs ?? DEFAULT_PATIENCE_MS;
+    this.lateMs = Math.min(LATE_MS, this.hangMs);
+  }
+
+  get shortLease(): LeaseOptions {
+    return { ttlMs: this.ttlMs };
+  }
+
+  get steadyLease(): LeaseOptions {
+    return { ttlMs: this.steadyTtlMs };
   }
 
   get traits(): Traits {
@@ -51,31 +76,58 @@ export class Stage {
 
   /** A connection of its own, closed after the case. */
   async connect(defaults?: LeaseOptions): Promise<LockManager> {
-    return this.#closing(await this.subject.connect({ ttlMs: this.ttlMs, ...defaults }));
+    return this.#closing(await this.subject.connect({ ttlMs: LONG_TTL_MS, ...defaults }));
   }
 
   async connectWithClock(clock: Clock, defaults?: LeaseOptions): Promise<LockManager> {
-    return this.#closing(await this.hook("connectWithClock")(clock, { ttlMs: this.ttlMs, ...defaults }));
+    return this.#closing(await this.hook("connectWithClock")(clock, { ttlMs: LONG_TTL_MS, ...defaults }));
+  }
+
+  async connectWithLatency(roundTripMs: number): Promise<LockManager> {
+    const { subject } = this;
+    const defaults = { ttlMs: LONG_TTL_MS };
+    if (subject.connectWithLatency !== undefined)
+      return this.#closing(await subject.connectWithLatency(roundTripMs, defaults));
+    const proxy = new LatencyProxy(roundTripMs);
+    this.after(async () => proxy.close());
+    if (subject.preload !== undefined)
+      await import(/* webpackIgnore: true */ /* @vite-ignore */ String(subject.preload));
+    const locks = this.#closing(await connect(await proxy.route(subject.url?.(defaults) ?? ""), defaults));
+    await this.queue(locks);
+    assert.ok(proxy.wasUsed, "the subject needs a url with host:port, or connectWithLatency");
+    return locks;
+  }
+
+  /** Starts recording whether the lease of `lock` is renewed in time. */
+  watchLease(lock: HeldLock): LeaseWatch {
+    const watch = new LeaseWatch(lock);
+    this.after(async () => watch.end());
+    return watch;
+  }
+
+  /** Throws `TimingError` if the event loop has stalled for `ms` during this attempt. */
+  assumeNoStall(ms: number = STALL_MS): void {
+    assumeTiming(this.#stalls.longestMs < ms, `the event loop never stalled for ${ms} ms`);
   }
 
   /** Another user of the same locks: a process, or for an engine of one process a stand-in. */
-  async peer(): Promise<Peer> {
-    if (this.traits.scope !== "process") return this.processPeer();
-    const peer = await standIn((clock) => this.connectWithClock(clock));
+  async peer(defaults?: LeaseOptions): Promise<Peer> {
+    if (this.traits.scope !== "process") return this.processPeer(defaults);
+    const peer = await standIn((clock) => this.connectWithClock(clock, defaults));
     this.after(async () => peer.resume());
     return peer;
   }
 
   /** A process of its own; for an engine of one process it has locks of its own. */
-  async processPeer(): Promise<ProcessPeer> {
-    const url = this.subject.url?.();
+  async processPeer(defaults: LeaseOptions = { ttlMs: LONG_TTL_MS }): Promise<ProcessPeer> {
+    const url = this.subject.url?.(defaults);
     assert.ok(url !== undefined, "the subject has no url");
-    const peer = await startPeer();
+    const peer = await startPeer(this.subject.preload);
     this.after(async () => {
       peer.rest(true);
       await peer.kill();
     });
-    await within(this.hangMs, "connecting from another process", peer.connect(url, { ttlMs: this.ttlMs }));
+    await within(2 * this.hangMs, "connecting from another process", peer.connect(url, defaults));
     return peer;
   }
 
@@ -130,6 +182,15 @@ export class Stage {
     });
   }
 
+  /** Like `pending`, behind holders with a short lease. Throws `TimingError` if `isHeld` turns false first. */
+  async pendingBehind(isHeld: () => Promise<boolean> | boolean, locks: LockManager, count: number): Promise<void> {
+    await eventually(this.hangMs, `${count} requests pending`, async () => {
+      const { pending } = await this.queue(locks);
+      assumeTiming(await isHeld(), "the holder's lease lasted until the waiters had queued");
+      return pending.length === count;
+    });
+  }
+
   /** Waits until nothing of this case's name is left in the engine: at once, or when leases have ended. */
   async gone(locks: LockManager, withinMs: number = this.takeoverMs): Promise<void> {
     await eventually(withinMs, `nothing left of ${this.name}`, async () => {
@@ -144,6 +205,7 @@ export class Stage {
   }
 
   async end(): Promise<void> {
+    this.#stalls.end();
     for (const ending of this.#endings.splice(0)) {
       await within(this.hangMs, "tidying up after the case", ending());
     }

@@ -1,4 +1,4 @@
-/** Notices when this process got no processor time: on such a machine a lease may end although nothing is wrong. */
+/** Detects that this process received no processor time. */
 import { systemClock, type Timer } from "../src/runtime/clock.ts";
 
 const BEAT_MS = 20;
@@ -11,6 +11,12 @@ export class StallWatch {
 
   constructor() {
     this.#timer = this.#next();
+  }
+
+  /** The longest stall so far, in milliseconds. */
+  get longestMs(): number {
+    this.#beat();
+    return this.#longestMs;
   }
 
   /** Ends the watch; the longest stall in ms. */

@@ -1,38 +1,34 @@
-/** An engine under test, as the conformance kit sees it: how to connect, what it promises, which faults can be made. */
+/** Describes an engine under test: how to connect, what it guarantees, and which faults the kit can inject. */
 import type { Clock } from "../src/runtime/clock.ts";
 import type { Traits } from "../src/core/contract/engine.ts";
 import type { LeaseOptions, LockManager } from "../src/index.ts";
 
-/**
- * Faults that a case may ask for. Each is optional; a case that needs one which is missing is reported as "not
- * applicable: hook X missing". While a fault of the whole engine is on, no other case runs.
- */
+/** Fault injection. A case that needs a missing hook is skipped. While a fault affects the whole engine, no other case runs. */
 export interface FaultHooks {
   /**
-   * Connects with time and timers from `clock`, to suspend a machine or to stop a "process" inside this one. Where it
-   * stands for processes (`traits.scope: "process"`), answers and wake-ups must not reach it while a `PausableClock` is
-   * paused: a `FaultyStore` sees to that.
+   * Connects with time and timers from `clock`. With `traits.scope: "process"`, replies and wake-ups must not be delivered while a
+   * `PausableClock` is paused; `FaultyStore` does that.
    */
   connectWithClock(clock: Clock, defaults?: LeaseOptions): Promise<LockManager>;
-  /** Tries to connect to a place where no server is. */
+  /** Tries to connect to an address where no server listens. */
   connectNowhere(): Promise<LockManager>;
-  /** Session engines: ends the session of `locks` on the server's side, as if its time had run out. */
+  /** For session engines: expires the session of `locks` on the server. */
   loseSession(locks: LockManager): Promise<void>;
-  /** The engine stops answering; connections stay open (SIGSTOP, a write lock held by somebody else). */
+  /** Makes the engine stop responding while its connections stay open, for example with SIGSTOP. */
   freezeServer(): Promise<void>;
-  /** Ends `freezeServer`. What was sent meanwhile may still take effect. */
+  /** Undoes `freezeServer`. Commands sent in the meantime may still take effect. */
   thawServer(): Promise<void>;
-  /** Resets every connection that there is; new ones work at once. */
+  /** Resets all open connections. New connections succeed immediately. */
   cutConnections(): Promise<void>;
-  /** Kills the server and starts it again with its data. Asked of engines with `traits.survivesRestart`. */
+  /** Kills the server and restarts it with its data. Used only with `traits.survivesRestart`. */
   restartServer(): Promise<void>;
-  /** Kills the server. The returned function starts it again, with its data. */
+  /** Kills the server. The returned function restarts it with its data. */
   killServer(): Promise<Restore>;
-  /** From now on wake-ups are lost, until the returned function is called. */
+  /** Drops wake-ups until the returned function is called. */
   dropWakeups(): Promise<Restore>;
-  /** From now on commands take effect but their replies are lost, until the returned function is called. */
+  /** Lets commands take effect but drops their replies, until the returned function is called. */
   loseReplies(): Promise<Restore>;
-  /** How many commands the engine has been asked so far, by anybody. */
+  /** Returns the number of commands that the engine has received from all clients. */
   countCommands(): Promise<number>;
 }
 
@@ -55,31 +51,35 @@ const HOOK_LIST: Record<HookName, true> = {
 export const HOOKS: readonly HookName[] = Object.keys(HOOK_LIST) as HookName[];
 
 export interface Subject {
-  /** Shown in titles: the engine, its server and client. */
+  /** Shown in test titles. */
   readonly name: string;
-  /** What the engine promises. The kit checks that managers say the same. */
+  /** The expected traits. The kit checks that connections report the same. */
   readonly traits: Traits;
-  /** Called once before the first case: start servers, make directories. */
+  /** Called once before the first case, for example to start servers. */
   start?(): Promise<void>;
-  /** Called once after the last case, even when `start` failed half-way. */
+  /** Called once after the last case, even if `start` failed. */
   stop?(): Promise<void>;
-  /** A new connection to the same locks, as another process would make one. */
+  /** Opens a new connection to the same locks. A session engine should derive its session timeout from `defaults.ttlMs`. */
   connect(defaults?: LeaseOptions): Promise<LockManager>;
   /**
-   * The URL by which another process reaches the same locks. With `traits.scope: "process"` it need not be the same
-   * ones. Without it, cases that need processes are not applicable.
+   * The URL that child processes connect to; without it, multi-process cases are skipped. It must reach the same locks as `connect`,
+   * unless `traits.scope` is "process". `defaults` is as for `connect`.
    */
-  url?(): string;
-  readonly hooks?: Partial<FaultHooks>;
-  /** Why a hook is missing, by its name. The project's own engines give a reason for each. */
-  readonly whyNot?: Partial<Record<HookName, string>>;
-  /** The lease that cases use, in ms: the shortest with which the engine is at ease. Default 1,000. */
-  readonly ttlMs?: number;
+  url?(defaults?: LeaseOptions): string;
+  /** The file URL of a module that registers the scheme of `url`. The kit imports it in every process that uses `url`. */
+  readonly preload?: URL | string;
   /**
-   * The engine's own rounding, in ms: by how much later than its lease the lock of a crashed holder may pass on (a server
-   * that ends sessions in ticks). Default 0.
+   * Like `connect`, with `roundTripMs` of extra latency. By default, an engine with `traits.scope: "network"` is reached through a
+   * delaying TCP proxy for each `host:port` in `url`.
    */
+  connectWithLatency?(roundTripMs: number, defaults?: LeaseOptions): Promise<LockManager>;
+  readonly hooks?: Partial<FaultHooks>;
+  /** The reason why a hook is missing, shown with the skipped cases. */
+  readonly whyNot?: Partial<Record<HookName, string>>;
+  /** The lease for cases that wait for expiry, in milliseconds. Other cases use 30,000. Default: 1,000. */
+  readonly ttlMs?: number;
+  /** How long a crashed holder's lock may outlast its lease, in milliseconds, for example because of server ticks. Default: 0. */
   readonly roundingMs?: number;
-  /** How long cases wait before they call something hung, in ms. Default 15,000. */
+  /** How long an operation may take before it counts as hung, in milliseconds. Default: 20,000. */
   readonly patienceMs?: number;
 }

@@ -1,10 +1,11 @@
-/** Compiles `engine-kit` to `engine-kit/dist`. What it takes from `src` comes from the package `holdfast` there. */
+/** Compiles `engine-kit` for its own package, and adds a copy to `holdfast/testing` for the deprecated exports there. */
 import { spawnSync } from "node:child_process";
-import { cpSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, cpSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 const TARGET = "engine-kit/dist";
+const EMBEDDED = "dist/testing/kit";
 
 /** The entry point that has what a module of the source exports. */
 function entryFor(module: string): string {
@@ -15,6 +16,19 @@ function entryFor(module: string): string {
   throw new Error(`engine-kit imports src/${module}, which no entry point of the package exports`);
 }
 
+/** Copies the compiled kit. `resolve` maps an import of `${up}src/${module}` to its new specifier. */
+function copyKit(from: string, to: string, resolve: (module: string, up: string) => string): void {
+  cpSync(from, to, { recursive: true });
+  for (const name of globSync("**/*.{js,d.ts}", { cwd: to })) {
+    const path = join(to, name);
+    const text = readFileSync(path, "utf8")
+      .replaceAll(/"((?:\.\.\/)+)src\/([^"]+)\.[jt]s"/g, (_, up: string, module: string) => `"${resolve(module, up)}"`)
+      .replaceAll(/((?:from|import\() ?"\.[^"]*)\.ts"/g, '$1.js"');
+    writeFileSync(path, text);
+  }
+}
+
+/** Must run after `src` is compiled and before the CommonJS copy is made. */
 export function buildEngineKit(): void {
   rmSync(TARGET, { recursive: true, force: true });
   const folder = mkdtempSync(join(tmpdir(), "holdfast-kit-"));
@@ -22,15 +36,13 @@ export function buildEngineKit(): void {
     const options = ["-p", "engine-kit/tsconfig.json", "--outDir", folder];
     const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], { stdio: "inherit" });
     if (compiler.status !== 0) process.exit(compiler.status ?? 1);
-    cpSync(join(folder, "engine-kit"), TARGET, { recursive: true });
+    copyKit(join(folder, "engine-kit"), TARGET, entryFor);
+    copyKit(join(folder, "engine-kit"), EMBEDDED, (module, up) => `../${up}${module}.js`);
   } finally {
     rmSync(folder, { recursive: true });
   }
-  for (const name of globSync("**/*.{js,d.ts}", { cwd: TARGET })) {
-    const path = join(TARGET, name);
-    const text = readFileSync(path, "utf8")
-      .replaceAll(/"(?:\.\.\/)+src\/([^"]+)\.[jt]s"/g, (_, module: string) => `"${entryFor(module)}"`)
-      .replaceAll(/((?:from|import\() ?"\.[^"]*)\.ts"/g, '$1.js"');
-    writeFileSync(path, text);
+  for (const extension of ["js", "d.ts"]) {
+    rmSync(join(TARGET, `deprecated.${extension}`));
+    appendFileSync(`dist/testing/index.${extension}`, 'export * from "./kit/deprecated.js";\n');
   }
 }

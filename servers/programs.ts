@@ -9,7 +9,7 @@ import { UnavailableError } from "./unavailable.ts";
 
 const run = promisify(execFile);
 
-const HOMEBREW = ["/opt/homebrew", "/usr/local", "/home/linuxbrew/.linuxbrew"];
+const HOMEBREW = [process.env["HOMEBREW_PREFIX"] ?? "/opt/homebrew", "/usr/local"];
 const PREFIXES = [...HOMEBREW, "/opt/local", "/usr", ""];
 const EXTENSIONS = process.platform === "win32" ? [".exe", ""] : [""];
 

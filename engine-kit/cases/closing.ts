@@ -141,6 +141,7 @@ const inTime: CaseDefinition[] = [
   {
     id: "close/time-over",
     title: "when finishMs is over the locks are lost and pass on; before that their signals abort",
+    timingSensitive: "the signal precedes the deadline by a fraction of finishMs",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect({ ttlMs: 600_000 }), stage.connect()]);
@@ -148,8 +149,10 @@ const inTime: CaseDefinition[] = [
       const next = other.acquire(stage.name);
       await stage.pending(other, 1);
       const told = aborted(lock.signal).then((reason) => ({ reason, held: lock.isHeld() }));
-      const closing = locks.close({ finishMs: 1_000 });
+      const finishMs = stage.scale * 1_000;
+      const closing = locks.close({ finishMs });
       const { reason, held } = await within(stage.hangMs, "the signal", told);
+      if (!held) stage.assumeNoStall(finishMs / 20);
       assert.ok(reason instanceof LockLostError && reason.reason === "closing", String(reason));
       assert.ok(held, "no time was left to stop");
       await within(stage.hangMs, "closing", closing);
@@ -161,7 +164,7 @@ const inTime: CaseDefinition[] = [
     id: "close/signal",
     title: "a process under load that ends by SIGTERM cuts off no callback, and its locks pass on at once",
     incidents: [111],
-    needs: { peers: "alone" },
+    needs: { peers: "alone", signals: true },
     body: async (stage) => {
       const [peer, other] = await Promise.all([stage.processPeer(), stage.connect()]);
       const file = join(await stage.directory(), "work");

@@ -72,6 +72,7 @@ export const ELECTION: readonly CaseDefinition[] = [
           terms.push(term.token);
           if (terms.length > 1) return;
           await other.evict(stage.name, term.token);
+          await term.renew().catch(() => {});
           throw await aborted(term.signal);
         },
         { signal: new AbortController().signal },

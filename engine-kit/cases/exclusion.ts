@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import type { CaseDefinition } from "../case.ts";
-import { pause, within } from "../expect.ts";
+import { eventually, pause, within } from "../expect.ts";
 import type { PeerOptions } from "../peer-hands.ts";
 import type { Stage } from "../stage.ts";
 import { refusesShared } from "./refusals.ts";
@@ -98,20 +98,19 @@ export const EXCLUSION: readonly CaseDefinition[] = [
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       const stopped = await peer.acquire("lock", stage.name);
       assert.ok(stopped.held);
-      peer.pause();
+      const resume = await peer.suspend(await stage.directory());
       const next = await within(stage.takeoverMs, "taking over from a stopped holder", locks.acquire(stage.name));
       const look = peer.look("lock");
-      peer.resume();
+      await resume();
       const { held, remainingMs } = await look;
       assert.equal(held, false, "the stopped holder believes that it still holds");
       assert.equal(remainingMs, 0);
       assert.ok(next.isHeld());
       assert.ok(next.token > stopped.token);
-      await pause(50);
-      assert.equal((await peer.look("lock")).aborted, true, "its signal has not aborted");
+      await eventually(stage.lateMs, "its signal aborts", async () => (await peer.look("lock")).aborted);
       await peer.release("lock");
       await next.renew();
       assert.ok(next.isHeld(), "the late release of the stopped holder harms the next one");
@@ -124,9 +123,9 @@ export const EXCLUSION: readonly CaseDefinition[] = [
     incidents: [52],
     needs: { peers: "alone" },
     body: async (stage) => {
-      const peer = await stage.processPeer();
+      const peer = await stage.processPeer(stage.shortLease);
       const lock = await peer.acquire("lock", stage.name);
-      const { first, afterwards } = await peer.block("lock", lock.remainingMs + 200);
+      const { first, afterwards } = await peer.block("lock", Math.max(stage.ttlMs, lock.remainingMs) + 200);
       assert.equal(first.held, false);
       assert.equal(first.remainingMs, 0);
       assert.equal(afterwards.aborted, true);

@@ -1,10 +1,10 @@
 /** A lock passes from one process to another. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
-import { aborted, nowMs, rejectsWith, stillPending, within } from "../expect.ts";
+import { aborted, nowMs, pause, rejectsWith, stillPending, within } from "../expect.ts";
 import { LockLostError } from "../../src/index.ts";
 
-const TRANSIT_MS = 10_000;
+const TRANSIT_MS = 60_000;
 
 const refusesHandOver: CaseDefinition["otherwise"] = {
   title: "handOver and takeOver are refused, and the lock stays held",
@@ -44,13 +44,29 @@ export const HAND_OVER: readonly CaseDefinition[] = [
       assert.ok(taken.token > lock.token);
       await lock.release();
       await rejectsWith("LOCK_LOST", lock.renew());
-      await stillPending(2 * stage.ttlMs, "the next request", waiting);
-      assert.ok(taken.isHeld(), "it is renewed");
+      await stillPending(200, "the next request", waiting);
+      assert.ok(taken.isHeld());
       await taken.release();
       const next = await within(stage.lateMs, "the next holder", waiting);
       assert.ok(next.token > taken.token);
       assert.equal(await right.takeOver(text), null);
       await next.release();
+    },
+  },
+  {
+    id: "handOver/renewed",
+    title: "a lock that was taken over is renewed in the background",
+    timingSensitive: "a short lease must be renewed in time",
+    needs: { traits: ["handOver"] },
+    body: async (stage) => {
+      const locks = await stage.connect();
+      const text = await (await locks.acquire(stage.name)).handOver({ ttlMs: TRANSIT_MS });
+      const taken = await locks.takeOver(text, stage.steadyLease);
+      assert.ok(taken !== null);
+      const lease = stage.watchLease(taken);
+      await pause(1.2 * stage.steadyTtlMs);
+      lease.assumeRenewed();
+      assert.ok(taken.isHeld());
     },
   },
   {

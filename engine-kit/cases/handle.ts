@@ -1,7 +1,7 @@
 /** The handle: what it says, and when. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
-import { pause, rejectsWith, within } from "../expect.ts";
+import { nowMs, pause, rejectsWith, within } from "../expect.ts";
 
 /** How many commands an idle connection may cost in a while. */
 const FEW_COMMANDS = 2;
@@ -81,9 +81,10 @@ export const HANDLE: readonly CaseDefinition[] = [
       const locks = await stage.connect();
       const lock = await locks.acquire(stage.name, { ttlMs: 20_000 });
       await pause(200);
-      const before = lock.remainingMs();
+      const startMs = nowMs();
       await lock.renew();
-      assert.ok(lock.remainingMs() > before + 100);
+      // The margin for clock drift is 1 % + 2 ms.
+      assert.ok(lock.remainingMs() + nowMs() - startMs > 19_750);
       assert.ok(lock.isHeld());
       await lock.release();
     },
@@ -149,9 +150,9 @@ export const HANDLE: readonly CaseDefinition[] = [
         await pause(2 * ttlMs);
         return (await count()) - before;
       };
-      await locks.request(stage.name, () => {});
+      await (await locks.acquire(stage.name)).release();
       const atFirst = await idle();
-      for (let turn = 0; turn < 20; turn++) await locks.request(`${stage.name} ${turn}`, () => {});
+      for (let turn = 0; turn < 20; turn++) await (await locks.acquire(`${stage.name} ${turn}`)).release();
       const afterwards = await idle();
       // A hold that is forgotten would be renewed six times.
       assert.ok(afterwards <= FEW_COMMANDS, `${afterwards} commands with nothing held, ${atFirst} before`);
@@ -168,11 +169,11 @@ export const HANDLE: readonly CaseDefinition[] = [
       const first = await locks.acquire(stage.name);
       await first.release();
       assert.equal(first.remainingMs(), 0);
-      const second = await locks.acquire(stage.name, { ttlMs: 20_000 });
+      const second = await locks.acquire(stage.name, { ttlMs: 120_000 });
       assert.equal(first.isHeld(), false);
       assert.equal(second.isHeld(), true);
       // Session engines set the lease themselves.
-      if (stage.traits.lease === "lease") assert.ok(second.remainingMs() > 10_000, "the earlier lease's time");
+      if (stage.traits.lease === "lease") assert.ok(second.remainingMs() > 60_000, "the earlier lease's time");
       assert.notEqual(first.token, second.token);
       assert.notEqual(first.signal, second.signal);
       await within(stage.lateMs, "releasing", Promise.all([first.release(), second.release()]));

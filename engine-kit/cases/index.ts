@@ -17,6 +17,7 @@ import { READ_WRITE_LOCK } from "./read-write-lock.ts";
 import { REQUEST_OPTIONS } from "./request-options.ts";
 import { SEMAPHORE } from "./semaphore.ts";
 import { SETTLING } from "./settling.ts";
+import { STARVATION } from "./starvation.ts";
 import { TOKENS } from "./tokens.ts";
 import { WEB_LOCKS } from "./web-locks.ts";
 
@@ -26,6 +27,7 @@ export const CASES: readonly CaseDefinition[] = [
   ...OWNERSHIP,
   ...LIVENESS,
   ...SETTLING,
+  ...STARVATION,
   ...LEASE_OPTIONS,
   ...REQUEST_OPTIONS,
   ...WEB_LOCKS,

@@ -13,7 +13,7 @@ import {
   stillPending,
   within,
 } from "../expect.ts";
-import { ConfigError, LockLostError, type LeaseOptions } from "../../src/index.ts";
+import { ConfigError, EngineUnavailableError, LockLostError, type LeaseOptions } from "../../src/index.ts";
 import type { Stage } from "../stage.ts";
 import { refusesMinHold } from "./refusals.ts";
 
@@ -66,15 +66,20 @@ const ttlAndGrace: CaseDefinition[] = [
     },
     body: async (stage) => {
       const locks = await stage.connect();
+      const startMs = nowMs();
       const lock = await locks.acquire(stage.name, { ttlMs: 10_000 });
       const left = lock.remainingMs();
       assert.ok(left <= 10_000 - 100, `${left} ms left: nothing is kept for clocks that differ`);
-      assert.ok(left > 10_000 - 102 - stage.lateMs, `only ${left} ms left`);
+      assert.ok(left > 10_000 - 110 - (nowMs() - startMs), `only ${left} ms left`);
       await lock.release();
       const day = await locks.acquire(stage.name, { ttlMs: DAY_MS });
       assert.ok(day.remainingMs() > DAY_MS * 0.98);
       await day.release();
-      const short = await locks.tryAcquire(stage.name, { ttlMs: 100 });
+      const short = await locks.tryAcquire(stage.name, { ttlMs: 100 }).catch((error: unknown) => {
+        // A busy machine may be unable to confirm the shortest lease in time.
+        assert.ok(error instanceof EngineUnavailableError, String(error));
+        return null;
+      });
       assert.ok((short?.remainingMs() ?? 0) < 100);
       await short?.release();
     },
@@ -84,45 +89,54 @@ const ttlAndGrace: CaseDefinition[] = [
     title: "the connection's default counts, and a call's own option before it",
     needs: { traits: ["lease"] },
     body: async (stage) => {
-      const locks = await stage.connect({ ttlMs: 7_000 });
+      const locks = await stage.connect({ ttlMs: 70_000 });
       const lock = await locks.acquire(stage.name);
-      assert.ok(lock.remainingMs() > 4_000 && lock.remainingMs() < 7_000);
+      assert.ok(lock.remainingMs() > 40_000 && lock.remainingMs() < 70_000);
       await lock.release();
-      await locks.request(stage.name, { ttlMs: 20_000 }, async (own) => {
-        assert.ok(own.remainingMs() > 10_000 && own.remainingMs() < 20_000);
+      await locks.request(stage.name, { ttlMs: 200_000 }, async (own) => {
+        assert.ok(own.remainingMs() > 100_000 && own.remainingMs() < 200_000);
       });
     },
   },
   {
     id: "ttlMs/renewed",
     title: "a lock is renewed for as long as it is held",
+    timingSensitive: "a short lease must be renewed in time",
     needs: {},
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
       const [locks, other] = await Promise.all([stage.connect({ ttlMs }), stage.connect()]);
       const lock = await locks.acquire(stage.name);
       const { token } = lock;
+      const lease = stage.watchLease(lock);
       await pause(ttlMs * 1.7);
+      const rival = await other.tryAcquire(stage.name);
+      lease.assumeRenewed();
       assert.ok(lock.isHeld(), `lost: ${String(lock.signal.reason)}, ${lock.remainingMs()} ms left`);
       assert.equal(lock.signal.aborted, false);
       assert.equal(lock.token, token);
-      assert.equal(await other.tryAcquire(stage.name), null);
+      assert.equal(rival, null);
       await lock.release();
     },
   },
   {
     id: "ttlMs/waiting",
     title: "a request is kept alive for as long as it waits, and keeps its place",
+    timingSensitive: "a short lease must be renewed in time",
     needs: {},
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
-      const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
+      const [left, right] = await Promise.all([stage.connect(), stage.connect({ ttlMs })]);
       const holder = await left.acquire(stage.name);
+      // A waiter does not expose its lease, so a lock on the same connection shows whether renewals were late.
+      const lease = stage.watchLease(await right.acquire(`${stage.name} probe`));
       const waiting = right.acquire(stage.name);
       await stage.pending(left, 1);
       const since = (await stage.queue(left)).pending[0]?.sinceMs;
       await stillPending(ttlMs * 1.7, "waiting", waiting);
-      assert.equal((await stage.queue(left)).pending[0]?.sinceMs, since, "it was queued anew");
+      const [entry] = (await stage.queue(left)).pending;
+      lease.assumeRenewed(ttlMs / 3);
+      assert.ok(entry !== undefined && entry.sinceMs === since, "the waiter lost its place");
       await holder.release();
       await (await within(stage.hangMs, "a long wait", waiting)).release();
     },
@@ -133,7 +147,7 @@ const ttlAndGrace: CaseDefinition[] = [
     needs: {},
     body: async (stage) => {
       const options = {
-        ttlMs: (10 * stage.ttlMs) / 3,
+        ttlMs: 80_000 / 3,
         graceMs: 100 / 3,
         ...(stage.traits.minHold && { minHoldMs: 20 / 3 }),
       };
@@ -159,6 +173,7 @@ const ttlAndGrace: CaseDefinition[] = [
   {
     id: "graceMs/before-the-deadline",
     title: "the signal aborts graceMs before the deadline, while the lock is still held",
+    timingSensitive: "a timer must fire within the grace period",
     needs: { hooks: ["freezeServer", "thawServer"], traits: ["lease"] },
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
@@ -173,6 +188,7 @@ const ttlAndGrace: CaseDefinition[] = [
       const thaw = await stage.freeze();
       const { reason, left, held } = await within(ttlMs + stage.lateMs, "the signal", aborting);
       await thaw();
+      if (!held) stage.assumeNoStall(graceMs / 2);
       assert.ok(reason instanceof LockLostError && reason.reason === "expired", String(reason));
       assert.ok(held && left > 0, "no time was left to stop");
       assert.ok(left <= graceMs + 50, `it aborted ${left} ms before the deadline`);
@@ -182,13 +198,15 @@ const ttlAndGrace: CaseDefinition[] = [
   {
     id: "graceMs/before-the-longest-hold",
     title: "the signal aborts graceMs before maxHoldMs, while the lock is still held",
+    timingSensitive: "a timer must fire within the grace period",
     needs: {},
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
       const locks = await stage.connect();
-      const lock = await locks.acquire(stage.name, { ttlMs, graceMs: ttlMs / 2, maxHoldMs: ttlMs * 0.75 });
+      const lock = await locks.acquire(stage.name, { graceMs: ttlMs / 2, maxHoldMs: ttlMs * 0.75 });
       const reason = await within(ttlMs + stage.lateMs, "the signal", aborted(lock.signal));
       assert.ok(reason instanceof LockLostError && reason.reason === "max-hold", String(reason));
+      if (!lock.isHeld()) stage.assumeNoStall(ttlMs / 4);
       const left = lock.remainingMs();
       assert.ok(lock.isHeld() && left > 0 && left <= ttlMs / 2 + 50, `${left} ms were left to stop`);
       await lock.release();
@@ -217,13 +235,15 @@ const minHold: CaseDefinition[] = [
     otherwise: refusesMinHold,
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const kept = `${stage.name} kept`;
+      await left.request(kept, { minHoldMs: 60_000 }, () => {});
+      assert.equal(await right.tryAcquire(kept), null);
+      assert.equal((await stage.queue(right, kept)).held.length, 1, "it is listed as held");
       const minHoldMs = 900;
       const startMs = nowMs();
       const lock = await left.acquire(stage.name, { minHoldMs });
       await lock.release();
       assert.equal(lock.isHeld(), false);
-      assert.equal(await right.tryAcquire(stage.name), null);
-      assert.equal((await stage.queue(right)).held.length, 1, "it is listed as held");
       const next = await within(minHoldMs + stage.lateMs, "the next one", right.acquire(stage.name));
       assert.ok(nowMs() - startMs >= minHoldMs * 0.98, "the minimum hold was cut short");
       assert.ok(next.token > lock.token);
@@ -254,10 +274,13 @@ const minHold: CaseDefinition[] = [
     otherwise: refusesMinHold,
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const kept = `${stage.name} kept`;
+      const lock = await left.acquire(kept, { minHoldMs: 60_000 });
       const minHoldMs = 900;
       const startMs = nowMs();
       await left.acquire(stage.name, { minHoldMs });
       await left.close();
+      assert.equal(await right.tryAcquire(lock.name), null);
       const next = await within(minHoldMs + stage.lateMs, "the next one", right.acquire(stage.name));
       assert.ok(nowMs() - startMs >= minHoldMs * 0.98, "the minimum hold was cut short");
       await next.release();

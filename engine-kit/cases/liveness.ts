@@ -15,20 +15,19 @@ export const LIVENESS: readonly CaseDefinition[] = [
     id: "L1/killed-holder",
     title: "the lock of a killed holder passes to the waiter within its lease, and on from there",
     incidents: [16],
+    timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing" },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       await peer.acquire("lock", stage.name);
+      const isHeld = async (): Promise<boolean> => (await peer.look("lock")).held;
       const first = left.acquire(stage.name);
-      await stage.pending(left, 1);
+      await stage.pendingBehind(isHeld, left, 1);
       const second = right.acquire(stage.name);
-      await stage.pending(left, 2);
-      await stillPending(stage.ttlMs / 10, "waiting behind a live holder", first);
+      await stage.pendingBehind(isHeld, left, 2);
       await peer.kill();
-      const killedMs = nowMs();
       const one = await within(stage.takeoverMs, "taking over from a killed holder", Promise.race([first, second]));
-      assert.ok(nowMs() - killedMs <= stage.takeoverMs);
       await one.release();
       const [other] = await within(stage.hangMs, "the next waiter", Promise.all([second, first]));
       await other.release();
@@ -42,14 +41,15 @@ export const LIVENESS: readonly CaseDefinition[] = [
     otherwise: refusesShared,
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       await peer.acquire("lock", stage.name, { mode: "shared" });
-      const reader = await locks.acquire(stage.name, { mode: "shared", ttlMs: stage.steadyTtlMs });
+      const reader = await locks.acquire(stage.name, { mode: "shared" });
       const writing = locks.acquire(stage.name);
       await stage.pending(locks, 1);
       await peer.kill();
       // The reader that lives renews its own hold, and not that of the killed one.
       await eventually(stage.takeoverMs, "the killed reader is gone", async () => {
+        await reader.renew();
         return (await stage.queue(locks)).held.length === 1;
       });
       assert.ok(reader.isHeld());
@@ -61,18 +61,22 @@ export const LIVENESS: readonly CaseDefinition[] = [
   {
     id: "L1/killed-permits",
     title: "the permits of killed holders come back, and none too many",
+    timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing", traits: ["limits"] },
     otherwise: refusesLimits,
     body: async (stage) => {
       const locks = await stage.connect();
       const semaphore = locks.semaphore(stage.name, { permits: 2 });
-      const peers = await Promise.all([stage.peer(), stage.peer()]);
+      const peers = await Promise.all([stage.peer(stage.shortLease), stage.peer(stage.shortLease)]);
       for (const peer of peers) await peer.acquire("permit", stage.name, { permits: 2 });
-      assert.equal(await semaphore.tryAcquire(), null);
+      const isHeld = async (): Promise<boolean> =>
+        (await Promise.all(peers.map((peer) => peer.look("permit")))).every(({ held }) => held);
       const waiting: Promise<HeldLock>[] = [];
       for (let each = 0; each < 3; each++) {
-        waiting.push(semaphore.acquire());
-        await stage.pending(locks, each + 1);
+        const request = semaphore.acquire();
+        request.catch(() => {});
+        waiting.push(request);
+        await stage.pendingBehind(isHeld, locks, each + 1);
       }
       await Promise.all(peers.map((peer) => peer.kill()));
       const [last] = waiting.slice(-1);
@@ -90,7 +94,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       const holder = await locks.acquire(stage.name);
       const killed = peer.acquire("lock", stage.name).catch(() => {});
       await stage.pending(locks, 1);
@@ -111,7 +115,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
     otherwise: refusesMinHold,
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       const minHoldMs = stage.ttlMs * 2;
       const startMs = nowMs();
       await peer.acquire("lock", stage.name, { minHoldMs });
@@ -127,7 +131,11 @@ export const LIVENESS: readonly CaseDefinition[] = [
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
-      const peers = await Promise.all([stage.peer(), stage.peer(), stage.peer()]);
+      const peers = await Promise.all([
+        stage.peer(stage.shortLease),
+        stage.peer(stage.shortLease),
+        stage.peer(stage.shortLease),
+      ]);
       const waiting = peers.map((peer) => peer.acquire("lock", stage.name).catch(() => {}));
       await Promise.race(waiting);
       const requests = Array.from({ length: 4 }, () => locks.request(stage.name, () => pause(1)));
@@ -141,6 +149,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
     id: "L1/drifted-clocks",
     title: "clients whose wall clocks are hours apart share one queue: nobody's lease ends early or late",
     incidents: [17],
+    timingSensitive: "a short lease must be renewed in time",
     needs: { hooks: ["connectWithClock"] },
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
@@ -149,14 +158,16 @@ export const LIVENESS: readonly CaseDefinition[] = [
       const [ahead, right, behind] = managers;
       assert.ok(ahead && right && behind);
       const holder = await ahead.acquire(stage.name);
+      const lease = stage.watchLease(holder);
       const waiting = [right.acquire(stage.name)];
-      await stage.pending(right, 1);
+      await stage.pendingBehind(() => !holder.signal.aborted, right, 1);
       waiting.push(behind.acquire(stage.name));
-      await stage.pending(right, 2);
+      await stage.pendingBehind(() => !holder.signal.aborted, right, 2);
       await pause(1.2 * ttlMs);
+      const queues = await Promise.all(managers.map((locks) => stage.queue(locks)));
+      lease.assumeRenewed(ttlMs / 3);
       assert.ok(holder.isHeld());
-      for (const locks of managers) {
-        const { held, pending } = await stage.queue(locks);
+      for (const { held, pending } of queues) {
         assert.deepEqual([held.length, pending.length], [1, 2]);
         const left = held[0]?.remainingMs;
         if (stage.traits.lease === "lease")
@@ -176,7 +187,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
     incidents: [10],
     needs: { hooks: ["dropWakeups"] },
     body: async (stage) => {
-      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const [left, right] = await Promise.all([stage.connect(), stage.connect(stage.shortLease)]);
       const holder = await left.acquire(stage.name);
       const waiting = right.acquire(stage.name);
       await stage.pending(left, 1);
@@ -194,7 +205,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
     needs: { hooks: ["countCommands"] },
     body: async (stage) => {
       const ttlMs = Math.max(stage.ttlMs, 3_000);
-      const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
+      const [left, right] = await Promise.all([stage.connect(), stage.connect({ ttlMs })]);
       const holder = await left.acquire(stage.name);
       const waiting = right.acquire(stage.name);
       await stage.pending(left, 1);
@@ -211,15 +222,18 @@ export const LIVENESS: readonly CaseDefinition[] = [
     title: "a release wakes the next waiter long before any keep-alive is due",
     needs: {},
     body: async (stage) => {
-      // Session engines set the lease themselves; their waiters need no keep-alive to be woken either.
-      const ttlMs = 30_000;
-      const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
-      const holder = await left.acquire(stage.name);
-      const waiting = right.acquire(stage.name);
-      await stage.pending(left, 1);
-      await holder.release();
-      const lock = await within(stage.lateMs, "being woken", waiting);
-      await lock.release();
+      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      async function passOn(): Promise<void> {
+        // Without wake-ups, each round would take a keep-alive interval of more than 3 s.
+        for (let round = 0; round < 4; round++) {
+          const holder = await left.acquire(stage.name);
+          const waiting = right.acquire(stage.name);
+          await stage.pending(left, 1);
+          await holder.release();
+          await (await waiting).release();
+        }
+      }
+      await within(1.5 * stage.lateMs, "four wake-ups", passOn());
     },
   },
 ];

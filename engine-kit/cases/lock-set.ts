@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { aborted, rejection, rejectsWith, within } from "../expect.ts";
 import { LockLostError, LockTimeoutError } from "../../src/index.ts";
+import { LONG_TTL_MS } from "../stage.ts";
 
 export const LOCK_SET: readonly CaseDefinition[] = [
   {
@@ -108,6 +109,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
       const set = await locks.acquireAll([a, b]);
       const lost = aborted(set.signal);
       assert.equal(await locks.evict(b, set.tokens.get(b) ?? 0n), true);
+      await set.renew().catch(() => {});
       const reason = await within(stage.takeoverMs, "the signal", lost);
       assert.ok(reason instanceof LockLostError);
       assert.equal(reason.lockName, b);
@@ -126,7 +128,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
       const [a, b] = [`${stage.name} a`, `${stage.name} b`];
       const busy = await other.acquire(b);
       const all = locks.acquireAll([a, b]);
-      const refused = rejectsWith("LOCK_LOST", within(stage.hangMs, "the loss", all));
+      const refused = rejectsWith("LOCK_LOST", within(LONG_TTL_MS / 3 + stage.hangMs, "the loss", all));
       await stage.pending(other, 1, b);
       const token = (await stage.queue(other, a)).held[0]?.token;
       assert.ok(token);

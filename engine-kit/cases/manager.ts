@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { aborted, neverThrows, nowMs, rejection, rejectsWith, within } from "../expect.ts";
 import { connect, EngineUnavailableError, NotSupportedError } from "../../src/index.ts";
+import { LONG_TTL_MS } from "../stage.ts";
 import { refusesShared } from "./refusals.ts";
 
 const START_OF_2020_MS = 1_577_836_800_000;
@@ -105,7 +106,7 @@ const querying: CaseDefinition[] = [
       assert.equal(info.pid, process.pid);
       assert.ok(info.sinceMs > START_OF_2020_MS, "since is a time of day, in ms since 1970");
       if (stage.traits.lease === "session") assert.equal(info.remainingMs, null);
-      else assert.ok(info.remainingMs !== null && info.remainingMs > 0 && info.remainingMs <= stage.ttlMs);
+      else assert.ok(info.remainingMs !== null && info.remainingMs > 0 && info.remainingMs <= LONG_TTL_MS);
       await lock.release();
     },
   },
@@ -209,6 +210,7 @@ const ending: CaseDefinition[] = [
       await stage.pending(right, 1);
       const losing = aborted(lock.signal);
       assert.ok(await right.evict(stage.name, lock.token, { graceMs: 60_000 }));
+      await lock.renew().catch(() => {});
       await within(stage.takeoverMs, "telling the holder", losing);
       const [held] = (await stage.queue(right)).held;
       assert.deepEqual([held?.token, held?.isReleased], [lock.token, true]);

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { pause, rejectsWith, within } from "../expect.ts";
+import { assumeTiming } from "../timing.ts";
 import { HoldfastError } from "../../src/index.ts";
 import { AdjustableClock } from "../../src/testing/pausable-clock.ts";
 
@@ -130,23 +131,26 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
     id: "S5/stopped-waiter",
     title: "a waiter that is stopped past its lease never wakes to a lock that is over",
     incidents: [2, 31],
+    timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       const holder = await locks.acquire(stage.name);
       const acquiring = peer.acquire("lock", stage.name);
       await stage.pending(locks, 1);
-      peer.pause();
+      const resume = await peer.suspend(await stage.directory());
       await pause(stage.ttlMs / 2);
       await holder.release();
       await pause(stage.ttlMs);
-      peer.resume();
+      await resume();
       const look = await within(stage.takeoverMs + stage.hangMs, "the waiter that was stopped", acquiring);
       assert.ok(look.held, "acquire resolved with a lock that is over");
       assert.ok(look.remainingMs > 0);
       assert.ok(look.token > holder.token);
-      assert.equal(await locks.tryAcquire(stage.name), null);
+      const rival = await locks.tryAcquire(stage.name);
+      assumeTiming((await peer.look("lock")).held, "the lease lasted until the second attempt");
+      assert.equal(rival, null);
       await peer.release("lock");
     },
   },
@@ -156,7 +160,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
     incidents: [2, 31],
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
-      const locks = await stage.connect();
+      const locks = await stage.connect(stage.shortLease);
       const thaw = await stage.freeze();
       const acquiring = locks.acquire(stage.name).then(
         (lock) => {

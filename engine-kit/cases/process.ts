@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { pause, stillPending, within } from "../expect.ts";
+import { assumeTiming } from "../timing.ts";
 
 export const PROCESS: readonly CaseDefinition[] = [
   {
@@ -71,12 +72,16 @@ export const PROCESS: readonly CaseDefinition[] = [
     id: "process/listened-to",
     title: "a lock whose handle is garbage collected stays held while its signal has a listener",
     incidents: [69],
+    timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "alone" },
     body: async (stage) => {
-      const peer = await stage.processPeer();
-      await peer.acquire("lock", stage.name, { ttlMs: stage.steadyTtlMs });
+      const peer = await stage.processPeer(stage.steadyLease);
+      await peer.acquire("lock", stage.name);
+      await peer.acquire("probe", `${stage.name} probe`);
       assert.deepEqual(await peer.forget("lock", 1.5 * stage.steadyTtlMs, true), []);
-      assert.equal(await peer.tryAcquire("next", stage.name), null);
+      const rival = await peer.tryAcquire("next", stage.name);
+      assumeTiming((await peer.look("probe")).held, "a lock that kept its handle was renewed in time");
+      assert.equal(rival, null);
     },
   },
   {

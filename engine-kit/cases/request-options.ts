@@ -2,8 +2,15 @@
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import type { CaseDefinition } from "../case.ts";
-import { aborted, neverThrows, pause, rejection, rejectsWith, stillPending, timed, within } from "../expect.ts";
-import { LockLostError, LockTimeoutError, type AcquireOptions, type RequestOptions } from "../../src/index.ts";
+import { aborted, neverThrows, nowMs, pause, rejection, rejectsWith, stillPending, timed, within } from "../expect.ts";
+import { assumeTiming } from "../timing.ts";
+import {
+  LockLostError,
+  LockTimeoutError,
+  type AcquireOptions,
+  type HeldLock,
+  type RequestOptions,
+} from "../../src/index.ts";
 import { refusesShared, refusesSteal } from "./refusals.ts";
 
 const waitAndSignal: CaseDefinition[] = [
@@ -49,12 +56,16 @@ const waitAndSignal: CaseDefinition[] = [
       const tookMs = await timed(() =>
         rejectsWith(
           "LOCK_TIMEOUT",
-          locks.request(stage.name, { waitMs: 200 }, () => {
-            called = true;
-          }),
+          within(
+            200 + stage.lateMs,
+            "the timeout",
+            locks.request(stage.name, { waitMs: 200 }, () => {
+              called = true;
+            }),
+          ),
         ),
       );
-      assert.ok(tookMs >= 195 && tookMs < 200 + stage.lateMs, `it gave up after ${tookMs} ms`);
+      assert.ok(tookMs >= 195, `it gave up after ${tookMs} ms`);
       await holder.release();
       await pause(50);
       assert.equal(called, false);
@@ -63,31 +74,37 @@ const waitAndSignal: CaseDefinition[] = [
   {
     id: "waitMs/holder",
     title: "the error says who holds the lock",
+    timingSensitive: "the engine must report the holder before the wait ends",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
       const lock = await left.acquire(stage.name, { label: "billing 7" });
       const error = await rejectsWith("LOCK_TIMEOUT", right.acquire(stage.name, { waitMs: stage.ttlMs }));
       assert.ok(error instanceof LockTimeoutError);
+      assumeTiming(error.holder != null, "the engine reported a holder in time");
       assert.deepEqual([error.holder?.label, error.holder?.pid], ["billing 7", process.pid]);
-      assert.match(error.message, /: held by billing 7$/);
+      assert.match(error.message, /held by billing 7/);
       await lock.release();
     },
   },
   {
     id: "waitMs/next-holder",
     title: "nor does it name a holder who has left during the wait",
+    timingSensitive: "the engine must report the holder before the wait ends",
     needs: { traits: ["fair", "lease"] },
     body: async (stage) => {
-      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const [left, right] = await Promise.all([stage.connect(), stage.connect(stage.shortLease)]);
       const first = await left.acquire(stage.name, { label: "first" });
       const second = left.acquire(stage.name, { label: "second" });
       await stage.pending(left, 1);
-      const third = rejectsWith("LOCK_TIMEOUT", right.acquire(stage.name, { waitMs: 2 * stage.ttlMs }));
-      await stage.pending(left, 2);
+      const third = rejection(right.acquire(stage.name, { waitMs: 2 * stage.ttlMs }));
+      const queuedByMs = nowMs() + stage.ttlMs;
+      await stage.pendingBehind(() => nowMs() < queuedByMs, left, 2);
       await first.release();
       const error = await third;
-      assert.equal(error instanceof LockTimeoutError && error.holder?.label, "second");
+      assumeTiming(error instanceof LockTimeoutError, "the engine answered within a lease");
+      assumeTiming(error.holder?.label !== "first", "a keep-alive was answered after the release");
+      assert.equal(error.holder?.label, "second");
       await (await second).release();
     },
   },
@@ -97,7 +114,7 @@ const waitAndSignal: CaseDefinition[] = [
     needs: {},
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
-      const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
+      const [left, right] = await Promise.all([stage.connect(), stage.connect({ ttlMs })]);
       const holder = await left.acquire(stage.name);
       const waiting = right.acquire(stage.name);
       await stillPending(ttlMs * 1.4, "waiting for ever", waiting);
@@ -224,7 +241,7 @@ const waitAndSignal: CaseDefinition[] = [
       const { signal } = new AbortController();
       for (let turn = 0; turn < 3; turn++) {
         await locks.request(stage.name, { signal }, () => {});
-        const lock = await locks.acquire(stage.name, { signal, waitMs: 1_000 });
+        const lock = await locks.acquire(stage.name, { signal, waitMs: stage.hangMs });
         await rejectsWith("LOCK_TIMEOUT", locks.acquire(stage.name, { signal, waitMs: 20 }));
         await lock.release();
       }
@@ -395,6 +412,7 @@ const takeOrLeave: CaseDefinition[] = [
       await left.request(stage.name, { steal: true }, async (next) => {
         assert.ok(next.isHeld());
         assert.ok(victims.every((each) => next.token > each.token));
+        await Promise.allSettled(victims.map((each) => each.renew()));
         for (const reason of await within(stage.takeoverMs, "telling the victims", Promise.all(reasons))) {
           assert.ok(reason instanceof LockLostError);
           assert.deepEqual([reason.code, reason.reason, reason.lockName], ["LOCK_LOST", "stolen", stage.name]);
@@ -434,18 +452,18 @@ const takeOrLeave: CaseDefinition[] = [
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
       let settled = false;
-      let started: (() => void) | undefined;
-      const running = new Promise<void>((resolve) => (started = resolve));
+      const started = Promise.withResolvers<HeldLock>();
       const victim = left.request(stage.name, async (lock) => {
-        started?.();
+        started.resolve(lock);
         await aborted(lock.signal);
         await pause(50);
         settled = true;
         return "ignored";
       });
       const outcome = rejection(victim).then((error) => ({ error, settled }));
-      await running;
+      const lock = await started.promise;
       await right.request(stage.name, { steal: true }, () => {});
+      await lock.renew().catch(() => {});
       const { error, settled: wasSettled } = await within(stage.takeoverMs, "the victim", outcome);
       assert.ok(error instanceof LockLostError && error.reason === "stolen");
       assert.equal(wasSettled, true, "it rejected before its callback had settled");

@@ -120,14 +120,11 @@ export const SEMAPHORE: readonly CaseDefinition[] = [
       const startMs = nowMs();
       const at: number[] = [];
       const calls = Array.from({ length: 6 }, () => limited.request(() => void at.push(nowMs() - startMs)));
-      await within(stage.hangMs, "six calls", Promise.all(calls));
-      // Two permits are not enough for three: any three in a row span a minimum hold, by the engine's clock. Here an early
-      // grant may be learned late.
-      for (let index = 2; index < at.length; index++) {
-        const span = (at[index] ?? 0) - (at[index - 2] ?? 0);
-        assert.ok(span >= minHoldMs / 2, `call ${index} came ${span} ms after the one two before it`);
+      await within(2 * minHoldMs + stage.lateMs, "six calls", Promise.all(calls));
+      // Measured from the start: a grant that is delivered late shortens the gap to the next one.
+      for (const [index, ms] of at.entries()) {
+        assert.ok(ms >= Math.floor(index / 2) * minHoldMs * 0.98, `call ${index} came after ${ms} ms`);
       }
-      assert.ok((at.at(-1) ?? Infinity) < 2 * minHoldMs + stage.lateMs, `the last came after ${at.at(-1)} ms`);
     },
   },
 ];

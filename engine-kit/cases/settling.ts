@@ -5,7 +5,7 @@ import { eventually, pause, rejection, rejectsWith, timed, within } from "../exp
 import { EngineUnavailableError, LockTimeoutError } from "../../src/index.ts";
 
 const WAIT_MS = 250;
-const LONG_TTL_MS = 60_000;
+const ORPHAN_TTL_MS = 60_000;
 
 export const SETTLING: readonly CaseDefinition[] = [
   {
@@ -15,8 +15,13 @@ export const SETTLING: readonly CaseDefinition[] = [
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
       const holder = await left.acquire(stage.name);
-      const tookMs = await timed(() => rejectsWith("LOCK_TIMEOUT", right.acquire(stage.name, { waitMs: WAIT_MS })));
-      assert.ok(tookMs >= WAIT_MS - 5 && tookMs <= WAIT_MS + stage.lateMs, `answered after ${tookMs} ms`);
+      const tookMs = await timed(() =>
+        rejectsWith(
+          "LOCK_TIMEOUT",
+          within(WAIT_MS + stage.lateMs, "the timeout", right.acquire(stage.name, { waitMs: WAIT_MS })),
+        ),
+      );
+      assert.ok(tookMs >= WAIT_MS - 5, `answered after ${tookMs} ms`);
       await eventually(stage.takeoverMs, "the request is gone", async () => {
         return (await stage.queue(left)).pending.length === 0;
       });
@@ -94,7 +99,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     incidents: [12],
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
-      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const [left, right] = await Promise.all([stage.connect(stage.shortLease), stage.connect()]);
       const thaw = await stage.freeze();
       const error = await within(
         WAIT_MS + stage.lateMs,
@@ -116,7 +121,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     needs: { hooks: ["loseReplies"] },
     body: async (stage) => {
       // With so long a lease an orphan would block the name until the case gives up.
-      const ttlMs = LONG_TTL_MS;
+      const ttlMs = ORPHAN_TTL_MS;
       const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
       const restore = await stage.loseReplies();
       const acquiring = left.acquire(stage.name).catch((error: unknown) => error);
@@ -142,7 +147,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     incidents: [33],
     needs: { hooks: ["loseReplies"] },
     body: async (stage) => {
-      const ttlMs = LONG_TTL_MS;
+      const ttlMs = ORPHAN_TTL_MS;
       const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
       const lock = await left.acquire(stage.name);
       const waiting = right.acquire(stage.name);
@@ -166,7 +171,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     incidents: [24],
     needs: { hooks: ["cutConnections"] },
     body: async (stage) => {
-      const ttlMs = LONG_TTL_MS;
+      const ttlMs = ORPHAN_TTL_MS;
       const locks = await stage.connect({ ttlMs });
       for (let round = 0; round < 4; round++) {
         const lock = await locks.acquire(stage.name);
@@ -184,7 +189,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     title: "requests under way when all connections are cut are served or rejected; no orphan blocks the name",
     needs: { hooks: ["cutConnections"] },
     body: async (stage) => {
-      const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
+      const [left, right] = await Promise.all([stage.connect(stage.shortLease), stage.connect(stage.shortLease)]);
       const settled = Array.from({ length: 6 }, (_, index) =>
         (index % 2 === 0 ? left : right)
           .request(stage.name, () => pause(stage.ttlMs / 20))
@@ -232,16 +237,16 @@ export const SETTLING: readonly CaseDefinition[] = [
     incidents: [32],
     needs: { peers: "sharing" },
     body: async (stage) => {
-      const locks = await stage.connect({ ttlMs: LONG_TTL_MS }); // it has to last, however slow the machine is
-      const peer = await stage.peer();
+      const locks = await stage.connect();
+      const peer = await stage.peer(stage.shortLease);
       const holder = await locks.acquire(stage.name);
       const acquiring = peer.acquire("lock", stage.name);
       await stage.pending(locks, 1);
-      peer.pause();
+      const resume = await peer.suspend(await stage.directory());
       await eventually(stage.takeoverMs, "its request ends", async () => {
         return (await stage.queue(locks)).pending.length === 0;
       });
-      peer.resume();
+      await resume();
       await stage.pending(locks, 1);
       assert.ok(holder.isHeld());
       await holder.release();
@@ -255,7 +260,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     title: "a request made while the engine is frozen settles after the thaw, by grant or by a definite error",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
-      const locks = await stage.connect();
+      const locks = await stage.connect(stage.shortLease);
       const thaw = await stage.freeze();
       const acquiring = locks.acquire(stage.name).then(
         async (lock) => {

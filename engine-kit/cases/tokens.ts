@@ -81,7 +81,7 @@ export const TOKENS: readonly CaseDefinition[] = [
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
-      const peer = await stage.peer();
+      const peer = await stage.peer(stage.shortLease);
       const { token } = await peer.acquire("lock", stage.name);
       await peer.kill();
       const next = await within(stage.takeoverMs, "taking over", locks.acquire(stage.name));

@@ -1,7 +1,7 @@
 /** The scoped form, as a user of the Web Locks API knows it. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
-import { neverThrows, pause, rejection, rejectsWith, stillPending, within } from "../expect.ts";
+import { eventually, neverThrows, pause, rejection, rejectsWith, stillPending, within } from "../expect.ts";
 import { NotSupportedError, type HeldLock, type LockManager, type RequestOptions } from "../../src/index.ts";
 
 /** Calls that a program without types could make. */
@@ -174,7 +174,8 @@ const scoped: CaseDefinition[] = [
       const controller = new AbortController();
       const { signal } = controller;
       const outer = locks.request(stage.name, () => locks.request(stage.name, { signal }, () => {})).catch(() => {});
-      await pause(1_600);
+      await eventually(stage.hangMs, "the warning", () => warnings.length > 0);
+      await pause(600);
       controller.abort();
       await within(stage.hangMs, "the outer request", outer);
       process.off("warning", onWarning);

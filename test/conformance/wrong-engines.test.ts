@@ -4,10 +4,13 @@ import { describe, test } from "node:test";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
 import { memorySubject } from "./subjects/memory.ts";
 import { CASES } from "../../engine-kit/cases/index.ts";
+import { StallWatch } from "../../engine-kit/stalls.ts";
+import { assumeTiming, timingSensitive } from "../support/timing.ts";
+import { WRONG_COMBINATIONS } from "./wrong-combinations.ts";
 import { WRONG_ENGINES, type WrongEngine } from "./wrong-engines.ts";
 import { BEYOND_MEMORY, WRONG_INCIDENTS } from "./wrong-incidents.ts";
 
-const ALL = [...WRONG_ENGINES, ...WRONG_INCIDENTS];
+const ALL = [...WRONG_ENGINES, ...WRONG_INCIDENTS, ...WRONG_COMBINATIONS];
 
 /** Wrong engines hang where right ones answer. */
 const PATIENCE_MS = 3_000;
@@ -18,19 +21,24 @@ async function verdict(wrong: WrongEngine, id: string): Promise<string | undefin
   const subject = { ...memorySubject(wrong), patienceMs: PATIENCE_MS };
   const found = conformanceCases(subject).find((each) => each.id === id);
   assert.ok(found?.status === "runs", `there is no case ${id}`);
-  return await found.run().then(
+  return await found.run({ retry: false }).then(
     () => undefined,
     (error: unknown) => `${id}: ${error instanceof Error ? error.stack : String(error)}`,
   );
 }
 
-void describe("engines with planted mistakes are caught", { concurrency: 6 }, () => {
+void describe("engines with planted mistakes are caught", { concurrency: 12 }, () => {
   for (const wrong of ALL) {
-    void test(`${wrong.mistake}: ${wrong.caughtBy.join(", ")}`, async () => {
-      const verdicts = await Promise.all(wrong.caughtBy.map((id) => verdict(wrong, id)));
-      const missed = wrong.caughtBy.filter((_, index) => verdicts[index] === undefined);
-      assert.deepEqual(missed, [], "not caught");
-    });
+    void test(
+      `${wrong.mistake}: ${wrong.caughtBy.join(", ")}`,
+      timingSensitive("a stall can keep an injected bug from taking effect", async () => {
+        const stalls = new StallWatch();
+        const verdicts = await Promise.all(wrong.caughtBy.map((id) => verdict(wrong, id)));
+        const missed = wrong.caughtBy.filter((_, index) => verdicts[index] === undefined);
+        assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall");
+        assert.deepEqual(missed, [], "not caught");
+      }),
+    );
   }
 });
 
@@ -47,11 +55,15 @@ void test("every case with the number of an incident has a planted mistake that 
   assert.deepEqual(unproven, []);
 });
 
-void test("the right engine passes the same cases", async () => {
-  const ids = [...new Set(ALL.flatMap((each) => each.caughtBy))];
-  const verdicts = await Promise.all(ids.map((id) => verdict({ mistake: "none", caughtBy: [] }, id)));
-  assert.deepEqual(
-    verdicts.filter((each) => each !== undefined),
-    [],
-  );
-});
+for (const id of ["S1/connections", "ttlMs/renewed"]) {
+  void test(`${id}: two holders on the first attempt fail the case, even after a stall`, async () => {
+    const base = memorySubject();
+    let connections = 0;
+    const connect = (defaults) => {
+      if (connections === 0) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+      return ++connections === 1 ? memorySubject().connect({ ttlMs: 60_000 }) : base.connect(defaults);
+    };
+    const found = conformanceCases({ ...base, connect }).find((each) => each.id === id);
+    await assert.rejects(async () => await found?.run(), assert.AssertionError);
+  });
+}

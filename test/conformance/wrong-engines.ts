@@ -427,7 +427,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   {
     mistake: "a grant is handed over late",
     engine: granting(async (grant, spec) => {
-      await sleep(systemClock, spec.wait ? spec.ttlMs : 0);
+      await sleep(systemClock, spec.wait && spec.ttlMs <= 1_000 ? spec.ttlMs : 0);
       return grant;
     }),
     caughtBy: ["S5/stopped-waiter", "S5/slow-answer"],

@@ -1,5 +1,5 @@
 /** The memory engine under test. It has no server, so its faults are made between the locks and the store. */
-import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
+import { sleep, systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { Engine } from "../../../src/core/contract/engine.ts";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
@@ -19,17 +19,32 @@ export interface Alteration {
 export function memorySubject({ store = (own) => own, engine = (own) => own }: Alteration = {}): Subject {
   const space = new MemorySpace();
   const faults = new Faults();
-  const open = (clock: Clock, defaults?: LeaseOptions): Promise<LockManager> => {
-    const altered = store(new FaultyStore(new MemoryStore(space, clock), faults, clock));
+  const open = (clock: Clock, defaults?: LeaseOptions, roundTripMs = 0): Promise<LockManager> => {
+    const near = new FaultyStore(new MemoryStore(space, clock), faults, clock);
+    const altered = store(roundTripMs === 0 ? near : withLatency(near, roundTripMs));
     return connect(engine(new LeaseEngine(altered, clock)), defaults);
   };
   return {
     name: "memory",
     traits: new MemoryStore(space, systemClock).traits,
     connect: (defaults) => open(systemClock, defaults),
+    connectWithLatency: (roundTripMs, defaults) => open(systemClock, defaults, roundTripMs),
     url: () => "memory:",
     ...faultsWithoutServer(faults, open),
   };
+}
+
+function withLatency(store: LeaseStore, roundTripMs: number): LeaseStore {
+  for (const method of ["request", "renew", "release", "withdraw", "inspect"] as const) {
+    const call = store[method].bind(store);
+    Reflect.set(store, method, async (...args: unknown[]) => {
+      await sleep(systemClock, roundTripMs / 2);
+      const result = await Reflect.apply(call, store, args);
+      await sleep(systemClock, roundTripMs / 2);
+      return result;
+    });
+  }
+  return store;
 }
 
 /** For stores inside this process: the faults that stand in front of the store, and why there are no others. */
