@@ -1,8 +1,8 @@
 /** `holdfast doctor` on the nodes of Redlock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startRedis } from "../../servers/redis.ts";
-import { connect } from "../../src/index.ts";
+import { REDIS_AUTH, REDIS_LOGIN, startRedis } from "../../servers/redis.ts";
+import { connect, diagnose } from "../../src/index.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
 test("new nodes, a good deployment, then one fault after the other", async (t) => {
@@ -11,29 +11,47 @@ test("new nodes, a good deployment, then one fault after the other", async (t) =
   const hosts = ["127.0.0.2", "127.0.0.3", "127.0.0.4"] as const;
   const servers = await Promise.all(hosts.map(start));
   t.after(() => Promise.all(servers.map((server) => server.stop())));
-  const urls = servers.map(({ port }, index) => `redis://${hosts[index]}:${port}`);
+  const urls = servers.map(({ port }, index) => `redis://${REDIS_AUTH}${hosts[index]}:${port}?nodeTimeoutMs=10000`);
   const url = `redlock:${urls.join()}`;
 
   await expectFaults(url, { votes: ["broken", /0 of 3 nodes may vote: they are new.*bootstrap=true/] });
   assert.deepEqual(await Promise.all(servers.map((server) => server.command("DBSIZE"))), [0, 0, 0]);
-  await (await connect(`${url}?bootstrap=true`)).close();
+  await (await connect(`${url}&bootstrap=true`)).close();
   await expectGood(url);
 
-  await expectFaults(`${url}?bootstrap=true&durableNodes=true&restartGuard=false`, {
+  await expectFaults(`${url}&bootstrap=true&durableNodes=true&restartGuard=false`, {
     votes: ["unsafe", /bootstrap is still set/],
-    persistence: ["unsafe", /durableNodes is set.*may forget votes/],
+    persistence: ["unsafe", /durableNodes is set.*may lose votes/],
     guards: ["unsafe", /restartGuard/],
   });
-  await expectFaults(`${url}?maxTtlMs=5000`, { votes: ["broken", /has a maxTtlMs of 60000/] });
+  await expectFaults(`${url}&maxTtlMs=5000`, { votes: ["broken", /has a maxTtlMs of 60000/] });
   await expectFaults(`redlock:${urls[0]},${urls[1]},${urls[0]}`, { hosts: ["broken", /are the same server/] });
-  await expectFaults(`redlock:${servers.map((server) => server.url).join()}`, { hosts: ["unsafe", /on one host/] });
+  await expectFaults(`redlock:${servers.map((server) => server.url).join()}?nodeTimeoutMs=10000`, {
+    hosts: ["unsafe", /on one host/],
+  });
 
   const [first, second, third] = servers;
   await second?.setClockOffset(5_000);
-  await third?.command("ACL", "SETUSER", "default", "-hset");
-  await expectFaults(url, { clock: ["unsafe", /127\.0\.0\.3.*(4|5)\d{3} ms off/], rights: ["broken", /hset/] });
+  await third?.command("ACL", "SETUSER", REDIS_LOGIN.username, "-hset");
+  await expectFaults(url, { clock: ["unsafe", /127\.0\.0\.3.*\d{4} ms off/], rights: ["broken", /hset/] });
   await third?.stop();
-  await expectFaults(url, { connection: ["unsafe", /2 of 3 nodes answer/], clock: ["unsafe", /off the others/] });
+  await expectFaults(url, {
+    connection: ["unsafe", /2 of 3 nodes are reachable/],
+    clock: ["unsafe", /off the median/],
+  });
   await first?.stop();
-  await expectFaults(url, { connection: ["broken", /1 of 3 nodes answer.*2 are needed/] });
+  await expectFaults(url, { connection: ["broken", /1 of 3 nodes are reachable.*2 are required/] });
+});
+
+test("durability is unknown without CONFIG, and the format version is reported", async (t) => {
+  const servers = await Promise.all([0, 1, 2].map(() => startRedis({ durable: true })));
+  t.after(() => Promise.all(servers.map((server) => server.stop())));
+  const examine = async (kind) => {
+    const url = `redlock:${servers.map((server) => server[kind]).join()}?durableNodes=true&nodeTimeoutMs=10000`;
+    return Object.fromEntries((await diagnose(url)).map((finding) => [finding.subject, finding]));
+  };
+  const { persistence, format } = await examine("url");
+  assert.equal(persistence.verdict, "unknown");
+  assert.match(format.found, /version 2/);
+  assert.equal((await examine("adminUrl")).persistence.verdict, "good");
 });

@@ -3,7 +3,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
-import { pendingTtlMs, remainingMs } from "../../core/contract/lease.ts";
+import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import type { BallotPace } from "./ballot-pace.ts";
@@ -40,6 +40,9 @@ const SPLIT_TRIES = 12;
 const LONGEST_SPLIT_PAUSE_MS = 500;
 /** Grants that took most of their lease to get are given back; after so many the nodes are too slow. */
 const SLOW_TRIES = 3;
+const CLEANUP_PATIENCE_MS = 1_000;
+/** How often a waiter polls if it receives no wake-ups. */
+const POLL_MS = 500;
 
 /** A lock manager is one client, whose text need not be made anew for each request. */
 let latest: { readonly client: Client; readonly text: string } | undefined;
@@ -67,8 +70,9 @@ export class Acquisition {
   #contended = false;
   #splitTries = 0;
   #slowTries = 0;
-  /** When a majority last answered while this request was waiting (monotonic). */
-  #answeredAtMs: number | undefined;
+  #silentSinceMs: number | undefined;
+  /** Resolves when a majority has dropped the votes of the ballots that got no response. */
+  #cleanup: Promise<unknown> | undefined;
 
   constructor(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal | undefined) {
     this.#parts = parts;
@@ -84,7 +88,11 @@ export class Acquisition {
       const outcome = await this.#attempt(false);
       if (outcome instanceof RedlockGrant) return outcome;
       if (outcome.state === "silent") {
-        await this.#afterSilence(outcome, false);
+        await this.#afterSilence(outcome);
+      } else if (this.#cleanup !== undefined) {
+        // The request may have collided with its own earlier votes.
+        await this.#orAborted(Promise.race([this.#cleanup, sleep(this.#parts.group.clock, CLEANUP_PATIENCE_MS)]));
+        this.#cleanup = undefined;
       } else {
         if (outcome.held || ++this.#splitTries >= SPLIT_TRIES) return null;
         await this.#pause(this.#splitPauseMs());
@@ -95,24 +103,29 @@ export class Acquisition {
   /** Competes for the lock as the first request of `queue`, until granted. `first`: no request was ahead in this process. */
   async wait(queue: LocalQueue, request: LocalRequest, first: boolean): Promise<RedlockGrant> {
     const { obstacle } = this.#spec;
-    if (obstacle !== undefined) obstacle.reason = first ? NOT_ANSWERED : undefined;
+    if (obstacle !== undefined && first) obstacle.reason = NOT_ANSWERED;
     if (!first) {
       this.#contended = true;
       await this.#turn(queue, request);
-      await this.#listen(queue);
+      if (queue.outageSinceMs === undefined) await this.#listen(queue, request);
+      else this.#silentTries = SILENT_TRIES;
     }
     for (;;) {
       const outcome = await this.#attempt(true);
-      if (outcome instanceof RedlockGrant) return outcome;
-      if (outcome.state === "silent") {
-        await this.#afterSilence(outcome, true);
+      if (!(outcome instanceof RedlockGrant) && outcome.state === "silent") {
+        await this.#afterSilence(outcome, queue);
         continue;
       }
-      this.#answeredAtMs = this.#now();
+      queue.isConfirmed = true;
+      queue.outageSinceMs = undefined;
+      queue.setOutage(undefined);
+      if (outcome instanceof RedlockGrant) return outcome;
+      this.#silentTries = 0;
+      this.#silentBackoff = undefined;
       this.#withoutVotesSinceMs = undefined;
       if (outcome.held) {
         this.#splitBackoff = undefined;
-        await this.#listen(queue);
+        await this.#listen(queue, request);
       } else {
         await this.#pause(this.#splitPauseMs());
       }
@@ -126,12 +139,12 @@ export class Acquisition {
   }
 
   /** Waits until the lock may be free: for a wake-up, until the leases in the way end, or for a keep-alive period. */
-  async #listen(queue: LocalQueue): Promise<void> {
+  async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
     const { wakeups, pace, group } = this.#parts;
     await this.#orAborted(wakeups.open());
     const freeInMs = await this.#orAborted(queue.listen());
     if (freeInMs > 0) {
-      const periodMs = pendingTtlMs(this.#spec.ttlMs, this.#spec.graceMs) / 3;
+      const periodMs = Math.min(pendingTtlMs / 3, wakeups.isListening ? Infinity : POLL_MS);
       const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
       await this.#orAborted(queue.nextWakeup(Math.min(freeInMs + 1, keepAliveMs)));
     }
@@ -179,7 +192,8 @@ export class Acquisition {
       proposals.heard(name, result.highest);
       this.#contended ||= result.state === "busy";
       // One that tries again wakes nobody: it would only call up the others that it is competing with.
-      void release(!retries);
+      const released = release(!retries);
+      if (!retries && result.state === "silent") this.#cleanup = Promise.all([this.#cleanup, released]);
       this.#note(result);
       return result;
     }
@@ -197,7 +211,9 @@ export class Acquisition {
     }
     await grant.release();
     if (++this.#slowTries >= SLOW_TRIES) {
-      throw new EngineUnavailableError(`a majority of the nodes answers too slowly for a ttlMs of ${ttlMs}`);
+      throw new EngineUnavailableError(
+        `a majority of the nodes responds too slowly for a ttlMs of ${ttlMs}. Increase ttlMs.`,
+      );
     }
     return { state: "busy", freeInMs: 0, held: false, highest: result.token };
   }
@@ -213,7 +229,7 @@ export class Acquisition {
   }
 
   /** Waits for a better moment, or throws when there is no point in another try. */
-  async #afterSilence({ why, outdated }: Failure & { state: "silent" }, waits: boolean): Promise<void> {
+  async #afterSilence({ why, outdated }: Failure & { state: "silent" }, queue?: LocalQueue): Promise<void> {
     const { group } = this.#parts;
     group.checkServers();
     if (outdated) {
@@ -225,15 +241,20 @@ export class Acquisition {
     }
     const { message, passes } = group.outage(why);
     if (passes) {
-      if (!waits) throw new EngineUnavailableError(message);
+      if (queue === undefined) throw new EngineUnavailableError(message);
+      queue.outageSinceMs = undefined;
       await this.#orAborted(group.change(1_000));
       return;
     }
-    const patienceMs = pendingTtlMs(this.#spec.ttlMs, this.#spec.graceMs);
-    const answers = this.#answeredAtMs !== undefined && this.#now() - this.#answeredAtMs < patienceMs;
-    if (!answers && ++this.#silentTries >= SILENT_TRIES) throw new EngineUnavailableError(message);
+    const sinceMs = queue === undefined ? (this.#silentSinceMs ??= this.#now()) : (queue.outageSinceMs ??= this.#now());
+    if (++this.#silentTries >= SILENT_TRIES && !group.mayRecover(sinceMs)) {
+      if (!queue?.isConfirmed || this.#now() - sinceMs >= (this.#spec.outageMs ?? 0))
+        throw new EngineUnavailableError(message);
+      queue.setOutage(message);
+    }
     this.#silentBackoff ??= new Backoff(group.clock, FIRST_SILENT_PAUSE_MS, 1_000);
-    await this.#pause(this.#silentBackoff.next());
+    const delayMs = this.#silentBackoff.next();
+    await (group.hasQuorum() ? this.#pause(delayMs) : this.#orAborted(group.change(delayMs)));
   }
 
   #splitPauseMs(): number {
@@ -243,7 +264,7 @@ export class Acquisition {
   }
 
   #pause(ms: number): Promise<void> {
-    return sleep(this.#parts.group.clock, ms, this.#signal);
+    return this.#orAborted(sleep(this.#parts.group.clock, ms));
   }
 
   /** Passes `work` on, or rejects with the signal's reason as soon as it aborts. */

@@ -3,7 +3,7 @@
  *
  * A server that was restarted may have forgotten votes and counters, and a server that takes the position of another one never
  * had them. Either gets its vote only after every lease that the lost votes may have been part of has ended, with counters that
- * are as high as those of a majority of the others. See docs/decisions/0006 (restarts) and 0020 (members).
+ * are as high as those of a majority of the others. See docs/design/redlock.md.
  */
 import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "./members.ts";
 import { disagreement } from "./membership-check.ts";
@@ -87,8 +87,8 @@ function start(
   const missing = newest?.members.filter((_, position) => !positions.includes(position));
   const away = (missing ?? views.filter(({ connected }) => !connected)).map(({ address }) => address);
   if (away.length > 0) {
-    const why = `fewer than ${settings.quorum} of ${settings.nodes} nodes have a vote, and ${away.join(", ")} cannot be reached`;
-    return { kind: "stuck", why: `${why}: only all of them together can start again` };
+    const why = `fewer than ${settings.quorum} of ${settings.nodes} nodes may vote, and ${away.join(", ")} cannot be reached`;
+    return { kind: "stuck", why: `${why}. All nodes must be reachable to start the deployment` };
   }
   const servers = views.map(({ address, record }) => ({ address, id: record.id }));
   const members = newest === undefined ? firstList(servers) : withServers(newest, views, positions);
@@ -98,13 +98,13 @@ function start(
       return member?.address !== address && member?.id !== record.id && member?.id !== record.formerId;
     });
     if (replaced.length >= settings.quorum && !bootstrap) {
-      const why = `${replaced.length} of ${settings.nodes} nodes are to be replaced at once, and the others are no majority`;
+      const why = `${replaced.length} of ${settings.nodes} nodes would be replaced at once, and the remaining nodes are not a majority`;
       return { kind: "stuck", why: `${why}. If the former nodes are stopped, connect once with bootstrap: true` };
     }
     if (voters.length > 0) return { kind: "write-list", nodes: voters, members: textOf(members) };
   }
   const isNew = views.every(({ record }) => !record.locksMayExist);
-  const atOnce = isNew && (bootstrap || settings.durableNodes);
+  const atOnce = (isNew && (bootstrap || settings.durableNodes)) || views.every(({ record }) => record.isIntact);
   return { kind: "start", members: textOf(members), waitMs: atOnce ? 0 : quarantineMs(settings) };
 }
 

@@ -1,8 +1,11 @@
 /** Sees to it that all servers may vote: takes the steps of admission-rule.ts, which may mean to wait, and tells what stands in the way. */
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
+import { warn } from "../../runtime/warning.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { nextStep, type Step } from "./admission-rule.ts";
+import { copyMarkers } from "./marker-copy.ts";
+import { migrate, needsMigration } from "./migration.ts";
 import { listOf, textOf, voteKey } from "./members.ts";
 import type { RedlockNode } from "./node.ts";
 import { isVoter, newestList } from "./node-view.ts";
@@ -32,6 +35,7 @@ export interface AdmissionParts {
   readonly settings: Settings;
   readonly clock: Clock;
   readonly alarms: Alarms;
+  readonly isActive: () => boolean;
   /** Servers got or lost their votes. */
   readonly votesChanged: () => void;
 }
@@ -76,7 +80,7 @@ export class Admission {
   check(): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#assignVotes();
-    if (!this.#parts.settings.restartGuard) return Promise.resolve();
+    if (!this.#parts.settings.restartGuard && !this.#parts.nodes.some(needsMigration)) return Promise.resolve();
     this.#again = this.#pass !== undefined;
     this.#pass ??= this.#passes().finally(() => (this.#pass = undefined));
     return this.#pass;
@@ -109,16 +113,21 @@ export class Admission {
     } catch {
       // A server went away meanwhile.
     }
-    this.#checkAt(this.#now() + RETRY_MS);
+    if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
   }
 
   async #look(): Promise<Step> {
-    const { nodes, settings } = this.#parts;
+    const { nodes, settings, clock } = this.#parts;
     if (nodes.every((node) => !node.connected || node.hasVote)) return { kind: "none" };
     for (let looks = 0; looks === 0 || nodes.some((node) => node.isOutdated); looks++) {
       if (looks === MOST_LOOKS) throw new Error("the nodes do not stop changing");
       await this.#refresh();
     }
+    while (nodes.some(needsMigration)) {
+      await Promise.all(nodes.filter(needsMigration).map((node) => migrate(node, settings, clock)));
+      await this.#refresh();
+    }
+    if (!settings.restartGuard) return { kind: "none" };
     const situation = { settings, bootstrap: settings.bootstrap && this.#connecting, sawVotes: this.#sawVotes };
     return nextStep(
       nodes.map(({ view }) => view),
@@ -151,7 +160,9 @@ export class Admission {
       const { view } = node;
       const may = !node.isOutdated && members !== "" && isVoter(view, newest) && view.record.members === members;
       const key = may ? voteKey(view.run, settings.maxTtlMs, members) : undefined;
-      changed = node.setVoteKey(settings.restartGuard ? key : view.connected ? "" : undefined) || changed;
+      changed =
+        node.setVoteKey(settings.restartGuard ? key : view.connected && !needsMigration(node) ? "" : undefined) ||
+        changed;
       if (node.hasVote) votes++;
     }
     if (votes >= settings.quorum) this.#sawVotes = true;
@@ -213,10 +224,11 @@ export class Admission {
       const { id } = node.view.record;
       const leftMs = await this.#leftMs(id, sources, quorum);
       if (leftMs > 0) {
-        this.#warn(id, `${node.address} was restarted, or is new; it may vote in ${seconds(leftMs)}`);
+        this.#warn(id, `${node.address} is new or has restarted; it may vote in ${seconds(leftMs)}`);
         this.#checkAt(this.#now() + leftMs);
         continue;
       }
+      await copyMarkers(sources, [node]);
       // Only now: what was granted with the lost votes stands on the others by now.
       const floor = await this.#highestCounter(sources, quorum);
       await this.#admit(node, sources[0]?.view.record.members ?? "", floor);
@@ -231,12 +243,13 @@ export class Admission {
     const ids = nodes.map(({ view }) => view.record.id).sort();
     const leftMs = waitMs === 0 ? 0 : await this.#leftMs(ids.join("-"), nodes, nodes.length);
     if (leftMs > 0) {
-      const why = `these ${nodes.length} nodes are new, or most of them were restarted: they may vote in ${seconds(leftMs)}`;
-      const advice = ". For a new deployment, connecting once with bootstrap: true spares the wait";
+      const why = `these ${nodes.length} nodes are new, or most of them have restarted; they may vote in ${seconds(leftMs)}`;
+      const advice = ". For a new deployment, connect once with bootstrap: true to skip the wait";
       this.#warn(ids.join(), why + (this.#sawVotes ? "" : advice));
       this.#checkAt(this.#now() + leftMs);
       return false;
     }
+    if (waitMs > 0) await copyMarkers(nodes, nodes);
     const floor = await this.#highestCounter(nodes, nodes.length);
     await Promise.all(nodes.map((node) => this.#admit(node, members, floor)));
     return true;
@@ -301,7 +314,7 @@ export class Admission {
   #warn(subject: string, text: string): void {
     if (this.#warned.has(subject) || this.#warned.size >= 1_000) return;
     this.#warned.add(subject);
-    process.emitWarning(`redlock: ${text}`, { code: "HOLDFAST_REDLOCK_RESTART" });
+    warn("HOLDFAST_REDLOCK_RESTART", `redlock: ${text}`);
   }
 
   #now(): number {

@@ -5,7 +5,7 @@
  * Source: Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) for the leases on a majority;
  * the token is agreed on as a ballot number is in Paxos. See docs/engines/redlock.md.
  */
-import type { Alarm } from "../../runtime/alarms.ts";
+import type { AwaitedReply } from "../../runtime/timeouts.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -54,7 +54,7 @@ export class Ballot {
   readonly #done: (result: BallotResult) => void;
   readonly #from: Instant;
   readonly #voters = new Set<number>();
-  #alarm: Alarm | undefined;
+  #timeout: AwaitedReply | undefined;
   #isOpen = true;
   #highest = 0;
   #holder = "";
@@ -106,17 +106,16 @@ export class Ballot {
 
   /** Nodes that have not answered by then do not count in this ballot. */
   #wait(): void {
-    const { clock, settings, alarms } = this.#group;
-    this.#alarm?.cancel();
-    this.#alarm = alarms.set(clock.monotonicMs() + settings.nodeTimeoutMs, () => {
-      // After a blocked event loop the answers may be here, unread: one more turn.
-      clock.after(0, () => this.#late());
-    });
+    const { settings, timeouts } = this.#group;
+    if (this.#timeout !== undefined) timeouts.remove(this.#timeout);
+    this.#timeout = timeouts.add(settings.nodeTimeoutMs, () => this.#late());
   }
 
   #late(): void {
     if (!this.#isOpen) return;
     const { nodes, settings, clock } = this.#group;
+    // Without a majority, giving up before the connections time out would gain nothing.
+    if (this.#busy.size + this.#votes.votes < settings.quorum) return this.#wait();
     const tookMs = clock.monotonicMs() - this.#from.monoMs;
     for (const node of nodes) {
       if (this.#busy.has(node.index) || this.#silent.has(node.index)) continue;
@@ -125,7 +124,7 @@ export class Ballot {
       // A voter that was asked to raise its counter has not said that it did.
       if (this.#voters.has(node.index)) this.#votes.refused(node.index);
       else {
-        this.#silent.set(node.index, `no answer within ${settings.nodeTimeoutMs} ms`);
+        this.#silent.set(node.index, `no response within ${settings.nodeTimeoutMs} ms`);
         this.#votes.withheld(node.index);
       }
     }
@@ -137,14 +136,14 @@ export class Ballot {
     const vote = Number(answer);
     if (vote > 0) {
       this.#highest = Math.max(this.#highest, vote);
-      if (!this.#group.isInStep(node)) return this.#withhold(node, "its clock is out of step");
+      if (!this.#group.isInStep(node)) return this.#withhold(node, "its clock is out of sync");
       this.#voters.add(node.index);
       this.#votes.voted(node.index, vote);
       return this.#decide();
     }
     const [verdict, counter, leftMs, channel = "", ...holder] = answer.split("|");
     if (verdict === "no-vote") return this.#withoutVote(node);
-    if (verdict !== "busy") return this.#withhold(node, "the counter of this lock has reached its end");
+    if (verdict !== "busy") return this.#withhold(node, "the token counter of this lock is exhausted");
     this.#highest = Math.max(this.#highest, Number(counter));
     this.#busy.set(node.index, { leftMs: Number(leftMs), channel });
     this.#holder = holder.join("|");
@@ -154,7 +153,7 @@ export class Ballot {
 
   #withoutVote(node: RedlockNode): void {
     this.#outdated = true;
-    this.#withhold(node, "it has no vote");
+    this.#withhold(node, "it is not allowed to vote yet");
   }
 
   #withhold(node: RedlockNode, why: string): void {
@@ -170,12 +169,20 @@ export class Ballot {
     const { state, token } = this.#votes;
     if (state === "open") return;
     this.#isOpen = false;
-    this.#alarm?.cancel();
+    if (this.#timeout !== undefined) this.#group.timeouts.remove(this.#timeout);
     if (state === "won" && token !== undefined) {
-      this.#done({ state: "won", token, from: this.#from, voters: this.#voters });
+      this.#done(this.#clockFailure() ?? { state: "won", token, from: this.#from, voters: this.#voters });
     } else {
       this.#done(this.#lost());
     }
+  }
+
+  /** After an idle period, a wrong clock shows only when a later response can be compared with it. */
+  #clockFailure(): BallotResult | undefined {
+    const suspect = this.#group.nodes.find((node) => this.#voters.has(node.index) && !this.#group.isInStep(node));
+    if (suspect === undefined) return undefined;
+    const why = `${suspect.address}: its clock is out of sync`;
+    return { state: "silent", why, highest: this.#highest, outdated: false };
   }
 
   #raise(): void {

@@ -24,10 +24,14 @@ interface NodeClock {
   newer: Offset;
   latest: Offset;
   outOfStepAtMs: number;
+  /** An even number of clocks is split in half, so it is not known yet which half is wrong. */
+  isDisputed: boolean;
 }
 
 /** Times of a node older than this say nothing about its clock now. */
 const FRESH_MS = 5_000;
+/** The next reading of the clocks may settle a dispute. */
+const DISPUTE_MS = 1_000;
 
 export interface ClockGuardOptions {
   readonly maxSkewMs: number;
@@ -46,8 +50,15 @@ export class ClockGuard {
   sample(node: number, sentMs: number, receivedMs: number, nodeMs: number): void {
     const offset = { low: nodeMs - receivedMs, high: nodeMs - sentMs, atMs: receivedMs };
     const clock = this.#clocks.get(node);
-    if (clock === undefined) {
-      this.#clocks.set(node, { older: offset, newer: offset, latest: offset, outOfStepAtMs: -Infinity });
+    // Ordinary drift during a long idle period would look like a jump.
+    if (clock === undefined || sentMs - clock.latest.atMs > Math.max(FRESH_MS, this.#options.quarantineMs)) {
+      this.#clocks.set(node, {
+        older: offset,
+        newer: offset,
+        latest: offset,
+        outOfStepAtMs: -Infinity,
+        isDisputed: false,
+      });
     } else {
       this.#compare(clock, offset);
     }
@@ -57,14 +68,14 @@ export class ClockGuard {
   /** Whether the vote of `node` counts. Unknown clocks do not. */
   inStep(node: number, nowMs: number): boolean {
     const clock = this.#clocks.get(node);
-    return clock !== undefined && nowMs - clock.outOfStepAtMs >= this.#options.quarantineMs;
+    return clock !== undefined && !clock.isDisputed && nowMs - clock.outOfStepAtMs >= this.#options.quarantineMs;
   }
 
   /** In how many ms its vote counts again, if nothing else happens; 0 when it counts. */
   quarantineLeftMs(node: number, nowMs: number): number {
     const clock = this.#clocks.get(node);
     if (clock === undefined) return 0;
-    return Math.max(0, clock.outOfStepAtMs + this.#options.quarantineMs - nowMs);
+    return Math.max(clock.isDisputed ? DISPUTE_MS : 0, clock.outOfStepAtMs + this.#options.quarantineMs - nowMs);
   }
 
   /** By how much the clock of `node` is off from the median of all, in ms; positive: ahead. */
@@ -94,8 +105,10 @@ export class ClockGuard {
     const { maxSkewMs } = this.#options;
     let highestLow = -Infinity;
     let lowestHigh = Infinity;
-    for (const { latest } of this.#clocks.values()) {
+    for (const clock of this.#clocks.values()) {
+      const { latest } = clock;
       if (nowMs - latest.atMs > FRESH_MS) continue;
+      clock.isDisputed = false;
       highestLow = Math.max(highestLow, latest.low);
       lowestHigh = Math.min(lowestHigh, latest.high);
     }
@@ -104,7 +117,9 @@ export class ClockGuard {
     const fresh = [...this.#clocks.values()].filter(({ latest }) => nowMs - latest.atMs <= FRESH_MS);
     const medians = medianOffsets(fresh.map(({ latest }) => latest));
     for (const clock of fresh) {
-      if (medians.some((median) => distance(clock.latest, median) > maxSkewMs)) clock.outOfStepAtMs = nowMs;
+      const distant = medians.filter((median) => distance(clock.latest, median) > maxSkewMs).length;
+      if (distant === medians.length) clock.outOfStepAtMs = nowMs;
+      else clock.isDisputed = distant > 0;
     }
   }
 

@@ -7,20 +7,22 @@ import {
   measure,
   type RoundTrips,
 } from "../../core/diagnostics/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
-import { parseAddress } from "../../clients/redis/connection.ts";
+import { readPersistence } from "../../clients/redis/persistence.ts";
 import { missingRights } from "../../clients/redis/rights.ts";
 import { nextStep } from "./admission-rule.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";
 import { isVoter, newestList } from "./node-view.ts";
 import { RedlockNode, type Server } from "./node.ts";
-import { CHANNEL_PREFIX, LOCK_PREFIX } from "./scripts.ts";
+import { CHANNEL_PREFIX, FORMAT, LOCK_PREFIX } from "./scripts.ts";
 import { quarantineMs, type Settings } from "./settings.ts";
 import { WakeupListener } from "./wakeup-listener.ts";
+
+const PERMISSIONS = "grant the permissions listed in docs/engines/redlock.md";
 
 export function diagnose(
   servers: () => Promise<readonly Server[]>,
@@ -34,7 +36,7 @@ async function* look(open: () => Promise<readonly Server[]>, settings: Settings,
   const servers = await open();
   const guard = new ClockGuard({ maxSkewMs: settings.maxClockSkewMs, quarantineMs: quarantineMs(settings) });
   const inFlight = new Timeouts(clock);
-  const parts = { settings, clock, guard, inFlight, changed: () => {} };
+  const parts = { settings, clock, guard, inFlight, isActive: () => false, changed: () => {} };
   const all = servers.map((server, index) => new RedlockNode(index, server, parts));
   try {
     await Promise.allSettled(all.map((node) => node.open()));
@@ -43,11 +45,12 @@ async function* look(open: () => Promise<readonly Server[]>, settings: Settings,
     const hosts = judgeHosts(all);
     yield hosts;
     if (nodes.length < settings.quorum || hosts.verdict === "broken") return;
+    yield judgeFormat(nodes);
     yield judgeVotes(all, settings);
     yield judgeGuards(settings);
     yield await judgePersistence(nodes, settings);
     yield await judgeRights(nodes);
-    yield await judgeMessages(nodes, clock);
+    yield await judgeMessages(nodes, settings, clock);
     const times = await measure(clock, () => Promise.all(nodes.map((node) => node.readClock())));
     yield judgeTimes(times, settings);
     yield judgeClocks(nodes, guard, settings);
@@ -61,22 +64,31 @@ async function* look(open: () => Promise<readonly Server[]>, settings: Settings,
 function judgeConnections(all: readonly RedlockNode[], { quorum }: Settings): Finding {
   const wrong = all.find(({ problem }) => problem !== undefined);
   if (wrong?.problem !== undefined)
-    return broken("connection", wrong.problem.message, "no client connects before that");
+    return broken("connection", wrong.problem.message, "clients cannot connect until this is fixed");
   const away = all.filter((node) => !node.connected).map((node) => `${node.address}: ${node.lastError}`);
-  if (away.length === 0) return good("connection", `all ${all.length} nodes answer`);
-  const found = `${all.length - away.length} of ${all.length} nodes answer (${away.join("; ")})`;
-  if (all.length - away.length < quorum) return broken("connection", found, `${quorum} are needed: start the others`);
-  return unsafe("connection", found, "start what is away: the next loss may stop the locks");
+  if (away.length === 0) return good("connection", `all ${all.length} nodes are reachable`);
+  const found = `${all.length - away.length} of ${all.length} nodes are reachable (${away.join("; ")})`;
+  if (all.length - away.length < quorum)
+    return broken("connection", found, `${quorum} are required; restart the unreachable nodes`);
+  return unsafe("connection", found, "restart the unreachable nodes; another failure may cause an outage");
 }
 
 function judgeHosts(all: readonly RedlockNode[]): Finding {
   const same = duplicateServer(all.map(({ view }) => view));
-  if (same !== undefined) return broken("hosts", same, "name independent servers");
-  const byHost = Map.groupBy(all, ({ address }) => parseAddress(address).host);
+  if (same !== undefined) return broken("hosts", same, "list independent servers");
+  const byHost = Map.groupBy(all, ({ address }) =>
+    address.startsWith("/") ? "localhost" : address.replace(/:\d+$/, ""),
+  );
   const together = [...byHost.values()].find((nodes) => nodes.length > 1);
-  if (together === undefined) return good("hosts", "each node has a host of its own");
+  if (together === undefined) return good("hosts", "each node is on a separate host");
   const addresses = together.map(({ address }) => address).join(" and ");
-  return unsafe("hosts", `${addresses} are on one host, and fail together`, "give each node a machine of its own");
+  return unsafe("hosts", `${addresses} are on one host and would fail together`, "run each node on a separate machine");
+}
+
+function judgeFormat(nodes: readonly RedlockNode[]): Finding {
+  if (nodes.every(({ view }) => view.record.format === FORMAT)) return good("format", `format version ${FORMAT}`);
+  const found = `format version 1; the next client migrates it to version ${FORMAT}`;
+  return good("format", found, "stop the clients of the release that wrote it first");
 }
 
 function judgeVotes(all: readonly RedlockNode[], settings: Settings): Finding {
@@ -95,47 +107,57 @@ function judgeVotes(all: readonly RedlockNode[], settings: Settings): Finding {
       return unsafe(
         "votes",
         `${found}, and bootstrap is still set`,
-        "remove bootstrap: after a restart it lets two hold a lock",
+        "remove bootstrap: after a restart of all nodes it can admit a second holder",
       );
     if (voters === views.filter(({ connected }) => connected).length) return good("votes", found);
     return unsafe(
       "votes",
-      `${found}; the others were restarted, or are new`,
+      `${found}; the others are new or have restarted`,
       `they may vote ${waitSeconds} s after a client connects`,
     );
+  }
+  if (
+    views.every(
+      ({ connected, run, record }) => connected && record.run === run && (record.format === 1 || record.isIntact),
+    )
+  ) {
+    return good("votes", "all nodes will vote after the migration");
   }
   const step = nextStep(views, { settings, bootstrap, sawVotes: false });
   if (step.kind === "stuck") return broken("votes", step.why, "");
   if (views.every(({ record }) => !record.locksMayExist) && (bootstrap || durableNodes)) {
-    return good("votes", `${found}: they are new`, "the first connection gives them their votes");
+    return good("votes", `${found}: they are new`, "the first connection initializes them");
   }
   return broken(
     "votes",
-    `${found}: they are new, or were restarted, and get their votes ${waitSeconds} s after the first connection`,
-    "if nobody holds a lock of this deployment, connect once with bootstrap=true",
+    `${found}: they are new or have restarted, and may vote ${waitSeconds} s after the first connection`,
+    "if no lock is held, connect once with bootstrap=true",
   );
 }
 
 function judgeGuards({ restartGuard, clockGuard }: Settings): Finding {
-  if (restartGuard && clockGuard) return good("guards", "restarts and jumps of clocks are guarded against");
-  return unsafe("guards", "restartGuard or clockGuard is off", "leave both on: without them two may hold a lock");
+  if (restartGuard && clockGuard) return good("guards", "restartGuard and clockGuard are on");
+  return unsafe("guards", "restartGuard or clockGuard is off", "enable both; mutual exclusion depends on them");
 }
 
 async function judgePersistence(nodes: readonly RedlockNode[], { durableNodes }: Settings): Promise<Finding> {
-  if (!durableNodes) return good("persistence", "not needed: a node that was restarted waits before it votes");
+  if (!durableNodes) return good("persistence", "not required: a restarted node waits before it votes");
   const forgetful: string[] = [];
+  const unverified: string[] = [];
   for (const node of nodes) {
     const info = parseInfo(String(await node.command(["info", "persistence"])));
-    const flushes = await node.command(["config", "get", "appendfsync"]).catch(() => ["", "always"]);
-    if (info.get("aof_enabled") !== "1" || Object.values(flushes ?? {}).at(-1) !== "always")
-      forgetful.push(node.address);
+    const { level, found } = await readPersistence(info, (command) => node.command(command));
+    if (level === "unknown") unverified.push(`${node.address}: ${found}`);
+    else if (level !== "durable") forgetful.push(node.address);
   }
-  if (forgetful.length === 0)
-    return good("persistence", "durableNodes is set, and the nodes keep what they acknowledge");
+  if (forgetful.length === 0) {
+    if (unverified.length === 0) return good("persistence", "durableNodes is set, and the nodes persist every write");
+    return unknown("persistence", unverified.join("; "), "confirm that appendfsync is always, or remove durableNodes");
+  }
   return unsafe(
     "persistence",
-    `durableNodes is set, but ${forgetful.join(", ")} may forget votes in a restart`,
-    "set appendonly yes and appendfsync always there, or remove durableNodes",
+    `durableNodes is set, but ${forgetful.join(", ")} may lose votes in a restart`,
+    "set appendonly yes and appendfsync always on those nodes, or remove durableNodes",
   );
 }
 
@@ -153,29 +175,42 @@ async function judgeRights(nodes: readonly RedlockNode[]): Promise<Finding> {
         ["hset", key, "", ""],
         ["hgetall", key],
         ["hdel", key, ""],
-        ["publish", CHANNEL_PREFIX, ""],
+        ["evalsha", "", "0"],
+        ["hget", key, ""],
+        ["hlen", key],
+        ["hexists", key, ""],
+        ["hkeys", key],
         ["scan", "0"],
       ],
     );
-    if ((missing ?? "") === "") continue;
+    if (missing === undefined)
+      return unknown("rights", `${node.address} cannot report permissions before Redis 7`, PERMISSIONS);
+    if (missing === "") continue;
     const found = `on ${node.address} this user may not run ${missing}`;
-    return broken("rights", found, "docs/engines/redlock.md names what is needed");
+    return broken("rights", found, PERMISSIONS);
   }
-  return good("rights", "this user may run all commands that locks need");
+  return good("rights", "this user may run all required commands");
 }
 
 /** A message to ourselves on each node. */
-async function judgeMessages(nodes: readonly RedlockNode[], clock: Clock): Promise<Finding> {
+async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, clock: Clock): Promise<Finding> {
   const channel = newRequestId(clock).slice(0, 12);
   const told = new Set<number>();
   const arrival = Promise.withResolvers<void>();
   const released = (_: string, node: number): void => {
     if (told.add(node).size === nodes.length) arrival.resolve();
   };
-  const listener = new WakeupListener(channel, nodes, clock, { released, evicted: () => {}, missed: () => {} });
+  const listener = new WakeupListener(channel, nodes, clock, settings.connectTimeoutMs, {
+    isNeeded: () => false,
+    released,
+    evicted: () => {},
+    missed: () => {},
+  });
   try {
-    await listener.open();
-    await Promise.all(nodes.map((node) => node.command(["publish", CHANNEL_PREFIX + channel, "released|0|doctor"])));
+    await listener.subscribe();
+    const publish = (node: RedlockNode, prefix: string): Promise<unknown> =>
+      node.command(["publish", prefix + CHANNEL_PREFIX + channel, "released|0|doctor"]);
+    await Promise.allSettled(nodes.map((node) => publish(node, "").catch(() => publish(node, node.source.keyPrefix))));
     const late = clock.after(2_000, arrival.resolve);
     await arrival.promise;
     late.cancel();
@@ -187,14 +222,14 @@ async function judgeMessages(nodes: readonly RedlockNode[], clock: Clock): Promi
 
 function judgeTimes(times: RoundTrips, { nodeTimeoutMs }: Settings): Finding {
   if (times.usualMs < nodeTimeoutMs / 2) return judgeRoundTrips(times);
-  const found = `the slowest node answers after ${times.usualMs.toFixed(1)} ms, and nodeTimeoutMs is ${nodeTimeoutMs}`;
-  return unsafe("round trip", found, `set nodeTimeoutMs to ${Math.ceil(times.usualMs * 4)}, or votes are missed`);
+  const found = `the slowest node responds in ${times.usualMs.toFixed(1)} ms, and nodeTimeoutMs is ${nodeTimeoutMs}`;
+  return unsafe("round trip", found, `set nodeTimeoutMs to ${Math.ceil(times.usualMs * 4)} to avoid missed votes`);
 }
 
 function judgeClocks(nodes: readonly RedlockNode[], guard: ClockGuard, { maxClockSkewMs }: Settings): Finding {
   const skews = nodes.map(({ address, index }) => ({ address, ms: Math.round(Math.abs(guard.skewMs(index))) }));
   const worst = skews.reduce((left, right) => (right.ms > left.ms ? right : left), { address: "", ms: 0 });
   if (worst.ms <= maxClockSkewMs) return good("clock", `the nodes' clocks are within ${worst.ms} ms of each other`);
-  const found = `the clock of ${worst.address} is ${worst.ms} ms off the others, so its vote does not count`;
-  return unsafe("clock", found, "let NTP keep the nodes' clocks");
+  const found = `the clock of ${worst.address} is ${worst.ms} ms off the median, so its vote does not count`;
+  return unsafe("clock", found, "synchronize the nodes' clocks with NTP");
 }

@@ -8,14 +8,15 @@ import { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { ClosedError } from "../../runtime/errors.ts";
-import { pendingTtlMs } from "../../core/contract/lease.ts";
+import type { Markers } from "../../core/contract/markers.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { Acquisition, type AcquisitionParts } from "./acquisition.ts";
 import { BallotPace } from "./ballot-pace.ts";
 import type { RedlockGrant } from "./grant.ts";
 import { takeOver } from "./take-over.ts";
-import { evict, inspect, names } from "./inspection.ts";
+import { evict, inspectMany, names } from "./inspection.ts";
 import { LocalQueue, type LocalRequest } from "./local-queue.ts";
+import { RedlockMarkers } from "./markers.ts";
 import { NodeGroup } from "./node-group.ts";
 import type { Server } from "./node.ts";
 import { Proposals } from "./proposals.ts";
@@ -42,10 +43,14 @@ export const REDLOCK_TRAITS: Traits = {
 
 /** How long `close` waits for what is being released; afterwards leases end the rest. */
 const CLOSE_PATIENCE_MS = 2_000;
+/** How long a crashed waiter remains listed. */
+const MAX_ANNOUNCEMENT_MS = 10_000;
 
 export class RedlockEngine implements Engine {
   readonly traits: Traits = REDLOCK_TRAITS;
   readonly clock: Clock;
+  readonly maxTtlMs: number;
+  readonly markers: Markers = new RedlockMarkers(() => this.#open().group);
   readonly #settings: Settings;
   readonly #servers: () => Promise<readonly Server[]>;
   readonly #alarms: Alarms;
@@ -61,17 +66,23 @@ export class RedlockEngine implements Engine {
   readonly #waiting = new Set<Promise<unknown>>();
   #opened:
     { readonly group: NodeGroup; readonly wakeups: WakeupListener; readonly parts: AcquisitionParts } | undefined;
-  #removeListeners: readonly (() => void)[] = [];
+  #removeListeners: (() => void)[] = [];
   #closed: Promise<void> | undefined;
 
-  /** `servers` is called once, by `open`. */
+  /** `servers` is called by each `open`. */
   constructor(settings: Settings, clock: Clock, servers: () => Promise<readonly Server[]>) {
     this.#settings = settings;
     this.clock = clock;
+    this.maxTtlMs = settings.maxTtlMs;
     this.#servers = servers;
     this.#alarms = new Alarms(clock);
     this.#releases = new ReleaseRetries(clock, this.#alarms);
     this.#channel = newRequestId(clock).slice(0, 12);
+  }
+
+  /** See `NodeGroup.isStarting`. */
+  get isStarting(): boolean {
+    return this.#opened?.group.isStarting ?? false;
   }
 
   async diagnose(): Promise<readonly Finding[]> {
@@ -82,7 +93,8 @@ export class RedlockEngine implements Engine {
     const servers = await this.#servers();
     this.#removeListeners = servers.map(({ release }) => release);
     const group = new NodeGroup(servers, this.#settings, this.clock, this.#alarms);
-    const wakeups = new WakeupListener(this.#channel, group.nodes, this.clock, {
+    const wakeups = new WakeupListener(this.#channel, group.nodes, this.clock, this.#settings.connectTimeoutMs, {
+      isNeeded: () => group.isActive,
       released: (name, node, processes) => this.#localQueues.get(name)?.released(node, processes),
       evicted: (name) => this.#grants.get(name)?.forEach((grant) => void grant.renew().catch(() => {})),
       missed: () => this.#localQueues.forEach((queue) => queue.wake()),
@@ -91,9 +103,10 @@ export class RedlockEngine implements Engine {
     // No socket of ours keeps the process alive, and there is no lock manager yet that would.
     const alive = this.clock.stayAlive();
     try {
+      if (this.#closed !== undefined) throw new ClosedError();
       await group.connect();
     } catch (error) {
-      await this.close();
+      await this.#disconnect();
       throw error;
     } finally {
       alive.cancel();
@@ -110,21 +123,25 @@ export class RedlockEngine implements Engine {
     const ending = spec.isInner === true ? this.#closing.signal : this.#withdrawing.signal;
     ending.throwIfAborted();
     const stop = signal === undefined ? ending : AbortSignal.any([signal, ending]);
-    if (!spec.wait) return await new Acquisition(parts, spec, stop).once();
-    const waiting = this.#wait(parts, spec, stop, queue ?? this.#newLocalQueue(parts, spec));
+    parts.group.enter();
+    const waiting = spec.wait
+      ? this.#wait(parts, spec, stop, queue ?? this.#newLocalQueue(parts, spec))
+      : new Acquisition(parts, spec, stop).once();
     this.#waiting.add(waiting);
     try {
       return await waiting;
     } finally {
       this.#waiting.delete(waiting);
+      parts.group.leave();
     }
   }
 
   async #wait(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal, queue: LocalQueue): Promise<Grant> {
     const request: LocalRequest = {
       sinceMs: this.clock.wallMs(),
-      pendingTtlMs: pendingTtlMs(spec.ttlMs, spec.graceMs),
+      pendingTtlMs: Math.min(spec.ttlMs, MAX_ANNOUNCEMENT_MS),
       value: spec.value,
+      obstacle: spec.obstacle,
       onTurn: undefined,
     };
     const first = queue.requests.length === 0;
@@ -139,7 +156,8 @@ export class RedlockEngine implements Engine {
   async takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
     const { parts } = this.#open();
     checkTtl(spec.ttlMs, this.#settings);
-    const taking = takeOver(parts, spec, token);
+    parts.group.enter();
+    const taking = takeOver(parts, spec, token, this.#closing.signal);
     this.#waiting.add(taking);
     try {
       const grant = await taking;
@@ -148,11 +166,17 @@ export class RedlockEngine implements Engine {
       throw new ClosedError();
     } finally {
       this.#waiting.delete(taking);
+      parts.group.leave();
     }
   }
 
-  inspect(name: string): Promise<Queue> {
-    return inspect(this.#open().group, name);
+  async inspect(name: string): Promise<Queue> {
+    const [queue = []] = await this.inspectMany([name]);
+    return queue;
+  }
+
+  inspectMany(lockNames: readonly string[]): Promise<readonly Queue[]> {
+    return inspectMany(this.#open().group, lockNames);
   }
 
   names(prefix = ""): AsyncIterable<string> {
@@ -180,10 +204,16 @@ export class RedlockEngine implements Engine {
     this.#opened?.group.stopWatching();
     await this.#endOfWaiting();
     await this.#releases.finish(CLOSE_PATIENCE_MS);
+    await this.#disconnect();
+  }
+
+  async #disconnect(): Promise<void> {
+    const opened = this.#opened;
+    this.#opened = undefined;
     this.#alarms.clear();
-    this.#opened?.wakeups.close();
-    await this.#opened?.group.close();
-    for (const remove of this.#removeListeners) remove();
+    opened?.wakeups.close();
+    await opened?.group.close();
+    for (const remove of this.#removeListeners.splice(0)) remove();
   }
 
   /** Requests that were aborted just now end within the next turns, and only then begin to take their votes back. */
@@ -219,17 +249,18 @@ export class RedlockEngine implements Engine {
     };
   }
 
-  #newLocalQueue({ group }: AcquisitionParts, { name, client }: RequestSpec): LocalQueue {
+  #newLocalQueue({ group, pace }: AcquisitionParts, { name, client }: RequestSpec): LocalQueue {
     const forget = (queue: LocalQueue): void => {
       if (this.#localQueues.get(name) === queue) this.#localQueues.delete(name);
     };
-    const parts = { group, alarms: this.#alarms, releases: this.#releases, channel: this.#channel, forget };
+    const parts = { group, pace, alarms: this.#alarms, releases: this.#releases, channel: this.#channel, forget };
     const queue = new LocalQueue(parts, name, client);
     this.#localQueues.set(name, queue);
     return queue;
   }
 
   #addGrant(grant: RedlockGrant): void {
+    this.#opened?.group.enter();
     const grants = this.#grants.get(grant.name);
     if (grants === undefined) this.#grants.set(grant.name, new Set([grant]));
     else grants.add(grant);
@@ -237,7 +268,7 @@ export class RedlockEngine implements Engine {
 
   #forgetGrant(grant: RedlockGrant): void {
     const grants = this.#grants.get(grant.name);
-    grants?.delete(grant);
+    if (grants?.delete(grant)) this.#opened?.group.leave();
     if (grants?.size === 0) this.#grants.delete(grant.name);
   }
 }

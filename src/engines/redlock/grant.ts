@@ -5,7 +5,7 @@ import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { laterLease, remainingMs } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { handedOverId, type Passed, type Passing, passOn, TRIES } from "./hand-over.ts";
+import { handedOverId, passOn } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renewals.ts";
 import { releaseVotes } from "./release.ts";
@@ -67,17 +67,16 @@ export class RedlockGrant implements Grant {
     return this.#lease;
   }
 
-  async renew(ttlMs: number = this.#ttlMs): Promise<void> {
+  async renew(ttlMs?: number): Promise<void> {
     if (this.#loss !== undefined || this.#releasing !== undefined) {
       throw new LockLostError(this.name, this.#loss ?? "closed");
     }
-    if (ttlMs !== this.#ttlMs) {
+    if (ttlMs !== undefined) {
       checkTtl(ttlMs, this.#parts.group.settings);
-      this.#ttlMs = ttlMs;
-      // A renewal that is under way sets the former length.
-      await this.#renewing?.catch(() => {});
+      // A renewal in flight may set another length.
+      while (this.#renewing !== undefined) await this.#renewing.catch(() => {});
     }
-    this.#renewing ??= this.#renewOnce().finally(() => (this.#renewing = undefined));
+    this.#renewing ??= this.#renewOnce(ttlMs ?? this.#ttlMs).finally(() => (this.#renewing = undefined));
     await this.#renewing;
   }
 
@@ -100,25 +99,19 @@ export class RedlockGrant implements Grant {
     const { name, requestId: own, client } = this.#won;
     const requestId = handedOverId(this.token);
     const askedNodes = new AskedNodes();
-    const passing = this.#passOn({ name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
+    const passing = passOn(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
     // Nodes that still have our own request are free of it then. Closing waits for both.
     const passed = passing.then(() => this.#takeVotesBack());
     this.#releasing = releases.release(() => passed, group.clock.monotonicMs() + leaseMs);
-    const state = await passing;
+    const { state } = await passing;
     if (state === "passed") return;
     const untilMs = group.clock.monotonicMs() + leaseMs;
     void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, wake: true, inParts: false });
+    if (state === "evicted") throw new LockLostError(name, "evicted");
     if (state === "refused") throw new LockLostError(name, "expired");
     throw new EngineUnavailableError(
-      `lock ${JSON.stringify(name)} could not be handed over: too few nodes have answered`,
+      `lock ${JSON.stringify(name)} could not be handed over: a majority of the nodes did not confirm`,
     );
-  }
-
-  async #passOn(passing: Passing): Promise<Passed["state"]> {
-    for (let tries = 1; ; tries++) {
-      const { state } = await passOn(this.#parts.group, passing);
-      if (state !== "silent" || tries === TRIES) return state;
-    }
   }
 
   /** There is no minimum hold to spare. */
@@ -131,11 +124,10 @@ export class RedlockGrant implements Grant {
     if (this.#loss !== undefined) listener(this.#loss);
   }
 
-  async #renewOnce(): Promise<void> {
+  async #renewOnce(ttlMs: number): Promise<void> {
     const { name, requestId, client, askedNodes } = this.#won;
     const { clock, settings } = this.#parts.group;
     if (this.#running()) this.#voters = new Set(this.#won.voters);
-    const ttlMs = this.#ttlMs;
     const leaseMs = nodeLeaseMs(ttlMs, settings);
     this.#takenUntilMs = Math.max(this.#takenUntilMs, clock.monotonicMs() + leaseMs);
     const result = await this.#parts.renewals.renew({
@@ -166,6 +158,7 @@ export class RedlockGrant implements Grant {
     const confirming = this.#running() ? held : held.filter(neverLost);
     for (const [node, answer] of answers.entries()) if (answer !== "held") this.#unsure.add(node);
     if (confirming.length >= settings.quorum) {
+      this.#ttlMs = ttlMs;
       // The holder may have asked for a shorter lease, and is to renew it as often.
       this.#lease = ttlMs < this.#lease.ttlMs ? { from, ttlMs } : laterLease(this.#lease, { from, ttlMs });
       return;
@@ -174,7 +167,7 @@ export class RedlockGrant implements Grant {
       this.#lose("expired");
       return;
     }
-    const counts = `${held.length} of ${settings.nodes} nodes confirmed the renewal, ${settings.quorum} are needed`;
+    const counts = `${held.length} of ${settings.nodes} nodes confirmed the renewal; ${settings.quorum} are required`;
     throw new EngineUnavailableError(`lock ${JSON.stringify(this.name)}: ${counts}`);
   }
 

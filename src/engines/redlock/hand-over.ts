@@ -3,6 +3,7 @@
  * belongs to nobody and is named after the token, and from there to the request of whoever takes it over. A majority has to have
  * changed each time: so only one can take it over, and nobody else can have had the lock in between.
  */
+import { Backoff } from "../../runtime/backoff.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -23,59 +24,67 @@ export interface Passing {
 }
 
 export interface Passed {
-  /** "refused": the first request does not have the lock any more. "silent": too few nodes have answered in time. */
-  readonly state: "passed" | "refused" | "silent";
+  /**
+   * "refused", "evicted": the first request no longer has the lock. "split": a majority responded, but no request has a majority.
+   * "silent": too few nodes responded in time.
+   */
+  readonly state: "passed" | "refused" | "evicted" | "split" | "silent";
   /** The instant before anything was sent. */
   readonly from: Instant;
   /** The nodes on which the lock has passed on, by index; late ones are still added. */
   readonly nodes: ReadonlySet<number>;
 }
 
-/** So often a passing is tried: it may be repeated with the same effect. */
-export const TRIES = 3;
+const MIN_ROUNDS = 3;
 
 /** The request that has the lock while it is on its way. */
 export function handedOverId(token: bigint): string {
   return `handed-over.${token}`;
 }
 
-/** Asks all nodes; the first ones decide. Never rejects. One round trip. */
-export function passOn(group: NodeGroup, passing: Passing): Promise<Passed> {
-  const { alarms, clock, settings } = group;
-  const from = instant(clock);
+/** One round trip, repeated while too few nodes respond. Never rejects. */
+export async function passOn(group: NodeGroup, passing: Passing): Promise<Passed> {
+  const startMs = group.clock.monotonicMs();
+  const backoff = new Backoff(group.clock, 20, 500);
+  for (let rounds = 1; ; rounds++) {
+    const passed = await round(group, passing);
+    if (passed.state !== "silent" || (rounds >= MIN_ROUNDS && !group.mayRecover(startMs))) return passed;
+    await group.change(backoff.next());
+  }
+}
+
+/** Needs no timer: the connection to a silent node times out. */
+function round(group: NodeGroup, passing: Passing): Promise<Passed> {
+  const { nodes: total, quorum } = group.settings;
+  const from = instant(group.clock);
   const nodes = new Set<number>();
-  let [refused, unanswered] = [0, group.nodes.length];
+  const verdicts: string[] = [];
+  const count = (verdict: string): number => verdicts.filter((each) => each === verdict).length;
   return new Promise((resolve) => {
-    const end = (state: Passed["state"]): void => {
-      alarm.cancel();
-      resolve({ state, from, nodes });
-    };
-    const waitMs = Math.max(settings.nodeTimeoutMs, passing.leaseMs / 6);
-    const alarm = alarms.set(from.monoMs + waitMs, () => end("silent"));
+    const end = (state: Passed["state"]): void => resolve({ state, from, nodes });
     for (const node of group.nodes) {
-      void ask(group, node, passing).then((answer) => {
-        unanswered--;
-        if (answer === "passed" && group.isInStep(node)) nodes.add(node.index);
-        if (answer === "refused") refused++;
-        if (nodes.size >= settings.quorum) end("passed");
-        else if (refused > settings.nodes - settings.quorum) end("refused");
-        else if (unanswered === 0) end("silent");
+      void ask(group, node, passing).then((verdict) => {
+        verdicts.push(verdict);
+        if (verdict === "passed") nodes.add(node.index);
+        if (verdict === "evicted") end("evicted");
+        else if (nodes.size >= quorum) end("passed");
+        else if (count("free") > total - quorum) end("refused");
+        else if (verdict.startsWith("taken") && count(verdict) >= quorum) end("refused");
+        else if (verdicts.length < total) return;
+        else end(total - count("silent") >= quorum ? "split" : "silent");
       });
     }
   });
 }
 
-async function ask(group: NodeGroup, node: RedlockNode, passing: Passing): Promise<unknown> {
+async function ask(group: NodeGroup, node: RedlockNode, passing: Passing): Promise<string> {
   const { name, from, to, token, leaseMs, client, askedNodes } = passing;
-  const { voteKey } = node;
-  if (voteKey === undefined) return "no-vote";
-  const keys = [lockKey(name), NODE_KEY];
+  if (!node.hasVote) return "silent";
   const args = [String(group.settings.rememberMs), from, to, String(token).padStart(16, "0"), String(leaseMs), client];
   askedNodes.asked(node);
   try {
-    const [verdict] = await node.eval(PASS_ON, keys, [voteKey, ...args]);
-    if (verdict === "no-vote") node.refusedVote(voteKey);
-    return verdict;
+    const [verdict] = await node.evalAsVoter(PASS_ON, [lockKey(name), NODE_KEY], args);
+    return verdict === "passed" && !group.isInStep(node) ? "silent" : String(verdict);
   } catch {
     return "silent";
   } finally {

@@ -1,108 +1,100 @@
-/** The redlock engine: locks that a quorum of independent Redis servers agree on. */
+/** The Redlock engine: locks granted by a majority of independent Redis servers. */
 import { systemClock, type Clock } from "../../runtime/clock.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { checkKnown } from "../../config/known-options.ts";
-import { RedisConfigError } from "../../clients/redis/errors.ts";
+import { factoryOption, readOptions } from "../../config/option-table.ts";
+import { urlText } from "../../config/url.ts";
 import { openSource, type AnyRedisClient } from "../../clients/redis/open.ts";
-import { parseRedisUrl } from "../../clients/redis/url.ts";
+import { checkRedisParameters, parseRedisUrl, type RedisUrl } from "../../clients/redis/url.ts";
 import { RedlockEngine } from "./engine.ts";
 import type { Server } from "./node.ts";
-import { settingsOf, type RedlockSettings } from "./settings.ts";
+import { SETTINGS, settingsOf, type RedlockSettings } from "./settings.ts";
 
 export interface RedlockOptions extends RedlockSettings {
-  /** Clients of `ioredis` (5, 6) or `redis` (5, 6), one for each server; used as patterns for connections of our own. */
+  /** One `ioredis` or `redis` client per server. The engine opens its own connections with their settings. */
   clients?: readonly AnyRedisClient[] | undefined;
-  /** URLs of the servers, `redis://…` or `rediss://…`, instead of clients. */
-  urls?: readonly string[] | undefined;
-  /** Default: this machine's clocks. */
+  /** One Redis URL per server, instead of `clients`. Any of them may carry the engine's options as parameters. */
+  urls?: readonly (string | URL)[] | undefined;
+  /** Default: the system clock. */
   clock?: Clock | undefined;
 }
 
-const OPTIONS: readonly (keyof RedlockOptions)[] = [
-  "clients",
-  "urls",
-  "maxTtlMs",
-  "nodeTimeoutMs",
-  "maxClockSkewMs",
-  "rememberMs",
-  "durableNodes",
-  "bootstrap",
-  "replaces",
-  "restartGuard",
-  "clockGuard",
-  "clock",
-];
-/** How long connecting to a server may take. */
-const CONNECT_TIMEOUT_MS = 5_000;
+const OPTIONS = {
+  ...SETTINGS,
+  clients: factoryOption<readonly AnyRedisClient[]>(),
+  urls: factoryOption<readonly (string | URL)[]>(),
+  clock: factoryOption<Clock>(),
+};
 
 /**
- * Locks on 3 to 15 independent Redis servers (an odd number is best), exclusive ones only.
- * Errors: `ConfigError`. Cost: one round trip to lock, to the quorum's slowest server, and one to unlock.
+ * Creates an engine for exclusive locks on 3 to 15 independent Redis servers. Acquiring a free lock and releasing it take one
+ * round trip each. Throws `ConfigError` for an invalid option or URL.
  */
 export function redlock(options: RedlockOptions): Engine {
-  checkKnown(options, OPTIONS);
-  const { clients, urls, clock = systemClock } = options;
-  if ((clients === undefined) === (urls === undefined)) throw new ConfigError("redlock takes either clients or urls");
-  const targets = clients ?? urls ?? [];
-  const settings = settingsOf(targets.length, options);
-  return new RedlockEngine(settings, clock, () =>
-    Promise.all(targets.map((target, index) => serverOf(target, index, clock))),
-  );
+  const parsed = Array.isArray(options?.urls) ? options.urls.map(parseNodeUrl) : undefined;
+  const parameters = mergeParameters(parsed ?? []);
+  const { clients, urls, clock = systemClock, ...given } = readOptions(OPTIONS, options, parameters);
+  checkRedisParameters(parameters, OPTIONS);
+  if ((clients === undefined) === (urls === undefined) || !Array.isArray(clients ?? urls)) {
+    throw new ConfigError("redlock() requires either an array of clients or an array of urls, but not both");
+  }
+  const targets = [...(clients ?? parsed ?? [])];
+  const settings = settingsOf(targets.length, given);
+  return new RedlockEngine(settings, clock, () => openServers(targets, clock, settings.connectTimeoutMs));
 }
 
-async function serverOf(target: string | AnyRedisClient, index: number, clock: Clock): Promise<Server> {
+/** Creates the engine for `redlock:redis://a,redis://b,redis://c?maxTtlMs=30000`. Throws `ConfigError`. */
+export function fromUrl(url: string | URL): Engine {
+  const list = urlText(url).slice("redlock:".length);
+  // A URL object encodes whitespace that follows a question mark.
+  const urls = list.split(/,(?:\s|%20)*(?=(?:redis|valkey)s?(?:\+\w+)?:\/\/|unix:\/\/)/i);
+  return redlock({ urls });
+}
+
+function parseNodeUrl(url: string | URL, index: number): RedisUrl {
   try {
-    const opened = await openSource(target, { clock, connectTimeoutMs: CONNECT_TIMEOUT_MS });
-    return { address: addressOf(target), ...opened };
+    const parsed = parseRedisUrl(url);
+    if (parsed.topology === "single") return parsed;
+    throw new ConfigError("Redlock nodes must be single, independent servers, not Sentinel groups or Clusters");
   } catch (error) {
-    if (error instanceof RedisConfigError)
-      throw new ConfigError(`node ${index + 1}: ${error.message}`, { cause: error });
-    throw error;
+    throw forNode(error, index);
   }
 }
 
-/** `host:port`, as far as the options of a client tell. */
-function addressOf(target: string | AnyRedisClient): string {
-  if (typeof target === "string") {
-    const [{ host, port }] = parseRedisUrl(target).hosts;
-    return `${host}:${port}`;
+/** If two URLs set the same option, the last one applies. */
+function mergeParameters(urls: readonly RedisUrl[]): Map<string, string> {
+  return new Map(urls.flatMap(({ rest }) => [...rest]));
+}
+
+async function openServers(
+  targets: readonly (RedisUrl | AnyRedisClient)[],
+  clock: Clock,
+  connectTimeoutMs: number,
+): Promise<Server[]> {
+  const servers: Server[] = [];
+  try {
+    for (const target of targets) {
+      servers.push({ ...(await openSource(target, { clock, connectTimeoutMs })), address: addressOf(target) });
+      if (servers.at(-1)?.source.cluster) throw new ConfigError("a Redlock node must not be a Redis Cluster");
+    }
+    return servers;
+  } catch (error) {
+    for (const { release } of servers) release();
+    await Promise.all(servers.map(({ source }) => source.close()));
+    throw forNode(error, servers.filter(({ source }) => !source.cluster).length);
   }
+}
+
+function forNode(error: unknown, index: number): unknown {
+  return error instanceof ConfigError
+    ? new ConfigError(`node ${index + 1}: ${error.message}`, { cause: error })
+    : error;
+}
+
+/** `host:port`, as far as a client's options reveal it. */
+function addressOf(target: RedisUrl | AnyRedisClient): string {
+  if ("topology" in target) return target.path ?? `${target.hosts[0].host}:${target.hosts[0].port}`;
   const { options } = target as { options?: { readonly socket?: object } };
   const { host, port } = { host: "127.0.0.1", port: 6379, ...options, ...options?.socket };
   return `${host}:${port}`;
-}
-
-const NUMBERS = ["maxTtlMs", "nodeTimeoutMs", "maxClockSkewMs", "rememberMs"] as const;
-const FLAGS = ["durableNodes", "bootstrap", "restartGuard", "clockGuard"] as const;
-
-/** `redlock:redis://a,redis://b,redis://c`, with options as parameters of any of them: `…?maxTtlMs=30000`. */
-export function fromUrl(url: string): Engine {
-  const list = url.slice("redlock:".length).split(/,(?=rediss?[:+])/i);
-  const urls: string[] = [];
-  const parameters = new Map<string, string>();
-  try {
-    for (const each of list) {
-      const parsed = parseRedisUrl(each);
-      if (parsed.topology !== "single") throw new ConfigError("the nodes of redlock are single, independent servers");
-      for (const [name, value] of parsed.rest) parameters.set(name, value);
-      urls.push(each);
-    }
-  } catch (error) {
-    if (error instanceof RedisConfigError) throw new ConfigError(`redlock: ${error.message}`, { cause: error });
-    throw error;
-  }
-  return redlock({ urls, ...optionsOf(parameters) });
-}
-
-function optionsOf(parameters: ReadonlyMap<string, string>): RedlockSettings {
-  const options: Record<string, number | boolean | string[]> = {};
-  for (const [name, value] of parameters) {
-    if (name === "replaces") options[name] = value.split(",");
-    else if ((NUMBERS as readonly string[]).includes(name)) options[name] = Number(value);
-    else if ((FLAGS as readonly string[]).includes(name) && /^(true|false)$/.test(value))
-      options[name] = value === "true";
-    else throw new ConfigError(`redlock does not know the parameter ${name}, or not with this value`);
-  }
-  return options;
 }

@@ -1,23 +1,14 @@
 /** What the nodes know, put together: who holds, who waits, which names there are; and eviction by hand. */
 import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
-import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Announcement } from "./local-queue.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import {
-  CHANNEL_PREFIX,
-  EVICT,
-  globOf,
-  INSPECT,
-  LOCK_PREFIX,
-  lockKey,
-  NODE_KEY,
-  WAIT_PREFIX,
-  waitKey,
-} from "./scripts.ts";
+import { askQuorum } from "./quorum.ts";
+import { CHANNEL_PREFIX, EVICT, globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
 import { holderLeftMs } from "./settings.ts";
 
-const SCAN_COUNT = 500;
+/** A page blocks the node for some milliseconds, well below the default `nodeTimeoutMs`. */
+const SCAN_COUNT = 10_000;
 
 interface LockView {
   readonly requestId: string;
@@ -34,9 +25,20 @@ interface NodeReport {
   readonly waiting: ReadonlyMap<string, Announcement>;
 }
 
-/** The queue of `name`: the holder, if a majority of the nodes agree on one, then those who wait, oldest first. */
-export async function inspect(group: NodeGroup, name: string): Promise<Queue> {
-  const reports = await askAll(group, (node) => node.eval(INSPECT, [lockKey(name), waitKey(name)], []).then(reportOf));
+/** The queues of `lockNames`, in one round trip. */
+export async function inspectMany(group: NodeGroup, lockNames: readonly string[]): Promise<Queue[]> {
+  const keys = lockNames.flatMap((name) => [lockKey(name), waitKey(name)]);
+  const replies = await askQuorum(group, (node) => node.eval(INSPECT, keys, []));
+  return lockNames.map((_, index) =>
+    queueOf(
+      group,
+      replies.map((reply) => reportOf(reply, index)),
+    ),
+  );
+}
+
+/** The holder, if a majority of the nodes agree on one, then the waiters, oldest first. */
+function queueOf(group: NodeGroup, reports: readonly NodeReport[]): Queue {
   const waiting = new Map<string, Announcement>();
   for (const report of reports) for (const [channel, view] of report.waiting) waiting.set(channel, view);
   const pending = [...waiting.values()].flatMap(({ clientId, host, pid, waiting: requests }) =>
@@ -80,15 +82,16 @@ function holderOf({ settings }: NodeGroup, reports: readonly NodeReport[]): Queu
   ];
 }
 
-function reportOf(reply: readonly unknown[]): NodeReport {
+function reportOf(reply: readonly unknown[], position: number): NodeReport {
+  const state = reply[3 + position] as readonly unknown[];
   const nowMs = Number(reply[1]) * 1_000 + Number(reply[2]) / 1_000;
   const waiting = new Map<string, Announcement>();
-  for (let index = 4; index + 1 < reply.length; index += 2) {
-    const [, expiry, json] = /^(\d+)\|(.*)$/s.exec(String(reply[index + 1])) ?? [];
+  for (let index = 1; index + 1 < state.length; index += 2) {
+    const [, expiry, json] = /^(\d+)\|(.*)$/s.exec(String(state[index + 1])) ?? [];
     if (json === undefined || Number(expiry) <= nowMs) continue;
-    waiting.set(String(reply[index]), JSON.parse(json) as Announcement);
+    waiting.set(String(state[index]), JSON.parse(json) as Announcement);
   }
-  return { lock: lockOf(String(reply[3]), nowMs), waiting };
+  return { lock: lockOf(String(state[0]), nowMs), waiting };
 }
 
 /** Undefined when nobody's lease is running. */
@@ -109,55 +112,39 @@ function lockOf(record: string, nowMs: number): LockView | undefined {
   };
 }
 
-/** The names that have a holder or somebody waiting, on any node. */
+/** The names that have a holder or a waiter. The nodes are scanned concurrently, and a majority must finish. */
 export async function* names(group: NodeGroup, prefix: string): AsyncIterable<string> {
   const seen = new Set<string>();
-  for (const node of group.nodes.filter((each) => each.connected)) {
-    for (const kind of [LOCK_PREFIX, WAIT_PREFIX]) {
-      for await (const found of scan(node, kind, prefix)) {
-        if (seen.has(found)) continue;
-        const report = reportOf(await node.eval(INSPECT, [lockKey(found), waitKey(found)], []));
-        if (report.lock === undefined && report.waiting.size === 0) continue;
-        seen.add(found);
-        yield found;
-      }
+  const cursors = new Map<RedlockNode, { readonly run: string; readonly cursor: string }>();
+  const found: string[] = [];
+  /** Resolves to true when the node is finished. */
+  const nextPage = async (node: RedlockNode): Promise<boolean> => {
+    const { run } = node.view;
+    const previous = cursors.get(node);
+    if (previous?.cursor === "0") return true;
+    const pattern = `${globOf(node.source.keyPrefix + PREFIX)}????:${globOf(prefix)}*`;
+    const args = [previous?.run === run ? previous.cursor : "0", pattern, String(SCAN_COUNT)];
+    const [cursor = "0", , , ...page] = (await node.eval(LIST_NAMES, [NODE_KEY], args)).map(String);
+    cursors.set(node, { run, cursor });
+    for (const name of page) {
+      if (!seen.has(name)) found.push(name);
+      seen.add(name);
     }
+    return cursor === "0";
+  };
+  for (let isFinished = false; !isFinished;) {
+    isFinished = (await askQuorum(group, nextPage)).every(Boolean);
+    yield* found.splice(0);
   }
 }
 
-async function* scan(node: RedlockNode, kind: string, prefix: string): AsyncIterable<string> {
-  const { keyPrefix } = node.source;
-  const pattern = `${globOf(keyPrefix + kind + prefix)}*`;
-  let cursor = "0";
-  do {
-    const reply = await node.command(["scan", cursor, "match", pattern, "count", String(SCAN_COUNT)]);
-    const [next, keys] = reply as [unknown, readonly unknown[]];
-    for (const key of keys) yield String(key).slice(keyPrefix.length + kind.length);
-    cursor = String(next);
-  } while (cursor !== "0");
-}
-
-/** Ends the holder of `name` with `token`. False when no node has it. */
+/** Evicts the holder of `name` with `token`. False if no node has it. */
 export async function evict(group: NodeGroup, name: string, token: bigint): Promise<boolean> {
-  const { nodes, settings } = group;
-  const args = [String(token), String(settings.rememberMs), CHANNEL_PREFIX, name];
-  const found = await askAll(group, (node) =>
-    node.eval(EVICT, [lockKey(name), waitKey(name), NODE_KEY], args).then(([ended]) => Number(ended) === 1),
-  );
-  // The nodes that could not be asked may be a majority that still has the lock.
-  if (nodes.length - found.length >= settings.quorum) throw new EngineUnavailableError("too few nodes answered");
-  return found.includes(true);
-}
-
-/** Asks every node that is connected. Rejects when fewer than a quorum answer. */
-async function askAll<T>({ nodes, settings }: NodeGroup, ask: (node: RedlockNode) => Promise<T>): Promise<T[]> {
-  const settled = await Promise.allSettled(nodes.map(ask));
-  const answers = settled.filter((each) => each.status === "fulfilled").map(({ value }) => value);
-  if (answers.length < settings.quorum) {
-    const reasons = settled.flatMap((each, index) =>
-      each.status === "rejected" ? [`${nodes[index]?.address}: ${(each.reason as Error).message}`] : [],
-    );
-    throw new EngineUnavailableError(`${answers.length} of ${nodes.length} nodes answered (${reasons.join("; ")})`);
-  }
-  return answers;
+  const args = [String(token), String(group.settings.rememberMs), CHANNEL_PREFIX, name];
+  let wasHeld = false;
+  await askQuorum(group, async (node) => {
+    const [evicted] = await node.eval(EVICT, [lockKey(name), waitKey(name), NODE_KEY], args);
+    wasHeld ||= Number(evicted) === 1;
+  });
+  return wasHeld;
 }

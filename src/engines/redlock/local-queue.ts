@@ -4,12 +4,14 @@
  */
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
-import type { Client } from "../../core/contract/engine.ts";
+import type { Client, Obstacle } from "../../core/contract/engine.ts";
+import type { BallotPace } from "./ballot-pace.ts";
 import type { NodeGroup } from "./node-group.ts";
 import { ANNOUNCE, lockKey, waitKey } from "./scripts.ts";
 
 export interface LocalQueueParts {
   readonly group: NodeGroup;
+  readonly pace: BallotPace;
   readonly alarms: Alarms;
   readonly releases: ReleaseRetries;
   /** Where this process is told of releases. */
@@ -29,6 +31,7 @@ export interface LocalRequest {
   readonly pendingTtlMs: number;
   /** Published with the request. */
   readonly value: string | undefined;
+  readonly obstacle: Obstacle | undefined;
   /** Called when the request becomes the first. */
   onTurn: (() => void) | undefined;
 }
@@ -51,6 +54,12 @@ export class LocalQueue {
   #wake: (() => void) | undefined;
   #alarm: Alarm | undefined;
   #isAnnounced = false;
+  #nextAnnouncement: Promise<number> | undefined;
+  /** A majority has reported the lock as taken, so the requests here outlast an outage. */
+  isConfirmed = false;
+  /** The outage that the first request has met. It applies to those behind it as well. */
+  outageSinceMs: number | undefined;
+  #outage: string | undefined;
 
   constructor(parts: LocalQueueParts, name: string, client: Client) {
     this.#parts = parts;
@@ -69,7 +78,21 @@ export class LocalQueue {
 
   join(request: LocalRequest): void {
     this.#requests.push(request);
-    if (this.#isAnnounced) void this.#announce();
+    if (this.#outage !== undefined) this.#tellOutage(request);
+    if (this.#isAnnounced && this.#requests.length <= MOST_SHOWN) void this.#announce();
+  }
+
+  /** While there is a `reason`, a request that times out reports an outage instead of a busy lock. */
+  setOutage(reason: string | undefined): void {
+    if (reason === this.#outage) return;
+    this.#outage = reason;
+    for (const request of this.#requests) this.#tellOutage(request);
+  }
+
+  #tellOutage({ obstacle }: LocalRequest): void {
+    if (obstacle === undefined) return;
+    obstacle.isOutage = this.#outage !== undefined;
+    obstacle.reason = this.#outage;
   }
 
   leave(request: LocalRequest): void {
@@ -80,7 +103,7 @@ export class LocalQueue {
       this.wake();
       this.#requests[0]?.onTurn?.();
     }
-    if (this.#isAnnounced) this.#withdraw(request);
+    if (this.#isAnnounced && index < MOST_SHOWN) this.#withdraw(request);
     if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
@@ -96,18 +119,29 @@ export class LocalQueue {
   /** Tells the nodes that `request` waits no more. Closing waits for their answers. */
   #withdraw({ pendingTtlMs }: LocalRequest): void {
     const { releases, group } = this.#parts;
-    const told = this.#announce(group.nodes.length);
+    const told = this.#announce();
     void releases.release(() => told.then(() => {}), group.clock.monotonicMs() + pendingTtlMs);
   }
 
-  /** Resolves when so many nodes have said that they are free of others, or when all have answered. */
-  async #announce(enough = this.#parts.group.settings.quorum): Promise<number> {
+  /** Changes made before the announcement is sent share it. It is paced like a ballot, so that renewals do not queue behind a burst. */
+  #announce(): Promise<number> {
+    const { pace } = this.#parts;
+    this.#nextAnnouncement ??= Promise.resolve(pace.begin()).then(() => {
+      this.#nextAnnouncement = undefined;
+      return this.#send().finally(() => pace.end());
+    });
+    return this.#nextAnnouncement;
+  }
+
+  /** Resolves when all nodes have responded or, if a request is waiting, as soon as a majority is free. */
+  async #send(): Promise<number> {
     const { group, channel } = this.#parts;
     const { quorum } = group.settings;
-    const lastingMs = Math.ceil(Math.max(0, ...this.#requests.map(({ pendingTtlMs }) => pendingTtlMs)));
+    const shown = this.#requests.slice(0, MOST_SHOWN);
+    const lastingMs = Math.ceil(Math.max(0, ...shown.map(({ pendingTtlMs }) => pendingTtlMs)));
     this.#isAnnounced = lastingMs > 0;
     const { clientId, host, pid } = this.#client;
-    const waiting = this.#requests.slice(0, MOST_SHOWN).map(({ sinceMs, value }) => ({ sinceMs, value }));
+    const waiting = shown.map(({ sinceMs, value }) => ({ sinceMs, value }));
     const who = JSON.stringify({ clientId, host, pid, waiting } satisfies Announcement);
     const args = [channel, String(lastingMs), who, String(MOST_PROCESSES)];
     const keys = [lockKey(this.name), waitKey(this.name)];
@@ -118,7 +152,7 @@ export class LocalQueue {
       const settle = (): void => {
         takenFor.sort((left, right) => left - right);
         const freeInMs = takenFor[quorum - 1] ?? Infinity;
-        if (unanswered === 0 || (freeInMs === 0 && takenFor.length >= enough)) resolve(freeInMs);
+        if (unanswered === 0 || (freeInMs === 0 && shown.length > 0)) resolve(freeInMs);
       };
       for (const node of group.nodes) {
         if (!node.hasVote) continue;

@@ -1,7 +1,7 @@
 /**
  * Which servers are the nodes of a deployment. Each node keeps this list, and votes only for clients that know the list as it
  * stands on the node. A server that takes the position of another one is first written into the lists of a majority of the
- * others: from then on no majority with the former server can come about. See docs/decisions/0020-redlock-members.md.
+ * others: from then on no majority with the former server can come about. See docs/design/redlock.md.
  */
 import { createHash } from "node:crypto";
 

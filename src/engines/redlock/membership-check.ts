@@ -42,27 +42,27 @@ export function disagreement(views: readonly NodeView[], newest: MemberList, set
   });
   if (other !== undefined) {
     return (
-      `${other.address} belongs to another redlock deployment than the other nodes. Correct the list of nodes, or, ` +
+      `${other.address} belongs to a different Redlock deployment. Correct the node list or, ` +
       "if that deployment is no longer used, delete the key holdfast:redlock:node on the server"
     );
   }
   if (newest.members.length !== nodes) {
-    return `this deployment has ${newest.members.length} nodes (${addressesOf(newest)}), this client was told of ${nodes}`;
+    return `this deployment has ${newest.members.length} nodes (${addressesOf(newest)}), but this client is configured with ${nodes}`;
   }
   const voter = views.find((view) => isVoter(view, newest) && view.record.maxTtlMs !== maxTtlMs);
   if (voter === undefined) return undefined;
-  return `this deployment has a maxTtlMs of ${voter.record.maxTtlMs}, this client has ${maxTtlMs}: all clients must agree`;
+  return `this deployment has a maxTtlMs of ${voter.record.maxTtlMs}, but this client has ${maxTtlMs}. All clients must use the same value`;
 }
 
 function strangerProblem(address: string, newest: MemberList): MembershipProblem {
   const successor = newest.members.find(({ formerAddress }) => formerAddress === address);
   if (successor !== undefined) {
-    const message = `${address} was replaced by ${successor.address}: give this client the new list of nodes`;
-    return { tolerable: true, message: `${message}. Until then it works as if that node were dead` };
+    const message = `${address} was replaced by ${successor.address}. Update this client's node list`;
+    return { tolerable: true, message: `${message}. Until then, it treats that node as unavailable` };
   }
   const message =
     `${address} is not one of the nodes of this deployment, which are ${addressesOf(newest)}. All clients must use the same ` +
-    `nodes. If ${address} is to replace one of them, name the one that leaves in the option \`replaces\``;
+    `nodes. If ${address} replaces one of them, name the old node in the option \`replaces\``;
   return { tolerable: false, message };
 }
 

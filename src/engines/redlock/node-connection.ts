@@ -1,16 +1,24 @@
 /** The connection to one node: sends commands, notices when the node is silent, and opens the connection anew when it breaks. */
 import type { Clock } from "../../runtime/clock.ts";
 import type { Command, Connection } from "../../clients/redis/connection.ts";
-import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../clients/redis/errors.ts";
+import {
+  isUnavailableCommand,
+  RedisOutcomeUnknownError,
+  RedisReplyError,
+  translate,
+} from "../../clients/redis/errors.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
 import { Link } from "../../clients/redis/link.ts";
-import type { Script } from "../../clients/redis/script.ts";
+import { evalAfterNoScript, type Script } from "../../clients/redis/script.ts";
 
 export interface NodeConnectionOptions {
   readonly clock: Clock;
   readonly inFlight: Timeouts;
   /** A connection without any reply for so long, while something was asked, is given up. */
   readonly patienceMs: number;
+  readonly connectTimeoutMs: number;
+  /** Whether to reconnect without being asked. */
+  readonly isNeeded: () => boolean;
   /** Never to appear in an error. */
   readonly secrets: readonly string[];
   readonly open: () => Connection;
@@ -24,13 +32,12 @@ export interface NodeConnectionOptions {
 interface Asked {
   readonly connection: Connection;
   readonly sentMs: number;
-  answered: boolean;
   waiting: ReturnType<Timeouts["add"]> | undefined;
 }
 
-/** For connecting, logging in and the first look. */
-const OPEN_TIMEOUT_MS = 5_000;
-const LOGIN_REFUSED = /^(WRONGPASS|NOAUTH|NOPERM|ERR (invalid password|Client sent AUTH|AUTH |invalid DB|DB index))/i;
+/** A failure older than this says nothing about the node now. */
+const RECENT_MS = 1_500;
+const REFUSED = /^(WRONGPASS|NOAUTH|FORMAT|ERR (invalid password|Client sent AUTH|AUTH |invalid DB|DB index))/i;
 
 export class NodeConnection {
   readonly #options: NodeConnectionOptions;
@@ -38,20 +45,35 @@ export class NodeConnection {
   #heardAtMs = -Infinity;
   /** When the latest of the answered commands was sent. */
   #answeredUpToMs = -Infinity;
+  /** Attempts to connect since the last success. */
+  #attempts = 0;
+  #attemptAtMs = -Infinity;
+  #denial: { readonly message: string; readonly atMs: number } | undefined;
 
   constructor(options: NodeConnectionOptions) {
     this.#options = options;
-    const { clock, open, patienceMs } = options;
+    const { clock, open, connectTimeoutMs, isNeeded, changed } = options;
     this.#link = new Link({
       clock,
-      openTimeoutMs: Math.max(patienceMs, OPEN_TIMEOUT_MS),
-      open,
+      openTimeoutMs: connectTimeoutMs,
+      open: () => {
+        this.#attempts = clock.monotonicMs() - this.#attemptAtMs < RECENT_MS ? this.#attempts + 1 : 1;
+        this.#attemptAtMs = clock.monotonicMs();
+        return open();
+      },
       prepare: (connection) => this.#prepare(connection),
+      isNeeded,
+      lost: changed,
     });
   }
 
   get isOpen(): boolean {
     return this.#link.current !== undefined;
+  }
+
+  /** A second attempt begins only when the first has failed. */
+  get isDown(): boolean {
+    return this.#attempts > 1;
   }
 
   /** When the node answered last, on our monotonic clock. */
@@ -67,9 +89,14 @@ export class NodeConnection {
 
   /** Why the server does not let us in, when it is there and says so; undefined otherwise. */
   get refusal(): string | undefined {
-    if (this.isOpen || this.#link.lastError === undefined) return undefined;
-    const error = translate(this.#link.lastError, this.#options.secrets);
-    return error instanceof RedisReplyError && LOGIN_REFUSED.test(error.message) ? error.message : undefined;
+    const { clock, secrets } = this.#options;
+    if (!this.isOpen) return this.#link.lastError && refusalOf(translate(this.#link.lastError, secrets));
+    return this.#denial && clock.monotonicMs() - this.#denial.atMs < RECENT_MS ? this.#denial.message : undefined;
+  }
+
+  /** Reconnects in the background if the connection was lost. */
+  wake(): void {
+    this.#link.wake();
   }
 
   /** One attempt to connect. */
@@ -80,7 +107,6 @@ export class NodeConnection {
   /** Gives the present connection up; another is opened. */
   reopen(why: string): void {
     this.#link.drop(this.#link.current, new RedisOutcomeUnknownError(why));
-    this.#options.changed();
   }
 
   close(): void {
@@ -93,11 +119,14 @@ export class NodeConnection {
    */
   send<T>(command: Command, read: (reply: unknown, sentMs: number) => T, script?: Script): Promise<T> {
     const connection = this.#link.current;
-    if (connection === undefined) return Promise.reject(new RedisOutcomeUnknownError(this.lastError));
+    if (connection === undefined) {
+      this.wake();
+      return Promise.reject(new RedisOutcomeUnknownError(this.lastError));
+    }
     const { clock, inFlight, patienceMs, secrets } = this.#options;
     const sentMs = clock.monotonicMs();
     const sent = connection.send(command);
-    const asked: Asked = { connection, sentMs, answered: false, waiting: undefined };
+    const asked: Asked = { connection, sentMs, waiting: undefined };
     asked.waiting = inFlight.add(patienceMs, () => this.#overdue(asked), sentMs);
     return sent.then(
       (reply) => {
@@ -106,24 +135,26 @@ export class NodeConnection {
       },
       (error: unknown) => {
         this.#answered(asked);
+        const inFull = script && evalAfterNoScript(error, script, command);
+        if (inFull !== undefined) return this.send(inFull, read);
         const translated = translate(error, secrets);
-        if (script === undefined || !isNoScript(translated)) throw translated;
-        return this.send(["eval", script.source, ...command.slice(2)], read);
+        const message = refusalOf(translated);
+        if (message !== undefined) this.#denial = { message, atMs: this.#heardAtMs };
+        throw translated;
       },
     );
   }
 
   async #prepare(connection: Connection): Promise<void> {
     const { prepare, changed } = this.#options;
-    connection.onEnd(() => queueMicrotask(changed));
     await prepare(connection);
+    this.#attempts = 0;
     this.#heardAtMs = this.#options.clock.monotonicMs();
     // Told once the link hands the connection out, which is a little later.
     this.#link.whenOpen(changed);
   }
 
   #answered(asked: Asked): void {
-    asked.answered = true;
     if (asked.waiting !== undefined) this.#options.inFlight.remove(asked.waiting);
     this.#heardAtMs = this.#options.clock.monotonicMs();
     this.#answeredUpToMs = Math.max(this.#answeredUpToMs, asked.sentMs);
@@ -134,21 +165,20 @@ export class NodeConnection {
    * in order. So the connection is given up only when nothing at all was heard, or when a later command was answered.
    */
   #overdue(asked: Asked): void {
-    const { clock, inFlight, patienceMs, changed } = this.#options;
-    // After a blocked event loop the reply may be here, unread: it gets one turn.
-    clock.after(0, () => {
-      if (asked.answered) return;
-      const quietMs = clock.monotonicMs() - Math.max(this.#heardAtMs, asked.sentMs);
-      if (quietMs < patienceMs && this.#answeredUpToMs <= asked.sentMs) {
-        asked.waiting = inFlight.add(Math.ceil(patienceMs - quietMs), () => this.#overdue(asked));
-        return;
-      }
-      this.#link.drop(asked.connection, new RedisOutcomeUnknownError(`no answer for ${patienceMs} ms`));
-      changed();
-    });
+    if (asked.connection !== this.#link.current) return;
+    const { clock, inFlight, patienceMs } = this.#options;
+    const quietMs = clock.monotonicMs() - Math.max(this.#heardAtMs, asked.sentMs);
+    if (quietMs < patienceMs && this.#answeredUpToMs <= asked.sentMs) {
+      asked.waiting = inFlight.add(Math.ceil(patienceMs - quietMs), () => this.#overdue(asked));
+    } else {
+      this.#link.drop(asked.connection, new RedisOutcomeUnknownError(`no response within ${patienceMs} ms`));
+    }
   }
 }
 
-function isNoScript(error: unknown): boolean {
-  return error instanceof RedisReplyError && error.code === "NOSCRIPT";
+function refusalOf(error: Error): string | undefined {
+  if (!(error instanceof RedisReplyError) || !(REFUSED.test(error.message) || isUnavailableCommand(error)))
+    return undefined;
+  // The arguments include request ids.
+  return error.message.replace(/, with args beginning with.*/s, "");
 }

@@ -3,13 +3,16 @@ import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
+import { warn } from "../../runtime/warning.ts";
 import { Admission } from "./admission.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";
 import { RedlockNode, type Server } from "./node.ts";
 import { quarantineMs, type Settings } from "./settings.ts";
 
-/** How often the clock of an idle server is read, and servers without a vote are looked after. */
+/** Allowance for replacing a stale connection. */
+const RECONNECT_MS = 2_000;
+/** While the engine is in use: how often clocks are read and nodes without a vote are checked. */
 const WATCH_MS = 1_000;
 /** Once a majority is connected, how long `connect` waits for the others. */
 const STRAGGLER_MS = 200;
@@ -26,11 +29,12 @@ export class NodeGroup {
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly #guard: ClockGuard;
-  readonly #inFlight: Timeouts;
+  readonly timeouts: Timeouts;
   readonly #admission: Admission;
   readonly #onChange = new Set<() => void>();
   readonly #warned = new Set<string>();
   #watch: Alarm | undefined;
+  #users = 0;
   #closed = false;
 
   constructor(servers: readonly Server[], settings: Settings, clock: Clock, alarms: Alarms) {
@@ -38,11 +42,19 @@ export class NodeGroup {
     this.clock = clock;
     this.alarms = alarms;
     this.#guard = new ClockGuard({ maxSkewMs: settings.maxClockSkewMs, quarantineMs: quarantineMs(settings) });
-    this.#inFlight = new Timeouts(clock);
-    const parts = { settings, clock, guard: this.#guard, inFlight: this.#inFlight, changed: () => this.#nodeChanged() };
+    this.timeouts = new Timeouts(clock);
+    const isActive = (): boolean => this.isActive;
+    const parts = {
+      settings,
+      clock,
+      isActive,
+      guard: this.#guard,
+      inFlight: this.timeouts,
+      changed: () => this.#nodeChanged(),
+    };
     this.nodes = servers.map((server, index) => new RedlockNode(index, server, parts));
     const votesChanged = (): void => this.#tellChange();
-    this.#admission = new Admission({ nodes: this.nodes, settings, clock, alarms, votesChanged });
+    this.#admission = new Admission({ nodes: this.nodes, settings, clock, alarms, votesChanged, isActive });
   }
 
   /**
@@ -50,11 +62,44 @@ export class NodeGroup {
    * deployment, or do not let a majority of the connections in, and with `EngineUnavailableError` when too few can be reached.
    */
   async connect(): Promise<void> {
-    await this.#connectNodes();
-    await this.#admission.connect();
-    this.checkServers();
-    this.#warnOfServers();
-    this.#watchClocks();
+    this.enter();
+    try {
+      await this.#connectNodes();
+      await this.#admission.connect();
+      this.checkServers();
+      this.#warnOfServers();
+    } finally {
+      this.leave();
+    }
+  }
+
+  /** False while no operation is in progress and no lock is held. The group then sends nothing and does not reconnect. */
+  get isActive(): boolean {
+    return this.#users > 0;
+  }
+
+  /** Begins an operation or a hold. `leave` must follow. */
+  enter(): void {
+    if (this.#users++ === 0) for (const node of this.nodes) node.wake();
+    if (this.#watch !== undefined) return;
+    this.#admitNodes();
+    this.#watch = this.alarms.set(this.clock.monotonicMs() + WATCH_MS, () => this.#watchNodes());
+  }
+
+  leave(): void {
+    this.#users--;
+  }
+
+  /** Whether a failure at `failedAtMs` may be due to stale connections that are still being replaced. */
+  mayRecover(failedAtMs: number): boolean {
+    if (this.#closed || this.clock.monotonicMs() - failedAtMs > RECONNECT_MS) return false;
+    return this.nodes.filter((node) => !node.isDown).length >= this.settings.quorum;
+  }
+
+  /** A majority is reachable, but it is new or has restarted and may not vote yet. */
+  get isStarting(): boolean {
+    if (this.hasQuorum() || this.nodes.filter((node) => node.connected).length < this.settings.quorum) return false;
+    return this.#admission.stuck !== undefined || this.#admission.readyAtMs !== undefined;
   }
 
   /** Whether the vote of `node` counts, by its clock. */
@@ -73,6 +118,7 @@ export class NodeGroup {
 
   /** Resolves when servers came, went, or got their votes, or after `ms`. */
   change(ms: number): Promise<void> {
+    if (this.#closed) return Promise.resolve();
     return new Promise((resolve) => {
       const changed = (): void => {
         alarm.cancel();
@@ -96,6 +142,13 @@ export class NodeGroup {
     if (problem !== undefined) throw problem;
     const duplicate = duplicateServer(this.nodes.map(({ view }) => view));
     if (duplicate !== undefined) throw new ConfigError(duplicate);
+    const refusals = this.nodes.flatMap(({ address, refusal }) =>
+      refusal === undefined ? [] : `${address}: ${refusal}`,
+    );
+    if (refusals.length <= this.settings.nodes - this.settings.quorum) return;
+    throw new ConfigError(
+      `too many nodes reject this client (${refusals.join("; ")}). Check the credentials and the requirements in docs/engines/redlock.md.`,
+    );
   }
 
   /** Why there is no majority of votes. `why`: what the servers said in the attempt that failed. */
@@ -109,18 +162,18 @@ export class NodeGroup {
       const obstacles = [stuck, this.#membershipProblem()?.message].filter((each) => each !== undefined);
       if (obstacles.length > 0) return { message: obstacles.join(". "), passes: false };
       const leftSeconds = Math.ceil(Math.max(0, readyAtMs - now) / 1_000);
-      const what = `${voting.length} of ${nodes} nodes may vote, ${quorum} are needed`;
-      const why = "the others have just started, and may have forgotten locks that are still held";
+      const what = `${voting.length} of ${nodes} nodes may vote and ${quorum} are required`;
+      const why = "the others have just started and may have lost locks that are still held";
       return { message: `${what}; ${why}. They may vote in ${leftSeconds} s`, passes: true };
     }
     const clocks = here
       .filter((node) => !this.isInStep(node))
       .map(({ address, index }) => {
         const leftSeconds = Math.ceil(this.#guard.quarantineLeftMs(index, now) / 1_000);
-        return `the clock of ${address} is ${Math.round(this.#guard.skewMs(index))} ms off the others, it may vote in ${leftSeconds} s`;
+        return `the clock of ${address} is ${Math.round(this.#guard.skewMs(index))} ms off the median and the node may vote in ${leftSeconds} s`;
       });
     const details = [why, ...clocks].filter((each) => each !== "").join("; ");
-    return { message: `no quorum: ${quorum} of ${nodes} nodes are needed (${details})`, passes: false };
+    return { message: `no quorum: ${quorum} of ${nodes} nodes are required (${details})`, passes: false };
   }
 
   /** Ends what goes on by itself. Commands can still be sent. */
@@ -128,12 +181,13 @@ export class NodeGroup {
     this.#closed = true;
     this.#admission.close();
     this.#watch?.cancel();
+    this.#tellChange();
   }
 
   async close(): Promise<void> {
     this.stopWatching();
     await Promise.all(this.nodes.map((node) => node.close()));
-    this.#inFlight.clear();
+    this.timeouts.clear();
   }
 
   async #connectNodes(): Promise<void> {
@@ -148,7 +202,9 @@ export class NodeGroup {
       for (const node of this.nodes) {
         node.open().then(
           () => {
-            if (++connected === quorum) this.clock.after(STRAGGLER_MS, resolve);
+            // A deployment starts only with all of its nodes, and `bootstrap` applies only now.
+            const waitMs = this.settings.bootstrap && node.view.record.key === "" ? RECONNECT_MS : STRAGGLER_MS;
+            if (++connected === quorum) this.clock.after(waitMs, resolve);
             settled();
           },
           (error: unknown) => {
@@ -161,10 +217,9 @@ export class NodeGroup {
     });
     this.#checkSettings();
     if (connected >= quorum) return;
-    const message = `${connected} of ${nodes} nodes can be used, ${quorum} are needed (${failures.join("; ")})`;
-    const refused = this.nodes.filter((node) => node.refusal !== undefined).length;
-    if (refused > nodes - quorum) throw new ConfigError(`${message}: correct the user names and passwords`);
-    throw new EngineUnavailableError(message);
+    throw new EngineUnavailableError(
+      `${connected} of ${nodes} nodes are reachable; ${quorum} are required (${failures.join("; ")})`,
+    );
   }
 
   #membershipProblem(): ReturnType<typeof membershipProblem> {
@@ -188,8 +243,7 @@ export class NodeGroup {
   #warnOfServers(): void {
     if (this.#closed) return;
     for (const { refusal, address } of this.nodes) {
-      if (refusal !== undefined)
-        this.#warn(`${address} refuses the connection and takes no part in the locks: ${refusal}`);
+      if (refusal !== undefined) this.#warn(`${address} rejects this client and cannot vote: ${refusal}`);
     }
     const membership = this.#membershipProblem();
     if (membership !== undefined) this.#warn(membership.message);
@@ -198,16 +252,21 @@ export class NodeGroup {
   #warn(text: string): void {
     if (this.#warned.has(text) || this.#warned.size >= 1_000) return;
     this.#warned.add(text);
-    process.emitWarning(`redlock: ${text}`, { code: "HOLDFAST_REDLOCK_NODE" });
+    warn("HOLDFAST_REDLOCK_NODE", `redlock: ${text}`);
   }
 
-  #watchClocks(): void {
-    if (this.#closed) return;
+  #admitNodes(): void {
+    if (this.nodes.some((node) => node.connected && !node.hasVote)) void this.#admission.check();
+  }
+
+  #watchNodes(): void {
+    this.#watch = undefined;
+    if (this.#closed || !this.isActive) return;
     const now = this.clock.monotonicMs();
     for (const node of this.nodes) {
       if (this.settings.clockGuard && now - node.heardAtMs >= WATCH_MS / 2) node.readClock().catch(() => {});
     }
-    if (this.nodes.some((node) => node.connected && !node.hasVote)) void this.#admission.check();
-    this.#watch = this.alarms.set(now + WATCH_MS, () => this.#watchClocks());
+    this.#admitNodes();
+    this.#watch = this.alarms.set(now + WATCH_MS, () => this.#watchNodes());
   }
 }

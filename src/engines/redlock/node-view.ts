@@ -3,6 +3,11 @@ import { listOf, type MemberList, newestOf } from "./members.ts";
 
 /** What a server keeps about itself. Texts are empty and numbers 0 where it has forgotten them, or never had them. */
 export interface NodeRecord {
+  readonly format: number;
+  /** Format 1 only: the size of the deployment. */
+  readonly nodes: number;
+  /** It was migrated from format 1 and has lost nothing since. */
+  readonly isIntact: boolean;
   /** See `Member.id`. */
   readonly id: string;
   /** The id under which it could vote before it was restarted. */

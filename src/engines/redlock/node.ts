@@ -3,16 +3,17 @@
  * connection, so the run id that was learned on a connection is right for every command on it.
  */
 import type { Clock } from "../../runtime/clock.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import type { ConfigError } from "../../runtime/errors.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
-import { parseInfo, type ServerInfo } from "../../clients/redis/info.ts";
+import { parseInfo } from "../../clients/redis/info.ts";
 import type { Script } from "../../clients/redis/script.ts";
 import type { ClockGuard } from "./clock-guard.ts";
+import { formatProblem, settingsProblem } from "./node-check.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
-import { NODE_KEY, VOTE, VOTE_KEY } from "./scripts.ts";
-import type { Settings } from "./settings.ts";
+import { FORMAT, NODE_KEY, VOTE, VOTE_KEY } from "./scripts.ts";
+import { patienceMs, type Settings } from "./settings.ts";
 import { type VoteCall, VoteRuns } from "./vote-runs.ts";
 
 /** How to reach a server, and what to call it. */
@@ -31,19 +32,18 @@ export interface NodeParts {
   readonly clock: Clock;
   readonly guard: ClockGuard;
   readonly inFlight: Timeouts;
+  readonly isActive: () => boolean;
   /** A connection was made or lost, or a server refused to vote. */
   readonly changed: () => void;
 }
-
-/** A connection without any reply for so many times `nodeTimeoutMs`, while something was asked, is given up. */
-const PATIENCE_ROUNDS = 5;
-const SHORTEST_PATIENCE_MS = 250;
 
 export class RedlockNode {
   readonly index: number;
   /** `host:port`. */
   readonly address: string;
   readonly source: Source;
+  /** How many connections have been established so far. */
+  connections = 0;
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
   readonly #runs: VoteRuns;
@@ -64,7 +64,9 @@ export class RedlockNode {
     this.#connection = new NodeConnection({
       clock,
       inFlight,
-      patienceMs: Math.max(SHORTEST_PATIENCE_MS, PATIENCE_ROUNDS * settings.nodeTimeoutMs),
+      patienceMs: patienceMs(settings),
+      connectTimeoutMs: settings.connectTimeoutMs,
+      isNeeded: parts.isActive,
       secrets,
       open: () => source.openDedicated(NODE_KEY, true),
       prepare: (connection) => this.#introduce(connection),
@@ -118,6 +120,11 @@ export class RedlockNode {
     return this.#connection.refusal;
   }
 
+  /** A recent attempt to connect has failed. */
+  get isDown(): boolean {
+    return this.#connection.isDown;
+  }
+
   /** Whether the node has answered anything lately. */
   get isAnswering(): boolean {
     const { clock, settings } = this.#parts;
@@ -134,6 +141,10 @@ export class RedlockNode {
     return this.#connection.open();
   }
 
+  wake(): void {
+    this.#connection.wake();
+  }
+
   async close(): Promise<void> {
     this.#connection.close();
     await this.source.close();
@@ -141,7 +152,7 @@ export class RedlockNode {
 
   /** Opens the connection anew: the address leads to another server by now. */
   reconnect(): void {
-    this.#connection.reopen("another server has taken the position of this one");
+    this.#connection.reopen("another server has replaced this node");
   }
 
   /** Asks for a vote, or takes one back, together with what else is asked in this turn. */
@@ -168,6 +179,17 @@ export class RedlockNode {
     return this.#connection.send(command, read, script);
   }
 
+  /** Like `eval`, for a script whose first argument is the vote key. Rejects if the node may not vote. */
+  async evalAsVoter(script: Script, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
+    const { voteKey } = this;
+    if (voteKey !== undefined) {
+      const reply = await this.eval(script, keys, [voteKey, ...args]);
+      if (reply[0] !== "no-vote") return reply;
+      this.refusedVote(voteKey);
+    }
+    throw new Error(this.connected ? "it is not allowed to vote yet" : this.lastError);
+  }
+
   /** Runs a plain command. Keys in it are the caller's to write. */
   command(command: Command): Promise<unknown> {
     return this.#connection.send(command, (reply) => reply);
@@ -186,6 +208,8 @@ export class RedlockNode {
   async refresh(): Promise<void> {
     this.#record = await this.#connection.send(this.#recordCommand(), recordOf);
     this.#isOutdated = false;
+    this.#problem = formatProblem(this.address, this.#record, this.#parts.settings);
+    if (this.#problem !== undefined) this.#connection.reopen(this.#problem.message);
   }
 
   /** The server has refused to vote for `voteKey`: what we know of it is out of date. */
@@ -222,12 +246,14 @@ export class RedlockNode {
     ]);
     const [seconds, micros] = time as readonly unknown[];
     this.#sampleClock(sentMs, seconds, micros, this.#parts.clock.monotonicMs());
+    this.connections++;
     const settings = parseInfo(String(info));
     this.#run = settings.get("run_id") ?? "";
     this.#record = recordOf(record);
     this.#isOutdated = false;
     this.#voteKey = undefined;
-    this.#problem = settingsProblem(this.address, settings);
+    this.#problem =
+      settingsProblem(this.address, settings) ?? formatProblem(this.address, this.#record, this.#parts.settings);
     if (this.#problem !== undefined) throw this.#problem;
   }
 
@@ -240,12 +266,31 @@ export class RedlockNode {
   }
 }
 
-const RECORD_FIELDS = ["id", "former_id", "run", "replaced", "locks", "ttl", "members", "key"] as const;
+const RECORD_FIELDS = [
+  "id",
+  "former_id",
+  "run",
+  "replaced",
+  "locks",
+  "ttl",
+  "members",
+  "key",
+  "format",
+  "nodes",
+  "high",
+  "intact_id",
+] as const;
 
 function recordOf(reply: unknown): NodeRecord {
   const values = reply as readonly (string | null)[];
   const value = (field: (typeof RECORD_FIELDS)[number]): string => values[RECORD_FIELDS.indexOf(field)] ?? "";
+  // Neither of the first two releases wrote its format version.
+  const isFormat1 =
+    value("id") + value("members") === "" && value("high") !== "" && (value("nodes") !== "" || value("locks") === "");
   return {
+    format: Number(value("format") || (isFormat1 ? 1 : FORMAT)),
+    nodes: Number(value("nodes")),
+    isIntact: value("id") !== "" && value("intact_id") === value("id"),
     id: value("id"),
     formerId: value("former_id"),
     run: value("run"),
@@ -258,17 +303,3 @@ function recordOf(reply: unknown): NodeRecord {
 }
 
 const NO_RECORD = recordOf([]);
-
-function settingsProblem(address: string, settings: ServerInfo): ConfigError | undefined {
-  if (settings.get("role") !== "master") {
-    return new ConfigError(`${address} is a replica: the nodes of redlock are independent masters`);
-  }
-  const policy = settings.get("maxmemory_policy") ?? "noeviction";
-  if (policy !== "noeviction" && settings.get("maxmemory") !== "0") {
-    return new ConfigError(
-      `${address} evicts keys when its memory is full (${policy}): set maxmemory-policy noeviction`,
-    );
-  }
-  if ((settings.get("run_id") ?? "") === "") return new ConfigError(`${address} does not tell its run_id in INFO`);
-  return undefined;
-}

@@ -1,5 +1,6 @@
 /** Renewals of one turn travel together: one command to each node, however many locks are renewed. */
-import { instant, type Clock, type Instant, type Timer } from "../../runtime/clock.ts";
+import { Batcher } from "../../runtime/batcher.ts";
+import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
@@ -25,108 +26,78 @@ export interface RenewalResult {
   readonly answers: readonly NodeAnswer[];
 }
 
-interface Waiting {
-  readonly renewal: Renewal;
-  readonly answers: NodeAnswer[];
-  readonly resolve: (result: RenewalResult) => void;
-}
-
-/** At most this many renewals travel in one command. */
-const LARGEST_BATCH = 200;
+const MAX_BATCH_SIZE = 200;
 
 export class Renewals {
   readonly #group: NodeGroup;
-  readonly #clock: Clock;
-  #waiting: Waiting[] = [];
+  readonly #batcher = new Batcher<Renewal, RenewalResult>({
+    maxSize: MAX_BATCH_SIZE,
+    send: (batch) => this.#round(batch),
+  });
 
   constructor(group: NodeGroup) {
     this.#group = group;
-    this.#clock = group.clock;
   }
 
-  /** Asks all nodes, with the batch of this turn of the event loop. Never rejects. One round trip. */
+  /** One round trip to all nodes. Never rejects. */
   renew(renewal: Renewal): Promise<RenewalResult> {
-    return new Promise((resolve) => {
-      const answers = this.#group.nodes.map((): NodeAnswer => "silent");
-      this.#waiting.push({ renewal, answers, resolve });
-      if (this.#waiting.length === 1) queueMicrotask(() => this.#send());
-    });
+    return this.#batcher.add(renewal);
   }
 
-  #send(): void {
-    // What was released in this same turn is not asked for: it would be set again.
-    const waiting = this.#waiting.filter(({ renewal, answers, resolve }) => {
-      if (renewal.askedNodes.released) resolve({ from: instant(this.#clock), answers });
-      return !renewal.askedNodes.released;
-    });
-    this.#waiting = [];
-    for (let from = 0; from < waiting.length; from += LARGEST_BATCH) {
-      this.#round(waiting.slice(from, from + LARGEST_BATCH));
-    }
-  }
-
-  /** Ends when all nodes have answered, or when their time is over: a renewal is in no hurry, and every answer counts. */
-  #round(batch: readonly Waiting[]): void {
-    const { nodes, settings } = this.#group;
-    const from = instant(this.#clock);
-    const end = (): void => {
-      timer.cancel();
-      for (const { answers, resolve } of batch) resolve({ from, answers });
-    };
-    const longestMs = Math.min(...batch.map(({ renewal }) => renewal.leaseMs)) / 6;
+  /** Waits for all nodes, or until the late ones time out: a renewal is not urgent, and every response counts. */
+  async #round(batch: readonly Renewal[]): Promise<RenewalResult[]> {
+    const { nodes, settings, clock, timeouts } = this.#group;
+    const from = instant(clock);
+    const entries = batch.map((renewal) => ({ renewal, from, answers: nodes.map((): NodeAnswer => "silent") }));
+    // Renewing a lock that was released in the same turn would set it again.
+    const live = entries.filter(({ renewal }) => !renewal.askedNodes.released);
+    if (live.length === 0) return entries;
+    const untilMs = from.monoMs + Math.min(...live.map(({ renewal }) => renewal.leaseMs)) / 6;
     const unanswered = new Set(nodes);
+    let responses = 0;
+    const { promise, resolve } = Promise.withResolvers<void>();
     const late = (): void => {
-      // A node with much to do answers others meanwhile, and us in our turn.
-      const waits = this.#clock.monotonicMs() - from.monoMs < longestMs;
-      if (waits && [...unanswered].some((node) => node.isAnswering)) wait();
-      else end();
+      const isBusy = clock.monotonicMs() < untilMs && [...unanswered].some((node) => node.isAnswering);
+      // Without a majority, giving up before the connections time out would gain nothing.
+      if (isBusy || responses < settings.quorum) timeout = timeouts.add(settings.nodeTimeoutMs, late);
+      else resolve();
     };
-    let timer: Timer;
-    const wait = (): void => {
-      timer = this.#clock.after(settings.nodeTimeoutMs, () => {
-        // After a blocked event loop the answers may be here, unread: one more turn.
-        timer = this.#clock.after(0, late);
-      });
-    };
-    wait();
+    let timeout = timeouts.add(settings.nodeTimeoutMs, late);
     for (const node of nodes) {
-      void this.#ask(node, batch).finally(() => {
+      void this.#ask(node, live).then((hasResponded) => {
+        if (hasResponded) responses++;
         unanswered.delete(node);
-        if (unanswered.size === 0) end();
+        if (unanswered.size === 0) resolve();
       });
     }
+    await promise;
+    timeouts.remove(timeout);
+    return entries;
   }
 
-  async #ask(node: RedlockNode, batch: readonly Waiting[]): Promise<void> {
-    const { settings } = this.#group;
-    const { voteKey } = node;
-    if (voteKey === undefined) return;
-    // A node whose clock is out of step keeps what it has, but gets nothing new: it has no vote.
+  async #ask(node: RedlockNode, batch: readonly { renewal: Renewal; answers: NodeAnswer[] }[]): Promise<boolean> {
+    if (!node.hasVote) return false;
+    // A node whose clock is out of step keeps its locks but receives no new ones.
     const joins = this.#group.isInStep(node);
-    const keys = [NODE_KEY, ...batch.map(({ renewal }) => lockKey(renewal.name))];
-    const args = batch.flatMap(({ renewal }) => [
-      renewal.requestId,
-      String(renewal.leaseMs),
-      joins ? String(renewal.token) : "0",
-      renewal.client,
-    ]);
-    const common = [voteKey, String(settings.rememberMs)];
-    for (const { renewal } of batch) renewal.askedNodes.asked(node);
+    const keys = [NODE_KEY];
+    const args = [String(this.#group.settings.rememberMs)];
+    for (const { renewal } of batch) {
+      keys.push(lockKey(renewal.name));
+      args.push(renewal.requestId, String(renewal.leaseMs), joins ? String(renewal.token) : "0", renewal.client);
+      renewal.askedNodes.asked(node);
+    }
     try {
-      const reply = await node.eval(RENEW, keys, [...common, ...args]).finally(() => {
-        for (const { renewal } of batch) renewal.askedNodes.answered(node);
-      });
-      if (reply[0] === "no-vote") {
-        node.refusedVote(voteKey);
-        return;
-      }
+      const reply = await node.evalAsVoter(RENEW, keys, args);
       const counts = this.#group.isInStep(node);
       for (const [index, { answers }] of batch.entries()) {
         const answer = reply[3 + index] as NodeAnswer;
         if (counts || answer !== "held") answers[node.index] = answer;
       }
+      return counts;
     } catch {
-      // Silent: the next round asks again.
+      return false;
+    } finally {
+      for (const { renewal } of batch) renewal.askedNodes.answered(node);
     }
   }
 }

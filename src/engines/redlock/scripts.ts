@@ -20,10 +20,26 @@ export const HIGHEST_COUNTER: Script = createScript(
 export const START_WAIT: Script = createScript(
   readFileSync(new URL("./scripts/start-wait.lua", import.meta.url), "utf8"),
 );
+export const LIST_NAMES: Script = createScript(
+  readFileSync(new URL("./scripts/list-names.lua", import.meta.url), "utf8"),
+);
+export const UNDO_TAKE_OVER: Script = createScript(
+  readFileSync(new URL("./scripts/undo-take-over.lua", import.meta.url), "utf8"),
+);
+export const MERGE_MARKERS: Script = createScript(
+  readFileSync(new URL("./scripts/merge-markers.lua", import.meta.url), "utf8"),
+);
+export const MIGRATE_1_TO_2: Script = createScript(
+  readFileSync(new URL("./scripts/migrate-1-to-2.lua", import.meta.url), "utf8"),
+);
 
-const PREFIX = "holdfast:redlock:";
+/** The version of the stored format. A migration to a later one must change the vote key, so that connected clients notice. */
+export const FORMAT = 2;
+
+export const PREFIX = "holdfast:redlock:";
+export const MARKER_PREFIX: string = `${PREFIX}marker:`;
 /**
- * The record of the node: who it is (id, former_id, run, replaced), whether it has voted (locks), its deployment (members, ttl, key:
+ * The record of the node: its format, who it is (id, former_id, run, replaced), whether it has voted (locks), its deployment (members, ttl, key:
  * see members.ts), and bounds for the counters of names (high, floor, floor_at: see vote.lua).
  */
 export const NODE_KEY: string = `${PREFIX}node`;

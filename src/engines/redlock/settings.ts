@@ -1,47 +1,66 @@
 /** What all clients of one deployment have to agree on, and the spans of time that follow from it. */
 import { ConfigError } from "../../runtime/errors.ts";
+import { booleanOption, numberOption, type Option, readOptions } from "../../config/option-table.ts";
 
 export interface RedlockSettings {
   /**
-   * The longest lease that any client may ask for, in ms. A node that was restarted has no vote for a little longer than this. All
-   * clients need the same value: another one is a `ConfigError`. Default 60,000.
+   * The longest lease that any client may request, in ms. A restarted node cannot vote for slightly longer than this. All clients
+   * must use the same value. Default: 60,000.
    */
   maxTtlMs?: number | undefined;
-  /** How long a round waits for one node, in ms. More for far nodes. Default 50. */
-  nodeTimeoutMs?: number | undefined;
   /**
-   * A node whose clock is off from the others, or has moved, by more than this has no vote. Every lease lasts this
-   * much longer on the nodes, so a smaller step does no harm. In ms; default 250.
+   * How long to wait for a slow node once a majority has responded, in ms. A connection that is silent for five times this long
+   * (at least 250 ms) is replaced. Default: 50.
    */
+  nodeTimeoutMs?: number | undefined;
+  /** The timeout for connecting to a node, in ms. Default: 5,000, or five times `nodeTimeoutMs` if that is longer. */
+  connectTimeoutMs?: number | undefined;
+  /** A node whose clock jumps, or differs from the others, by more than this many ms cannot vote. Default: 250. */
   maxClockSkewMs?: number | undefined;
-  /** How long a name is remembered after its last use, in ms. Default an hour. */
+  /** How long the token counter of an unused name is kept, in ms. Default: one hour. */
   rememberMs?: number | undefined;
   /**
-   * The nodes keep everything they have acknowledged (`appendonly yes`, `appendfsync always`, no backups restored): a
-   * node that comes back with its data votes again at once. Default false.
+   * Declares that the nodes keep every acknowledged write (`appendonly yes`, `appendfsync always`, no restored backups). A node
+   * that restarts with its data then votes immediately. Default: false.
    */
   durableNodes?: boolean | undefined;
   /**
-   * "Nobody holds a lock of this deployment now": nodes that are new get their votes at once. Counts for what `connect` finds, not
-   * for what happens later. For the first use, and for tests; remove it afterwards. Default false.
+   * Declares that no lock is held, so that new nodes vote immediately. It applies only while connecting. Use it for the first
+   * start and in tests, and remove it afterwards. Default: false.
    */
   bootstrap?: boolean | undefined;
-  /**
-   * Addresses (`host:port`) of former nodes whose positions the new nodes in this list take. See "Replacing a node" in
-   * docs/engines/redlock.md. Default: none.
-   */
+  /** The addresses (`host:port`) of former nodes that the new nodes in this list replace. Default: none. */
   replaces?: readonly string[] | undefined;
-  /** False: nodes vote right after an empty restart, as in the articles. Only to show what goes wrong. Default true. */
+  /** False lets a node vote immediately after losing its data, which is unsafe. Default: true. */
   restartGuard?: boolean | undefined;
-  /** False: nodes vote whatever their clocks do, as in the articles. Only to show what goes wrong. Default true. */
+  /** False lets a node vote regardless of its clock, which is unsafe. Default: true. */
   clockGuard?: boolean | undefined;
 }
+
+export const SETTINGS: { readonly [Name in keyof RedlockSettings]-?: Option<Settings[Name]> } = {
+  maxTtlMs: numberOption(100, 86_400_000),
+  nodeTimeoutMs: numberOption(1, 60_000),
+  connectTimeoutMs: numberOption(50, 300_000),
+  maxClockSkewMs: numberOption(1, 60_000),
+  rememberMs: numberOption(1_000, 30 * 86_400_000),
+  durableNodes: booleanOption,
+  bootstrap: booleanOption,
+  replaces: {
+    expected: 'a list of addresses, such as ["host:6379"]',
+    accepts: (value): value is string[] =>
+      Array.isArray(value) && value.every((each) => typeof each === "string" && each !== ""),
+    parse: (text) => text.split(","),
+  },
+  restartGuard: booleanOption,
+  clockGuard: booleanOption,
+};
 
 export interface Settings {
   readonly nodes: number;
   readonly quorum: number;
   readonly maxTtlMs: number;
   readonly nodeTimeoutMs: number;
+  readonly connectTimeoutMs: number;
   readonly maxClockSkewMs: number;
   readonly rememberMs: number;
   readonly durableNodes: boolean;
@@ -54,15 +73,13 @@ export interface Settings {
 /** By how much two clocks may run at different rates. */
 const DRIFT = 0.01;
 const MARGIN_MS = 10;
-const FEWEST_NODES = 3;
-const MOST_NODES = 15;
+const MIN_NODES = 3;
+const MAX_NODES = 15;
 
 /** Throws `ConfigError` for a lease that is too long for this deployment. */
 export function checkTtl(ttlMs: number, { maxTtlMs }: Settings): void {
   if (ttlMs <= maxTtlMs) return;
-  throw new ConfigError(
-    `ttlMs (${ttlMs}) is over maxTtlMs (${maxTtlMs}), the longest lease of this redlock deployment`,
-  );
+  throw new ConfigError(`ttlMs must not exceed this Redlock deployment's maxTtlMs (${maxTtlMs}); received ${ttlMs}`);
 }
 
 /** The smallest number of nodes of which two choices always share one. Right for even numbers too. */
@@ -91,38 +108,32 @@ export function quarantineMs(settings: Settings): number {
   return Math.ceil(settings.maxTtlMs * (1 + 2 * DRIFT)) + MARGIN_MS;
 }
 
+/** How long a connection may stay silent with a command outstanding before it is replaced. */
+export function patienceMs({ nodeTimeoutMs }: Settings): number {
+  return Math.max(250, 5 * nodeTimeoutMs);
+}
+
 /** Fills in defaults and checks. Throws `ConfigError`. */
-export function settingsOf(nodes: number, given: RedlockSettings): Settings {
-  if (nodes < FEWEST_NODES || nodes > MOST_NODES) {
+export function settingsOf(nodes: number, options: RedlockSettings): Settings {
+  if (nodes < MIN_NODES || nodes > MAX_NODES) {
     throw new ConfigError(
-      `redlock needs ${FEWEST_NODES} to ${MOST_NODES} independent Redis servers, not ${nodes}; for one server use the redis engine`,
+      `Redlock requires ${MIN_NODES} to ${MAX_NODES} independent Redis servers; received ${nodes}. For a single server, use the Redis engine.`,
     );
   }
+  const given = readOptions(SETTINGS, options);
+  const nodeTimeoutMs = Math.ceil(given.nodeTimeoutMs ?? 50);
   return {
     nodes,
     quorum: quorumOf(nodes),
-    maxTtlMs: span("maxTtlMs", given.maxTtlMs ?? 60_000, 100, 86_400_000),
-    nodeTimeoutMs: span("nodeTimeoutMs", given.nodeTimeoutMs ?? 50, 1, 60_000),
-    maxClockSkewMs: span("maxClockSkewMs", given.maxClockSkewMs ?? 250, 1, 60_000),
-    rememberMs: span("rememberMs", given.rememberMs ?? 3_600_000, 1_000, 30 * 86_400_000),
+    maxTtlMs: Math.ceil(given.maxTtlMs ?? 60_000),
+    nodeTimeoutMs,
+    connectTimeoutMs: Math.ceil(given.connectTimeoutMs ?? Math.max(5_000, 5 * nodeTimeoutMs)),
+    maxClockSkewMs: Math.ceil(given.maxClockSkewMs ?? 250),
+    rememberMs: Math.ceil(given.rememberMs ?? 3_600_000),
     durableNodes: given.durableNodes ?? false,
     bootstrap: given.bootstrap ?? false,
-    replaces: addresses(given.replaces ?? []),
+    replaces: (given.replaces ?? []).map((address) => (/:\d+$/.test(address) ? address : `${address}:6379`)),
     restartGuard: given.restartGuard ?? true,
     clockGuard: given.clockGuard ?? true,
   };
-}
-
-function addresses(replaces: unknown): readonly string[] {
-  if (!Array.isArray(replaces) || !replaces.every((each) => typeof each === "string" && each !== "")) {
-    throw new ConfigError('replaces must be a list of addresses, such as ["host:6379"]');
-  }
-  return replaces.map((address: string) => (/:\d+$/.test(address) ? address : `${address}:6379`));
-}
-
-function span(option: string, value: unknown, least: number, most: number): number {
-  if (typeof value !== "number" || !(value >= least && value <= most)) {
-    throw new ConfigError(`${option} must be a number of milliseconds from ${least} to ${most}, not ${String(value)}`);
-  }
-  return Math.ceil(value);
 }

@@ -1,5 +1,9 @@
-/** Takes over a lock that another process has handed over; see hand-over.ts. */
-import { instant } from "../../runtime/clock.ts";
+/**
+ * Takes over a lock that another process has handed over; see hand-over.ts. Concurrent takers can split the nodes between them.
+ * Each then restores its nodes and retries after a random delay: releasing them would free a lock that is still in transit.
+ */
+import { Backoff } from "../../runtime/backoff.ts";
+import { instant, sleep } from "../../runtime/clock.ts";
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
@@ -7,40 +11,57 @@ import { newRequestId } from "../../core/contract/name.ts";
 import { type AcquisitionParts, textOf } from "./acquisition.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { RedlockGrant } from "./grant.ts";
-import { handedOverId, passOn, TRIES } from "./hand-over.ts";
+import { handedOverId, type Passing, passOn } from "./hand-over.ts";
+import type { RedlockNode } from "./node.ts";
 import { releaseVotes } from "./release.ts";
+import { lockKey, NODE_KEY, UNDO_TAKE_OVER } from "./scripts.ts";
 import { nodeLeaseMs } from "./settings.ts";
+
+const MAX_ATTEMPTS = 16;
 
 export async function takeOver(
   parts: AcquisitionParts,
   spec: RequestSpec,
   before: bigint,
+  closing: AbortSignal,
 ): Promise<RedlockGrant | null> {
   const { group, releases, channel } = parts;
+  const { clock } = group;
   const { name, ttlMs } = spec;
-  const requestId = `${channel}.${newRequestId(group.clock)}`;
   const client = textOf(spec);
   const leaseMs = nodeLeaseMs(ttlMs, group.settings);
-  // Nobody else can have had a token since: the lock has not been free.
+  // The lock has not been free, so no token has been issued since.
   const token = before + 1n;
-  const askedNodes = new AskedNodes();
-  const passing = { name, from: handedOverId(before), to: requestId, token, leaseMs, client, askedNodes };
-  let isRefused = false;
-  for (let tries = 0; tries < TRIES && !isRefused; tries++) {
+  const backoff = new Backoff(clock, 20, 1_000);
+  for (let attempt = 1; ; attempt++) {
+    // A late undo of the previous attempt must not affect this one.
+    const requestId = `${channel}.${newRequestId(clock)}`;
+    const askedNodes = new AskedNodes();
+    const passing = { name, from: handedOverId(before), to: requestId, token, leaseMs, client, askedNodes };
     const { state, from, nodes: voters } = await passOn(group, passing);
-    isRefused = state === "refused";
     const lease = { from, ttlMs };
-    // This process may have been stopped, or the nodes slow: a lock that is over, or nearly so, is taken over once more.
-    if (state !== "passed" || remainingMs(lease, instant(group.clock)) < spec.graceMs + ttlMs / 3) continue;
-    const won = { name, requestId, client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended: true };
-    const grant = new RedlockGrant(parts, won);
-    parts.add(grant);
-    return grant;
+    if (state === "passed" && remainingMs(lease, instant(clock)) >= spec.graceMs + ttlMs / 3) {
+      const won = { name, requestId, client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended: true };
+      const grant = new RedlockGrant(parts, won);
+      parts.add(grant);
+      return grant;
+    }
+    const untilMs = clock.monotonicMs() + leaseMs;
+    if (state === "refused" || state === "evicted") {
+      void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, wake: true, inParts: false });
+      return null;
+    }
+    for (const node of askedNodes.release()) void releases.release(() => undo(parts, node, passing), untilMs);
+    if (state === "silent" || attempt === MAX_ATTEMPTS) {
+      throw new EngineUnavailableError(
+        `lock ${JSON.stringify(name)} could not be taken over: a majority of the nodes did not confirm in time. Retry with the same text.`,
+      );
+    }
+    await sleep(clock, backoff.next(), closing);
   }
-  const untilMs = group.clock.monotonicMs() + leaseMs;
-  void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, wake: true, inParts: false });
-  if (isRefused) return null;
-  throw new EngineUnavailableError(
-    `lock ${JSON.stringify(name)} could not be taken over: too few nodes answer in time`,
-  );
+}
+
+async function undo({ group }: AcquisitionParts, node: RedlockNode, { name, to, askedNodes }: Passing): Promise<void> {
+  await new Promise<void>((resolve) => askedNodes.whenAnswered(node, resolve));
+  await node.eval(UNDO_TAKE_OVER, [lockKey(name), NODE_KEY], [to, String(group.settings.rememberMs)]);
 }

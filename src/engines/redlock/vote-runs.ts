@@ -2,8 +2,10 @@
  * Votes and releases go to a node in few runs of one script: for client and server a command costs more than what it does. To a
  * node that has nothing else to do they go at once, otherwise together at the end of the turn of the event loop. A release that
  * nobody waits for goes with the next vote. All are carried out in the order in which they were made.
+ *
+ * The shared `Batcher` schedules a batch once, for its first item. Here a later call must be able to send it sooner.
  */
-import type { Clock, Timer } from "../../runtime/clock.ts";
+import { type Clock, setImmediate, type Timer } from "../../runtime/clock.ts";
 import { RedisReplyError } from "../../clients/redis/errors.ts";
 
 /** Enough to be worth a run, few enough that the node works on one while we make the next, and serves others in between. */

@@ -11,33 +11,54 @@ export interface WakeupEvents {
   evicted(name: string): void;
   /** Wake-ups may have been lost. */
   missed(): void;
+  /** Whether a request is waiting or a lock is held. */
+  readonly isNeeded: () => boolean;
 }
 
-const OPEN_TIMEOUT_MS = 5_000;
 /** A frozen node is not waited for: the others wake us, and a waiter looks by itself after a keep-alive period. */
 const PATIENCE_MS = 250;
 
 export class WakeupListener {
   readonly #links: Link[];
   readonly #clock: Clock;
+  readonly #nodes: readonly RedlockNode[];
+  /** `RedlockNode.connections` at the time of each subscription. */
+  readonly #subscribedAt: number[] = [];
   #opened: Promise<void> | undefined;
   /** `open` has resolved: whoever listens from now on may have missed something. */
   #isOpen = false;
 
-  constructor(channel: string, nodes: readonly RedlockNode[], clock: Clock, events: WakeupEvents) {
+  constructor(
+    channel: string,
+    nodes: readonly RedlockNode[],
+    clock: Clock,
+    connectTimeoutMs: number,
+    events: WakeupEvents,
+  ) {
     this.#clock = clock;
+    this.#nodes = nodes;
     this.#links = nodes.map(
       (node) =>
         new Link({
           clock,
-          openTimeoutMs: OPEN_TIMEOUT_MS,
+          openTimeoutMs: connectTimeoutMs,
+          isNeeded: events.isNeeded,
           open: () => node.source.openSubscriber(),
           prepare: async (connection) => {
-            await connection.subscribe(CHANNEL_PREFIX + channel, (message) => passOn(events, node.index, message));
+            const subscribe = (prefix: string): Promise<void> =>
+              connection.subscribe(prefix + CHANNEL_PREFIX + channel, (message) => passOn(events, node.index, message));
+            // Earlier releases publish only without the key prefix, but an ACL may confine the user to that prefix.
+            const { keyPrefix } = node.source;
+            await (keyPrefix === "" ? subscribe("") : subscribe("").catch(() => subscribe(keyPrefix)));
+            this.#subscribedAt[node.index] = node.connections;
             if (this.#isOpen) events.missed();
           },
         }),
     );
+  }
+
+  get isListening(): boolean {
+    return this.#links.some((link) => link.current !== undefined);
   }
 
   /**
@@ -45,14 +66,26 @@ export class WakeupListener {
    * succeeds later, wake-ups count as missed. Never rejects.
    */
   open(): Promise<void> {
+    for (const [index, link] of this.#links.entries()) {
+      // A subscriber sends nothing, so it cannot notice the silent loss that the node's other connection has suffered.
+      if (link.current !== undefined && this.#subscribedAt[index] !== this.#nodes[index]?.connections) {
+        link.drop(link.current, new Error("the connection may be stale"));
+      }
+      link.wake();
+    }
     this.#opened ??= this.#open();
     return this.#opened;
+  }
+
+  /** Makes one attempt on every node, however slow. */
+  async subscribe(): Promise<void> {
+    await Promise.allSettled(this.#links.map((link) => link.open()));
   }
 
   async #open(): Promise<void> {
     await new Promise<void>((resolve) => {
       const timer = this.#clock.after(PATIENCE_MS, resolve);
-      void Promise.allSettled(this.#links.map((link) => link.open())).then(() => {
+      void this.subscribe().then(() => {
         timer.cancel();
         resolve();
       });

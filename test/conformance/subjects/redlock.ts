@@ -6,7 +6,7 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import type { Subject } from "../../../engine-kit/subject.ts";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { freePort } from "../../../servers/free-port.ts";
-import { startRedis, type RedisServer } from "../../../servers/redis.ts";
+import { REDIS_AUTH, REDIS_LOGIN, startRedis, type RedisServer } from "../../../servers/redis.ts";
 
 /** A server, and the proxy through which everybody reaches it. */
 interface Node {
@@ -19,13 +19,16 @@ async function startNode(): Promise<Node> {
   return { server, proxy: await startFaultProxy(server.port) };
 }
 
-export function redlockSubject(count: number, library: "ioredis" | "redis"): Subject {
+/** The long default of `nodeTimeoutMs` here is for overloaded machines; redlock-long.test.ts uses that of the engine. */
+export function redlockSubject(count: number, library: "ioredis" | "redis", nodeTimeoutMs = 3_000): Subject {
+  // The kit requests leases of a day.
+  const settings = { nodeTimeoutMs, maxTtlMs: 86_400_000 };
   let nodes: readonly Node[] = [];
   const all = <T>(what: (node: Node) => Promise<T> | T): Promise<T[]> =>
     Promise.all(nodes.map(async (node) => await what(node)));
-  const urls = (): string[] => nodes.map(({ proxy }) => `redis://${proxy.address}?client=${library}`);
+  const urls = (): string[] => nodes.map(({ proxy }) => `redis://${REDIS_AUTH}${proxy.address}?client=${library}`);
   const open = (clock: Clock | undefined, defaults?: LeaseOptions): Promise<LockManager> =>
-    connect(redlock({ urls: urls(), ...TERMS, clock }), defaults);
+    connect(redlock({ urls: urls(), ...settings, clock }), defaults);
   return {
     name: `redlock on ${count} servers through ${library}`,
     traits: REDLOCK_TRAITS,
@@ -33,7 +36,7 @@ export function redlockSubject(count: number, library: "ioredis" | "redis"): Sub
     roundingMs: 500,
     start: async () => {
       nodes = await Promise.all(Array.from({ length: count }, startNode));
-      await (await connect(redlock({ urls: urls(), ...TERMS, bootstrap: true }))).close();
+      await (await connect(redlock({ urls: urls(), ...settings, bootstrap: true }))).close();
     },
     stop: async () => {
       await all(async ({ server, proxy }) => {
@@ -42,7 +45,7 @@ export function redlockSubject(count: number, library: "ioredis" | "redis"): Sub
       });
     },
     connect: (defaults) => open(undefined, defaults),
-    url: () => `redlock:${urls().join(",")}&nodeTimeoutMs=${TERMS.nodeTimeoutMs}&maxTtlMs=${TERMS.maxTtlMs}`,
+    url: () => `redlock:${urls().join(",")}&nodeTimeoutMs=${settings.nodeTimeoutMs}&maxTtlMs=${settings.maxTtlMs}`,
     hooks: {
       connectWithClock: open,
       connectNowhere: async () => {
@@ -56,10 +59,11 @@ export function redlockSubject(count: number, library: "ioredis" | "redis"): Sub
       restartServer: async () => await nodes[0]?.server.restartEmpty(),
       dropWakeups: async () => {
         await all(async ({ server }) => {
-          await server.command("ACL", "SETUSER", "default", "-subscribe");
+          await server.command("ACL", "SETUSER", REDIS_LOGIN.username, "-subscribe");
           await server.command("CLIENT", "KILL", "TYPE", "pubsub");
         });
-        return async () => void (await all(({ server }) => server.command("ACL", "SETUSER", "default", "+subscribe")));
+        return async () =>
+          void (await all(({ server }) => server.command("ACL", "SETUSER", REDIS_LOGIN.username, "+subscribe")));
       },
       loseReplies: async () => {
         await all(({ proxy }) => proxy.set({ toClient: "drop" }));
@@ -88,9 +92,6 @@ export function redlockSubject(count: number, library: "ioredis" | "redis"): Sub
     },
   };
 }
-
-/** On a busy machine a node is often late by more than the default allows. The kit asks for leases of a day. */
-const TERMS = { nodeTimeoutMs: 1_000, maxTtlMs: 86_400_000 };
 
 export const subjects: readonly Subject[] = [
   redlockSubject(3, "ioredis"),

@@ -110,7 +110,7 @@ test("most nodes are not replaced at once, unless nobody can hold a lock", () =>
   const replaces = ["b:1", "c:1"];
   const views = [voter("a"), server("d", { id: "d" }), server("e", { id: "e" })];
   const step = next(views, { replaces });
-  assert.match(step.kind === "stuck" ? step.why : "", /2 of 3 nodes are to be replaced at once/);
+  assert.match(step.kind === "stuck" ? step.why : "", /2 of 3 nodes would be replaced at once/);
   assert.equal(next(views, { replaces, bootstrap: true }, true).kind, "write-list");
 });
 
@@ -163,7 +163,7 @@ test("two servers written in at the same time: the lists become equal, whatever 
 test("clients that disagree about the number of nodes or the longest lease do nothing, and say why", () => {
   const views = [voter("a"), voter("b"), voter("c"), away("d"), away("e")];
   assert.equal(next(views).kind, "stuck");
-  assert.match(membershipProblem(views, settingsOf(5, {}))?.message ?? "", /has 3 nodes .* was told of 5/);
+  assert.match(membershipProblem(views, settingsOf(5, {}))?.message ?? "", /has 3 nodes .* is configured with 5/);
   const three = views.slice(0, 3);
   assert.match(membershipProblem(three, settingsOf(3, { maxTtlMs: 9_000 }))?.message ?? "", /maxTtlMs of 60000/);
   const other = voter("c", firstList(["c", "x", "y"].map((id) => ({ id, address: `${id}:1` }))));

@@ -5,11 +5,12 @@
 import { Redis } from "ioredis";
 import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect } from "../../../src/index.ts";
+import { REDIS_LOGIN } from "../../../servers/redis.ts";
 import { SETTINGS } from "./deployment.ts";
 
 const [how, ...numbers] = process.argv.slice(2);
 const [ports, pids] = [numbers.slice(0, 3).map(Number), numbers.slice(3).map(Number)];
-const clients = ports.map((port) => new Redis({ port }));
+const clients = ports.map((port) => new Redis({ port, ...REDIS_LOGIN }));
 for (const client of clients) client.on("error", () => {});
 const locks = await connect(redlock({ clients, ...SETTINGS, maxTtlMs: 60_000 }), { ttlMs: 30_000 });
 const held = await Promise.all(["released before", "released after", "kept"].map((name) => locks.acquire(name)));

@@ -1,7 +1,9 @@
 /** Five (or three) real Redis servers, and clients of redlock on them, for the tests beside this file. */
 import { redlock, type RedlockOptions } from "../../../src/engines/redlock/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
-import { startRedis, type RedisServer } from "../../../servers/redis.ts";
+import type { TestContext } from "node:test";
+import { startFaultProxy } from "../../../servers/fault-proxy.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
 
 /** Short, so that a quarantine can be waited for; and patient, for a busy machine. */
 export const SETTINGS = { maxTtlMs: 4_000, nodeTimeoutMs: 400, maxClockSkewMs: 300 };
@@ -15,6 +17,24 @@ export interface Deployment {
   stop(): Promise<void>;
 }
 
+/** Three servers with the default `maxTtlMs`, stopped when the test ends. */
+export async function threeNodes(t: TestContext, settings: Partial<RedlockOptions> = {}) {
+  const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000, nodeTimeoutMs: 3_000, ...settings } });
+  t.after(() => deployment.stop());
+  return deployment;
+}
+
+/** One proxy per server, closed when the test ends. */
+export async function proxiesTo(t: TestContext, servers: readonly RedisServer[]) {
+  const proxies = await Promise.all(servers.map(({ port }) => startFaultProxy(port)));
+  t.after(() => Promise.all(proxies.map((proxy) => proxy.close())));
+  return { proxies, urls: proxies.map(({ address }) => `redis://${REDIS_AUTH}${address}`) };
+}
+
+export async function mayVote(server: RedisServer) {
+  return (await server.command("EXISTS", "holdfast:redlock:node:vote-key")) === 1;
+}
+
 export async function startDeployment(
   count: number,
   options: { readonly clock?: boolean; readonly settings?: Partial<RedlockOptions> } = {},
@@ -22,26 +42,31 @@ export async function startDeployment(
   const servers = await Promise.all(Array.from({ length: count }, () => startRedis({ clock: options.clock })));
   const managers: LockManager[] = [];
   const settings = { ...SETTINGS, ...options.settings };
-  const open = async (urls: readonly string[], more: Partial<RedlockOptions> = {}, ttlMs = 3_000) => {
+  const open = async (
+    urls: readonly string[],
+    more: Partial<RedlockOptions> = {},
+    ttlMs = 0.75 * settings.maxTtlMs,
+  ) => {
     const locks = await connect(redlock({ urls, ...settings, ...more }), { ttlMs });
     managers.push(locks);
     return locks;
   };
+  const refusing = await startFaultProxy(servers[0].port);
+  refusing.set({ refuse: true });
   const all = servers.map(({ url }) => url);
   if (settings.restartGuard !== false) await (await open(all, { bootstrap: true })).close();
   return {
     servers,
     connect: (more, ttlMs) => open(all, more, ttlMs),
     connectTo: (numbers, more) =>
-      // Port 1 is nobody's.
       open(
-        all.map((url, number) => (numbers.includes(number) ? url : `redis://127.0.0.1:1/${number}`)),
+        all.map((url, number) => (numbers.includes(number) ? url : `redis://${refusing.address}/${number}`)),
         more,
       ),
     stop: async () => {
       for (const server of servers) server.thaw();
       await Promise.all(managers.map((locks) => locks.close()));
-      await Promise.all(servers.map((server) => server.stop()));
+      await Promise.all([refusing.close(), ...servers.map((server) => server.stop())]);
     },
   };
 }

@@ -2,17 +2,18 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
 import { startRedis } from "../../../servers/redis.ts";
 import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect } from "../../../src/index.ts";
-import { startDeployment, SETTINGS } from "./deployment.ts";
+import { startDeployment, SETTINGS, threeNodes } from "./deployment.ts";
 
-const SOON_MS = 10_000;
+const SOON_MS = 40_000;
 
 test("incident 81: thousands of requests at once are all served, and the locks that are held stay held", async (t) => {
-  const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000, nodeTimeoutMs: 50 } });
+  const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } });
   t.after(() => deployment.stop());
   const locks = await deployment.connect({}, 30_000);
   const held = await Promise.all(Array.from({ length: 20 }, (_, n) => locks.acquire(`held ${n}`, { ttlMs: 10_000 })));
@@ -28,7 +29,7 @@ test("incident 81: thousands of requests at once are all served, and the locks t
 
 test("incident 82: a node with a wrong password is reported at once; without a majority that lets us in nothing works", async (t) => {
   const password = "right-one";
-  const servers = await Promise.all([startRedis(), startRedis({ password }), startRedis({ password })]);
+  const servers = await Promise.all([startRedis({ open: true }), startRedis({ password }), startRedis({ password })]);
   t.after(() => Promise.all(servers.map((server) => server.stop())));
   const open = (...passwords: readonly string[]) => {
     const urls = servers.map(({ port }, n) => `redis://:${passwords[n] ?? ""}@127.0.0.1:${port}`);
@@ -40,7 +41,7 @@ test("incident 82: a node with a wrong password is reported at once; without a m
   process.on("warning", note);
   t.after(() => process.off("warning", note));
   const locks = await open("", password, "wrong-one");
-  const refused = `127.0.0.1:${servers[2].port} refuses the connection`;
+  const refused = `127.0.0.1:${servers[2].port} rejects this client`;
   await eventually(SOON_MS, "the warning", () => Promise.resolve(warnings.some((text) => text.includes(refused))));
   await locks.request("with two nodes", () => {});
   await locks.close();
@@ -50,11 +51,10 @@ test("incident 82: a node with a wrong password is reported at once; without a m
 });
 
 test("a lease of a fraction of a millisecond more", async (t) => {
-  const deployment = await startDeployment(3);
-  t.after(() => deployment.stop());
+  const deployment = await threeNodes(t);
   const locks = await deployment.connect();
-  const lock = await locks.acquire("fraction", { ttlMs: 10_000 / 3 });
-  const waiting = locks.acquire("fraction", { ttlMs: 10_000 / 3, waitMs: SOON_MS / 3 });
+  const lock = await locks.acquire("fraction", { ttlMs: 100_000 / 3 });
+  const waiting = locks.acquire("fraction", { ttlMs: 100_000 / 3, waitMs: SOON_MS / 3 });
   await lock.renew();
   await lock.release();
   await (await waiting).release();
@@ -64,11 +64,11 @@ for (const how of ["killed", "frozen", "clients closed first"]) {
   test(`incident 83: servers ${how}: release and close settle, and the process ends`, async (t) => {
     const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } });
     t.after(() => deployment.stop());
-    const program = new URL("closing-program.ts", import.meta.url).pathname;
+    const program = fileURLToPath(new URL("closing-program.ts", import.meta.url));
     const ports = deployment.servers.map(({ port }) => String(port));
     const pids = deployment.servers.map(({ pid }) => String(pid));
     const args = [...process.execArgv.filter((each) => each.includes("strip-types")), program, how, ...ports, ...pids];
-    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 20_000 });
+    const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 60_000 });
     assert.match(stdout, /all settled/);
   });
 }

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";
 import { startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
@@ -96,7 +97,7 @@ describe("five nodes", () => {
     const proxies = await Promise.all(deployment.servers.slice(0, 2).map(({ port }) => startFaultProxy(port)));
     const urls = deployment.servers.map(({ url }, number) => {
       const proxy = proxies[number];
-      return proxy === undefined ? url : `redis://${proxy.address}`;
+      return proxy === undefined ? url : `redis://${REDIS_AUTH}${proxy.address}`;
     });
     const locks = await connect(redlock({ urls, ...SETTINGS }), { ttlMs: 3_000 });
     for (const proxy of proxies) proxy.set({ delayMs: 1_000 });
@@ -182,7 +183,7 @@ describe("nodes that die", () => {
     assert.equal(lock.isHeld(), false);
     await assert.rejects(locks.acquire("killed", { waitMs: 6_000 }), (error: Error) => {
       assert.ok(error instanceof EngineUnavailableError);
-      assert.match(error.message, /3 of 5 nodes are needed/);
+      assert.match(error.message, /3 of 5 nodes are required/);
       return true;
     });
     assert.ok(performance.now() - startMs < 9_000);

@@ -4,7 +4,7 @@ import { after, before, describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { eventually, rejectsWith, within } from "../../../engine-kit/expect.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { startRedis, type RedisServer } from "../../../servers/redis.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
 import { redlock, type RedlockOptions } from "../../../src/engines/redlock/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { SETTINGS } from "./deployment.ts";
@@ -108,7 +108,7 @@ test("an address that leads to another server now, while old clients are still c
   const [a, b, former, next] = await Promise.all([startRedis(), startRedis(), startRedis(), startRedis()]);
   // Like a name of the DNS that is moved to another server.
   const movable = await startFaultProxy(former.port);
-  const urls = [a.url, b.url, `redis://127.0.0.1:${movable.port}`];
+  const urls = [a.url, b.url, `redis://${REDIS_AUTH}127.0.0.1:${movable.port}`];
   const managers: LockManager[] = [];
   const open = async (options: Partial<RedlockOptions> = {}): Promise<LockManager> => {
     const locks = await connect(redlock({ urls, ...BRIEF, ...options }), { ttlMs: 1_000 });

@@ -251,10 +251,10 @@ test("evict: whoever was evicted before the last one, and has not heard of it, l
 test("inspect: the record and who waits", async () => {
   await acquire("x.1", { proposal: 5 });
   await run(ANNOUNCE, [lockKey("a"), waitKey("a")], ["y", "5000", '{"waiting":[]}', 9]);
-  const reply = await run(INSPECT, [lockKey("a"), waitKey("a")], []);
-  assert.match(String(reply[3]), /^x\.1\|0{15}5\|1\|\d+\|\d+\|1000\|\|\{"clientId"/);
-  assert.equal(reply[4], "y");
-  assert.match(String(reply[5]), /^\d+\|\{"waiting":\[\]\}$/);
+  const [record, channel, announcement] = (await run(INSPECT, [lockKey("a"), waitKey("a")], []))[3];
+  assert.match(record, /^x\.1\|0{15}5\|1\|\d+\|\d+\|1000\|\|\{"clientId"/);
+  assert.equal(channel, "y");
+  assert.match(announcement, /^\d+\|\{"waiting":\[\]\}$/);
 });
 
 test("identify: once for each process; after a restart with data the node has no vote, and knows who it was", async () => {
@@ -329,7 +329,7 @@ test("incident 131: pass-on, from the holder to the next; a copy that comes late
     (await run(PASS_ON, [lockKey("a"), NODE_KEY], [KEY, REMEMBER, from, to, "8".padStart(16, "0"), 1_000, CLIENT]))[0];
   assert.equal(await renew("one"), "joined");
   assert.equal(await passOn("one", "two"), "passed");
-  assert.equal(await passOn("one", "three"), "refused");
+  assert.equal(await passOn("one", "three"), "taken|two");
   assert.equal(await renew("two"), "held");
   const renewed = await server.command("GET", lockKey("a"));
   assert.equal(await passOn("one", "two"), "passed");

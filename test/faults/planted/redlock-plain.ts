@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";
+import { REDIS_ADMIN_PASSWORD } from "../../../servers/redis.ts";
 import type { PlantedLock } from "./lock.ts";
 
 const KEY = "lock";
@@ -16,7 +17,13 @@ export class PlainRedlock implements PlantedLock {
   constructor(ports: readonly number[], owner: string, ttlMs: number) {
     this.#nodes = ports.map((port) => {
       const options = { commandTimeout: NODE_TIMEOUT_MS, maxRetriesPerRequest: 0, enableOfflineQueue: false };
-      const node = new Redis({ host: "127.0.0.1", port, ...options, retryStrategy: () => 20 });
+      const node = new Redis({
+        host: "127.0.0.1",
+        port,
+        password: REDIS_ADMIN_PASSWORD,
+        ...options,
+        retryStrategy: () => 20,
+      });
       node.on("error", () => {});
       return node;
     });

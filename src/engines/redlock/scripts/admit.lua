@@ -9,7 +9,7 @@
 --
 -- Returns {1 or 0, s, µs}: whether it was done.
 local time = redis.call("TIME")
-local node = redis.call("HMGET", KEYS[1], "id", "members", "high")
+local node = redis.call("HMGET", KEYS[1], "id", "members", "high", "ttl")
 if node[1] ~= ARGV[1] or (node[2] or "") ~= ARGV[2] then return { 0, time[1], time[2] } end
 if ARGV[6] == "" then
   redis.call("DEL", KEYS[1] .. ":vote-key")
@@ -17,7 +17,9 @@ if ARGV[6] == "" then
   redis.call("HSET", KEYS[1], "members", ARGV[5], "replaced", ARGV[3])
   return { 1, time[1], time[2] }
 end
-redis.call("HSET", KEYS[1], "run", ARGV[3], "ttl", ARGV[4], "members", ARGV[5], "key", ARGV[6])
+-- An equal value keeps its spelling; see migrate-1-to-2.lua.
+if tonumber(node[4] or 0) ~= tonumber(ARGV[4]) then redis.call("HSET", KEYS[1], "ttl", ARGV[4]) end
+redis.call("HSET", KEYS[1], "run", ARGV[3], "format", "2", "members", ARGV[5], "key", ARGV[6])
 redis.call("HDEL", KEYS[1], "former_id")
 redis.call("SET", KEYS[1] .. ":vote-key", ARGV[6])
 if ARGV[7] ~= "0" then

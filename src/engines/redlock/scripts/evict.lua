@@ -6,15 +6,22 @@
 -- Returns {1 or 0, s, µs}: whether the lock was there. Publishes "evicted|0|<name>" for the process of the holder, and
 -- "released|<how many processes are told>|<name>" for each process that waits.
 local time = redis.call("TIME")
+-- An ACL may deny either channel; see wakeup-listener.ts.
+local function publish(channel, message)
+  local prefixed = string.sub(KEYS[3], 1, -5) .. "wakeup:"
+  redis.pcall("PUBLISH", ARGV[3] .. channel, message)
+  if prefixed ~= ARGV[3] then redis.pcall("PUBLISH", prefixed .. channel, message) end
+end
+
 local record = redis.call("GET", KEYS[1]) or ""
 local request_id, counter, s, us, lease = string.match(record, "^([^|]*)|(%d+)|%d|(%d+)|(%d+)|(%d+)|")
 if not request_id or tonumber(counter) ~= tonumber(ARGV[1]) then return { 0, time[1], time[2] } end
 if (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease <= 0 then return { 0, time[1], time[2] } end
 redis.call("SET", KEYS[1], counter, "KEEPTTL")
 redis.call("SET", KEYS[3] .. ":evicted:" .. request_id, "1", "PX", ARGV[2])
-redis.call("PUBLISH", ARGV[3] .. string.match(request_id, "^[^.]*"), "evicted|0|" .. ARGV[4])
+publish(string.match(request_id, "^[^.]*"), "evicted|0|" .. ARGV[4])
 local waiting = redis.call("HKEYS", KEYS[2])
 for _, channel in ipairs(waiting) do
-  redis.call("PUBLISH", ARGV[3] .. channel, "released|" .. #waiting .. "|" .. ARGV[4])
+  publish(channel, "released|" .. #waiting .. "|" .. ARGV[4])
 end
 return { 1, time[1], time[2] }

@@ -1,9 +1,13 @@
--- What one node knows of a name.
+-- Reads the state of several names on one node.
 --
--- KEYS[1] record of the name   KEYS[2] processes that wait for the name
+-- KEYS two for each name: its record, and the processes that wait for it
 --
--- Returns {"ok", s, µs, record or "", channel, announcement, channel, announcement …}; see vote.lua and announce.lua.
+-- Returns {"ok", s, µs} and for each name {record or "", channel, announcement, channel, …}; see vote.lua and announce.lua.
 local time = redis.call("TIME")
-local reply = { "ok", time[1], time[2], redis.call("GET", KEYS[1]) or "" }
-for _, field in ipairs(redis.call("HGETALL", KEYS[2])) do reply[#reply + 1] = field end
+local reply = { "ok", time[1], time[2] }
+for index = 1, #KEYS, 2 do
+  local state = redis.call("HGETALL", KEYS[index + 1])
+  table.insert(state, 1, redis.call("GET", KEYS[index]) or "")
+  reply[#reply + 1] = state
+end
 return reply

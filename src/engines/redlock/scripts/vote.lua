@@ -42,7 +42,11 @@ for index = 2, #KEYS do
           if tonumber(string.match(waiting[n + 1], "^(%d+)|")) > now_s * 1000 then channels[#channels + 1] = waiting[n] end
         end
         local message = "released|" .. #channels .. "|" .. name
-        for _, channel in ipairs(channels) do call("PUBLISH", "holdfast:redlock:wakeup:" .. channel, message) end
+        -- An ACL may deny either channel; see wakeup-listener.ts.
+        for _, channel in ipairs(channels) do
+          redis.pcall("PUBLISH", "holdfast:redlock:wakeup:" .. channel, message)
+          if prefix ~= "holdfast:redlock:" then redis.pcall("PUBLISH", prefix .. "wakeup:" .. channel, message) end
+        end
       end
     end
   else
@@ -53,6 +57,7 @@ for index = 2, #KEYS do
     elseif not counter then
       -- Another request has the lock, or had it and its lease has ended.
       local holder, text, s, us, lease, at = string.match(record, "^([^|]*|)(%d+)|%d|(%d+)|(%d+)|(%d+)|%d*|()")
+      if not holder then return redis.error_reply("FORMAT the lock is stored in an unknown format") end
       local left = (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease
       counter = tonumber(text)
       if holder ~= request_id and left > 0 then

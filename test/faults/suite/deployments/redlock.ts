@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy, type FaultProxy } from "../../../../servers/fault-proxy.ts";
-import { startRedis, type RedisServer } from "../../../../servers/redis.ts";
+import { REDIS_AUTH, startRedis, type RedisServer } from "../../../../servers/redis.ts";
 import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { networkFaults } from "../network.ts";
@@ -45,7 +45,7 @@ class Nodes {
 
   /** What clients are told that are started from now on. */
   get spec(): EngineSpec & { kind: "redlock" } {
-    const urls = this.proxies.map(({ address }) => `redis://${address}`);
+    const urls = this.proxies.map(({ address }) => `redis://${REDIS_AUTH}${address}`);
     const options = { urls, maxTtlMs: MAX_TTL_MS, nodeTimeoutMs: 100, replaces: [...this.#replaces] };
     return { kind: "redlock", options };
   }
@@ -150,7 +150,7 @@ function restarts(nodes: Nodes): FaultKind[] {
     },
   });
   return [
-    one("nodes killed and restarted empty", (server) => server.restartEmpty()),
+    { ...one("nodes killed and restarted empty", (server) => server.restartEmpty()), essential: true },
     one("nodes killed and restarted with data", (server) => server.restart()),
     all("all nodes restarted in a row, empty", (server) => server.restartEmpty()),
     all("all nodes restarted in a row, with data", (server) => server.restart()),
