@@ -1,11 +1,12 @@
 /** Distributed locks: one model on many engines. `connect()` is where everything begins. */
-import type { Engine } from "./core/contract/engine.ts";
+import { isUrl } from "./config/url.ts";
+import type { Engine } from "./core/locks/deprecated.ts";
 import { ConfigError, NotSupportedError } from "./runtime/errors.ts";
 import type { Finding } from "./core/diagnostics/finding.ts";
 import { nodeProblem } from "./runtime/node-version.ts";
 import { engineForUrl } from "./engines/registry.ts";
 import { type LockManager, openLockManager } from "./core/locks/lock-manager.ts";
-import type { LeaseOptions } from "./core/locks/options.ts";
+import { type ConnectOptions, describe } from "./core/locks/options.ts";
 
 /**
  * Connects to an engine and returns its locks.
@@ -21,10 +22,10 @@ import type { LeaseOptions } from "./core/locks/options.ts";
  * await locks.request("invoice:42", async (lock) => console.log("token", lock.token));
  * await locks.close();
  */
-export async function connect(engine: string | Engine, defaults?: LeaseOptions | null): Promise<LockManager> {
+export async function connect(engine: string | URL | Engine, defaults?: ConnectOptions | null): Promise<LockManager> {
   const problem = nodeProblem();
   if (problem !== undefined) throw new ConfigError(`Holdfast ${problem}`);
-  return await openLockManager(typeof engine === "string" ? await engineForUrl(engine) : engine, defaults ?? {});
+  return await openLockManager(await engineOf(engine), defaults ?? {});
 }
 
 /**
@@ -42,25 +43,22 @@ export async function connect(engine: string | Engine, defaults?: LeaseOptions |
  *   if (verdict !== "good") console.error(`${subject}: ${found}. ${advice}`);
  * }
  */
-export async function diagnose(engine: string | Engine): Promise<readonly Finding[]> {
-  const chosen = typeof engine === "string" ? await engineForUrl(engine) : engine;
+export async function diagnose(engine: string | URL | Engine): Promise<readonly Finding[]> {
+  const chosen = await engineOf(engine);
   if (chosen.diagnose !== undefined) return await chosen.diagnose();
   const { engine: name, scope } = chosen.traits;
   const why = scope === "process" ? ": its locks live in this process alone" : "";
   throw new NotSupportedError(`the ${name} engine has nothing to examine${why}`);
 }
 
-export type {
-  Client,
-  Engine,
-  Grant,
-  Lease,
-  OpenOptions,
-  Queue,
-  QueueEntry,
-  RequestSpec,
-  Traits,
-} from "./core/contract/engine.ts";
+async function engineOf(given: string | URL | Engine): Promise<Engine> {
+  if (isUrl(given)) return await engineForUrl(given);
+  if (typeof given?.request === "function") return given;
+  throw new ConfigError(`the first argument must be a URL or an engine; received ${describe(given)}`);
+}
+
+export { type Engine, LockStolenError, type Traits } from "./core/locks/deprecated.ts";
+export type { Client, Grant, Lease, OpenOptions, Queue, QueueEntry, RequestSpec } from "./core/contract/engine.ts";
 export type { Clock, Instant, Timer } from "./runtime/clock.ts";
 export type { Finding } from "./core/diagnostics/finding.ts";
 export type { LockMode } from "./core/contract/queue.ts";
@@ -88,6 +86,7 @@ export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/query.ts";
 export type {
   AcquireOptions,
   CloseOptions,
+  ConnectOptions,
   LeaseOptions,
   RenewOptions,
   RequestOptions,

@@ -15,6 +15,7 @@ class HeapEntry implements Alarm {
   readonly run: () => void;
   readonly #heap: Alarms;
   index = -1;
+  isCancelled = false;
 
   constructor(heap: Alarms, atMs: number, run: () => void) {
     this.#heap = heap;
@@ -23,6 +24,7 @@ class HeapEntry implements Alarm {
   }
 
   cancel(): void {
+    this.isCancelled = true;
     this.#heap.remove(this);
   }
 }
@@ -84,7 +86,7 @@ export class Alarms {
       this.remove(head);
       due.push(head);
     }
-    for (const entry of due) entry.run();
+    for (const entry of due) if (!entry.isCancelled) entry.run();
     const next = this.#heap[0];
     if (next !== undefined && next.atMs < this.#timerAtMs) this.#arm(next.atMs);
   }

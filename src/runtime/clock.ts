@@ -3,6 +3,7 @@
  * random number, so a test or a simulation can own all three by handing over another `Clock`.
  */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
+import { detached } from "./context.ts";
 
 /** One moment, read from both clocks of this machine. Instants are compared only with instants of the same clock. */
 export interface Instant {
@@ -82,14 +83,14 @@ class SystemClock implements Clock {
   }
 
   after(delayMs: number, run: () => void): Timer {
-    const timer = setTimeout(run, Math.min(Math.max(delayMs, 0), LONGEST_TIMER_MS));
+    const timer = detached(() => setTimeout(run, Math.min(Math.max(delayMs, 0), LONGEST_TIMER_MS)));
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   }
 
   stayAlive(): Timer {
     // One timer for all, referenced while somebody needs it: making a timer costs more than a lock.
-    this.#alive ??= setInterval(() => {}, LONGEST_TIMER_MS).unref();
+    this.#alive ??= detached(() => setInterval(() => {}, LONGEST_TIMER_MS).unref());
     if (this.#aliveCount++ === 0) this.#alive.ref();
     let cancelled = false;
     return {

@@ -1,4 +1,5 @@
 /** Every error of the library, with a literal `code` to decide by. Nobody needs to read a message. */
+import { jsonFields } from "./json.ts";
 import { redact, revealsSecret } from "./secrets.ts";
 
 export type ErrorCode =
@@ -17,6 +18,16 @@ export type LossReason =
   | "closing"
   | "closed";
 
+/** A process can contain several copies of the library: ESM and CommonJS, or the CLI's bundle and a third-party engine. */
+const brands = new Map<unknown, symbol>();
+
+function brand(errorClass: { readonly prototype: object }, name: string): void {
+  const symbol = Symbol.for(`holdfast.${name}`);
+  brands.set(errorClass, symbol);
+  Object.defineProperty(errorClass.prototype, symbol, { value: true });
+}
+
+/** The base class of Holdfast's errors. `JSON.stringify` writes the message and the fields, with tokens as strings. */
 export class HoldfastError extends Error {
   override readonly name: string = "HoldfastError";
   readonly code: ErrorCode;
@@ -24,6 +35,28 @@ export class HoldfastError extends Error {
   constructor(code: ErrorCode, message: string, options?: ErrorOptions) {
     super(redact(message), revealsSecret(options?.cause) ? undefined : options);
     this.code = code;
+  }
+
+  /** Also recognizes the errors of another copy of the library. */
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    const symbol = brands.get(this);
+    if (symbol === undefined) return Function.prototype[Symbol.hasInstance].call(this, value);
+    return typeof value === "object" && value !== null && symbol in value;
+  }
+
+  toJSON(): object {
+    // A callback can throw anything, including a circular object.
+    const { cause, ...fields } = jsonFields(this);
+    return { ...fields, message: this.message, cause: isSerializable(cause) ? cause : undefined };
+  }
+}
+
+function isSerializable(value: unknown): boolean {
+  try {
+    JSON.stringify(value);
+    return true;
+  } catch {
+    return false;
   }
 }
 
@@ -137,3 +170,12 @@ export class NotSupportedError extends HoldfastError {
     super("NOT_SUPPORTED", message);
   }
 }
+
+brand(HoldfastError, "HoldfastError");
+brand(LockTimeoutError, "LockTimeoutError");
+brand(LockLostError, "LockLostError");
+brand(StaleTokenError, "StaleTokenError");
+brand(EngineUnavailableError, "EngineUnavailableError");
+brand(ConfigError, "ConfigError");
+brand(ClosedError, "ClosedError");
+brand(NotSupportedError, "NotSupportedError");

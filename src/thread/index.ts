@@ -2,6 +2,8 @@
  * `holdfast/thread`: locks that outlive a blocked event loop. The engine runs in a thread of its own, which goes on renewing while the
  * main thread is busy. docs/guide/blocked-event-loop.md says when something simpler will do.
  */
+import { warnUnknown } from "../config/known-options.ts";
+import { isUrl, urlText } from "../config/url.ts";
 import type { Engine } from "../core/contract/engine.ts";
 import { ConfigError } from "../runtime/errors.ts";
 import { ThreadedEngine } from "./threaded-engine.ts";
@@ -33,7 +35,7 @@ const MOST_BLOCKED_MS = 86_400_000;
  * await locks.close();
  */
 export function threaded(engine: string | URL, options: ThreadOptions): Engine {
-  if (typeof engine !== "string" && !(engine instanceof URL)) {
+  if (!isUrl(engine)) {
     throw new TypeError("threaded takes the URL of an engine, or of a module that exports one");
   }
   const maxBlockedMs: unknown = options?.maxBlockedMs;
@@ -46,5 +48,6 @@ export function threaded(engine: string | URL, options: ThreadOptions): Engine {
   if (!(maxBlockedMs >= LEAST_BLOCKED_MS && maxBlockedMs <= MOST_BLOCKED_MS)) {
     throw new ConfigError(`maxBlockedMs must be from ${LEAST_BLOCKED_MS} to ${MOST_BLOCKED_MS}, not ${maxBlockedMs}`);
   }
-  return new ThreadedEngine(String(engine), maxBlockedMs);
+  warnUnknown(options, ["maxBlockedMs"], "threaded");
+  return new ThreadedEngine(urlText(engine), maxBlockedMs);
 }

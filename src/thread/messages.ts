@@ -1,5 +1,6 @@
 /** What the main thread and the lock thread say to each other. */
-import type { Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Client, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Marker } from "../core/contract/markers.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import type { PlainError } from "./plain-error.ts";
@@ -17,6 +18,7 @@ export interface Opened {
   readonly traits: Traits;
   /** Whether the engine has `watch`. */
   readonly watches: boolean;
+  readonly hasMarkers: boolean;
   /** What the clock of the engine says. Monotonic. */
   readonly nowMs: number;
 }
@@ -25,10 +27,13 @@ export interface Granted {
   readonly token: bigint;
   /** The memory of a `SharedLease`. */
   readonly lease: SharedArrayBuffer;
+  readonly maxTtlMs: number;
 }
 
 /** What the main thread can ask for. Requests, lists and watches have numbers, which it chooses and never uses twice. */
 export interface Verbs {
+  /** Loads the engine without opening it. */
+  describe(): Promise<Opened>;
   open(): Promise<Opened>;
   /** Instead of `open`. */
   diagnose(): Promise<readonly Finding[]>;
@@ -43,6 +48,10 @@ export interface Verbs {
   handOver(request: number, ttlMs: number): Promise<void>;
   leave(request: number, how: "release" | "discard"): Promise<void>;
   inspect(name: string): Promise<Queue>;
+  inspectMany(names: readonly string[]): Promise<readonly Queue[]>;
+  setMarker(name: string, ttlMs: number, client: Client): Promise<void>;
+  getMarker(name: string): Promise<Marker | null>;
+  deleteMarker(name: string): Promise<void>;
   /** The next names of a list; none when it is over. */
   names(list: number, prefix: string): Promise<readonly string[]>;
   endNames(list: number): Promise<void>;

@@ -6,7 +6,7 @@ import type { Alarm, Alarms } from "../runtime/alarms.ts";
 import type { Clock } from "../runtime/clock.ts";
 import type { Grant, Lease } from "../core/contract/engine.ts";
 import type { LossReason } from "../runtime/errors.ts";
-import { deadlineMs, renewalDueMs } from "../core/contract/lease.ts";
+import { deadlineMs, pendingTtlMs, renewalDueMs } from "../core/contract/lease.ts";
 import { SharedLease, type SignOfLife } from "./shared-lease.ts";
 
 /** The share of a lease after which a renewal that was not confirmed, or not allowed, is tried again. */
@@ -25,7 +25,6 @@ export class RenewedGrant {
   readonly shared: SharedLease = new SharedLease();
   readonly #grant: Grant;
   readonly #rules: RenewalRules;
-  readonly #maxHoldMs: number;
   readonly #lost: (reason: LossReason) => void;
   /** A main thread that has not taken the grant by then is blocked. Monotonic. */
   readonly #takeByMs: number;
@@ -35,14 +34,13 @@ export class RenewedGrant {
   #isRenewing = false;
   #isOver = false;
 
-  constructor(grant: Grant, rules: RenewalRules, maxHoldMs: number, lost: (reason: LossReason) => void) {
+  constructor(grant: Grant, rules: RenewalRules, lost: (reason: LossReason) => void) {
     this.#grant = grant;
     this.#rules = rules;
-    this.#maxHoldMs = maxHoldMs;
     this.#lost = lost;
     this.#lease = grant.lease();
     this.shared.write(this.#lease);
-    this.#takeByMs = rules.clock.monotonicMs() + this.#lease.ttlMs;
+    this.#takeByMs = rules.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs);
     this.#schedule();
     grant.onLoss((reason) => this.#lose(reason));
   }
@@ -67,9 +65,9 @@ export class RenewedGrant {
     const { alarms, clock } = this.#rules;
     const retryAtMs = clock.monotonicMs() + this.#lease.ttlMs * RETRY_SHARE;
     this.#alarm?.cancel();
-    this.#alarm = alarms.set(Math.min(deadlineMs(this.#lease), Math.max(renewalDueMs(this.#lease), retryAtMs)), () =>
-      this.#wake(),
-    );
+    const takeByMs = this.shared.takenAtMs === 0 ? this.#takeByMs : Infinity;
+    const renewAtMs = Math.max(renewalDueMs(this.#lease), retryAtMs);
+    this.#alarm = alarms.set(Math.min(deadlineMs(this.#lease), renewAtMs, takeByMs), () => this.#wake());
   }
 
   #wake(): void {
@@ -80,12 +78,12 @@ export class RenewedGrant {
       return;
     }
     if (now >= deadlineMs(this.#lease)) {
-      this.#lose(this.#isHeldTooLong(now) ? "max-hold" : "expired");
+      this.#lose("expired");
       // Nobody relies on it any more, and a session would keep it.
       void this.#grant.release();
       return;
     }
-    if (!this.#mayRenew(now)) this.#schedule();
+    if (now < renewalDueMs(this.#lease) || !this.#mayRenew(now)) this.#schedule();
     else if (!this.#rules.renews) this.#renewed();
     else {
       if (!this.#isRenewing) void this.#renewOnce();
@@ -105,13 +103,7 @@ export class RenewedGrant {
 
   #mayRenew(now: number): boolean {
     const { maxBlockedMs, signOfLife } = this.#rules;
-    return this.shared.takenAtMs === 0 || (now - signOfLife.atMs <= maxBlockedMs && !this.#isHeldTooLong(now));
-  }
-
-  /** Since the main thread took it. While the event loop runs, the main thread ends such a hold itself. */
-  #isHeldTooLong(now: number): boolean {
-    const { takenAtMs } = this.shared;
-    return takenAtMs > 0 && now - takenAtMs >= this.#maxHoldMs;
+    return this.shared.takenAtMs === 0 || (now - signOfLife.atMs <= maxBlockedMs && now < this.shared.renewUntilMs);
   }
 
   #renewed(): void {

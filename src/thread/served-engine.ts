@@ -1,6 +1,8 @@
 /** The engine in the lock thread, as the main thread uses it. */
 import { Alarms } from "../runtime/alarms.ts";
-import type { Engine, Grant, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
+import type { Client, Engine, Grant, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
+import { inspectMany } from "../core/contract/inspect-many.ts";
+import type { Marker } from "../core/contract/markers.ts";
 import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import type { FromThread, Granted, Opened, Verbs } from "./messages.ts";
@@ -32,23 +34,39 @@ export class ServedEngine implements Verbs {
   readonly #grants = new Map<number, RenewedGrant>();
   readonly #lists = new Map<number, AsyncIterator<string>>();
   readonly #watches = new Map<number, Watch>();
+  #loading: Promise<Engine> | undefined;
   #opened: { readonly engine: Engine; readonly alarms: Alarms } | undefined;
 
   constructor(service: Service) {
     this.#service = service;
   }
 
-  async open(): Promise<Opened> {
-    const engine = await this.#service.loadEngine();
+  async #load(): Promise<Engine> {
+    const engine = await (this.#loading ??= this.#service.loadEngine());
     if (engine.traits.scope === "process") {
       throw new ConfigError(
         `the ${engine.traits.engine} engine cannot run in a thread of its own: its locks exclude nobody outside that thread. ` +
           "Use an engine that other processes can reach, for example sqlite:./locks.db",
       );
     }
+    return engine;
+  }
+
+  async describe(): Promise<Opened> {
+    const { traits, watch, markers, clock } = await this.#load();
+    return {
+      traits: { ...traits },
+      watches: watch !== undefined,
+      hasMarkers: markers !== undefined,
+      nowMs: clock.monotonicMs(),
+    };
+  }
+
+  async open(): Promise<Opened> {
+    const engine = await this.#load();
     await engine.open({ holdersLiveOn: true });
     this.#opened = { engine, alarms: new Alarms(engine.clock) };
-    return { traits: { ...engine.traits }, watches: engine.watch !== undefined, nowMs: engine.clock.monotonicMs() };
+    return await this.describe();
   }
 
   async diagnose(): Promise<readonly Finding[]> {
@@ -62,25 +80,25 @@ export class ServedEngine implements Verbs {
     this.#pending.set(request, withdrawal);
     try {
       const grant = await this.#open.engine.request(this.#telling(request, spec), withdrawal.signal);
-      return this.#keep(request, spec, grant);
+      return this.#keep(request, grant);
     } finally {
       this.#pending.delete(request);
     }
   }
 
   async takeOver(request: number, spec: RequestSpec, token: bigint): Promise<Granted | null> {
-    return this.#keep(request, spec, (await this.#open.engine.takeOver?.(spec, token)) ?? null);
+    return this.#keep(request, (await this.#open.engine.takeOver?.(spec, token)) ?? null);
   }
 
-  #keep(request: number, { maxHoldMs = Infinity }: RequestSpec, grant: Grant | null): Granted | null {
+  #keep(request: number, grant: Grant | null): Granted | null {
     if (grant === null) return null;
     const { engine, alarms } = this.#open;
     const { maxBlockedMs, signOfLife, tell } = this.#service;
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
     const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews };
-    const renewed = new RenewedGrant(grant, rules, maxHoldMs, (reason) => tell(["lost", request, reason]));
+    const renewed = new RenewedGrant(grant, rules, (reason) => tell(["lost", request, reason]));
     this.#grants.set(request, renewed);
-    return { token: grant.token, lease: renewed.shared.buffer };
+    return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
   }
 
   /** The same request, but what the engine notes about its obstacle is told to the main thread. */
@@ -119,6 +137,22 @@ export class ServedEngine implements Verbs {
   async inspect(name: string): Promise<Queue> {
     for (const watch of this.#watches.values()) if (watch.name === name) watch.isTold = false;
     return await this.#open.engine.inspect(name);
+  }
+
+  async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {
+    return await inspectMany(this.#open.engine, names);
+  }
+
+  async setMarker(name: string, ttlMs: number, client: Client): Promise<void> {
+    await this.#open.engine.markers?.set(name, ttlMs, client);
+  }
+
+  async getMarker(name: string): Promise<Marker | null> {
+    return (await this.#open.engine.markers?.get(name)) ?? null;
+  }
+
+  async deleteMarker(name: string): Promise<void> {
+    await this.#open.engine.markers?.delete(name);
   }
 
   async names(list: number, prefix: string): Promise<readonly string[]> {

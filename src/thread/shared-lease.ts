@@ -38,7 +38,9 @@ const LEASES = 3;
 const FROM_MONOTONIC = 0;
 const FROM_WALL = 1;
 const TTL = 2;
-const CELLS = 9;
+/** When renewals must stop; 0: never. */
+const RENEW_UNTIL = 9;
+const CELLS = 10;
 
 /** Where the lease of a version stands. */
 const leaseAt = (version: bigint): number => LEASES + 3 * Number(version % 2n);
@@ -109,6 +111,15 @@ export class SharedLease {
   /** Lock thread: withdraws a grant that the main thread has not taken. False when it has. */
   withdraw(): boolean {
     return Atomics.compareExchange(this.#cells, TAKEN, 0n, WITHDRAWN) === 0n;
+  }
+
+  /** Set by the main thread. Monotonic. */
+  get renewUntilMs(): number {
+    return millis(Atomics.load(this.#cells, RENEW_UNTIL)) || Infinity;
+  }
+
+  set renewUntilMs(atMs: number) {
+    Atomics.store(this.#cells, RENEW_UNTIL, atMs > Number.MAX_SAFE_INTEGER ? 0n : micros(Math.max(atMs, 1)));
   }
 
   /** Monotonic. */

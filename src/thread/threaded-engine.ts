@@ -1,10 +1,12 @@
 /** The engine as the main thread sees it. All work is done in the lock thread, which is started anew when it has died. */
+import { unlessAborted } from "../runtime/abort.ts";
+import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
 import type { Engine, Grant, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
 import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
-import type { Granted } from "./messages.ts";
+import type { Granted, Opened } from "./messages.ts";
 import { SignOfLife } from "./shared-lease.ts";
 import { ThreadConnection } from "./thread-connection.ts";
 import { ThreadedGrant } from "./threaded-grant.ts";
@@ -22,6 +24,7 @@ export class ThreadedEngine implements Engine {
   readonly clock: Clock = systemClock;
   readonly renewsItself = true;
   watch: Engine["watch"];
+  markers: Engine["markers"];
   readonly #source: string;
   readonly #maxBlockedMs: number;
   readonly #signOfLife = new SignOfLife();
@@ -60,6 +63,18 @@ export class ThreadedEngine implements Engine {
     }
   }
 
+  /** Only a thread can load the engine. This one ends again, so that an unused manager costs nothing. */
+  async prepare(): Promise<void> {
+    const alive = this.clock.stayAlive();
+    const thread = this.#newThread(() => {});
+    try {
+      this.#adopt(await thread.call("describe"));
+    } finally {
+      await thread.end();
+      alive.cancel();
+    }
+  }
+
   async diagnose(): Promise<readonly Finding[]> {
     const alive = this.clock.stayAlive();
     const thread = this.#newThread(() => {});
@@ -94,6 +109,10 @@ export class ThreadedEngine implements Engine {
 
   async inspect(name: string): Promise<Queue> {
     return await (await this.#running()).call("inspect", name);
+  }
+
+  async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {
+    return await (await this.#running()).call("inspectMany", names);
   }
 
   async *names(prefix = ""): AsyncIterable<string> {
@@ -146,15 +165,14 @@ export class ThreadedEngine implements Engine {
     this.#starting = thread;
     try {
       const askedMs = this.clock.monotonicMs();
-      const { traits, watches, nowMs } = await thread.call("open");
-      if (nowMs < askedMs || nowMs > this.clock.monotonicMs()) {
+      const opened = await thread.call("open");
+      if (opened.nowMs < askedMs || opened.nowMs > this.clock.monotonicMs()) {
         throw new NotSupportedError(
           "the lock thread has another clock than this thread, so no lease can be read here: holdfast/thread needs Node",
         );
       }
       isOpen = true;
-      this.#traits = traits;
-      if (watches) this.watch = (name, changed) => this.#watch(name, changed);
+      this.#adopt(opened);
       for (const [watch, { name }] of this.#watches) thread.call("watch", watch, name).catch(() => {});
       return thread;
     } catch (error) {
@@ -164,6 +182,17 @@ export class ThreadedEngine implements Engine {
     } finally {
       this.#starting = undefined;
     }
+  }
+
+  #adopt({ traits, watches, hasMarkers }: Opened): void {
+    this.#traits = traits;
+    if (watches) this.watch = (name, changed) => this.#watch(name, changed);
+    if (!hasMarkers) return;
+    this.markers = {
+      set: async (name, ttlMs, client) => await (await this.#running()).call("setMarker", name, ttlMs, client),
+      get: async (name) => await (await this.#running()).call("getMarker", name),
+      delete: async (name) => await (await this.#running()).call("deleteMarker", name),
+    };
   }
 
   #newThread(died: (cause: Error) => void): ThreadConnection {
@@ -178,10 +207,10 @@ export class ThreadedEngine implements Engine {
 
   #died(cause: Error): void {
     this.#thread = undefined;
-    process.emitWarning(
-      `The thread of holdfast/thread has ended: ${cause.message}. What is held will be lost when its lease ends. ` +
+    warn(
+      "HOLDFAST_THREAD",
+      `the lock thread has ended: ${cause.message}. Held locks will be lost when their leases expire. ` +
         "The next request starts a new thread.",
-      { code: "HOLDFAST_THREAD" },
     );
   }
 
@@ -240,19 +269,5 @@ export class ThreadedEngine implements Engine {
       this.#watches.delete(watch);
       this.#thread?.then((thread) => thread.call("unwatch", watch)).catch(() => {});
     };
-  }
-}
-
-/** Like `work`, but rejects with the signal's reason as soon as it aborts. */
-async function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return await work;
-  const aborted = Promise.withResolvers<never>();
-  const onAbort = (): void => aborted.reject(signal.reason);
-  signal.addEventListener("abort", onAbort, { once: true });
-  if (signal.aborted) onAbort();
-  try {
-    return await Promise.race([aborted.promise, work]);
-  } finally {
-    signal.removeEventListener("abort", onAbort);
   }
 }

@@ -1,6 +1,6 @@
 /** A grant whose engine is in the lock thread. Its lease is read from shared memory: that works while no message arrives. */
 import type { Grant, Lease } from "../core/contract/engine.ts";
-import type { LossReason } from "../runtime/errors.ts";
+import { ConfigError, type LossReason } from "../runtime/errors.ts";
 import type { Granted } from "./messages.ts";
 import { SharedLease } from "./shared-lease.ts";
 import type { ThreadConnection } from "./thread-connection.ts";
@@ -13,17 +13,24 @@ export class ThreadedGrant implements Grant {
   readonly #thread: ThreadConnection;
   readonly #request: number;
   readonly #lease: SharedLease;
+  readonly #maxTtlMs: number;
   readonly #held: Map<number, ThreadedGrant>;
   #left: Promise<void> | undefined;
   #loss: LossReason | undefined;
   #lossListener: ((reason: LossReason) => void) | undefined;
 
   /** `held`: where the grant is found by the number of its request until it is lost or released. */
-  constructor(thread: ThreadConnection, request: number, { token, lease }: Granted, held: Map<number, ThreadedGrant>) {
+  constructor(
+    thread: ThreadConnection,
+    request: number,
+    { token, lease, maxTtlMs }: Granted,
+    held: Map<number, ThreadedGrant>,
+  ) {
     this.token = token;
     this.#thread = thread;
     this.#request = request;
     this.#lease = new SharedLease(lease);
+    this.#maxTtlMs = maxTtlMs;
     this.#held = held;
     held.set(request, this);
   }
@@ -46,7 +53,15 @@ export class ThreadedGrant implements Grant {
     return this.#thread.call("renew", this.#request, ttlMs);
   }
 
+  stopRenewingAt(atMs: number): void {
+    this.#lease.renewUntilMs = atMs;
+  }
+
   handOver(ttlMs: number): Promise<void> {
+    // Checked on this thread, because the hold ends as soon as this method returns.
+    if (ttlMs > this.#maxTtlMs) {
+      throw new ConfigError(`ttlMs must be at most the engine's maxTtlMs (${this.#maxTtlMs}); received ${ttlMs}`);
+    }
     const handingOver = this.#thread.call("handOver", this.#request, ttlMs);
     this.#held.delete(this.#request);
     this.#left ??= handingOver.catch(() => this.#thread.call("leave", this.#request, "release")).catch(() => {});

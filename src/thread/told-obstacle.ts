@@ -7,6 +7,7 @@ export class ToldObstacle implements Obstacle {
   #holder: Client | undefined;
   /** The main thread begins with the same. */
   #reason: string | undefined = NOT_ANSWERED;
+  #isOutage: boolean | undefined;
 
   constructor(tell: (obstacle: Obstacle) => void) {
     this.#tell = tell;
@@ -32,7 +33,17 @@ export class ToldObstacle implements Obstacle {
     if (isNew) this.#changed();
   }
 
+  get isOutage(): boolean | undefined {
+    return this.#isOutage;
+  }
+
+  set isOutage(isOutage: boolean | undefined) {
+    const isNew = Boolean(isOutage) !== Boolean(this.#isOutage);
+    this.#isOutage = isOutage;
+    if (isNew) this.#changed();
+  }
+
   #changed(): void {
-    this.#tell({ holder: this.#holder, reason: this.#reason });
+    this.#tell({ holder: this.#holder, reason: this.#reason, isOutage: this.#isOutage });
   }
 }

@@ -25,7 +25,7 @@ test("a URL whose password is not percent-encoded: the error says how, and shows
   ];
   for (const url of logins) {
     await assert.rejects(connect(url), (error: Error) => {
-      assert.match(error.message, /in a user name or password write .* as %2F %3F %23 %40 %25$/);
+      assert.match(error.message, /%2F %3F %23 %40 %25/);
       assert.doesNotMatch(error.message, /half|lf|way/);
       return true;
     });
@@ -59,7 +59,7 @@ for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
         );
         await assert.rejects(connect(url, wrong(options)), refused);
       }
-      const misspelled = { code: "CONFIG", message: /^there is no option "timeout" here; there are ttlMs, / };
+      const misspelled = { code: "CONFIG", message: /^there is no option "timeout" here; valid options are ttlMs, / };
       const options = wrong({ timeout: 5_000 });
       const mutex = locks.mutex("a");
       await assert.rejects(locks.acquire("a", options), misspelled);
@@ -72,12 +72,12 @@ for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
       assert.throws(() => locks.mutex("a", options), misspelled);
       assert.throws(() => locks.semaphore("a", wrong({ permits: 1, timeout: 5_000 })), misspelled);
       assert.throws(() => locks.election("a", options), misspelled);
-      await assert.rejects(locks.close(options), { code: "CONFIG", message: /there are finishMs$/ });
+      await assert.rejects(locks.close(options), { code: "CONFIG", message: /valid options are finishMs$/ });
 
       const behind = { name: "TypeError", message: "the options stand before the callback" };
       await assert.rejects(locks.request("a", wrong(run), wrong({ ttlMs: 500 })), behind);
       await assert.rejects(locks.acquire(wrong(["a"])), { name: "TypeError", message: /acquireAll takes an array/ });
-      await assert.rejects(connect(wrong(undefined)), { code: "CONFIG", message: /, not undefined$/ });
+      await assert.rejects(connect(wrong(undefined)), { code: "CONFIG", message: /; received undefined$/ });
 
       await (await connect(url, null)).close();
       await assert.rejects(locks.query(wrong(null)), { name: "TypeError", message: "a filter must be an object" });

@@ -54,7 +54,7 @@ test("a waiter whose grant was lost before it was confirmed queues again, and is
   await clock.advance(0);
 
   ours.down = true; // its keep-alives are lost, so that the wake-up finds a lease that is nearly over
-  await clock.advance(8_000);
+  await clock.advance(25_000);
   ours.down = false;
   ours.promoted = true; // the one who has taken over knows nothing of the grant
   await held.release();

@@ -68,8 +68,9 @@ void test("an event loop blocked for longer than the lease: not held before any 
   const lock = await locks.acquire("blocked");
   const { signal } = lock;
   const blocked = clock.block(1_500);
+  assert.equal(signal.aborted, false, "no timer has run");
   assert.equal(lock.isHeld(), false);
-  assert.equal(signal.aborted, false);
+  assert.equal(signal.aborted, true, "the signal agrees with isHeld()");
   await blocked;
   assert.ok(signal.reason instanceof LockLostError);
   assert.equal(signal.reason.reason, "expired");

@@ -26,6 +26,8 @@ export interface Traits {
   readonly lease: "lease" | "session";
   /** How waiters learn that they are granted: told by the engine, or by asking again at growing intervals. */
   readonly wakeups: "push" | "recheck";
+  /** @deprecated Use `wakeups`. */
+  readonly bells?: "push" | "recheck";
   /** Which processes may share one lock. */
   readonly scope: "process" | "machine" | "network";
   /** A held lock survives a restart of the server (with its data). */
@@ -108,6 +110,8 @@ export interface Grant {
    * fails, the lock is given back. Throws `ConfigError` at once for a time that the engine cannot keep. Rejects with `EngineUnavailableError`, or with `LockLostError` when the lock was lost before.
    */
   handOver?(ttlMs: number): Promise<void>;
+  /** For an engine that renews automatically: it must not renew after `atMs` on the monotonic clock. */
+  stopRenewingAt?(atMs: number): void;
   /** Calls `listener` when the engine says that the lock is lost. At most once; not after `release`. */
   onLoss(listener: (reason: LossReason) => void): void;
 }
@@ -156,6 +160,8 @@ export interface Engine {
   readonly maxTtlMs?: number | undefined;
   /** Rejects when the server cannot be reached or its settings are wrong. Called once, before all else. */
   open(options?: OpenOptions): Promise<void>;
+  /** Optional, called before a lazy `open`: makes `traits` and the optional members available without contacting the store. */
+  prepare?(): Promise<void>;
   /**
    * Waits in the engine until granted. Resolves to null when busy and not to wait. Rejects with the signal's reason
    * when it aborts first; nothing then stays behind.

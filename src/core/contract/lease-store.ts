@@ -79,6 +79,8 @@ export type Answer =
 
 /** Hints from the store. They only make it faster: losing one costs at most a keep-alive period. */
 export interface StoreEvents {
+  /** The requests of this connection that are waiting or held. */
+  readonly requests?: { readonly size: number; has(requestId: string): boolean } | undefined;
   /** The request was granted with `token`, by a step that the store has completed. Its lease is as it was. */
   granted(requestId: string, token: bigint): void;
   /** Something happened to the request (stolen, evicted, perhaps free): ask again now. */

@@ -3,11 +3,13 @@
  * local instant before the last acknowledged command was sent + the TTL that it set − a margin.
  */
 import type { Instant } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Lease } from "./engine.ts";
 
 const MARGIN_SHARE = 0.01;
 const MARGIN_MS = 2;
-const PENDING_TTL_MS = 10_000;
+const SHORT_PENDING_TTL_MS = 10_000;
+const MAX_PENDING_TTL_MS = 30_000;
 /** Renewals that fall into the same share of a TTL go out together. */
 const GRID_SHARE = 30;
 
@@ -17,11 +19,35 @@ export function marginMs(ttlMs: number): number {
 }
 
 /**
- * The TTL of a request while it is pending: min(`ttlMs`, max(10 s, 3 × `graceMs`)). Short, so that a crashed waiter soon
- * leaves the queue.
+ * The lease of a waiting request. Up to the default TTL it is the full lease, so a wake-up needs no further round trip. With a
+ * longer TTL a crashed waiter would block the queue for too long: it waits on a short lease and renews when it is granted.
  */
-export function pendingTtlMs(ttlMs: number, graceMs: number): number {
-  return Math.min(ttlMs, Math.max(PENDING_TTL_MS, 3 * graceMs));
+export function pendingTtlMs(ttlMs: number, _graceMs?: number): number {
+  return ttlMs <= MAX_PENDING_TTL_MS ? ttlMs : SHORT_PENDING_TTL_MS;
+}
+
+/** How long the store may be unavailable to a waiter before that counts as an outage. */
+export function outageThresholdMs(ttlMs: number): number {
+  return Math.min(ttlMs, SHORT_PENDING_TTL_MS);
+}
+
+/** When a waiter renews: early enough for its lease to stay fresh, and often enough to make up for a lost wake-up. */
+export function keepAliveDueMs({ from, ttlMs }: Lease): number {
+  return renewalDueMs({ from, ttlMs: Math.min(0.9 * ttlMs, SHORT_PENDING_TTL_MS) });
+}
+
+/** Whether a caller that asked for `ttlMs` may receive the lock: at least two thirds of that must be left. */
+export function isFresh(lease: Lease, ttlMs: number, now: Instant): boolean {
+  return remainingMs(lease, now) >= (2 * ttlMs) / 3;
+}
+
+/** How often a lease that is not fresh is renewed before the request fails with `slowStoreError`. */
+export const MAX_REFRESHES = 6;
+
+export function slowStoreError(ttlMs: number): EngineUnavailableError {
+  return new EngineUnavailableError(
+    `the store responds too slowly for a ttlMs of ${ttlMs}. Set ttlMs to more than three times the round-trip time.`,
+  );
 }
 
 /** When to renew a lease: a third of its TTL after it began, rounded down to a grid so that renewals meet in batches. */

@@ -1,9 +1,7 @@
 /** What the requests and grants of one lease engine share. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import type { LeaseGrant } from "./lease-grant.ts";
 import type { LeaseStore } from "../contract/lease-store.ts";
-import type { PendingRequest } from "./pending-request.ts";
 import type { ReleaseRetries } from "./release-retries.ts";
 import type { RenewalBatches } from "./renewal-batches.ts";
 
@@ -14,5 +12,5 @@ export interface LeaseConnection {
   readonly renewals: RenewalBatches;
   readonly releases: ReleaseRetries;
   /** Whom the store's events concern, by request id: a request while it is pending, its grant afterwards. */
-  readonly requests: Map<string, PendingRequest | LeaseGrant>;
+  readonly requests: Map<string, { check(): void }>;
 }

@@ -1,6 +1,6 @@
 /**
  * An engine on top of a `LeaseStore`: waiting, keep-alives, wake-ups, lost replies, withdrawal, batches and deadlines, the
- * same for every store. See docs/decisions/0001-one-lease-engine.md.
+ * same for every store. See docs/design/core.md.
  */
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
@@ -50,6 +50,7 @@ export class LeaseEngine implements Engine {
   open(options?: OpenOptions): Promise<void> {
     const { requests } = this.#connection;
     const events: StoreEvents = {
+      requests,
       granted: (requestId, token) => {
         const request = requests.get(requestId);
         if (request instanceof PendingRequest) request.granted(token);
@@ -63,10 +64,10 @@ export class LeaseEngine implements Engine {
   }
 
   async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
-    for (;;) {
+    for (let hasWaited = false; ; hasWaited = spec.wait) {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
-      const outcome = await new PendingRequest(this.#connection, spec).wait(signal);
+      const outcome = await new PendingRequest(this.#connection, spec, hasWaited).wait(signal);
       if (outcome === "busy") return null;
       if (outcome !== "lapsed") return outcome;
       // Its lease ran out while we live (a paused process, a server that forgot): it queues again, as a new request.

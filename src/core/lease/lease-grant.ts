@@ -5,6 +5,7 @@ import { LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { laterLease } from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import type { LeaseRequest } from "../contract/lease-store.ts";
+import { busyError } from "./renewal-batches.ts";
 
 export class LeaseGrant implements Grant {
   readonly token: bigint;
@@ -30,25 +31,32 @@ export class LeaseGrant implements Grant {
     return this.#lease;
   }
 
-  renew(ttlMs: number = this.#request.ttlMs): Promise<void> {
+  renew(ttlMs?: number): Promise<void> {
     if (this.#loss !== undefined || this.#releasing !== undefined) {
       return Promise.reject(new LockLostError(this.#request.name, this.#loss ?? "closed"));
     }
-    if (ttlMs !== this.#request.ttlMs) {
-      this.#request = { ...this.#request, ttlMs };
-      // A renewal that is under way sets the former length.
-      const again = (): Promise<void> => this.renew();
-      if (this.#renewing !== undefined) return this.#renewing.then(again, again);
+    if (ttlMs !== undefined && this.#renewing !== undefined) {
+      // The renewal in flight may set another length.
+      const again = (): Promise<void> => this.renew(ttlMs);
+      return this.#renewing.then(again, again);
     }
-    this.#renewing ??= this.#renew().finally(() => (this.#renewing = undefined));
+    const request = ttlMs === undefined ? this.#request : { ...this.#request, ttlMs };
+    this.#renewing ??= this.#renew(request).finally(() => (this.#renewing = undefined));
     return this.#renewing;
   }
 
-  async #renew(): Promise<void> {
+  async #renew(request: LeaseRequest): Promise<void> {
     const sentAt = instant(this.#connection.clock);
-    const answer = await this.#connection.renewals.renew(this.#request);
+    // The store may apply a longer lease even if its reply is lost, and the release must then be retried for as long.
+    if (request.ttlMs > this.#request.ttlMs) {
+      this.#takenUntilMs = Math.max(this.#takenUntilMs, sentAt.monoMs + request.ttlMs);
+    }
+    const answer = await this.#connection.renewals.renew(request);
     if (this.#releasing !== undefined) return;
+    if (answer.state === "busy") throw busyError(request.name);
     if (answer.state === "held" && answer.token === this.token) {
+      // A new TTL applies only once it is confirmed: the holder's timers follow the result of its own renew() call.
+      this.#request = request;
       const lease = { from: answer.from ?? sentAt, ttlMs: answer.ttlMs };
       this.#takenUntilMs = Math.max(this.#takenUntilMs, this.#lease.from.monoMs + this.#lease.ttlMs);
       // The holder has asked for a shorter lease, and is to renew it as often.
@@ -93,23 +101,32 @@ export class LeaseGrant implements Grant {
       throw new LockLostError(name, this.#loss ?? "closed");
     const { clock, releases, renewals, requests, store } = this.#connection;
     requests.delete(requestId);
-    const kept = store.evict(name, this.token, ttlMs);
+    const kept = store.handOver?.(name, requestId, this.token, ttlMs) ?? this.#renewAndEvict(ttlMs);
     const settled = kept.then(
       () => {},
       () => {},
     );
     // What a renewal under way says from now on is no loss. The engine does not close before the answer is there.
     this.#releasing = releases.release(() => settled, clock.monotonicMs() + ttlMs);
-    try {
-      if (!(await kept)) throw new LockLostError(name, "expired");
-    } catch (error) {
-      // It may have been handed over all the same, and nobody will be told.
+    const isKept = await kept.catch((error: unknown) => {
+      // The transfer may have taken effect, but no process will receive its text.
       this.#takenUntilMs = Math.max(this.#takenUntilMs, clock.monotonicMs() + ttlMs);
       this.#releasing = this.#leave(async () => void (await store.evict(name, this.token)));
       throw error;
-    }
-    // The store forgets the request with this answer.
-    renewals.renew(this.#request).catch(() => {});
+    });
+    // This renewal lets the store forget the request, and reports why a lock was lost.
+    const ending = renewals.renew(this.#request).catch(() => undefined);
+    if (isKept) return;
+    const answer = await ending;
+    throw new LockLostError(name, answer?.state === "gone" ? answer.reason : "expired");
+  }
+
+  /** For a store without `handOver`. Evicting a lock that is already evicted would end its grace period. */
+  async #renewAndEvict(ttlMs: number): Promise<boolean> {
+    const { renewals, store } = this.#connection;
+    const answer = await renewals.renew(this.#request);
+    if (answer.state === "busy") throw busyError(this.#request.name);
+    return answer.state === "held" && (await store.evict(this.#request.name, this.token, ttlMs));
   }
 
   onLoss(listener: (reason: LossReason) => void): void {

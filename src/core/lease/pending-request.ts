@@ -7,19 +7,27 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
 import type { Lease, Obstacle, RequestSpec } from "../contract/engine.ts";
 import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
-import { deadlineMs, laterLease, pendingTtlMs, remainingMs, renewalDueMs } from "../contract/lease.ts";
+import {
+  isFresh,
+  keepAliveDueMs,
+  laterLease,
+  MAX_REFRESHES,
+  outageThresholdMs,
+  pendingTtlMs,
+  remainingMs,
+  slowStoreError,
+} from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { Answer, AnsweredLease, LeaseRequest } from "../contract/lease-store.ts";
 import { newRequestId } from "../contract/name.ts";
+import { busyError } from "./renewal-batches.ts";
 
 /** "lapsed": it left the queue although this process lives, and has to be made anew. */
 export type Outcome = LeaseGrant | "busy" | "lapsed";
 
 const ASK_TRIES = 3;
 const FIRST_RETRY_MS = 20;
-/** A grant whose lease is nearly over is renewed before it is handed on; after so many slow answers we give up. */
-const SLOW_ANSWERS = 3;
 
 /** The request as the store gets it, with an id of its own. */
 export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
@@ -29,7 +37,7 @@ export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
     mode: spec.mode,
     limit: spec.limit,
     ttlMs: spec.ttlMs,
-    pendingTtlMs: pendingTtlMs(spec.ttlMs, spec.graceMs),
+    pendingTtlMs: pendingTtlMs(spec.ttlMs),
     minHoldMs: spec.minHoldMs,
     wait: spec.wait,
     steal: spec.steal,
@@ -42,7 +50,7 @@ export class PendingRequest {
   readonly request: LeaseRequest;
   readonly isInner: boolean;
   readonly #connection: LeaseConnection;
-  readonly #graceMs: number;
+  readonly #outageMs: number;
   readonly #obstacle: Obstacle | undefined;
   /** Undefined once the wait is over. */
   #settle: ((outcome: Outcome) => void) | undefined;
@@ -64,12 +72,19 @@ export class PendingRequest {
   /** The token of a wake-up that came before the first answer. */
   #wokenWith: bigint | undefined;
   #slowAnswers = 0;
+  /** Whether this request, or the lapsed one that it replaces, has been told to wait. Only then does it outlast an outage. */
+  #hasWaited: boolean;
+  /** The store has granted it, so its next renewal has a holder's priority. */
+  #isGranted = false;
+  /** When the first of the consecutive failures was seen. Monotonic. */
+  #failingSinceMs: number | undefined;
   #alarm: Alarm | undefined;
   #backoff: Backoff | undefined;
 
-  constructor(connection: LeaseConnection, spec: RequestSpec) {
+  constructor(connection: LeaseConnection, spec: RequestSpec, hasWaited: boolean) {
     this.#connection = connection;
-    this.#graceMs = spec.graceMs;
+    this.#outageMs = spec.outageMs ?? 0;
+    this.#hasWaited = hasWaited;
     this.isInner = spec.isInner === true;
     this.#obstacle = spec.obstacle;
     this.request = leaseRequestOf(spec, connection.clock);
@@ -106,8 +121,9 @@ export class PendingRequest {
   /** A wake-up: the store has granted the request with `token`. */
   granted(token: bigint): void {
     if (this.#settle === undefined) return;
+    this.#isGranted = true;
     if (!this.#answeredOnce) this.#wokenWith = token;
-    else if (this.#unbroken && this.#remainingMs(this.#now()) >= this.request.pendingTtlMs / 3) this.#end(token);
+    else if (this.#unbroken && this.#isFresh(this.#now())) this.#end(token);
     else this.check();
   }
 
@@ -120,8 +136,9 @@ export class PendingRequest {
     }
     this.#asking = true;
     const sentAt = this.#now();
-    this.#connection.renewals.renew(this.request).then(
-      (answer) => this.#answered(answer, sentAt),
+    this.#connection.renewals.renew({ ...this.request, isWaiting: !this.#isGranted }).then(
+      (answer) =>
+        answer.state === "busy" ? this.#checkFailed(busyError(this.request.name)) : this.#answered(answer, sentAt),
       (error: unknown) => this.#checkFailed(error),
     );
   }
@@ -137,27 +154,45 @@ export class PendingRequest {
 
   #askFailed(error: unknown, tries: number): void {
     if (this.#settle === undefined) return;
-    this.#noteReason(error instanceof Error ? error.message : String(error));
-    if (!(error instanceof EngineUnavailableError) || tries === ASK_TRIES) {
-      this.abandon(error);
-      return;
-    }
-    // Its reply may be what got lost; asking again with the same request id is harmless.
-    this.#after(this.#retryMs(), () => this.#ask(tries + 1));
+    this.#noteFailure(error);
+    if ((error instanceof EngineUnavailableError && tries < ASK_TRIES) || this.#outlasts(error)) {
+      // Only the reply may have been lost, so the retry has the same request id.
+      this.#after(this.#retryMs(), () => this.#ask(tries + 1));
+    } else this.abandon(error);
   }
 
   #checkFailed(error: unknown): void {
     this.#asking = false;
     if (this.#settle === undefined) return;
-    this.#noteReason(error instanceof Error ? error.message : String(error));
-    const leftMs = this.#lease === undefined ? 0 : deadlineMs(this.#lease) - this.#connection.clock.monotonicMs();
+    this.#noteFailure(error);
+    const leftMs = this.#untilOutageMs();
     if (leftMs > 0) this.#after(Math.min(this.#retryMs(), leftMs), () => this.check());
-    else this.abandon(new EngineUnavailableError("the engine has not answered while waiting", { cause: error }));
+    else if (this.#outlasts(error)) this.#after(this.#retryMs(), () => this.check());
+    else this.abandon(new EngineUnavailableError("the store became unavailable while waiting", { cause: error }));
+  }
+
+  #noteFailure(error: unknown): void {
+    this.#failingSinceMs ??= this.#connection.clock.monotonicMs();
+    this.#noteReason(error instanceof Error ? error.message : String(error));
+    if (this.#obstacle !== undefined) this.#obstacle.isOutage = this.#untilOutageMs() <= 0;
+  }
+
+  #untilOutageMs(): number {
+    const confirmedAtMs = this.#lease?.from.monoMs ?? -Infinity;
+    return confirmedAtMs + outageThresholdMs(this.request.ttlMs) - this.#connection.clock.monotonicMs();
+  }
+
+  #outlasts(error: unknown): boolean {
+    if (!this.#hasWaited || !(error instanceof EngineUnavailableError)) return false;
+    return this.#connection.clock.monotonicMs() - (this.#failingSinceMs ?? 0) < this.#outageMs;
   }
 
   #answered(answer: Answer, sentAt: Instant): void {
     this.#asking = false;
     this.#backoff = undefined;
+    this.#failingSinceMs = undefined;
+    this.#isGranted = answer.state === "held";
+    if (this.#obstacle?.isOutage === true) this.#obstacle.isOutage = false;
     // The answer to a keep-alive that was under way when a wake-up granted the request: the grant looks for itself.
     if (answer.state === "gone") this.#grant?.check();
     if (answer.state !== "held") this.#noteReason(undefined);
@@ -181,18 +216,17 @@ export class PendingRequest {
   #learnLease({ from, ttlMs }: AnsweredLease, sentAt: Instant, now: Instant): void {
     const lease = { from: from ?? sentAt, ttlMs };
     // A store that says when the lease began runs in this process: no copy of a command is on its way to it.
-    if (from === undefined && this.#remainingMs(now) + this.#graceMs <= 0) this.#unbroken = false;
+    if (from === undefined && remainingMs(this.#lease ?? lease, now) <= 0) this.#unbroken = false;
     this.#lease = laterLease(this.#lease ?? lease, lease);
     this.#answeredOnce = true;
   }
 
   /** The store says that the request is held. It is handed on, but never with a lease that is nearly over. */
   #held(token: bigint, now: Instant): void {
-    const leftMs = this.#remainingMs(now);
-    if (leftMs >= this.request.pendingTtlMs / 3 || (this.#slowAnswers > 0 && leftMs > 0)) {
+    if (this.#isFresh(now)) {
       this.#end(token);
-    } else if (this.#slowAnswers === SLOW_ANSWERS) {
-      this.abandon(new EngineUnavailableError(`the engine answers too slowly for a ttlMs of ${this.request.ttlMs}`));
+    } else if (this.#slowAnswers === MAX_REFRESHES) {
+      this.abandon(slowStoreError(this.request.ttlMs));
     } else {
       this.#slowAnswers++;
       this.check();
@@ -200,10 +234,11 @@ export class PendingRequest {
   }
 
   #waitOn(recheckMs: number | null): void {
+    this.#hasWaited = true;
     const wokenWith = this.#wokenWith;
     this.#wokenWith = undefined;
     const { clock } = this.#connection;
-    const keepAliveMs = this.#lease === undefined ? 0 : renewalDueMs(this.#lease) - clock.monotonicMs();
+    const keepAliveMs = this.#lease === undefined ? 0 : keepAliveDueMs(this.#lease) - clock.monotonicMs();
     this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
     if (wokenWith !== undefined) this.granted(wokenWith);
     else if (this.#checkAgain) {
@@ -212,9 +247,8 @@ export class PendingRequest {
     }
   }
 
-  /** What is left of the lease for a holder that wants its grace. */
-  #remainingMs(now: Instant): number {
-    return this.#lease === undefined ? 0 : remainingMs(this.#lease, now) - this.#graceMs;
+  #isFresh(now: Instant): boolean {
+    return this.#lease !== undefined && isFresh(this.#lease, this.request.ttlMs, now);
   }
 
   #now(): Instant {
@@ -265,7 +299,7 @@ export class PendingRequest {
 
   /** How long to wait before the next try; grows until an answer comes. */
   #retryMs(): number {
-    const longestMs = Math.max(FIRST_RETRY_MS, this.request.pendingTtlMs / 6);
+    const longestMs = Math.max(FIRST_RETRY_MS, outageThresholdMs(this.request.ttlMs) / 6);
     this.#backoff ??= new Backoff(this.#connection.clock, FIRST_RETRY_MS, longestMs);
     return this.#backoff.next();
   }

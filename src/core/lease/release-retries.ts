@@ -9,8 +9,9 @@ const LONGEST_RETRY_MS = 1_000;
 export class ReleaseRetries {
   readonly #clock: Clock;
   readonly #alarms: Alarms;
-  /** The releases under way, with what gives each of them up. */
-  readonly #underWay = new Map<Promise<void>, () => void>();
+  /** The functions that give up the releases in flight. */
+  readonly #underWay = new Set<() => void>();
+  #onIdle: (() => void) | undefined;
   #closed = false;
 
   constructor(clock: Clock, alarms: Alarms) {
@@ -30,8 +31,9 @@ export class ReleaseRetries {
       if (settled) return;
       settled = true;
       lapse.cancel();
-      this.#underWay.delete(promise);
+      this.#underWay.delete(settle);
       resolve();
+      if (this.#underWay.size === 0) this.#onIdle?.();
     };
     const failed = (): void => {
       if (this.#closed) settle();
@@ -43,7 +45,7 @@ export class ReleaseRetries {
     // First of all: a store may be at work while we do the rest.
     attempt();
     const lapse = this.#alarms.set(untilMs, settle);
-    this.#underWay.set(promise, settle);
+    this.#underWay.add(settle);
     return promise;
   }
 
@@ -51,10 +53,11 @@ export class ReleaseRetries {
   async finish(patienceMs: number): Promise<void> {
     await new Promise<void>((resolve) => {
       const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);
-      void Promise.all(this.#underWay.keys()).then(() => {
+      this.#onIdle = () => {
         alarm.cancel();
         resolve();
-      });
+      };
+      if (this.#underWay.size === 0) this.#onIdle();
     });
     this.#closed = true;
     for (const giveUp of this.#underWay.values()) giveUp();

@@ -1,50 +1,42 @@
-/** Collects the renewals of one turn and sends them together: one command for many requests, not one each. */
+/** Sends the renewals of one turn together. Holders go first and separately, so that waiters cannot cost them their locks. */
+import { Batcher } from "../../runtime/batcher.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Answer, LeaseStore, Renewal } from "../contract/lease-store.ts";
 
-/** At most this many renewals travel in one command. */
-export const LARGEST_BATCH = 500;
-
-interface Waiting {
-  readonly renewal: Renewal;
-  readonly resolve: (answer: Answer) => void;
-  readonly reject: (error: unknown) => void;
-}
+const MAX_BATCH_SIZE = 500;
 
 export class RenewalBatches {
-  readonly #store: LeaseStore;
-  #waiting: Waiting[] = [];
+  readonly #holders: Batcher<Renewal, Answer>;
+  readonly #waiters: Batcher<Renewal, Answer>;
 
   constructor(store: LeaseStore) {
-    this.#store = store;
-  }
-
-  /** Renews with the batch of this turn of the event loop. Rejects when the whole batch failed. */
-  renew(renewal: Renewal): Promise<Answer> {
-    return new Promise((resolve, reject) => {
-      this.#waiting.push({ renewal, resolve, reject });
-      if (this.#waiting.length === 1) queueMicrotask(() => this.#send());
+    const send = (renewals: readonly Renewal[]): Promise<readonly Answer[]> => {
+      try {
+        return store.renew(renewals);
+      } catch (error) {
+        return Promise.reject(error);
+      }
+    };
+    this.#holders = new Batcher({ maxSize: MAX_BATCH_SIZE, send });
+    this.#waiters = new Batcher({
+      maxSize: MAX_BATCH_SIZE,
+      send: async (renewals) => {
+        // Even a full batch waits for the holders that renew later in this turn.
+        await new Promise<void>((resolve) => queueMicrotask(resolve));
+        this.#holders.flush();
+        return await send(renewals);
+      },
     });
   }
 
-  #send(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (let from = 0; from < waiting.length; from += LARGEST_BATCH) {
-      void this.#sendOne(waiting.slice(from, from + LARGEST_BATCH));
-    }
+  /** Rejects if the whole batch failed. */
+  renew(renewal: Renewal): Promise<Answer> {
+    return (renewal.isWaiting === true ? this.#waiters : this.#holders).add(renewal);
   }
+}
 
-  async #sendOne(batch: readonly Waiting[]): Promise<void> {
-    try {
-      const answers = await this.#store.renew(batch.map((each) => each.renewal));
-      for (const [index, each] of batch.entries()) {
-        const answer = answers[index];
-        if (answer === undefined) each.reject(new Error("the store answered fewer renewals than were sent"));
-        else each.resolve(answer);
-      }
-    } catch (error) {
-      for (const each of batch) each.reject(error);
-    }
-  }
+/** A renewal that the store answered with "busy" has changed nothing, and is retried like one that failed. */
+export function busyError(name: string): EngineUnavailableError {
+  return new EngineUnavailableError(`the store is temporarily unable to renew lock ${JSON.stringify(name)}`);
 }

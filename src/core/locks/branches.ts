@@ -1,3 +1,6 @@
+/** Serializes the reentrant requests of one scope. */
+import { unlessAborted } from "../../runtime/abort.ts";
+
 /** The branches of one scope that enter its hold again: they run one after the other, in the order in which they came. */
 export class Branches {
   #last: Promise<void> = Promise.resolve();
@@ -19,17 +22,12 @@ export class Branches {
       this.#count--;
       ended.resolve();
     };
-    const aborted = Promise.withResolvers<never>();
-    const onAbort = (): void => aborted.reject(signal?.reason);
-    signal?.addEventListener("abort", onAbort, { once: true });
     try {
-      await Promise.race([before, aborted.promise]);
+      await unlessAborted(before, signal);
       return end;
     } catch (error) {
       void before.then(end);
       throw error;
-    } finally {
-      signal?.removeEventListener("abort", onAbort);
     }
   }
 

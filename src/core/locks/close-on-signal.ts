@@ -1,9 +1,11 @@
 /**
  * Closes lock managers at SIGTERM and SIGINT. Afterwards the signal ends the process, as it would have without us, unless the
- * program listens to it as well: then the program decides. See docs/decisions/0052-closing-on-a-signal.md.
+ * program listens to it as well: then the program decides. See docs/design/core.md.
  */
 import { constants } from "node:os";
-import { systemClock } from "../../runtime/clock.ts";
+import { nextTick, systemClock } from "../../runtime/clock.ts";
+import { detached } from "../../runtime/context.ts";
+import { ClosedError } from "../../runtime/errors.ts";
 import type { CloseOptions } from "./options.ts";
 
 interface Closable {
@@ -40,7 +42,8 @@ const onSignal = Object.assign(
     const endsWith = isHandledByOthers(signal) ? undefined : signal;
     if (closing === undefined) {
       closing = { sinceMs: nowMs, endsWith };
-      const all = [...managers].map(([manager, options]) => manager.close(options));
+      process.prependListener("uncaughtException", onUncaught);
+      const all = [...managers].map(([manager, options]) => detached(() => manager.close(options)));
       void Promise.allSettled(all).then(allClosed);
       return;
     }
@@ -52,12 +55,28 @@ const onSignal = Object.assign(
   { [OURS]: true },
 );
 
+/**
+ * Closing rejects every waiting request. If the program does not handle one of those rejections, for example at a top-level
+ * `await`, Node would exit and cut off the work that is finishing. Any other error has its usual effect.
+ */
+const onUncaught = Object.assign(
+  (error: unknown): void => {
+    if (error instanceof ClosedError || !process.listeners("uncaughtException").every(isOurs)) return;
+    process.off("uncaughtException", onUncaught);
+    nextTick(() => {
+      throw error;
+    });
+  },
+  { [OURS]: true },
+);
+
 function stopListening(): void {
   process.off("SIGTERM", onSignal);
   process.off("SIGINT", onSignal);
 }
 
 function allClosed(): void {
+  process.off("uncaughtException", onUncaught);
   const signal = closing?.endsWith;
   closing = undefined;
   if (signal === undefined) return;

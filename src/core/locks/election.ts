@@ -93,7 +93,7 @@ export class QueueElection implements Election {
       try {
         return await this.#requests.hold(this.#name, wanted);
       } catch (error) {
-        if (signal.aborted) return null;
+        if (signal.aborted || this.#requests.isShutdown(error)) return null;
         // A loss here: the term was over before it reached us.
         if (!(error instanceof EngineUnavailableError || error instanceof LockLostError)) throw error;
       }

@@ -13,6 +13,9 @@ export interface HandedOver {
   readonly token: bigint;
 }
 
+/** The longest name, with every byte escaped, fits in half of this. */
+const MAX_TEXT_LENGTH = 8_192;
+
 export function textOf({ name, mode, limit, token }: HandedOver): string {
   return JSON.stringify({ lock: name, mode, limit: limit === Infinity ? null : limit, token: String(token) });
 }
@@ -20,11 +23,11 @@ export function textOf({ name, mode, limit, token }: HandedOver): string {
 /** Throws `TypeError` or `ConfigError`. */
 export function readHandedOver(text: unknown): HandedOver {
   if (typeof text !== "string") throw new TypeError("takeOver needs the text that handOver() returned");
-  const { lock, mode, limit, token } = parsed(text);
+  const { lock, mode, limit, token } = text.length > MAX_TEXT_LENGTH ? {} : parsed(text);
   const isRight =
     typeof lock === "string" &&
     (mode === "exclusive" || mode === "shared") &&
-    (limit === null || Number.isInteger(limit)) &&
+    (limit === null || (Number.isSafeInteger(limit) && Number(limit) >= 1)) &&
     typeof token === "string" &&
     /^\d{1,19}$/.test(token);
   if (!isRight) throw new ConfigError("this text is not what handOver() returned");

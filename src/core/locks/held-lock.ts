@@ -5,6 +5,8 @@ import type { RenewOptions } from "./options.ts";
 
 /** `inspect.custom` of `node:util`, also where that module is missing. */
 const SHOWN = Symbol.for("nodejs.util.inspect.custom");
+/** Used by `holdfast/redlock`; not part of the public API. */
+const SET_AUTO_RENEW = Symbol.for("holdfast.setAutoRenew");
 
 export interface HeldLock extends AsyncDisposable {
   readonly name: string;
@@ -69,7 +71,7 @@ class Handle implements HeldLock {
   constructor(hold: Hold, stop: AbortSignal | undefined) {
     this.#hold = hold;
     this.#stop = stop;
-    hold.keepWhile(this.#reachable);
+    hold.deliver(this.#reachable);
   }
 
   get name(): string {
@@ -120,6 +122,10 @@ class Handle implements HeldLock {
 
   toJSON(): { name: string; mode: LockMode; token: string } {
     return { name: this.name, mode: this.mode, token: String(this.token) };
+  }
+
+  [SET_AUTO_RENEW](isOn: boolean): void {
+    this.#hold.setAutoRenew(isOn);
   }
 
   /** What `console.log` shows: a class without fields would be empty. */

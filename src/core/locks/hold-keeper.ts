@@ -1,21 +1,16 @@
 /** The holds of one lock manager: their alarms, the watch on the clocks, their end, and what keeps the process alive. */
-import { type Alarm, Alarms } from "../../runtime/alarms.ts";
+import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import type { Engine, Traits } from "../contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
-import type { Hold } from "./hold.ts";
+import { Drain, type DrainedHold } from "./drain.ts";
 
 /** How often the two clocks are compared while something is held. A suspended machine is noticed this soon after it wakes. */
 const CLOCK_CHECK_MS = 1_000;
-/** The share of the time to finish for which holders are told that it ends. */
-const NOTICE_SHARE = 0.1;
 
-/** The time in which what is held may finish. */
-interface Finishing {
-  readonly lengthMs: number;
-  /** Monotonic. */
-  readonly endsAtMs: number;
-  readonly alarm: Alarm;
+interface KeptHold extends DrainedHold {
+  end(reason: LossReason): Promise<void>;
+  checkClocks(): void;
 }
 
 export class HoldKeeper {
@@ -24,9 +19,11 @@ export class HoldKeeper {
   readonly traits: Traits;
   /** False where the engine renews by itself, or the session with its server. */
   readonly renews: boolean;
-  readonly #holds = new Set<Hold>();
-  readonly #finished = Promise.withResolvers<void>();
-  #finishing: Finishing | undefined;
+  /** Whether the process may be terminated as soon as the manager has closed. */
+  closesOnSignal = false;
+  readonly #holds = new Set<KeptHold>();
+  readonly #drains = new Set<Drain>();
+  #runningWork = 0;
   #underWay = 0;
   #alive: Timer | undefined;
   #checkingClocks = false;
@@ -38,15 +35,34 @@ export class HoldKeeper {
     this.renews = traits.lease === "lease" && renewsItself !== true;
   }
 
-  add(hold: Hold): void {
+  add(hold: KeptHold): void {
     this.#holds.add(hold);
     if (!this.#checkingClocks) this.#checkClocksLater();
-    if (this.#finishing !== undefined) this.#giveNotice(hold, this.#finishing);
+    for (const drain of this.#drains) {
+      drain.waitFor(hold);
+      drain.scheduleNotice(hold);
+    }
   }
 
-  remove(hold: Hold): void {
+  remove(hold: KeptHold): void {
     this.#holds.delete(hold);
-    if (this.#finishing !== undefined && this.#holds.size === 0) this.#finished.resolve();
+    for (const drain of this.#drains) drain.remove(hold);
+    this.#finishIfIdle();
+  }
+
+  /** Makes a graceful shutdown wait for work that can outlive its lock. The returned function ends that, and is idempotent. */
+  beginWork(): () => void {
+    let isRunning = true;
+    this.#runningWork++;
+    return () => {
+      if (isRunning) this.#runningWork--;
+      isRunning = false;
+      this.#finishIfIdle();
+    };
+  }
+
+  #finishIfIdle(): void {
+    if (this.#runningWork === 0) for (const drain of this.#drains) if (drain.isIdle) drain.end();
   }
 
   /** Keeps the process alive while `work` is under way. */
@@ -62,19 +78,21 @@ export class HoldKeeper {
     this.#alive = undefined;
   };
 
-  /**
-   * Lets the holders finish: resolves when nothing is held any more, or after `lengthMs`. Called again, it can only make that
-   * time end sooner.
-   */
-  finish(lengthMs: number): Promise<void> {
-    const endsAtMs = this.clock.monotonicMs() + lengthMs;
-    if (this.#finishing === undefined || endsAtMs < this.#finishing.endsAtMs) {
-      this.#finishing?.alarm.cancel();
-      this.#finishing = { lengthMs, endsAtMs, alarm: this.alarms.set(endsAtMs, this.#finished.resolve) };
-      for (const hold of this.#holds) this.#giveNotice(hold, this.#finishing);
-    }
-    if (this.#holds.size === 0 || lengthMs === 0) this.#finished.resolve();
-    return this.#finished.promise;
+  /** Resolves when running work and the locks granted since `sinceMs` have ended, or after `lengthMs`. Any drain ends the others. */
+  finish(lengthMs: number, sinceMs: number = -Infinity): Promise<void> {
+    return new Promise((resolve) => {
+      const drain = new Drain(this.alarms, this.clock.monotonicMs(), lengthMs, () => {
+        this.#drains.delete(drain);
+        resolve();
+        for (const other of this.#drains) other.end();
+      });
+      this.#drains.add(drain);
+      // Two passes, because a holder may release its lock as soon as it is told.
+      for (const hold of this.#holds) if (hold.grantedAtMs >= sinceMs) drain.waitFor(hold);
+      for (const hold of this.#holds) drain.scheduleNotice(hold);
+      if (lengthMs === 0) drain.end();
+      else this.#finishIfIdle();
+    });
   }
 
   /** Ends all holds. Their releases are under way then. */
@@ -83,13 +101,8 @@ export class HoldKeeper {
   }
 
   close(): void {
+    for (const drain of this.#drains) drain.end();
     this.alarms.clear();
-  }
-
-  #giveNotice(hold: Hold, { lengthMs, endsAtMs }: Finishing): void {
-    const noticeMs = hold.isElection ? lengthMs : Math.max(hold.graceMs, lengthMs * NOTICE_SHARE);
-    if (noticeMs >= lengthMs) hold.giveNotice("closing");
-    else this.alarms.set(endsAtMs - noticeMs, () => hold.giveNotice("closing"));
   }
 
   #checkClocksLater(): void {

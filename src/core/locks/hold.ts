@@ -2,12 +2,24 @@
  * The life of a held lock: its grant is renewed until the lock is released, and the lock is lost by its deadline at the
  * latest. Nothing is shared with an earlier or later hold of the same name.
  */
+import { unlessAborted } from "../../runtime/abort.ts";
 import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
-import { instant } from "../../runtime/clock.ts";
+import { instant, sleep } from "../../runtime/clock.ts";
+import { detached } from "../../runtime/context.ts";
+import { serializable } from "../../runtime/json.ts";
+import { warn } from "../../runtime/warning.ts";
 import type { Grant } from "../contract/engine.ts";
-import { ClosedError, LockLostError, type LossReason } from "../../runtime/errors.ts";
-import { deadlineMs, isUncertain, remainingMs, renewalDueMs } from "../contract/lease.ts";
+import { ClosedError, EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
+import {
+  deadlineMs,
+  isFresh,
+  isUncertain,
+  MAX_REFRESHES,
+  remainingMs,
+  renewalDueMs,
+  slowStoreError,
+} from "../contract/lease.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { held, type HoldEvent, lost, released } from "./channels.ts";
 import { textOf } from "./hand-over.ts";
@@ -17,6 +29,8 @@ import { checkHandOver, checkRenewal, checkTransit, type RenewOptions, type Want
 /** An alarm that rings so late tells of a blocked event loop. */
 const LATE_MS = 100;
 const FIRST_RETRY_MS = 20;
+/** How long a shutdown by signal waits for the owner of a handle to pass on the text of `handOver`. */
+const PASS_ON_MS = 5_000;
 
 /** Holds that nobody can release any more. */
 const forgotten = new FinalizationRegistry<Hold>((hold) => hold.forget());
@@ -31,8 +45,13 @@ export class Hold {
   readonly graceMs: number;
   /** A term lasts until somebody ends it. */
   readonly isElection: boolean;
-  /** The monotonic instant at which `maxHoldMs` is over. */
-  readonly #maxHoldAtMs: number;
+  readonly grantedAtMs: number;
+  readonly #maxHoldMs: number;
+  /** The monotonic instant at which the hold ends whatever the lease says: after `maxHoldMs`, or after the grace of a loss. */
+  #endsAtMs = Infinity;
+  #isDelivered = false;
+  #autoRenews: boolean;
+  #endTransfer: (() => void) | undefined;
   #retry: Backoff | undefined;
   #alarm: Alarm | undefined;
   #alarmAtMs = Infinity;
@@ -65,11 +84,12 @@ export class Hold {
     this.#limit = wanted.limit;
     this.graceMs = wanted.graceMs;
     this.isElection = wanted.isElection;
-    const { maxHoldMs } = wanted;
-    this.#maxHoldAtMs = maxHoldMs === Infinity ? Infinity : keeper.clock.monotonicMs() + maxHoldMs;
+    this.grantedAtMs = keeper.clock.monotonicMs();
+    this.#maxHoldMs = wanted.maxHoldMs;
+    this.#autoRenews = keeper.renews;
     keeper.add(this);
     if (held.hasSubscribers) held.publish(this.event);
-    grant.onLoss((reason) => this.#lose(reason, true));
+    grant.onLoss((reason) => this.#lose(reason === "expired" ? this.#expiry() : reason, true));
     if (this.#loss === undefined) this.#schedule();
   }
 
@@ -77,7 +97,7 @@ export class Hold {
   get event(): HoldEvent {
     const { name, mode, token, isElection } = this;
     const { engine } = this.#keeper.traits;
-    this.#event ??= { name, mode, engine, token, isElection };
+    this.#event ??= serializable({ name, mode, engine, token, isElection });
     return this.#event;
   }
 
@@ -110,13 +130,47 @@ export class Hold {
       this.#renewSoon();
       return false;
     }
-    return remainingMs(lease, now) > 0 && now.monoMs < this.#maxHoldAtMs;
+    if (remainingMs(lease, now) > 0 && now.monoMs < this.#endsAtMs) return true;
+    // The signal must agree, although the alarm has not run yet.
+    this.#lose(this.#expiry(), false);
+    return false;
+  }
+
+  /** Whether the caller may receive it now. Session engines have no `ttlMs` and apply their own rule. */
+  isFresh(): boolean {
+    const lease = this.#grant.lease();
+    if (this.#loss !== undefined) return false;
+    return this.#keeper.traits.lease === "session" || isFresh(lease, lease.ttlMs, instant(this.#keeper.clock));
+  }
+
+  /** Renews until `isFresh`. Rejects with the loss, the signal's reason or `EngineUnavailableError`. */
+  async refresh(signal: AbortSignal | undefined): Promise<void> {
+    const { clock } = this.#keeper;
+    const backoff = new Backoff(clock, FIRST_RETRY_MS, this.#grant.lease().ttlMs / 6);
+    for (let refreshes = 0; !this.isFresh();) {
+      if (refreshes === MAX_REFRESHES) throw slowStoreError(this.#grant.lease().ttlMs);
+      try {
+        await unlessAborted(this.renew({}), signal);
+        refreshes++;
+      } catch (error) {
+        // The loss at the deadline bounds these retries.
+        if (!(error instanceof EngineUnavailableError)) throw error;
+        await this.#keeper.during(sleep(clock, backoff.next(), signal));
+      }
+    }
+  }
+
+  /** For `holdfast/redlock`, whose locks expire unless they are extended. */
+  setAutoRenew(isOn: boolean): void {
+    this.#autoRenews = isOn && this.#keeper.renews;
+    if (this.#loss === undefined) this.#grant.stopRenewingAt?.(isOn ? this.#endsAtMs : 0);
+    this.#schedule();
   }
 
   remainingMs(): number {
     if (this.#gone || this.#released !== undefined) return 0;
     const now = instant(this.#keeper.clock);
-    return Math.max(0, Math.min(remainingMs(this.#grant.lease(), now), this.#maxHoldAtMs - now.monoMs));
+    return Math.max(0, Math.min(remainingMs(this.#grant.lease(), now), this.#endsAtMs - now.monoMs));
   }
 
   /** Why it is not held, as an error to throw. */
@@ -134,7 +188,7 @@ export class Hold {
     if (this.#handedOver !== undefined) return (await this.#handedOver) ? undefined : this.#loss;
     if (this.#loss !== undefined || this.#released !== undefined || this.isHeld()) return this.#loss;
     if (isUncertain(this.#grant.lease(), instant(this.#keeper.clock))) {
-      await this.#keeper.during(this.#grant.renew()).catch(() => {});
+      await this.#keeper.during(this.#renewGrant()).catch(() => {});
       if (this.isHeld()) return undefined;
     }
     return this.#loss ?? new LockLostError(this.name, "expired");
@@ -143,10 +197,17 @@ export class Hold {
   async renew(options: RenewOptions): Promise<void> {
     const ttlMs = checkRenewal(options, this.graceMs, this.#keeper.traits.lease === "lease");
     if (this.#released !== undefined || this.#loss !== undefined) throw this.notHeld();
-    await this.#keeper.during(this.#grant.renew(ttlMs));
-    // It may have ended while the server was asked.
+    try {
+      await this.#keeper.during(this.#renewGrant(ttlMs));
+    } finally {
+      this.#schedule();
+    }
+    // It may have ended while the renewal was in flight.
     if (this.#released !== undefined || this.#loss !== undefined) throw this.notHeld();
-    this.#schedule();
+  }
+
+  #renewGrant(ttlMs?: number): Promise<void> {
+    return detached(() => this.#grant.renew(ttlMs));
   }
 
   /** Ends this hold. The lock stays taken for `ttlMs`; the returned text is what the next holder needs. */
@@ -154,7 +215,8 @@ export class Hold {
     const ttlMs = checkTransit(options, this.#grant.lease().ttlMs);
     checkHandOver(this.#keeper.traits);
     if (!this.isHeld()) throw this.notHeld();
-    const handingOver = this.#grant.handOver?.(ttlMs) ?? Promise.resolve();
+    const handingOver = detached(() => this.#grant.handOver?.(ttlMs)) ?? Promise.resolve();
+    this.#delayShutdown(handingOver);
     // In the same turn of the event loop: when somebody else can rely on the lock, nobody here does any more.
     this.#lose("handed-over", false);
     this.#handedOver = handingOver.then(
@@ -166,6 +228,17 @@ export class Hold {
     return textOf({ name: this.name, mode: this.mode, limit: this.#limit, token: this.token });
   }
 
+  /** The caller still has to pass the text on. Only `release` shows that it has, and a caller may omit that. */
+  #delayShutdown(transfer: Promise<void>): void {
+    const { alarms, clock, closesOnSignal } = this.#keeper;
+    const endWork = this.#keeper.beginWork();
+    this.#endTransfer = endWork;
+    transfer.then(
+      () => (closesOnSignal ? void alarms.set(clock.monotonicMs() + PASS_ON_MS, endWork) : endWork()),
+      endWork,
+    );
+  }
+
   #handOverFailed(error: unknown): false {
     if (this.#loss !== undefined) this.#loss.cause ??= error;
     // The lock is being given back. If the process ended before, it might stay taken for as long as the next holder had time.
@@ -174,13 +247,9 @@ export class Hold {
   }
 
   release(): Promise<void> {
-    this.#released ??= this.#leave(this.#grant.release());
-    return this.#released;
-  }
-
-  /** Gives back a hold that its caller never saw: no minimum hold applies. */
-  discard(): Promise<void> {
-    this.#released ??= this.#leave(this.#grant.discard());
+    // A lock that its caller never received leaves no minimum hold.
+    this.#released ??= this.#leave(detached(() => (this.#isDelivered ? this.#grant.release() : this.#grant.discard())));
+    this.#endTransfer?.();
     return this.#released;
   }
 
@@ -188,7 +257,7 @@ export class Hold {
   giveNotice(reason: LossReason): void {
     if (this.#loss !== undefined || this.#released !== undefined || this.#notice !== undefined) return;
     this.#notice = new LockLostError(this.name, reason);
-    this.#controller?.abort(this.#notice);
+    detached(() => this.#controller?.abort(this.#notice));
   }
 
   /** Ends it from our side: the signal aborts, then the lock is released. */
@@ -198,11 +267,16 @@ export class Hold {
   }
 
   /**
-   * Gives the lock up when `reachable` is garbage collected. Registering costs more than a lock, so it waits for the first
-   * look at the clocks: most locks are released long before.
+   * The caller receives the lock: `maxHoldMs` starts, and the lock is released if `reachable` is garbage collected.
+   * Registering that costs more than a lock, so it is deferred until the first clock check.
    */
-  keepWhile(reachable: object): void {
+  deliver(reachable: object): void {
     this.#toRegister = reachable;
+    this.#isDelivered = true;
+    if (this.#maxHoldMs === Infinity || this.#loss !== undefined) return;
+    this.#endsAtMs = this.#keeper.clock.monotonicMs() + this.#maxHoldMs;
+    this.#grant.stopRenewingAt?.(this.#endsAtMs);
+    this.#schedule();
   }
 
   /** Looks at the clocks: a suspended machine shows here first. */
@@ -218,17 +292,21 @@ export class Hold {
   /** Nobody can release the lock or learn of its loss any more: it is given up, so that others get it. */
   forget(): void {
     if (this.#released !== undefined || this.#loss !== undefined) return;
-    process.emitWarning(
+    warn(
+      "HOLDFAST_FORGOTTEN",
       `lock ${JSON.stringify(this.name)} was released, because its handle and its signal were garbage collected while it ` +
         "was held. Keep the handle until you release the lock, or use locks.request().",
-      { code: "HOLDFAST_FORGOTTEN" },
     );
     void this.end("forgotten");
   }
 
   /** The loss of a lock whose time is over, while a blocked event loop has run no timer yet. */
   #unnoticedLoss(): LockLostError {
-    return this.#lossFor(this.#keeper.clock.monotonicMs() >= this.#maxHoldAtMs ? "max-hold" : "expired");
+    return this.#lossFor(this.#expiry());
+  }
+
+  #expiry(): LossReason {
+    return this.#keeper.clock.monotonicMs() >= this.#endsAtMs ? "max-hold" : "expired";
   }
 
   #lossFor(reason: LossReason): LockLostError {
@@ -268,8 +346,11 @@ export class Hold {
     if (this.#gone) this.#stop();
     if (this.#loss !== undefined) return;
     this.#loss = this.#notice?.reason === reason ? this.#notice : this.#lossFor(reason);
+    // A loss is final, even if a session, a thread or a late reply extends the lease afterwards.
+    this.#endsAtMs = Math.min(this.#endsAtMs, deadlineMs(this.#grant.lease()));
+    this.#grant.stopRenewingAt?.(0);
     if (lost.hasSubscribers && reason !== "handed-over") this.#publishLoss(this.#loss);
-    this.#controller?.abort(this.#loss);
+    detached(() => this.#controller?.abort(this.#loss));
   }
 
   #publishLoss(loss: LockLostError): void {
@@ -282,10 +363,10 @@ export class Hold {
     const lease = this.#grant.lease();
     // Asked last: an engine may tell of a loss when the lease is read.
     if (this.#released !== undefined || this.#gone) return;
-    let nextMs = Math.min(deadlineMs(lease), this.#maxHoldAtMs);
+    let nextMs = Math.min(deadlineMs(lease), this.#endsAtMs);
     if (this.#loss === undefined) {
       nextMs -= this.graceMs;
-      if (this.#keeper.renews && !this.#renewing)
+      if (this.#autoRenews && !this.#renewing)
         nextMs = Math.min(nextMs, Math.max(renewalDueMs(lease), this.#retryAtMs));
     }
     this.#alarm?.cancel();
@@ -297,20 +378,20 @@ export class Hold {
     const now = this.#keeper.clock.monotonicMs();
     const lease = this.#grant.lease();
     if (this.#gone) return;
-    if (now >= this.#maxHoldAtMs) {
+    if (now >= this.#endsAtMs && this.#loss?.reason !== "expired") {
       void this.end("max-hold");
       return;
     }
-    if (now >= deadlineMs(lease)) {
+    if (now >= Math.min(deadlineMs(lease), this.#endsAtMs)) {
       this.#lose("expired", true);
       // Nobody relies on it any more; the server may be back before its lease ends there.
-      void this.#grant.release();
+      void (this.#isDelivered ? this.#grant.release() : this.#grant.discard());
       return;
     }
     if (this.#loss === undefined) {
-      if (now >= this.#maxHoldAtMs - this.graceMs) this.#lose("max-hold", false);
+      if (now >= this.#endsAtMs - this.graceMs) this.#lose("max-hold", false);
       else if (now >= deadlineMs(lease) - this.graceMs) this.#lose("expired", false);
-      else if (this.#keeper.renews && !this.#renewing && now >= Math.max(renewalDueMs(lease), this.#retryAtMs))
+      else if (this.#autoRenews && !this.#renewing && now >= Math.max(renewalDueMs(lease), this.#retryAtMs))
         this.#renewInTime();
     }
     this.#schedule();
@@ -329,7 +410,7 @@ export class Hold {
       this.#renewing = false;
       this.#schedule();
     };
-    this.#grant.renew().then(
+    this.#renewGrant().then(
       () => {
         this.#retry = undefined;
         this.#renewalError = undefined;
@@ -337,6 +418,8 @@ export class Hold {
       },
       (error: unknown) => {
         this.#renewalError = error;
+        // After a suspend only the wall clock shows that the lease has expired, and the alarm would come too late.
+        if (remainingMs(this.#grant.lease(), instant(this.#keeper.clock)) <= 0) this.#lose("expired", false);
         // Tried again until the deadline. That the lock is lost has been told through `onLoss`.
         const longestMs = Math.max(FIRST_RETRY_MS, this.#grant.lease().ttlMs / 6);
         this.#retry ??= new Backoff(this.#keeper.clock, FIRST_RETRY_MS, longestMs);

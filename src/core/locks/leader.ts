@@ -1,6 +1,8 @@
 /** Seen from outside: who leads now, and who next. */
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { serializable } from "../../runtime/json.ts";
+import { warnUnknown } from "../../config/known-options.ts";
 import { labelled, type LabelledClient } from "./label.ts";
 import type { Requests } from "./requests.ts";
 
@@ -37,7 +39,7 @@ export async function currentLeader(requests: Requests, name: string): Promise<L
   const held = queue.find((entry) => entry.token !== null && entry.mode === "exclusive");
   if (held === undefined || held.token === null) return null;
   const { token, value = null, client, sinceMs, remainingMs } = held;
-  return { token, value, ...labelled(client), sinceMs, remainingMs };
+  return serializable({ token, value, ...labelled(client), sinceMs, remainingMs });
 }
 
 export async function* observeLeader(
@@ -50,11 +52,16 @@ export async function* observeLeader(
   if (!(everyMs >= SHORTEST_EVERY_MS && everyMs <= LONGEST_EVERY_MS)) {
     throw new ConfigError(`everyMs must be from ${SHORTEST_EVERY_MS} to ${LONGEST_EVERY_MS}, not ${everyMs}`);
   }
+  warnUnknown(options, ["signal", "everyMs"], "observe");
+  if (signal.aborted) return;
+  requests.checkOpen();
   const { clock, engine, keeper } = requests;
   let change = new AbortController();
-  const stopWatching = engine.watch?.(name, () => change.abort());
+  let stopWatching: (() => void) | undefined;
   let seen: bigint | null | undefined;
   try {
+    await keeper.during(engine.open());
+    stopWatching = engine.watch?.(name, () => change.abort());
     while (!signal.aborted) {
       // Made before asking: a change that comes after the answer then ends the pause below.
       change = new AbortController();
@@ -67,7 +74,10 @@ export async function* observeLeader(
       const longestMs = stopWatching === undefined ? everyMs : LOST_MESSAGE_CHECK_MS;
       const leaseMs = Math.max(SHORTEST_EVERY_MS, (leader?.remainingMs ?? Infinity) + 1);
       await keeper.during(pause(clock, Math.min(longestMs, leaseMs), signal, change.signal, requests.closing));
+      if (!signal.aborted) requests.closing.throwIfAborted();
     }
+  } catch (error) {
+    if (!requests.isShutdown(error)) throw error;
   } finally {
     stopWatching?.();
   }

@@ -1,14 +1,16 @@
 /** The locks of one connection: requests go in, held locks come out. */
-import type { Engine, Traits } from "../contract/engine.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import type { Traits } from "../contract/engine.ts";
+import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
+import { type Engine, isListenerArgument } from "./deprecated.ts";
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
+import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
 import { checkFilter, type LockInfo, queryEngine, type QueryFilter, type QueryResult } from "./query.ts";
 import { readWriteLock, type ReadWriteLock } from "./read-write-lock.ts";
@@ -23,7 +25,8 @@ import {
   checkName,
   checkObject,
   type CloseOptions,
-  describe,
+  type ConnectOptions,
+  flag,
   forAttempt,
   forWait,
   LEASE_OPTIONS,
@@ -34,7 +37,7 @@ import {
 
 export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /** What the engine behind it promises. */
-  readonly traits: Traits;
+  readonly traits: Required<Traits>;
   /**
    * Runs `callback` while holding `name`; resolves to what it returns, after the release. The Web Locks shape.
    * Errors: those of `acquire`; `LockLostError` when the lock was lost before the callback ended (the callback's own
@@ -150,12 +153,22 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   evict(name: string, token: bigint, options?: EvictOptions): Promise<boolean>;
   /**
+   * Calls `callback` outside the scope of every lock of this manager. Use it to open a connection or start a timer from within a
+   * reentrant mutex: their events would otherwise inherit the scope and enter the mutex.
+   * @example
+   * const timer = locks.detach(() => setInterval(() => console.log("outside every lock"), 1_000));
+   * clearInterval(timer);
+   */
+  detach<T>(callback: () => T): T;
+  /**
    * Withdraws what is pending (it rejects with `ClosedError`), releases what is held, then lets go of the engine. With
    * `finishMs` what is held may finish first: callbacks of `request` and handles have that long to end, and the callbacks
    * may still ask for other locks. Resolves as soon as nothing is held. Called again meanwhile, the shorter time counts.
    * Never takes more than a few seconds longer, whatever the server does.
    */
   close(options?: CloseOptions): Promise<void>;
+  /** @deprecated Passing `close` as a listener is supported for older programs. Use `closeOnSignal`. */
+  close(signal?: CloseOptions | `SIG${string}` | Event): Promise<void>;
   /**
    * Closes, with these options, when the process is told to end by SIGTERM or SIGINT; a second signal ends the time to finish.
    * Then the signal ends the process as usual. When the program listens to the signal itself, this only closes, and the
@@ -185,11 +198,15 @@ class EngineLockManager implements LockManager {
   readonly #requests: Requests;
   #closing: Promise<void> | undefined;
 
-  constructor(engine: Engine, defaults: LeaseOptions) {
+  constructor(engine: ManagedEngine, defaults: LeaseOptions) {
     this.#requests = new Requests(engine, defaults);
   }
 
-  get traits(): Traits {
+  static async drain(manager: object, finishMs: number, sinceMs: number): Promise<void> {
+    if (#requests in manager) await manager.#requests.drain(finishMs, sinceMs);
+  }
+
+  get traits(): Required<Traits> {
     return this.#requests.engine.traits;
   }
 
@@ -216,6 +233,7 @@ class EngineLockManager implements LockManager {
     const handedOver = readHandedOver(text);
     const { name, mode, limit } = handedOver;
     const wanted = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
+    if (handedOver.token < 1n || handedOver.token > HIGHEST_TOKEN) return null;
     return await this.#requests.takeOver(handedOver, wanted);
   }
 
@@ -260,7 +278,7 @@ class EngineLockManager implements LockManager {
   async query(filter: QueryFilter = {}): Promise<QueryResult> {
     checkFilter(filter);
     this.#requests.checkOpen();
-    return await this.#requests.keeper.during(queryEngine(this.#requests.engine, filter));
+    return await this.#requests.keeper.during(detached(() => queryEngine(this.#requests.engine, filter)));
   }
 
   async evict(name: string, token: bigint, options: EvictOptions = {}): Promise<boolean> {
@@ -273,17 +291,23 @@ class EngineLockManager implements LockManager {
     return await this.#requests.keeper.during(this.#requests.engine.evict(name, token, graceMs));
   }
 
-  async close(options: CloseOptions = {}): Promise<void> {
-    const finishMs = checkFinish(options);
-    const { keeper } = this.#requests;
-    this.#closing ??= keeper.during(this.#close(finishMs));
-    void keeper.finish(finishMs);
+  detach<T>(callback: () => T): T {
+    return this.#requests.nesting.outside(callback);
+  }
+
+  async close(options: CloseOptions | string | Event = {}): Promise<void> {
+    const finishMs = isListenerArgument(options) ? 0 : checkFinish(options);
+    const { keeper, nesting } = this.#requests;
+    nesting.exemptCaller();
+    if (this.#closing === undefined) this.#closing = keeper.during(this.#close(finishMs));
+    else void keeper.finish(finishMs);
     await this.#closing;
   }
 
   closeOnSignal(options: CloseOptions = {}): void {
     checkFinish(options);
     this.#requests.checkOpen();
+    this.#requests.keeper.closesOnSignal = true;
     closeOnSignal(this, { ...options });
   }
 
@@ -292,7 +316,7 @@ class EngineLockManager implements LockManager {
   }
 
   async #close(finishMs: number): Promise<void> {
-    const { engine, keeper } = this.#requests;
+    const { engine, keeper, nesting } = this.#requests;
     if (finishMs > 0) {
       this.#requests.close();
       await keeper.finish(finishMs);
@@ -305,23 +329,31 @@ class EngineLockManager implements LockManager {
       await engine.close();
     } finally {
       keeper.close();
+      nesting.close();
       closedForSignals(this);
     }
   }
 }
 
 /** Opens `engine` and puts a lock manager on it. The manager owns the engine from then on. */
-export async function openLockManager(engine: Engine, defaults: LeaseOptions = {}): Promise<LockManager> {
-  if (typeof engine?.request !== "function") {
-    throw new ConfigError(`connect takes a URL or an engine, not ${describe(engine)}`);
-  }
-  checkObject(defaults, LEASE_OPTIONS);
-  await engine.open();
+export async function openLockManager(given: Engine, options: ConnectOptions = {}): Promise<LockManager> {
+  checkObject(options, [...LEASE_OPTIONS, "lazy"]);
+  const { lazy, ...defaults } = options;
+  const engine = new ManagedEngine(given);
+  await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : engine.open());
   try {
     checkLease({}, defaults, engine.traits);
+    return new EngineLockManager(engine, defaults);
   } catch (error) {
     await engine.close();
     throw error;
   }
-  return new EngineLockManager(engine, { ...defaults });
+}
+
+/**
+ * For frameworks whose shutdown hooks may still use locks: lets running work finish as `close({ finishMs })` does, and then
+ * resumes granting. It does not wait for handles granted before `sinceMs` on the engine's monotonic clock.
+ */
+export function drain(manager: LockManager, finishMs: number, sinceMs: number): Promise<void> {
+  return EngineLockManager.drain(manager, finishMs, sinceMs);
 }

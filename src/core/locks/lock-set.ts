@@ -2,6 +2,7 @@
  * Several locks at once, all or none. Everybody takes them in the same order (the bytes of their names), so two that want
  * the same ones never wait for each other in a circle.
  */
+import { unlessAborted } from "../../runtime/abort.ts";
 import { ConfigError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { handleFor, type HeldLock, signalKeeping } from "./held-lock.ts";
@@ -87,6 +88,9 @@ class HeldLockSet implements LockSet {
 }
 
 const MOST_NAMES = 1_000;
+const MAX_CONCURRENT_ATTEMPTS = 128;
+/** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
+const MAX_CONFLICTS = 2;
 
 /** Without doubles, in the order of their bytes in UTF-8: the same in every process and language. */
 export function inByteOrder(names: readonly string[]): string[] {
@@ -99,39 +103,81 @@ export function inByteOrder(names: readonly string[]): string[] {
   return keyed.sort((left, right) => Buffer.compare(left.bytes, right.bytes)).map(({ name }) => name);
 }
 
-/** Takes all of `names`, which are in order; on failure gives back those that it has, as if they had never been held. */
+/**
+ * Acquires `names`, which are sorted. The set waits for a name only while it holds exactly the names before it, so sets cannot
+ * deadlock. On failure it releases everything, without a minimum hold.
+ */
 export async function acquireSet(requests: Requests, names: readonly string[], wanted: Wanted): Promise<LockSet> {
   const holds: Hold[] = [];
   const lost = new AbortController();
   const onLoss = (event: Event): void => lost.abort((event.target as AbortSignal).reason);
+  const keep = (hold: Hold): void => {
+    holds.push(hold);
+    hold.signal.addEventListener("abort", onLoss, { once: true });
+  };
   try {
-    await requests.inTime("", wanted, async (signal) => {
-      const either = signal === undefined ? lost.signal : AbortSignal.any([signal, lost.signal]);
-      for (const name of names) {
+    await requests.inTime("", wanted, async (timeout) => {
+      const signal = timeout === undefined ? lost.signal : AbortSignal.any([timeout, lost.signal]);
+      const each = { ...wanted, waitMs: wanted.waitMs === 0 ? 0 : Infinity, signal };
+      // Two sets that may not wait could both fail on each other's speculative grants. In strict order, one of them wins.
+      let conflicts = wanted.waitMs === 0 ? MAX_CONFLICTS : 0;
+      for (let name = names[0]; name !== undefined; name = names[holds.length]) {
         if (wanted.obstacle !== undefined) wanted.obstacle.holder = undefined;
-        // One attempt each when not to wait; otherwise the time-out is in the signal, and one for all.
-        const waitMs = wanted.waitMs === 0 ? 0 : Infinity;
-        const one = { ...wanted, waitMs, signal: either };
-        const hold = await requests.nesting.waiting(name, requests.hold(name, one));
+        const hold = await requests.nesting.waiting(name, requests.hold(name, each));
         if (hold === null) throw requests.timeout(name, wanted);
-        holds.push(hold);
-        hold.signal.addEventListener("abort", onLoss, { once: true });
+        keep(hold);
+        if (conflicts === MAX_CONFLICTS) continue;
+        const batch = names.slice(holds.length, holds.length + MAX_CONCURRENT_ATTEMPTS);
+        if (batch.length > 1 && !(await acquireFreePrefix(requests, batch, each, keep))) conflicts++;
       }
+      await refreshAll(holds, signal);
     });
-    for (const hold of holds) {
-      const loss = await hold.lossAtEnd();
-      if (loss !== undefined) throw loss;
-    }
     return new HeldLockSet(
       wanted.mode,
       holds.map((hold) => handleFor(hold)),
     );
   } catch (error) {
-    // Behind the caller's back: it has its answer in time, however long the engine takes to confirm.
-    for (const hold of holds) void requests.keeper.during(hold.discard());
-    const busy = names[holds.length];
-    throw error instanceof LockTimeoutError && busy !== undefined ? requests.timeout(busy, wanted) : error;
+    // Not awaited: the caller gets its error in time, however slow the store is.
+    for (const hold of holds) void hold.release();
+    const busy = names[holds.length] ?? names[0] ?? "";
+    throw error instanceof LockTimeoutError && error.lockName === "" ? requests.timeout(busy, wanted) : error;
   } finally {
     for (const hold of holds) hold.signal.removeEventListener("abort", onLoss);
+  }
+}
+
+/** Tries all `names` concurrently and keeps those before the first busy one. Resolves to whether it kept them all. */
+async function acquireFreePrefix(
+  requests: Requests,
+  names: readonly string[],
+  wanted: Wanted,
+  keep: (hold: Hold) => void,
+): Promise<boolean> {
+  // A failed attempt counts as busy: the ordinary request that follows reports the error if it persists.
+  const attempts = names.map((name) => ({ name, result: requests.attempt(name, wanted).catch(() => null) }));
+  let used = 0;
+  try {
+    for (const { name, result } of attempts) {
+      const grant = await unlessAborted(result, wanted.signal);
+      if (grant === null) return false;
+      used++;
+      keep((await requests.hold(name, wanted, grant)) as Hold);
+    }
+    return true;
+  } finally {
+    for (const { result } of attempts.slice(used))
+      void requests.keeper.during(result.then((grant) => grant?.discard()));
+  }
+}
+
+/** The first locks have aged while the set waited for the last. All are renewed together, so none ages during the renewal. */
+async function refreshAll(holds: readonly Hold[], signal: AbortSignal): Promise<void> {
+  if (!holds.every((hold) => hold.isFresh() && hold.isHeld())) {
+    const refreshed = holds.map(async (hold) => {
+      await hold.renew({}).catch(() => {});
+      await hold.refresh(undefined);
+      if (!hold.isHeld()) throw hold.notHeld();
+    });
+    await unlessAborted(Promise.all(refreshed), signal);
   }
 }

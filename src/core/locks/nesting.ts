@@ -5,11 +5,11 @@
  * requests find the hold that they enter again.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { Alarms } from "../../runtime/alarms.ts";
-import type { Clock } from "../../runtime/clock.ts";
+import { warn } from "../../runtime/warning.ts";
 import { Branches } from "./branches.ts";
 import type { HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
+import type { HoldKeeper } from "./hold-keeper.ts";
 
 const WARN_AFTER_MS = 1_000;
 
@@ -21,6 +21,8 @@ export class Scope {
   readonly reentrant: boolean;
   readonly outer: Scope | undefined;
   open = true;
+  /** Tells a graceful shutdown not to wait for this callback any longer. */
+  endWork: (() => void) | undefined;
   #branches: Branches | undefined;
 
   constructor(hold: Hold, handle: HeldLock, reentrant: boolean, around: Scope | undefined) {
@@ -38,32 +40,48 @@ export class Scope {
     return this.#branches;
   }
 
-  async close(): Promise<void> {
-    // The hold belongs to the branches too, also to one that nobody awaits.
-    if (this.#branches !== undefined) await this.#branches.idle();
+  /** The branches share the hold, even those that are not awaited. Returns a promise only if there are any to wait for. */
+  close(): Promise<void> | undefined {
+    if (this.#branches?.busy === true) return this.#branches.idle().then(() => this.close());
     this.open = false;
+    this.endWork?.();
+    return undefined;
   }
 }
 
 export class NestingWatch {
-  readonly #scopes = new AsyncLocalStorage<Scope>();
-  readonly #alarms: Alarms;
-  readonly #clock: Clock;
+  readonly #scopes = new AsyncLocalStorage<Scope | undefined>();
+  readonly #keeper: HoldKeeper;
   #warned = false;
 
-  constructor(alarms: Alarms, clock: Clock) {
-    this.#alarms = alarms;
-    this.#clock = clock;
+  constructor(keeper: HoldKeeper) {
+    this.#keeper = keeper;
   }
 
-  /** Runs the callback of a held lock. Settles when it and all that entered the hold again have ended. */
-  async inside<T>(hold: Hold, handle: HeldLock, reentrant: boolean, run: () => T): Promise<Awaited<T>> {
+  /** Runs the callback of a held lock. Settles when it and all its reentrant branches have ended. */
+  async inside<T>(hold: Hold, handle: HeldLock, reentrant: boolean, run: (lock: HeldLock) => T): Promise<Awaited<T>> {
     const scope = new Scope(hold, handle, reentrant, this.#scopes.getStore());
+    scope.endWork = this.#keeper.beginWork();
     try {
-      return await this.#scopes.run(scope, run);
+      return await this.#scopes.run(scope, run, handle);
     } finally {
-      await scope.close();
+      const branches = scope.close();
+      if (branches !== undefined) await branches;
     }
+  }
+
+  outside<T>(run: () => T): T {
+    return this.#scopes.run(undefined, run);
+  }
+
+  /** A callback that awaits `close()` must not be waited for in turn. */
+  exemptCaller(): void {
+    for (let scope = this.#scopes.getStore(); scope !== undefined; scope = scope.outer) scope.endWork?.();
+  }
+
+  /** Before Node 24, an enabled storage is never collected and slows down every promise of the process. */
+  close(): void {
+    this.#scopes.disable();
   }
 
   /** Passes `wait` on; warns when it lasts inside a scope that holds `name`. */
@@ -86,19 +104,15 @@ export class NestingWatch {
     return scope;
   }
 
-  /** The re-entrant scope that the caller runs in: the nearest open one, or else one that has closed already. */
+  /** The nearest open reentrant scope around the caller that holds `name`. */
   entered(name: string): Scope | undefined {
-    let closed: Scope | undefined;
-    for (let scope = this.#scopes.getStore(); scope !== undefined; scope = scope.outer) {
-      if (!scope.reentrant || scope.hold.name !== name) continue;
-      if (scope.open) return scope;
-      closed ??= scope;
-    }
-    return closed;
+    let scope = this.#scopes.getStore();
+    while (scope !== undefined && !(scope.open && scope.reentrant && scope.hold.name === name)) scope = scope.outer;
+    return scope;
   }
 
   async #watched<T>(scope: Scope, wait: Promise<T>): Promise<T> {
-    const alarm = this.#alarms.set(this.#clock.monotonicMs() + WARN_AFTER_MS, () => this.#warn(scope));
+    const alarm = this.#keeper.alarms.set(this.#keeper.clock.monotonicMs() + WARN_AFTER_MS, () => this.#warn(scope));
     try {
       return await wait;
     } finally {
@@ -109,10 +123,10 @@ export class NestingWatch {
   #warn(scope: Scope): void {
     if (this.#warned || !scope.open) return;
     this.#warned = true;
-    process.emitWarning(
-      `a request for lock ${JSON.stringify(scope.hold.name)} waits inside the callback that holds it; awaited there, ` +
-        "it never ends. A mutex with { reentrant: true } enters again.",
-      { code: "HOLDFAST_NESTED" },
+    warn(
+      "HOLDFAST_NESTED",
+      `a request for lock ${JSON.stringify(scope.hold.name)} is waiting inside the callback that holds it. Awaiting it there ` +
+        "is a deadlock. Use a mutex with { reentrant: true }.",
     );
   }
 }

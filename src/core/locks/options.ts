@@ -4,7 +4,6 @@ import type { Obstacle, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
-import type { HeldLock } from "./held-lock.ts";
 import { checkLabel } from "./label.ts";
 
 export interface LeaseOptions {
@@ -27,6 +26,14 @@ export interface LeaseOptions {
    * characters. Default: the environment variable HOLDFAST_LABEL, else host and pid.
    */
   label?: string | undefined;
+}
+
+export interface ConnectOptions extends LeaseOptions {
+  /**
+   * Connect on first use, so that the application can start while the store is down. Until the store is reachable, each call
+   * tries to connect and rejects with the error that `connect` would have thrown. Default: false.
+   */
+  lazy?: boolean | undefined;
 }
 
 export interface TryOptions extends LeaseOptions {
@@ -123,9 +130,24 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
   }
   const limit = mode === "exclusive" ? 1 : Infinity;
   const waitMs = wait(given.waitMs);
-  const lease = checkLease(given, defaults, traits);
+  const { ttlMs, minHoldMs, maxHoldMs, graceMs, label } = checkLease(given, defaults, traits);
   const obstacle = waitMs === Infinity ? undefined : {};
-  return { mode, limit, signal, ifAvailable, steal, waitMs, isElection: false, obstacle, value: undefined, ...lease };
+  return {
+    mode,
+    limit,
+    signal,
+    ifAvailable,
+    steal,
+    waitMs,
+    isElection: false,
+    obstacle,
+    value: undefined,
+    ttlMs,
+    minHoldMs,
+    maxHoldMs,
+    graceMs,
+    label,
+  };
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
@@ -162,16 +184,16 @@ export function filled<Options extends object>(defaults: Options, given: Options
 }
 
 /** The two forms of `request`: with and without options. */
-export function callbackOf<T>(
-  first: RequestOptions | null | undefined | ((lock: HeldLock) => T),
-  second: ((lock: HeldLock) => T) | ((lock: HeldLock | null) => T) | undefined,
-): { readonly options: RequestOptions; readonly run: (lock: HeldLock | null) => T } {
+export function callbackOf<T, Lock>(
+  first: RequestOptions | null | undefined | ((lock: Lock) => T),
+  second: ((lock: Lock) => T) | undefined,
+): { readonly options: RequestOptions; readonly run: (lock: Lock | null) => T } {
   const callback: unknown = typeof first === "function" ? first : second;
   if (typeof callback !== "function") throw new TypeError("request needs a callback");
   if (typeof first === "function" && second !== undefined) throw new TypeError("the options stand before the callback");
   const options = typeof first === "function" ? {} : (first ?? {});
   checkObject(options, REQUEST_OPTIONS);
-  return { options, run: callback as (lock: HeldLock | null) => T };
+  return { options, run: callback as (lock: Lock | null) => T };
 }
 
 /** Returns the new length of the lease, if it is to change. Throws `TypeError`, `ConfigError` or `NotSupportedError`. */
@@ -246,7 +268,7 @@ function wait(waitMs: number | undefined): number {
   return waitMs === undefined ? Infinity : between("waitMs", waitMs, 0, Infinity);
 }
 
-function flag(option: string, value: unknown): boolean {
+export function flag(option: string, value: unknown): boolean {
   if (value !== undefined && typeof value !== "boolean") {
     throw new TypeError(`${option} must be true or false, not ${describe(value)}`);
   }
@@ -269,6 +291,9 @@ function between(option: string, value: unknown, least: number, most: number): n
   return value;
 }
 
+/** Never includes the content of a string or an object: a misplaced argument may be a URL with a password. */
 export function describe(value: unknown): string {
-  return typeof value === "string" ? JSON.stringify(value.slice(0, 40)) : String(value);
+  if (typeof value === "number" || typeof value === "boolean" || value === null || value === undefined)
+    return String(value);
+  return typeof value === "object" ? "an object" : `a ${typeof value}`;
 }

@@ -1,8 +1,8 @@
 /** How a request becomes a held lock: checks, wait, hand-over. The manager and every recipe go through here. */
 import { hostname } from "node:os";
 import type { Clock } from "../../runtime/clock.ts";
-import type { Client, Engine, Grant, RequestSpec } from "../contract/engine.ts";
-import { ClosedError, LockTimeoutError } from "../../runtime/errors.ts";
+import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
+import { ClosedError, EngineUnavailableError, LockTimeoutError } from "../../runtime/errors.ts";
 import { newRequestId } from "../contract/name.ts";
 import { acquiring, running, traced } from "./channels.ts";
 import type { HandedOver } from "./hand-over.ts";
@@ -10,6 +10,7 @@ import { handleFor, type HeldLock } from "./held-lock.ts";
 import { checkLabel, labelled, withLabel } from "./label.ts";
 import { Hold } from "./hold.ts";
 import { HoldKeeper } from "./hold-keeper.ts";
+import type { ManagedEngine } from "./managed-engine.ts";
 import { NestingWatch } from "./nesting.ts";
 import {
   checkHandOver,
@@ -20,22 +21,30 @@ import {
   type Wanted,
 } from "./options.ts";
 
+/** How long a request without `waitMs` keeps waiting while the store is unavailable. */
+const MAX_OUTAGE_MS = 60_000;
+const MAX_PENDING_REQUESTS = 1_000_000;
+const CLOSING = "this lock manager is closing and grants no more locks";
+
 export class Requests {
-  readonly engine: Engine;
+  readonly engine: ManagedEngine;
   readonly keeper: HoldKeeper;
   readonly nesting: NestingWatch;
   readonly defaults: LeaseOptions;
   readonly client: Client;
   readonly #closing = new AbortController();
   #isShut = false;
+  #isDraining = false;
+  #hasDrained = false;
+  #pending = 0;
 
-  constructor(engine: Engine, defaults: LeaseOptions) {
+  constructor(engine: ManagedEngine, defaults: LeaseOptions) {
     this.engine = engine;
     this.defaults = defaults;
     const client = { clientId: newRequestId(engine.clock), host: hostname(), pid: process.pid };
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
-    this.nesting = new NestingWatch(this.keeper.alarms, engine.clock);
+    this.nesting = new NestingWatch(this.keeper);
   }
 
   get clock(): Clock {
@@ -47,12 +56,31 @@ export class Requests {
     return this.#closing.signal;
   }
 
+  /** Whether `error` only reports a graceful shutdown, at which loops such as `lead` end normally. */
+  isShutdown(error: unknown): boolean {
+    return error instanceof ClosedError && (this.#hasDrained || (this.#isShut && this.keeper.closesOnSignal));
+  }
+
   /** From now on only callbacks that hold a lock are granted others: they may need them to finish. */
   close(): void {
-    if (this.closing.aborted) return;
-    const reason = new ClosedError("this lock manager is closing: it grants no more locks");
-    this.#closing.abort(reason);
+    this.#closing.abort(this.#beginDrain());
+  }
+
+  /** Like the first phase of a graceful `close`, but the manager grants locks again afterwards. */
+  async drain(finishMs: number, sinceMs: number): Promise<void> {
+    if (this.#isShut || this.#isDraining) return;
+    this.#beginDrain();
+    this.nesting.exemptCaller();
+    await this.keeper.during(this.keeper.finish(finishMs, sinceMs));
+    this.#isDraining = this.closing.aborted;
+  }
+
+  #beginDrain(): ClosedError {
+    const reason = new ClosedError(CLOSING);
+    this.#isDraining = true;
+    this.#hasDrained = true;
     this.engine.withdraw(reason);
+    return reason;
   }
 
   /** From now on nothing is granted. */
@@ -62,12 +90,12 @@ export class Requests {
   }
 
   get #isOpen(): boolean {
-    return !this.closing.aborted || (!this.#isShut && this.nesting.isInside);
+    return !this.#isShut && (!this.#isDraining || this.nesting.isInside);
   }
 
   checkOpen(): void {
     if (this.#isOpen) return;
-    throw this.#isShut ? new ClosedError() : this.closing.reason;
+    throw this.#isShut ? new ClosedError() : new ClosedError(CLOSING);
   }
 
   /** All checks of the arguments, before an aborted signal and before any I/O. */
@@ -78,51 +106,97 @@ export class Requests {
     return wanted;
   }
 
-  /** Queues and waits. Null: not free, and not to wait. */
-  hold(name: string, wanted: Wanted): Promise<Hold | null> {
-    if (!acquiring.hasSubscribers) return this.#hold(name, wanted);
+  /** Queues and waits, unless `attempt` has produced the grant. Resolves to null if the lock is busy and waiting is not allowed. */
+  hold(name: string, wanted: Wanted, granted?: Grant): Promise<Hold | null> {
+    if (!acquiring.hasSubscribers) return this.#hold(name, wanted, granted);
     const { mode, limit, steal, isElection, ttlMs, waitMs } = wanted;
     const event = { name, mode, limit, engine: this.engine.traits.engine, steal, isElection, ttlMs, waitMs };
     return traced(
       acquiring,
       event,
-      () => this.#hold(name, wanted),
+      () => this.#hold(name, wanted, granted),
       (hold) => hold && hold.event,
     );
   }
 
-  async #hold(name: string, wanted: Wanted): Promise<Hold | null> {
-    wanted.signal?.throwIfAborted();
-    const grant = await this.keeper.during(this.#granted(this.#specOf(name, wanted), wanted));
-    return grant === null ? null : this.#holdOf(grant, name, wanted);
+  async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
+    this.#pending++;
+    try {
+      const grant = granted ?? (await this.keeper.during(this.#granted(name, wanted)));
+      if (grant === null) return null;
+      const hold = this.#holdOf(grant, name, wanted, this.#isOpen);
+      if (!hold.isFresh()) await this.refresh(hold, wanted);
+      return hold;
+    } finally {
+      this.#pending--;
+    }
   }
 
-  /** Null: somebody has taken it over already, or its time has run out. */
+  /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
+  attempt(name: string, wanted: Wanted): Promise<Grant | null> {
+    return this.keeper.during(this.engine.request({ ...this.#specOf(name, wanted), wait: false, obstacle: undefined }));
+  }
+
+  /** Renews a lock whose lease has aged before the caller received it, and releases it on failure. */
+  async refresh(hold: Hold, wanted: Wanted): Promise<void> {
+    try {
+      await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal));
+    } catch (error) {
+      void hold.release();
+      throw error;
+    }
+  }
+
+  /** Resolves to null if another client has taken the lock over or the transfer has expired. */
   async takeOver({ name, token }: HandedOver, wanted: Wanted): Promise<HeldLock | null> {
     checkHandOver(this.engine.traits);
-    const takingOver = this.engine.takeOver?.(this.#specOf(name, wanted), token);
-    const grant = await this.keeper.during(takingOver ?? Promise.resolve(null));
-    return grant === null ? null : handleFor(this.#holdOf(grant, name, wanted));
+    // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
+    const endWork = this.keeper.beginWork();
+    try {
+      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, wanted), token));
+      if (grant === null) return null;
+      const hold = this.#holdOf(grant, name, wanted, !this.#isShut);
+      if (!hold.isFresh()) await this.refresh(hold, wanted);
+      return handleFor(hold);
+    } finally {
+      endWork();
+    }
   }
 
   #specOf(name: string, wanted: Wanted): RequestSpec {
     const wait = !wanted.ifAvailable && wanted.waitMs > 0;
     const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = wanted;
     const client = withLabel(this.client, label);
-    const { isInside: isInner } = this.nesting;
-    return { name, mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, steal, client, isInner, obstacle, value };
+    // After `withdraw`, an engine may refuse all but inner requests for good.
+    const isInner = this.#hasDrained || this.nesting.isInside;
+    // Only a bounded wait has an obstacle, and its signal ends it.
+    const outageMs = obstacle === undefined ? MAX_OUTAGE_MS : Infinity;
+    return {
+      name,
+      mode,
+      limit,
+      ttlMs,
+      graceMs,
+      minHoldMs,
+      maxHoldMs,
+      wait,
+      outageMs,
+      steal,
+      client,
+      isInner,
+      obstacle,
+      value,
+    };
   }
 
-  #holdOf(grant: Grant, name: string, wanted: Wanted): Hold {
-    if (!this.#isOpen || wanted.signal?.aborted) {
+  #holdOf(grant: Grant, name: string, wanted: Wanted, isOpen: boolean): Hold {
+    if (!isOpen || wanted.signal?.aborted) {
       // Granted at the moment of an abort: released in the background, while the caller has its answer.
       void this.keeper.during(grant.discard());
       wanted.signal?.throwIfAborted();
       this.checkOpen();
     }
-    const hold = new Hold(this.keeper, grant, name, wanted);
-    if (hold.loss !== undefined) throw hold.loss;
-    return hold;
+    return new Hold(this.keeper, grant, name, wanted);
   }
 
   /** Waits and hands over. Errors: `LockTimeoutError` and those of the engine. */
@@ -150,8 +224,8 @@ export class Requests {
       if (!wanted.ifAvailable) throw this.timeout(name, wanted);
       return await run(null);
     }
-    // Stolen between the grant and here: the callback is spared.
-    if (hold.loss !== undefined) throw hold.loss;
+    // Another callback that was granted in the same turn may have blocked the event loop since.
+    while (!hold.isFresh()) await this.refresh(hold, wanted);
     try {
       return await this.runInside(hold, handleFor(hold), reentrant, run);
     } finally {
@@ -166,7 +240,7 @@ export class Requests {
     reentrant: boolean,
     run: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    const inside = (): Promise<Awaited<T>> => this.nesting.inside(hold, handle, reentrant, () => run(handle));
+    const inside = (): Promise<Awaited<T>> => this.nesting.inside(hold, handle, reentrant, run);
     let outcome: { readonly value: Awaited<T> } | { readonly error: unknown };
     try {
       const { hasSubscribers } = running;
@@ -174,7 +248,7 @@ export class Requests {
     } catch (error) {
       outcome = { error };
     }
-    const loss = await hold.lossAtEnd();
+    const loss = hold.loss === undefined && hold.isHeld() ? undefined : await hold.lossAtEnd();
     if (loss !== undefined) {
       if ("error" in outcome && outcome.error !== loss) loss.cause = outcome.error;
       throw loss;
@@ -193,6 +267,7 @@ export class Requests {
     work: (signal: AbortSignal | undefined) => Promise<T>,
   ): Promise<T> {
     const { waitMs, signal } = wanted;
+    signal?.throwIfAborted();
     if (waitMs === Infinity || waitMs === 0) return await work(signal);
     const controller = new AbortController();
     const alarm = this.keeper.alarms.set(this.clock.monotonicMs() + waitMs, () =>
@@ -208,13 +283,29 @@ export class Requests {
     }
   }
 
-  #granted(spec: RequestSpec, wanted: Wanted): Promise<Grant | null> {
+  #granted(name: string, wanted: Wanted): Promise<Grant | null> {
+    wanted.signal?.throwIfAborted();
+    this.checkOpen();
+    if (this.#pending > MAX_PENDING_REQUESTS) {
+      throw new EngineUnavailableError(
+        `a lock manager allows at most ${MAX_PENDING_REQUESTS} pending requests. Set waitMs or limit concurrency.`,
+      );
+    }
+    const spec = this.#specOf(name, wanted);
     if (!spec.wait || wanted.waitMs === Infinity) return this.engine.request(spec, wanted.signal);
     return this.inTime(spec.name, wanted, (signal) => this.engine.request(spec, signal));
   }
 
   /** With what the engine has learned of the reason. */
-  timeout(name: string, { waitMs, obstacle }: Pick<Wanted, "waitMs" | "obstacle">): LockTimeoutError {
+  timeout(
+    name: string,
+    { waitMs, obstacle }: Pick<Wanted, "waitMs" | "obstacle">,
+  ): LockTimeoutError | EngineUnavailableError {
+    if (obstacle?.isOutage === true) {
+      return new EngineUnavailableError(
+        `the store was still unavailable after waiting ${waitMs} ms: ${obstacle.reason}`,
+      );
+    }
     const holder = obstacle?.holder === undefined ? undefined : labelled(obstacle.holder);
     const isOurs = holder !== undefined && holder.clientId === this.client.clientId;
     const reason = obstacle?.reason ?? (isOurs ? `held by this process (${holder.label})` : undefined);

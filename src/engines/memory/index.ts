@@ -3,6 +3,7 @@ import { systemClock, type Clock } from "../../runtime/clock.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { checkKnown } from "../../config/known-options.ts";
+import { urlText } from "../../config/url.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
 import { MemorySpace } from "./space.ts";
 import { MemoryStore } from "./store.ts";
@@ -39,8 +40,8 @@ export function memory(options: MemoryOptions = {}): Engine {
 }
 
 /** `memory:` is one space for a process, or for each of its worker threads; `memory:name` is another one for each name. */
-export function fromUrl(url: string): Engine {
-  const name = url.slice("memory:".length);
+export function fromUrl(url: string | URL): Engine {
+  const name = urlText(url).slice("memory:".length);
   if (/[?#]/.test(name)) throw new ConfigError("memory: takes a plain name and no options, for example memory:test");
   return memory({ name });
 }

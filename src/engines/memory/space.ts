@@ -1,7 +1,8 @@
-/** The queues of one memory space: the rule of `engine/queue.ts` on a Map. The reference for the kit and the simulation. */
+/** The queues of one memory space: the rule of `queue.ts` on a Map. The reference for the kit and the simulation. */
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
-import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
+import type { Wish } from "../../core/contract/queue.ts";
+import { RequestQueue } from "./request-queue.ts";
 
 export interface MemoryRequest extends Wish {
   asked: LeaseRequest;
@@ -15,14 +16,7 @@ export interface MemoryRequest extends Wish {
   token: bigint | undefined;
 }
 
-interface NameQueue {
-  readonly requests: MemoryRequest[];
-  held: number;
-  /** How many released holds `minHoldMs` keeps. */
-  kept: number;
-  /** No lease of the queue ends before this instant, so nothing need be looked at until then. */
-  earliestEndMs: number;
-}
+type NameQueue = RequestQueue<MemoryRequest>;
 
 /** What became of requests that did not end by themselves; kept until their lease would have ended. */
 interface Ending {
@@ -47,12 +41,16 @@ export class MemorySpace {
   readonly #endings = new Map<string, Ending>();
   #lastToken = 0n;
   #sweepAtQueues = QUEUES_BEFORE_SWEEP;
+  #sweepAtEndings = ENDINGS_BEFORE_SWEEP;
 
   request(asked: LeaseRequest, events: StoreEvents, now: Moment): Answer {
     const queue = this.#queueFor(asked.name, now);
     const present = this.#byId.get(asked.requestId);
     if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
     if (asked.steal) this.#endHeld(queue, "stolen", now);
+    else if (!asked.wait && (queue.firstPending !== undefined || !queue.admits(asked))) {
+      return { state: "busy", holder: queue.first?.asked.client };
+    }
     const request: MemoryRequest = {
       mode: asked.mode,
       limit: asked.limit,
@@ -63,17 +61,9 @@ export class MemorySpace {
       sinceMs: now.wallMs,
       token: undefined,
     };
-    if (asked.steal) queue.requests.unshift(request);
-    else queue.requests.push(request);
-    const index = asked.steal ? 0 : queue.requests.length - 1;
-    const prefix = heldPrefix(queue.requests, queue.held);
-    if (!asked.wait && index >= prefix) {
-      queue.requests.splice(index, 1);
-      this.#forgetIfEmpty(asked.name, queue);
-      return { state: "busy", holder: queue.requests[0]?.asked.client };
-    }
+    queue.add(request, asked.steal);
     this.#byId.set(asked.requestId, request);
-    this.#grant(queue, prefix, now, request);
+    this.#grant(queue, now, request);
     return this.#renewed(queue, request, asked.ttlMs, asked.pendingTtlMs, now);
   }
 
@@ -94,16 +84,21 @@ export class MemorySpace {
     const request = this.#byId.get(requestId);
     const keepsHold = request !== undefined && keepHold && request.holdUntilMs > now.monoMs;
     if (keepsHold) this.#keepHold(queue, request);
-    else if (request !== undefined) this.#remove(queue, queue.requests.indexOf(request));
+    else if (request !== undefined) this.#remove(queue, request);
     this.#dropExpired(name, queue, now);
     // Last, so that it does not go to a waiter whose own lease has ended.
     if (keepsHold) this.#checkFirstPending(queue);
   }
 
+  isHeldBy(name: string, requestId: string, now: Moment): boolean {
+    const queue = this.#queues.get(name);
+    if (queue !== undefined) this.#dropExpired(name, queue, now);
+    return this.#byId.get(requestId)?.token !== undefined;
+  }
+
   evict(name: string, token: bigint, now: Moment, graceMs = 0): boolean {
     const queue = this.#queueFor(name, now);
-    const index = queue.requests.findIndex((each, at) => at < queue.held && each.token === token);
-    const victim = queue.requests[index];
+    const victim = holderOf(queue, token);
     const events = victim?.events;
     if (victim !== undefined) {
       this.#remember(victim, "evicted", now);
@@ -111,9 +106,9 @@ export class MemorySpace {
         victim.holdUntilMs = Math.max(victim.holdUntilMs, now.monoMs + graceMs);
         this.#keepHold(queue, victim);
         this.#checkFirstPending(queue);
-      } else this.#remove(queue, index);
+      } else this.#remove(queue, victim);
     }
-    this.#advance(queue, now);
+    this.#grant(queue, now);
     this.#forgetIfEmpty(name, queue);
     events?.check(victim?.asked.requestId ?? "");
     return victim !== undefined;
@@ -124,8 +119,8 @@ export class MemorySpace {
     const queue = this.#queueFor(asked.name, now);
     const present = this.#byId.get(asked.requestId);
     if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
-    const kept = queue.requests.find((each) => each.events === undefined && each.token === token);
-    if (kept === undefined) {
+    const kept = holderOf(queue, token);
+    if (kept === undefined || kept.events !== undefined) {
       this.#forgetIfEmpty(asked.name, queue);
       return { state: "gone", reason: "expired" };
     }
@@ -147,7 +142,7 @@ export class MemorySpace {
     const queue = this.#queues.get(name);
     if (queue === undefined) return [];
     this.#dropExpired(name, queue, now);
-    return queue.requests;
+    return [...queue];
   }
 
   names(): string[] {
@@ -176,7 +171,7 @@ export class MemorySpace {
       if (this.#queues.has(name)) return queue;
     }
     if (this.#queues.size >= this.#sweepAtQueues) this.#sweep(now);
-    const fresh: NameQueue = { requests: [], held: 0, kept: 0, earliestEndMs: Infinity };
+    const fresh: NameQueue = new RequestQueue();
     this.#queues.set(name, fresh);
     return fresh;
   }
@@ -193,34 +188,31 @@ export class MemorySpace {
     queue.earliestEndMs = Math.min(queue.earliestEndMs, request.expiresAtMs);
     if (request.token !== undefined) return { state: "held", token: request.token, ttlMs: ttl };
     const recheckMs = Math.max(0, queue.earliestEndMs - now.monoMs);
-    return { state: "pending", ttlMs: ttl, recheckMs, holder: queue.requests[0]?.asked.client };
+    return { state: "pending", ttlMs: ttl, recheckMs, holder: queue.first?.asked.client };
   }
 
   /** Removes what has expired, unless `minHoldMs` still keeps the lock taken. Then grants those who are next. */
   #dropExpired(name: string, queue: NameQueue, now: Moment): void {
     if (now.monoMs >= queue.earliestEndMs) {
       let keepsHold = false;
-      for (let index = queue.requests.length - 1; index >= 0; index--) {
-        const request = queue.requests[index];
-        if (request === undefined || request.expiresAtMs > now.monoMs) continue;
+      for (const request of queue) {
+        if (request.expiresAtMs > now.monoMs) continue;
         keepsHold ||= request.holdUntilMs > now.monoMs;
         if (request.holdUntilMs > now.monoMs) this.#keepHold(queue, request);
-        else this.#remove(queue, index);
+        else this.#remove(queue, request);
       }
       if (keepsHold) this.#checkFirstPending(queue);
-      queue.earliestEndMs = queue.requests.reduce((least, each) => Math.min(least, each.expiresAtMs), Infinity);
+      queue.earliestEndMs = [...queue].reduce((least, each) => Math.min(least, each.expiresAtMs), Infinity);
     }
-    this.#advance(queue, now);
+    this.#grant(queue, now);
     this.#forgetIfEmpty(name, queue);
   }
 
-  #remove(queue: NameQueue, index: number): void {
-    for (const request of queue.requests.splice(index, 1)) {
-      if (request.events === undefined) queue.kept--;
-      else this.#byId.delete(request.asked.requestId);
-      this.#tellWatchers(request.asked.name);
-    }
-    if (index < queue.held) queue.held--;
+  #remove(queue: NameQueue, request: MemoryRequest): void {
+    queue.remove(request);
+    if (request.events === undefined) queue.kept--;
+    else this.#byId.delete(request.asked.requestId);
+    this.#tellWatchers(request.asked.name);
   }
 
   /** The request is over, but `minHoldMs` keeps the lock taken. */
@@ -232,17 +224,11 @@ export class MemorySpace {
     queue.kept++;
   }
 
-  #advance(queue: NameQueue, now: Moment): void {
-    if (queue.held === queue.requests.length) return;
-    this.#grant(queue, heldPrefix(queue.requests, queue.held), now, undefined);
-  }
-
-  /** Grants the requests up to `prefix` and wakes all but `asking`, which learns it from its answer. */
-  #grant(queue: NameQueue, prefix: number, now: Moment, asking: MemoryRequest | undefined): void {
-    if (queue.held >= prefix) return;
-    for (; queue.held < prefix; queue.held++) {
-      const request = queue.requests[queue.held];
-      if (request === undefined) return;
+  /** Grants what the rule allows and wakes all but `asking`, which learns it from its answer. */
+  #grant(queue: NameQueue, now: Moment, asking?: MemoryRequest): void {
+    let request = queue.grantNext();
+    if (request === undefined) return;
+    for (; request !== undefined; request = queue.grantNext()) {
       request.token = this.#nextToken(now);
       request.sinceMs = now.wallMs;
       request.holdUntilMs = now.monoMs + request.asked.minHoldMs;
@@ -261,31 +247,34 @@ export class MemorySpace {
 
   /** Nobody is woken when `minHoldMs` ends: the first pending request asks now, and learns from the answer when that is. */
   #checkFirstPending(queue: NameQueue): void {
-    const head = queue.kept > 0 ? queue.requests[queue.held] : undefined;
+    const head = queue.kept > 0 ? queue.firstPending : undefined;
     head?.events?.check(head.asked.requestId);
   }
 
   #endHeld(queue: NameQueue, reason: LossReason, now: Moment): void {
-    const victims = queue.requests.splice(0, queue.held);
-    queue.held = 0;
-    queue.kept = 0;
-    for (const victim of victims) {
-      if (victim.events !== undefined) this.#byId.delete(victim.asked.requestId);
+    for (const victim of queue) {
+      if (victim.token === undefined) return;
+      this.#remove(queue, victim);
       this.#remember(victim, reason, now);
-      this.#tellWatchers(victim.asked.name);
       victim.events?.check(victim.asked.requestId);
     }
   }
 
   #remember(victim: MemoryRequest, reason: LossReason, now: Moment): void {
-    if (this.#endings.size >= ENDINGS_BEFORE_SWEEP) {
+    if (this.#endings.size >= this.#sweepAtEndings) {
       for (const [requestId, ending] of this.#endings)
         if (ending.untilMs <= now.monoMs) this.#endings.delete(requestId);
+      this.#sweepAtEndings = Math.max(ENDINGS_BEFORE_SWEEP, 2 * this.#endings.size);
     }
     this.#endings.set(victim.asked.requestId, { reason, untilMs: victim.expiresAtMs });
   }
 
   #forgetIfEmpty(name: string, queue: NameQueue): void {
-    if (queue.requests.length === 0) this.#queues.delete(name);
+    if (queue.first === undefined) this.#queues.delete(name);
   }
+}
+
+function holderOf(queue: NameQueue, token: bigint): MemoryRequest | undefined {
+  for (const request of queue) if (request.token === token) return request;
+  return undefined;
 }

@@ -75,6 +75,11 @@ export class MemoryStore implements LeaseStore {
     return this.#space.evict(name, token, this.#now(), graceMs);
   }
 
+  async handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    const now = this.#now();
+    return this.#space.isHeldBy(name, requestId, now) && this.#space.evict(name, token, now, ttlMs);
+  }
+
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     return this.#space.takeOver(request, token, this.#openEvents(), this.#now());
   }

@@ -23,9 +23,10 @@ test("incident 130: the answer to a hand-over is lost, and the server away for l
   const { clock, store, locks } = await start();
   const lock = await locks.acquire("video");
   const evict = store.evict.bind(store);
-  store.evict = async (...parameters) => {
+  const handOver = store.handOver.bind(store);
+  store.handOver = async (...parameters) => {
     store.evict = away;
-    await evict(...parameters);
+    await handOver(...parameters);
     return await away();
   };
   await assert.rejects(lock.handOver({ ttlMs: TRANSIT_MS }), EngineUnavailableError);
@@ -43,6 +44,7 @@ test("incident 130: a callback that could not hand its lock over and works on is
   const { clock, store, locks } = await start();
   const evict = store.evict.bind(store);
   store.evict = away;
+  store.handOver = away;
   const working = locks.request("video", async (lock) => {
     await lock.handOver().catch(() => {});
     store.evict = evict;

@@ -72,14 +72,17 @@ test("the hold lasts until a branch that nobody awaits has ended, and `request` 
   await locks.close();
 });
 
-test("a branch that comes when the hold has been released is refused", async () => {
+test("a request from a finished scope queues normally", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   const late = Promise.withResolvers<void>();
-  const stray = await mutex.request(() => ({ outcome: late.promise.then(() => mutex.request(() => "ran")) }));
+  const stray = await mutex.request(() => ({ token: late.promise.then(() => mutex.request((lock) => lock.token)) }));
+  const other = await locks.acquire("m");
   late.resolve();
-  await assert.rejects(stray.outcome, { code: "CLOSED" });
-  assert.equal(await mutex.request(() => "ran"), "ran", "outside it is a new hold");
+  await new Promise(setImmediate);
+  assert.equal((await locks.query()).pending.length, 1);
+  await other.release();
+  assert.ok((await stray.token) > other.token);
   await locks.close();
 });
 

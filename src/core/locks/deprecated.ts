@@ -1,0 +1,37 @@
+/** API of earlier releases that the `holdfast` entry point still supports. */
+import { LockLostError } from "../../runtime/errors.ts";
+import type * as contract from "../contract/engine.ts";
+
+/** @deprecated Check for a `LockLostError` whose `reason` is "stolen". */
+export class LockStolenError extends LockLostError {
+  constructor(lockName: string, options?: ErrorOptions) {
+    super(lockName, "stolen", options);
+  }
+
+  static override [Symbol.hasInstance](value: unknown): boolean {
+    if (this !== LockStolenError) return super[Symbol.hasInstance](value);
+    return value instanceof LockLostError && value.reason === "stolen";
+  }
+}
+
+type WithOptional<T, Key extends keyof T> = Omit<T, Key> & Partial<Pick<T, Key>>;
+
+/** The features and guarantees that an engine declares. New engines use the stricter type from `holdfast/engine`. */
+export interface Traits extends WithOptional<contract.Traits, "handOver" | "wakeups"> {}
+
+/** Any engine that `connect` accepts. New engines implement the stricter type from `holdfast/engine`. */
+export interface Engine extends WithOptional<Omit<contract.Engine, "traits">, "withdraw"> {
+  readonly traits: Traits;
+}
+
+/** Adds the traits that an older engine lacks and the one that an older program reads. */
+export function completeTraits(traits: Traits): Required<contract.Traits> {
+  const wakeups = traits.wakeups ?? traits.bells ?? "recheck";
+  const complete = { ...traits, handOver: traits.handOver ?? false, wakeups, bells: wakeups };
+  return Object.defineProperty(complete, "bells", { enumerable: false });
+}
+
+/** Whether `close` was called as a listener, with a signal name, an exit code or an event in place of its options. */
+export function isListenerArgument(value: unknown): value is string | number | Event {
+  return (typeof value === "string" && value.startsWith("SIG")) || value === 0 || value instanceof Event;
+}

@@ -1,0 +1,9 @@
+/** Timers and sockets inherit the async context in which they are created. Ours are shared, so they must not inherit a caller's. */
+import { AsyncResource } from "node:async_hooks";
+
+const root = new AsyncResource("Holdfast");
+
+/** Calls `run` in the async context in which the library was loaded. */
+export function detached<T>(run: () => T): T {
+  return root.runInAsyncScope(run);
+}
