@@ -1,4 +1,4 @@
-/** Distributed locks: one model on many engines. `connect()` is where everything begins. */
+/** Distributed locks with leases and fencing tokens. Start with `connect()`. */
 import { isUrl } from "./config/url.ts";
 import type { Engine } from "./core/locks/deprecated.ts";
 import { ConfigError, NotSupportedError } from "./runtime/errors.ts";
@@ -9,12 +9,11 @@ import { type LockManager, openLockManager } from "./core/locks/lock-manager.ts"
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
 
 /**
- * Connects to an engine and returns its locks.
- *
- * @param engine A URL (`sqlite:./locks.db`, `memory:` …) or an engine made by a factory of `holdfast/engines/…`.
- * @param defaults Lease options for every request of this connection.
- * @throws `ConfigError` for a wrong URL, option or server setting; `NotSupportedError` for a default that the engine does not
- * support; `EngineUnavailableError` when the server cannot be reached.
+ * Connects to a store and returns a lock manager.
+ * @param engine A URL, such as `sqlite:./locks.db`, or an engine from a factory in `holdfast/engines/*`.
+ * @param defaults Default lease options for every request, and `lazy`.
+ * @throws `ConfigError` for an invalid URL, option or server setting; `NotSupportedError` for a default that the engine
+ * does not support; `EngineUnavailableError` if the store is unreachable.
  * @example
  * import { connect } from "holdfast";
  *
@@ -29,13 +28,10 @@ export async function connect(engine: string | URL | Engine, defaults?: ConnectO
 }
 
 /**
- * Looks at the place where locks live, as `holdfast doctor` does: versions, settings, rights, wake-ups. Connects as `connect` does
- * and changes nothing there.
- *
- * @param engine What you would give to `connect`.
- * @returns What was found, and what to do about it. A server that cannot be reached is a finding too.
- * @throws `ConfigError` for a wrong URL; `NotSupportedError` for `memory:`, which has nothing to look at.
- *
+ * Checks a store's version, settings, permissions and wake-ups without changing it, as `holdfast doctor` does.
+ * @param engine The same argument as for `connect`.
+ * @returns Findings with advice. An unreachable server is reported as a finding.
+ * @throws `ConfigError` for an invalid URL; `NotSupportedError` for an engine without diagnostics, such as `memory:`.
  * @example
  * import { diagnose } from "holdfast";
  *

@@ -1,6 +1,6 @@
 /**
- * `holdfast/engine`: for those who build an engine. Implement `LeaseStore` and hand it to a `LeaseEngine`, or implement `Engine`
- * where the server has sessions or quorums of its own. The conformance kit says when it is done.
+ * `holdfast/engine`: the API for engine authors. Implement `LeaseStore` and pass it to `LeaseEngine`, or implement
+ * `Engine` for a store based on sessions or quorums. Verify the result with the conformance kit.
  */
 export type {
   Client,

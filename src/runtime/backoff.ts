@@ -1,7 +1,9 @@
-/** Growing, random waits between two tries. */
+/** Exponential backoff with jitter. */
 import type { Clock } from "./clock.ts";
 
-/** Doubles from `firstMs` to `longestMs`; each wait is drawn between half of that and all of it, so that clients spread. */
+/**
+ * The delay doubles from `firstMs` up to `longestMs`. `next()` returns a random value between half of it and all of it.
+ */
 export class Backoff {
   readonly #clock: Clock;
   readonly #firstMs: number;

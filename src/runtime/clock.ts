@@ -1,20 +1,17 @@
-/**
- * The one seam for time, timers and randomness. Nothing else in the library reads a clock, sets a timer or draws a
- * random number, so a test or a simulation can own all three by handing over another `Clock`.
- */
+/** All time, timers and randomness come from a `Clock`, so that tests and the simulation can control them. */
 import { closeSync, fstatSync, openSync, readSync } from "node:fs";
 import { detached } from "./context.ts";
 
 /** One moment, read from both clocks of this machine. Instants are compared only with instants of the same clock. */
 export interface Instant {
-  /** Monotonic milliseconds; the origin means nothing. Stops while the machine is suspended. */
+  /** Monotonic milliseconds from an arbitrary origin. Stops while the machine is suspended. */
   readonly monoMs: number;
   /** Wall-clock milliseconds since 1970. May jump; used only to notice a suspended machine. */
   readonly wallMs: number;
 }
 
 export interface Timer {
-  /** Stops the timer; harmless when it has fired already. */
+  /** Cancels the timer. Has no effect after it has fired. */
   cancel(): void;
 }
 
@@ -27,9 +24,9 @@ export interface Clock {
   after(delayMs: number, run: () => void): Timer;
   /** Keeps the process alive until cancelled. */
   stayAlive(): Timer;
-  /** A number in [0, 1). Good enough for back-off, not for identities. */
+  /** A number in [0, 1). Not cryptographically secure. */
   random(): number;
-  /** `size` bytes nobody can guess. */
+  /** Returns `size` cryptographically secure random bytes. */
   randomBytes(size: number): Uint8Array;
 }
 
@@ -67,7 +64,7 @@ export const nextTick: (run: () => void) => void = process.nextTick.bind(process
 const hrtime = process.hrtime;
 
 class SystemClock implements Clock {
-  readonly #pool = Buffer.allocUnsafe(RANDOM_POOL_BYTES);
+  #pool: Buffer = Buffer.alloc(0);
   #poolUsed = RANDOM_POOL_BYTES;
   #alive: NodeJS.Timeout | undefined;
   #aliveCount = 0;
@@ -110,12 +107,13 @@ class SystemClock implements Clock {
     if (size > RANDOM_POOL_BYTES) return fillRandom(Buffer.allocUnsafe(size));
     // One call to the crypto generator serves many request ids: drawing 16 bytes at a time costs more than a lock.
     if (this.#poolUsed + size > RANDOM_POOL_BYTES) {
-      fillRandom(this.#pool);
+      // A new pool each time, so that callers can keep their part of it without a copy.
+      this.#pool = fillRandom(Buffer.alloc(RANDOM_POOL_BYTES));
       this.#poolUsed = 0;
     }
     const from = this.#poolUsed;
     this.#poolUsed += size;
-    return Buffer.from(this.#pool.subarray(from, this.#poolUsed));
+    return this.#pool.subarray(from, this.#poolUsed);
   }
 }
 

@@ -1,11 +1,11 @@
-/** Every error of the library, with a literal `code` to decide by. Nobody needs to read a message. */
+/** The library's errors. Programs should test `code`; messages may change. */
 import { jsonFields } from "./json.ts";
 import { redact, revealsSecret } from "./secrets.ts";
 
 export type ErrorCode =
   "LOCK_TIMEOUT" | "LOCK_LOST" | "STALE_TOKEN" | "ENGINE_UNAVAILABLE" | "CONFIG" | "CLOSED" | "NOT_SUPPORTED";
 
-/** Why a held lock is ours no more. */
+/** Why a lock was lost. */
 export type LossReason =
   | "expired"
   | "stolen"
@@ -60,7 +60,7 @@ function isSerializable(value: unknown): boolean {
   }
 }
 
-/** Who holds a lock, for people. */
+/** Identifies a holder in logs and messages. */
 export interface LockHolder {
   /** The `label` of its request; by default host and pid, "web-1:4711". */
   readonly label: string;
@@ -68,17 +68,17 @@ export interface LockHolder {
   readonly pid: number;
 }
 
-/** The reason of a time-out when no answer has come: without it the error would look as if others held the lock. */
+/** The reason for a timeout without any response, which would otherwise look like contention. */
 export const NOT_ANSWERED = "the store has not answered";
 
-/** `waitMs` passed before the lock was granted. The request has left the queue or is leaving it. */
+/** The lock was not granted within `waitMs`. The request is withdrawn. */
 export class LockTimeoutError extends HoldfastError {
   override readonly name: string = "TimeoutError";
   readonly lockName: string;
-  /** Who held the lock, one of them if they were several; undefined where the engine had not said so by the way. */
+  /** One of the holders, if the store reported any. */
   readonly holder: LockHolder | undefined;
 
-  /** `reason`: why nobody is granted anything now. */
+  /** `reason` explains a timeout that no holder caused. */
   constructor(lockName: string, waitMs: number, holder?: LockHolder, reason?: string) {
     const why = reason ?? (holder && `held by ${holder.label}`);
     const text = `lock ${JSON.stringify(lockName)} was not granted within ${waitMs} ms`;
@@ -89,19 +89,19 @@ export class LockTimeoutError extends HoldfastError {
 }
 
 const LOSS_TEXT: Record<LossReason, string> = {
-  expired: "its lease ran out before a renewal was confirmed",
+  expired: "its lease expired before a renewal was confirmed",
   stolen: "another request stole it",
-  evicted: "it was evicted by hand",
+  evicted: "it was evicted",
   session: "the session with the server ended",
   deleted: "the lock file was deleted or replaced",
   "max-hold": "it was held for maxHoldMs",
   forgotten: "its handle and its signal were garbage collected",
-  "handed-over": "its holder has called handOver()",
-  closing: "its lock manager is closing, and the time to finish is nearly over",
+  "handed-over": "its holder called handOver()",
+  closing: "its lock manager is closing, and finishMs is running out",
   closed: "its lock manager was closed",
 };
 
-/** The lock was lost before it was released: somebody else may hold it by now. `reason` says why. */
+/** The lock was lost before it was released, and another client may hold it. See `reason`. */
 export class LockLostError extends HoldfastError {
   override readonly name: string = "LockLostError";
   readonly lockName: string;
@@ -114,17 +114,17 @@ export class LockLostError extends HoldfastError {
   }
 }
 
-/** A guard has seen a higher token: the writer held the lock in the past. */
+/** A fence rejected a stale holder, because it has seen a higher token. */
 export class StaleTokenError extends HoldfastError {
   override readonly name: string = "StaleTokenError";
-  /** What was to be read or written. */
+  /** The protected resource. */
   readonly resource: string;
   readonly token: bigint;
-  /** The latest token that the guard has seen; undefined where it did not say. */
+  /** The highest token that the fence has seen, if it reported one. */
   readonly seen: bigint | undefined;
 
   constructor(resource: string, token: bigint, seen?: bigint, options?: ErrorOptions) {
-    const later = seen === undefined ? "a later holder has been here" : `the holder of token ${seen} has been here`;
+    const later = seen === undefined ? "it has seen a higher token" : `it has already seen token ${seen}`;
     super("STALE_TOKEN", `${JSON.stringify(resource)} refuses token ${token}: ${later}`, options);
     this.resource = resource;
     this.token = token;
@@ -132,7 +132,7 @@ export class StaleTokenError extends HoldfastError {
   }
 }
 
-/** The engine cannot be reached, or did not answer in time. What was asked may or may not have happened. */
+/** The store is unreachable or did not respond in time. The operation may or may not have taken effect. */
 export class EngineUnavailableError extends HoldfastError {
   override readonly name: string = "EngineUnavailableError";
 
@@ -141,7 +141,7 @@ export class EngineUnavailableError extends HoldfastError {
   }
 }
 
-/** An option, the URL or the server's settings are wrong; the message says what to change. Trying again does not help. */
+/** An option, the URL or a server setting is invalid. Retrying does not help. */
 export class ConfigError extends HoldfastError {
   override readonly name: string = "ConfigError";
 
@@ -159,10 +159,7 @@ export class ClosedError extends HoldfastError {
   }
 }
 
-/**
- * The engine does not have the feature (`traits` says which it has), or options exclude each other, as in the Web Locks
- * API. `name` is "NotSupportedError", as there.
- */
+/** The engine lacks the feature (see `traits`), or the options cannot be combined. */
 export class NotSupportedError extends HoldfastError {
   override readonly name: string = "NotSupportedError";
 

@@ -45,7 +45,7 @@ export class ServedEngine implements Verbs {
     const engine = await (this.#loading ??= this.#service.loadEngine());
     if (engine.traits.scope === "process") {
       throw new ConfigError(
-        `the ${engine.traits.engine} engine cannot run in a thread of its own: its locks exclude nobody outside that thread. ` +
+        `the ${engine.traits.engine} engine cannot run in a worker thread, because its locks would be visible only there. ` +
           "Use an engine that other processes can reach, for example sqlite:./locks.db",
       );
     }

@@ -44,7 +44,7 @@ function endedBy(cause: Error): HoldfastError {
   if (!/Cannot find module .*\block-thread\.js/.test(cause.message))
     return new EngineUnavailableError(`the lock thread has ended: ${cause.message}`, { cause });
   return new ConfigError(
-    "lock-thread.js is missing beside this bundle: build it as a second file from holdfast/thread/lock-thread, " +
+    "lock-thread.js is missing from the directory of this bundle. Build it as a second entry point from holdfast/thread/lock-thread; " +
       "see docs/guide/blocked-event-loop.md",
     { cause },
   );

@@ -168,7 +168,7 @@ export class ThreadedEngine implements Engine {
       const opened = await thread.call("open");
       if (opened.nowMs < askedMs || opened.nowMs > this.clock.monotonicMs()) {
         throw new NotSupportedError(
-          "the lock thread has another clock than this thread, so no lease can be read here: holdfast/thread needs Node",
+          "holdfast/thread requires Node.js and the system clock: the lock thread must share the monotonic clock of the main thread",
         );
       }
       isOpen = true;

@@ -84,8 +84,8 @@ test("an engine with another clock than the main thread is refused", async () =>
 
 test("maxBlockedMs is required, a number, and from a second to a day", () => {
   const withOptions = (given: unknown) => () => threaded("sqlite:./locks.db", given as typeof options);
-  assert.throws(withOptions(undefined), { code: "CONFIG", message: /needs maxBlockedMs/ });
-  assert.throws(withOptions({}), { code: "CONFIG", message: /needs maxBlockedMs/ });
+  assert.throws(withOptions(undefined), { code: "CONFIG", message: /requires maxBlockedMs/ });
+  assert.throws(withOptions({}), { code: "CONFIG", message: /requires maxBlockedMs/ });
   assert.throws(withOptions({ maxBlockedMs: "1m" }), TypeError);
   for (const maxBlockedMs of [0, 999, 86_400_001, Infinity, NaN])
     assert.throws(withOptions({ maxBlockedMs }), { code: "CONFIG", message: /from 1000 to 86400000/ });
@@ -118,5 +118,5 @@ test("a bundle without the file of the thread says how to make it", async (t) =>
   writeFileSync(outfile, text);
   const bundle = (await import(outfile)) as { threaded: typeof threaded };
   const error = await rejection(bundle.threaded("sqlite:./locks.db", options).open());
-  assert.match(String(error), /^ConfigError: lock-thread\.js is missing beside this bundle/);
+  assert.match(String(error), /^ConfigError: lock-thread\.js is missing from the directory/);
 });

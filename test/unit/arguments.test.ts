@@ -50,7 +50,7 @@ for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
     const run = (): void => {};
     try {
       for (const options of [5, "x", true]) {
-        const refused = { name: "TypeError", message: /^options must be an object, not / };
+        const refused = { name: "TypeError", message: /^options must be an object; received / };
         await assert.rejects(locks.acquire("a", wrong(options)), refused);
         await assert.rejects(locks.tryAcquire("a", wrong(options)), refused);
         await assert.rejects(
@@ -74,7 +74,7 @@ for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
       assert.throws(() => locks.election("a", options), misspelled);
       await assert.rejects(locks.close(options), { code: "CONFIG", message: /valid options are finishMs$/ });
 
-      const behind = { name: "TypeError", message: "the options stand before the callback" };
+      const behind = { name: "TypeError", message: "options must precede the callback" };
       await assert.rejects(locks.request("a", wrong(run), wrong({ ttlMs: 500 })), behind);
       await assert.rejects(locks.acquire(wrong(["a"])), { name: "TypeError", message: /acquireAll takes an array/ });
       await assert.rejects(connect(wrong(undefined)), { code: "CONFIG", message: /; received undefined$/ });

@@ -1,7 +1,7 @@
-/** Who asks; shown by `query()`. */
+/** The client that made a request, as shown by `query()`. */
 export interface Client {
   readonly clientId: string;
-  /** The machine, and behind a tab the label of the request if it has one: engines keep it as it is. */
+  /** The host name, followed by a tab and the request's label if it has one. Engines store it unchanged. */
   readonly host: string;
   readonly pid: number;
 }

@@ -1,14 +1,11 @@
 /**
- * What a lease engine has to provide: the atomic steps of the queue. Each names its request by id and may be repeated with
- * the same effect; each judges leases by the store's own clock, read inside the atomic step. Everything else (waiting,
- * keep-alives, lost replies, withdrawal in the background, batches, deadlines) `LeaseEngine` does for all stores.
- *
- * Every step that changes a queue first drops the requests whose time is up, then applies the rule of `queue.ts`, and then
- * wakes (`StoreEvents.granted`) the requests of other connections that it has granted. When a released hold that `minHoldMs`
- * still keeps comes to its end, no step runs and nobody is woken. So a store calls `check` for the first pending request
- * whenever a hold is released early, and whenever another request becomes the first behind such a hold: the answer then
- * says when to ask again. Transport failures reject with `EngineUnavailableError`; every method settles in bounded time,
- * also when the server is frozen.
+ * The atomic queue operations that a store provides to `LeaseEngine`. Each is idempotent for its request id and reads
+ * the store's clock inside the atomic operation.
+ * An operation that changes a queue drops expired requests, applies the rule of `queue.ts`, and reports other
+ * connections' new grants through `StoreEvents.granted`. No operation runs when a minimum hold expires, so the store
+ * calls `check` for the first waiter whenever a minimum hold begins or another request becomes the first behind one.
+ * Transport failures reject with `EngineUnavailableError`. Every method settles in bounded time, even if the server is
+ * frozen.
  */
 import type { Instant } from "../../runtime/clock.ts";
 import type { Client, OpenOptions, Queue, Traits } from "./engine.ts";
@@ -16,7 +13,7 @@ import type { LossReason } from "../../runtime/errors.ts";
 import type { Finding } from "../diagnostics/finding.ts";
 import type { LockMode } from "./queue.ts";
 
-/** A request for the store. `requestId` is unguessable and names the request in every later step. */
+/** A request. `requestId` is unguessable and identifies it in every later operation. */
 export interface LeaseRequest {
   readonly name: string;
   readonly requestId: string;
@@ -26,21 +23,17 @@ export interface LeaseRequest {
   readonly ttlMs: number;
   /** The lease to set while it is pending; at most `ttlMs`. */
   readonly pendingTtlMs: number;
-  /** The lock stays taken for this long after the grant, also when it is released or its holder crashes. */
+  /** The name stays reserved for this long after the grant, even after a release or a crash. */
   readonly minHoldMs: number;
-  /** False: when it cannot be granted at once it is not added, and the answer is "busy". */
+  /** If false, a request that cannot be granted immediately is not queued, and the answer is "busy". */
   readonly wait: boolean;
   readonly steal: boolean;
   readonly client: Client;
-  /**
-   * Published with the request, for elections: kept while the request stands and shown by `inspect` as
-   * `QueueEntry.value`; nothing else reads it. Well-formed, at most `LONGEST_VALUE_BYTES` (4,096) in UTF-8, checked by the
-   * caller. Most requests have none, and then it may cost nothing.
-   */
+  /** An election's value, returned by `inspect` as `QueueEntry.value`. Well-formed and at most 4,096 bytes in UTF-8. */
   readonly value?: string | undefined;
 }
 
-/** What keeps a request alive: its identity and the TTLs to set, by its state. */
+/** A request to renew, with the TTLs to set if it is held or pending. */
 export interface Renewal {
   readonly name: string;
   readonly requestId: string;
@@ -61,50 +54,47 @@ export interface AnsweredLease {
 }
 
 interface Held {
-  /** Who holds the lock, one of them if they are several. Optional: only where it costs next to nothing. */
+  /** One of the current holders, if the store can report it cheaply. */
   readonly holder?: Client | undefined;
 }
 
 export type Answer =
   | ({ readonly state: "held"; readonly token: bigint } & AnsweredLease)
   /**
-   * In the queue. `recheckMs`: in how many ms the earliest lease (or minimum hold) ahead of it ends; it asks again then.
-   * Null when nothing ahead ends by itself. Too small costs a command, too large costs liveness.
+   * Queued. The waiter checks again after `recheckMs`, when the earliest lease or minimum hold ahead of it expires;
+   * null if there is none. Too small a value costs a command, too large a value delays the grant.
    */
   | ({ readonly state: "pending"; readonly recheckMs: number | null } & AnsweredLease & Held)
-  /** Not free, and not added. */
+  /** From `request`: not granted and not queued. From `renew`: not renewed this time. */
   | ({ readonly state: "busy" } & Held)
-  /** Not in the queue (any more). "expired" also when nothing is known of it. */
+  /** Not in the queue. The reason for an unknown request is "expired". */
   | { readonly state: "gone"; readonly reason: LossReason };
 
-/** Hints from the store. They only make it faster: losing one costs at most a keep-alive period. */
+/** Notifications from the store. A lost one delays a waiter by at most one keep-alive interval. */
 export interface StoreEvents {
   /** The requests of this connection that are waiting or held. */
   readonly requests?: { readonly size: number; has(requestId: string): boolean } | undefined;
-  /** The request was granted with `token`, by a step that the store has completed. Its lease is as it was. */
+  /** A completed operation granted the request with `token`. Its lease is unchanged. */
   granted(requestId: string, token: bigint): void;
-  /** Something happened to the request (stolen, evicted, perhaps free): ask again now. */
+  /** The request's state may have changed; the engine renews it now. */
   check(requestId: string): void;
-  /** Wake-ups may have been lost (a reconnect): every request asks again, spread over a moment. */
+  /** Notifications may have been lost, for example during a reconnect; the engine renews every request. */
   checkAll(): void;
 }
 
 export interface LeaseStore {
   readonly traits: Traits;
   open(events: StoreEvents, options?: OpenOptions): Promise<void>;
-  /** Adds the request at the end of the queue (steal: at the front) unless it is there; then answers its state. Also renews. */
+  /** Appends the request (with `steal`, prepends it), or renews it if it is already queued. Returns its state. */
   request(ask: LeaseRequest): Promise<Answer>;
   /**
    * Renews up to 500 requests of any names and returns the state of each, in order. "busy" means that this one request could
    * not be renewed now (its row is locked, for example): its lease is unchanged and the caller retries.
    */
   renew(renewals: readonly Renewal[]): Promise<readonly Answer[]>;
-  /**
-   * Releases the request that holds `token`. The lock stays taken until its `minHoldMs` is over. Nothing happens when the
-   * request is not there.
-   */
+  /** Releases the request that holds `token`, subject to its `minHoldMs`. Ignores an unknown request. */
   release(name: string, requestId: string, token: bigint): Promise<void>;
-  /** Removes the request, pending or held, and no `minHoldMs` applies. Nothing happens when it is not there. */
+  /** Removes a pending or held request regardless of `minHoldMs`. Ignores an unknown request. */
   withdraw(name: string, requestId: string): Promise<void>;
   /**
    * Acts like `evict(name, token, ttlMs)` if the request still holds the lock. Otherwise it changes nothing and resolves to
@@ -112,8 +102,8 @@ export interface LeaseStore {
    */
   handOver?: ((name: string, requestId: string, token: bigint, ttlMs: number) => Promise<boolean>) | undefined;
   /**
-   * Where `traits.handOver`: a hold that has this token, and that only its minimum hold keeps, becomes the hold of `request`, with a
-   * new token; mode and limit stay. "gone" when there is none. A request that is there already is renewed.
+   * Required with `traits.handOver`. Gives the released but reserved hold with `token` to `request`, with a new token
+   * and the same mode and limit. Answers "gone" if there is none. Renews a request that already exists.
    */
   takeOver?(request: LeaseRequest, token: bigint): Promise<Answer>;
   inspect(name: string): Promise<Queue>;
@@ -121,9 +111,9 @@ export interface LeaseStore {
   inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
   names(prefix: string): AsyncIterable<string>;
   /**
-   * Ends the hold with this token, also one that is released and kept by `minHoldMs`. False when there is none. The next
-   * renewal of its request answers "gone", reason "evicted". With `graceMs` above 0 the lock stays taken for so long, as by
-   * `minHoldMs`; `evict` without it ends that too.
+   * Revokes the hold with `token`, including a minimum hold; resolves to false if there is none. The holder's next
+   * renewal answers "gone" with the reason "evicted". A positive `graceMs` reserves the name like a minimum hold, which
+   * a second eviction ends.
    */
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean>;
   /** Optional: see `Engine.watch`. Leave it out rather than poll. */

@@ -12,7 +12,7 @@ export function nameProblem(name: string): string | undefined {
   if (!name.isWellFormed()) return "a lock name must be well-formed Unicode (it has a lone surrogate)";
   const bytes = Buffer.byteLength(name);
   if (bytes > LONGEST_NAME_BYTES) {
-    return `a lock name has at most ${LONGEST_NAME_BYTES} bytes in UTF-8, this one has ${bytes}: hash the long part`;
+    return `a lock name must be at most ${LONGEST_NAME_BYTES} bytes in UTF-8; received ${bytes}. Hash the long part.`;
   }
   return undefined;
 }
@@ -24,7 +24,7 @@ export function valueProblem(value: string): string | undefined {
   if (!value.isWellFormed()) return "a published value must be well-formed Unicode (it has a lone surrogate)";
   const bytes = Buffer.byteLength(value);
   if (bytes > LONGEST_VALUE_BYTES) {
-    return `a published value has at most ${LONGEST_VALUE_BYTES} bytes in UTF-8, this one has ${bytes}: publish an address`;
+    return `a published value must be at most ${LONGEST_VALUE_BYTES} bytes in UTF-8; received ${bytes}. Publish an address instead.`;
   }
   return undefined;
 }
@@ -33,5 +33,6 @@ const REQUEST_ID_BYTES = 16;
 
 /** A new request id: 128 bits from the crypto generator, one per request, as 22 characters of base64url. Never logged. */
 export function newRequestId(clock: Clock): string {
-  return Buffer.from(clock.randomBytes(REQUEST_ID_BYTES)).toString("base64url");
+  const bytes = clock.randomBytes(REQUEST_ID_BYTES);
+  return (Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes)).toString("base64url");
 }

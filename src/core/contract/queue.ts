@@ -1,26 +1,20 @@
 /**
- * The rule, pure: *the queue is the lock*. A name has a first-in-first-out queue of requests and the held ones are
- * always a prefix of it. Engines that compute the rule, the checker and the simulation all call these functions;
- * engines that compute it elsewhere (Lua, SQL) are tested against them.
- *
- * Source: the Web Locks API (W3C) for the queue on one machine; ZooKeeper's lock recipe for "wait for those ahead".
+ * The grant rule as pure functions. Each name has a FIFO queue, and the held requests are always a prefix of it.
+ * Engines that implement the rule themselves are tested against these functions. It follows the Web Locks API and
+ * ZooKeeper's lock recipe.
  */
 
 export type LockMode = "exclusive" | "shared";
 
-/** What the rule needs to know of a request. */
+/** The fields of a request that the grant rule uses. */
 export interface Wish {
   readonly mode: LockMode;
-  /**
-   * How many shared requests may be held at once, as this request sees it: a semaphore's permits, `Infinity` for
-   * a reader. Exclusive requests carry 1.
-   */
+  /** The maximum number of concurrent holders: 1 if exclusive, a semaphore's permits, or `Infinity` for a reader. */
   readonly limit: number;
 }
 
 /**
- * How long the held prefix of `queue` has to be, when its first `held` requests are held now. Never shorter than
- * `held`: the rule grants, it does not take away. Cost: the length of the answer.
+ * Returns how many requests of `queue` may be held, given that the first `held` already are. Never less than `held`.
  */
 export function heldPrefix(queue: readonly Wish[], held = 0): number {
   let length = 0;
@@ -44,18 +38,15 @@ function limitOf(wish: Wish): number {
   return wish.mode === "exclusive" ? 1 : wish.limit;
 }
 
-/**
- * The same rule as a waiter sees it: whether the request at `index` may be held, all those ahead of it being
- * still there. Equivalent to `index < heldPrefix(queue)` and used by engines that ask one request at a time.
- */
+/** Whether the request at `index` may be held. Equivalent to `index < heldPrefix(queue)`. */
 export function mayHold(queue: readonly Wish[], index: number): boolean {
   return index < heldPrefix(queue.slice(0, index + 1));
 }
 
 /**
- * Whom the pending request at `index` has to watch: positions in `queue`, nearest first, such that it cannot be
- * granted before at least one of them is gone. A mutex watches the one just ahead, a reader the nearest exclusive
- * one, a request that needs fewer than n others ahead any n of those ahead. Empty when it may be held now.
+ * Returns the positions that the waiter at `index` must watch, nearest first: it cannot be granted until one of them
+ * leaves. An exclusive request watches its predecessor, a reader the nearest exclusive request, and a request with
+ * limit n watches n predecessors. Empty if it may be held now.
  */
 export function watched(queue: readonly Wish[], index: number): number[] {
   const wish = queue[index];

@@ -1,47 +1,47 @@
 /**
- * What happens to locks, for whoever subscribes with `node:diagnostics_channel`. Events are made for subscribers only: without them each
- * channel costs one look at a property. docs/guide/telemetry.md lists the channels. Request ids and published values are never told.
+ * Events for `node:diagnostics_channel`, created only if there are subscribers. They never contain request ids or
+ * published values.
  */
 import { channel, type Channel, tracingChannel, type TracingChannel } from "node:diagnostics_channel";
 import type { LockLostError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 
-/** What `tracing:holdfast:acquire:…` tells: one request, the same object from `start` to `asyncEnd`. */
+/** The event of `tracing:holdfast:acquire:*`. One request uses the same object from `start` to `asyncEnd`. */
 export interface AcquireEvent {
   readonly name: string;
   readonly mode: LockMode;
-  /** How many may be held at once: 1, a semaphore's permits, `Infinity` for readers. */
+  /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
   readonly limit: number;
   /** "memory", "redis" … */
   readonly engine: string;
   readonly steal: boolean;
-  /** A candidate for leadership: it may wait for days. */
+  /** True for an election candidate, which may wait indefinitely. */
   readonly isElection: boolean;
   readonly ttlMs: number;
   readonly waitMs: number;
-  /** From `asyncStart` on: the held lock; null when the name was busy and the request was not to wait. */
+  /** Set from `asyncStart`: the lock, or null if it was busy and the request did not wait. */
   result?: HoldEvent | null;
-  /** From `error` on. */
+  /** Set from the `error` event. */
   error?: unknown;
 }
 
-/** What `holdfast:held`, `holdfast:lost` and `holdfast:released` tell: one held lock, the same object in all of its events. */
+/** The event of `holdfast:held`, `holdfast:lost` and `holdfast:released`. One lock uses the same object throughout. */
 export interface HoldEvent {
   readonly name: string;
   readonly mode: LockMode;
   /** "memory", "redis" … */
   readonly engine: string;
   readonly token: bigint;
-  /** The term of a leader: it may last for days. */
+  /** True for a leader's term, which may last indefinitely. */
   readonly isElection: boolean;
-  /** From `holdfast:lost` on. */
+  /** Set from `holdfast:lost`. */
   loss?: LockLostError;
 }
 
-/** What `tracing:holdfast:run:…` tells: one callback of `request`, `lead` or a recipe, which runs while the lock is held. */
+/** The event of `tracing:holdfast:run:*`: one callback that runs under a lock. */
 export interface RunEvent {
   readonly hold: HoldEvent;
-  /** What the callback threw; from `error` on. */
+  /** The callback's error, set from the `error` event. */
   error?: unknown;
 }
 

@@ -12,33 +12,33 @@ import { checkName, checkObject, filled, LEASE_OPTIONS, type LeaseOptions, type 
 import type { Requests } from "./requests.ts";
 
 export interface CampaignOptions {
-  /** Withdraws the candidate; ignored once elected. */
+  /** Withdraws the candidate. Ignored after the election. */
   signal?: AbortSignal | undefined;
   /** Published with leadership, for example the leader's address: at most 4 KiB of UTF-8. Default: none. */
   value?: string | undefined;
 }
 
 export interface LeadOptions extends CampaignOptions {
-  /** Ends it: while a candidate, by withdrawing; while the leader, `term.signal` aborts. `lead` then resolves. */
+  /** Withdraws a candidate, or aborts a leader's `term.signal`. `lead` then resolves. */
   signal: AbortSignal;
 }
 
 export interface Election {
   /**
-   * Stands for election and runs `callback` in each term, until it returns (it resigns, `lead` resolves), throws (it
-   * resigns, `lead` rejects) or `signal` aborts (`lead` resolves once the callback has settled). After a loss it waits for
-   * the callback, ignores what that throws, and stands again. While the engine cannot be reached it goes on trying.
-   * `term.signal` aborts on loss (`graceMs` before the deadline) and with `signal`.
+   * Campaigns and runs `callback` in each term. Resigns and settles when the callback returns or throws, `signal`
+   * aborts, or the manager shuts down gracefully. After a lost term it waits for the callback, ignores its error and
+   * campaigns again. Retries while the store is unavailable. `term.signal` aborts on loss, on shutdown and with
+   * `signal`.
    */
   lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void>;
-  /** Waits until elected; the term lasts until it is released or lost. Errors: as `acquire`. Cost: one round trip. */
+  /** Waits until elected and returns the term, which lasts until it is released or lost. Errors: as for `acquire`. */
   campaign(options?: CampaignOptions): Promise<HeldLock>;
-  /** The leader now, or null. Cost: one round trip. */
+  /** Returns the current leader, or null. */
   leader(): Promise<Leader | null>;
   /**
-   * The leader now, then each new one; null while there is none. Changes that follow each other quickly may be seen as one.
-   * Where the engine tells observers of changes, nothing is polled; elsewhere it is asked every `everyMs`.
-   * Errors: `EngineUnavailableError`: nobody knows then who leads.
+   * Yields the current leader and each new one, or null while there is none. Rapid changes may be merged. Polls every
+   * `everyMs` unless the engine sends notifications. Ends on a graceful shutdown; throws `EngineUnavailableError` if
+   * the store is unavailable.
    */
   observe(options: ObserveOptions): AsyncIterable<Leader | null>;
 }
@@ -66,10 +66,11 @@ export class QueueElection implements Election {
   }
 
   async lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void> {
-    if (typeof callback !== "function") throw new TypeError("lead needs a callback");
+    if (typeof callback !== "function") throw new TypeError("lead requires a callback");
     checkObject(options, ["signal", "value"]);
     const { signal, value } = options ?? {};
-    if (!(signal instanceof AbortSignal)) throw new TypeError("lead needs a signal, to end it");
+    if (!(signal instanceof AbortSignal))
+      throw new TypeError("lead requires the signal option, which ends the candidacy");
     const wanted = this.#check({ signal, value });
     while (!signal.aborted) {
       const hold = await this.#elected(wanted, signal);
@@ -120,7 +121,7 @@ export class QueueElection implements Election {
 
   #check({ signal, value }: CampaignOptions): Wanted {
     if (value !== undefined) {
-      if (typeof value !== "string") throw new TypeError("a published value is a string");
+      if (typeof value !== "string") throw new TypeError("value must be a string");
       const problem = valueProblem(value);
       if (problem !== undefined) throw new ConfigError(problem);
     }

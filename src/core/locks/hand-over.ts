@@ -22,7 +22,7 @@ export function textOf({ name, mode, limit, token }: HandedOver): string {
 
 /** Throws `TypeError` or `ConfigError`. */
 export function readHandedOver(text: unknown): HandedOver {
-  if (typeof text !== "string") throw new TypeError("takeOver needs the text that handOver() returned");
+  if (typeof text !== "string") throw new TypeError("takeOver requires the string that handOver() returned");
   const { lock, mode, limit, token } = text.length > MAX_TEXT_LENGTH ? {} : parsed(text);
   const isRight =
     typeof lock === "string" &&
@@ -30,7 +30,7 @@ export function readHandedOver(text: unknown): HandedOver {
     (limit === null || (Number.isSafeInteger(limit) && Number(limit) >= 1)) &&
     typeof token === "string" &&
     /^\d{1,19}$/.test(token);
-  if (!isRight) throw new ConfigError("this text is not what handOver() returned");
+  if (!isRight) throw new ConfigError("takeOver requires the unmodified string that handOver() returned");
   checkName(lock);
   return { name: lock, mode, limit: limit === null ? Infinity : Number(limit), token: BigInt(token) };
 }

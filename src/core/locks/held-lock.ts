@@ -11,38 +11,37 @@ const SET_AUTO_RENEW = Symbol.for("holdfast.setAutoRenew");
 export interface HeldLock extends AsyncDisposable {
   readonly name: string;
   readonly mode: LockMode;
-  /** Fencing token: grows with every grant of this name. Send it along with every write that the lock protects. */
+  /** The fencing token, which increases with every grant of this name. Send it with every protected write. */
   readonly token: bigint;
   /**
-   * Aborts on loss, with a `LockLostError` as its reason, `graceMs` before the deadline at the latest. Not on release.
-   * The lock is kept as long as this signal has listeners or either of the two can be reached. A signal that you make
-   * from it with `AbortSignal.any` does not keep the lock.
+   * Aborts with a `LockLostError` when the lock is lost, at the latest `graceMs` before the deadline. Does not abort on
+   * release. A reference to this signal, or a listener on it, keeps the lock from being garbage collected; a signal
+   * derived with `AbortSignal.any` does not.
    */
   readonly signal: AbortSignal;
-  /** Whether the lock is held now, computed from the clocks. False while the clocks disagree (after a suspend). */
+  /** Whether the lock is held, according to the local clocks. After a suspend it is false until a renewal succeeds. */
   isHeld(): boolean;
-  /** Throws what `isHeld` would deny: `LockLostError`, or `ClosedError` after release. */
+  /** Throws `LockLostError` unless `isHeld()`, or `ClosedError` after a release. */
   assertHeld(): void;
   /** Milliseconds to the deadline; 0 when not held. */
   remainingMs(): number;
   /**
-   * Makes the lease full again now. Not needed in ordinary use: that happens by itself. With `ttlMs` the lease has that length
-   * from now on.
-   * Errors: `EngineUnavailableError`, `LockLostError`; with `ttlMs` also `ConfigError`, and `NotSupportedError` where the lease is
-   * a session's (`traits.lease`). Cost: one round trip.
+   * Renews the lease now, in one round trip. Renewal is automatic, so this is mainly for changing `ttlMs`.
+   * Errors: `EngineUnavailableError`, `LockLostError`; with `ttlMs` also `ConfigError`, or `NotSupportedError` on a
+   * session engine.
    */
   renew(options?: RenewOptions): Promise<void>;
   /**
-   * Hands the lock over to another process: returns the text with which `locks.takeOver` gets it there, once. Nobody else gets it in
-   * between. This handle has ended then, for the reason "handed-over", and `request` resolves as usual.
-   * Taken over by nobody, the lock is free after `ttlMs` (default: its lease).
-   * Errors: `EngineUnavailableError` (the lock is given back then, and `request` rejects with `LockLostError`), `LockLostError`,
-   * `NotSupportedError` where `traits.handOver` is false. Cost: one round trip.
+   * Transfers ownership: returns a string with which one call of `locks.takeOver` can claim the lock. The name stays
+   * reserved for `ttlMs` (default: the current lease length). This handle ends with the reason "handed-over", and
+   * `request` resolves normally.
+   * Errors: `EngineUnavailableError` (the lock is released, and `request` rejects with `LockLostError`),
+   * `LockLostError`, `NotSupportedError` without `traits.handOver`.
    */
   handOver(options?: RenewOptions): Promise<string>;
   /**
-   * Gives the lock back. Resolves when the engine has confirmed it, the lease has run out or the manager is closed. Never
-   * throws for a lost lock; twice is harmless. Cost: one round trip.
+   * Releases the lock. Resolves when the store confirms, the lease expires or the manager closes. Idempotent, and does
+   * not throw for a lost lock.
    */
   release(): Promise<void>;
   toJSON(): { name: string; mode: LockMode; token: string };

@@ -8,18 +8,18 @@ import { ConfigError, type LockHolder } from "../../runtime/errors.ts";
 const SEPARATOR = "\t";
 const LONGEST_LABEL = 100;
 
-/** Who holds or waits, as `query()` and `Leader` show it. */
+/** A holder or waiter, as reported by `query()` and `leader()`. */
 export interface LabelledClient extends LockHolder {
-  /** One per `connect`. */
+  /** Identifies the lock manager. */
   readonly clientId: string;
 }
 
 /** Throws `TypeError` or `ConfigError`. */
 export function checkLabel(label: unknown): string | undefined {
   if (label === undefined) return undefined;
-  if (typeof label !== "string") throw new TypeError(`label must be a string, not ${typeof label}`);
+  if (typeof label !== "string") throw new TypeError(`label must be a string; received type ${typeof label}`);
   if (label === "" || label.length > LONGEST_LABEL || !label.isWellFormed()) {
-    throw new ConfigError(`label must be well-formed text of 1 to ${LONGEST_LABEL} characters`);
+    throw new ConfigError(`label must be a well-formed string of 1 to ${LONGEST_LABEL} characters`);
   }
   return label;
 }

@@ -1,19 +1,20 @@
-/** Seen from outside: who leads now, and who next. */
+/** Reads and observes the leader of an election. */
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { serializable } from "../../runtime/json.ts";
 import { warnUnknown } from "../../config/known-options.ts";
 import { labelled, type LabelledClient } from "./label.ts";
+import { describe } from "./options.ts";
 import type { Requests } from "./requests.ts";
 
 export interface Leader extends LabelledClient {
-  /** The number of the term: the fencing token of the leader's lock. Grows from term to term. */
+  /** The term's fencing token, which increases from term to term. */
   readonly token: bigint;
-  /** What the leader published, or null. */
+  /** The value that the leader published, or null. */
   readonly value: string | null;
-  /** Wall clock of the engine when it was elected, ms since 1970. */
+  /** When it was elected, in milliseconds since the Unix epoch on the store's clock. */
   readonly sinceMs: number;
-  /** What is left of its lease, in ms; null where the lease is a session's. */
+  /** The remaining lease in milliseconds; null on session engines. */
   readonly remainingMs: number | null;
 }
 
@@ -21,8 +22,7 @@ export interface ObserveOptions {
   /** Ends the iteration, without an error. */
   signal: AbortSignal;
   /**
-   * How often an engine that does not tell observers of changes is asked, in ms. Default 1,000; 100 to 3,600,000.
-   * Cost: one `inspect` each time.
+   * The polling interval for engines without notifications, in milliseconds. Default: 1,000. Range: 100 to 3,600,000.
    */
   everyMs?: number | undefined;
 }
@@ -48,9 +48,12 @@ export async function* observeLeader(
   options: ObserveOptions,
 ): AsyncGenerator<Leader | null, void, undefined> {
   const { signal, everyMs = DEFAULT_EVERY_MS } = options ?? {};
-  if (!(signal instanceof AbortSignal)) throw new TypeError("observe needs a signal, to end it");
+  if (!(signal instanceof AbortSignal))
+    throw new TypeError("observe requires the signal option, which ends the iteration");
   if (!(everyMs >= SHORTEST_EVERY_MS && everyMs <= LONGEST_EVERY_MS)) {
-    throw new ConfigError(`everyMs must be from ${SHORTEST_EVERY_MS} to ${LONGEST_EVERY_MS}, not ${everyMs}`);
+    throw new ConfigError(
+      `everyMs must be between ${SHORTEST_EVERY_MS} and ${LONGEST_EVERY_MS}; received ${describe(everyMs)}`,
+    );
   }
   warnUnknown(options, ["signal", "everyMs"], "observe");
   if (signal.aborted) return;

@@ -1,4 +1,4 @@
-/** The locks of one connection: requests go in, held locks come out. */
+/** The lock manager that `connect` returns. */
 import type { Traits } from "../contract/engine.ts";
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
@@ -36,15 +36,16 @@ import {
 } from "./options.ts";
 
 export interface LockManager extends AsyncDisposable, ScheduledJobs {
-  /** What the engine behind it promises. */
+  /** The features and guarantees of the engine. */
   readonly traits: Required<Traits>;
   /**
-   * Runs `callback` while holding `name`; resolves to what it returns, after the release. The Web Locks shape.
-   * Errors: those of `acquire`; `LockLostError` when the lock was lost before the callback ended (the callback's own
-   * error is then its cause); otherwise the callback's own. Cost: one round trip to lock, one to unlock.
+   * Runs `callback` while holding `name`, releases the lock, and resolves to the callback's result, as in the Web Locks
+   * API.
+   * Errors: those of `acquire` and of the callback; `LockLostError` if the lock was lost before the callback ended,
+   * with the callback's error as its cause.
    * @example
    * const total = await locks.request("invoice:42", { waitMs: 5_000 }, async (lock) => {
-   *   lock.signal.throwIfAborted(); // hand the signal to whatever takes long
+   *   lock.signal.throwIfAborted(); // pass the signal to long-running calls
    *   return 42;
    * });
    */
@@ -56,10 +57,10 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   ): Promise<Awaited<T>>;
   request<T>(name: string, options: RequestOptions, callback: (lock: HeldLock | null) => T): Promise<Awaited<T>>;
   /**
-   * Waits for `name` and holds it until released. Prefer `request`, or `await using`.
-   * Errors: `LockTimeoutError` (waitMs), the signal's reason, `EngineUnavailableError`, `ClosedError`, `ConfigError` (a wrong
-   * name or option), `NotSupportedError` (the engine lacks the feature, see `traits`).
-   * Cost: one round trip when free; while waiting, a keep-alive every third of the pending lease.
+   * Waits for `name` and holds it until it is released. Prefer `request` or `await using`. A free lock costs one round
+   * trip.
+   * Errors: `LockTimeoutError`, the signal's reason, `EngineUnavailableError`, `ClosedError`, `ConfigError` for an
+   * invalid name or option, `NotSupportedError` for a feature that the engine lacks.
    * @example
    * const lock = await locks.acquire("invoice:42");
    * try {
@@ -70,17 +71,17 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   acquire(name: string, options?: AcquireOptions): Promise<HeldLock>;
   /**
-   * Holds `name` if it is free now, else resolves to null and leaves nothing behind. Cost: one round trip.
+   * Acquires `name` if it is free. Otherwise resolves to null without queueing.
    * @example
    * const lock = await locks.tryAcquire("invoice:42");
-   * if (lock === null) console.log("somebody else is at work");
+   * if (lock === null) console.log("the lock is busy");
    * else await lock.release();
    */
   tryAcquire(name: string, options?: TryOptions): Promise<HeldLock | null>;
   /**
-   * Goes on with a lock that another process has handed over (`lock.handOver()` returned `text`). The token is a new, higher one.
-   * Null when somebody has taken it over already, or its time has run out: then others may have held it, so begin anew with
-   * `acquire`. Errors: as `tryAcquire`. Cost: one round trip.
+   * Claims a lock with the string that `lock.handOver()` returned. The lock gets a higher token. Resolves to null if it
+   * was already claimed or the reservation expired; start again with `acquire` in that case. Errors: as for
+   * `tryAcquire`.
    * @example
    * const text = await locks.request("video:7", (lock) => lock.handOver({ ttlMs: 600_000 }));
    * // … in the worker:
@@ -89,9 +90,9 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   takeOver(text: string, options?: LeaseOptions): Promise<HeldLock | null>;
   /**
-   * Waits for all of `names` and holds them until released: all or none, with one time-out and one signal for all. They are
-   * taken one after the other in the order of their bytes; while it waits for one it holds those before it.
-   * Errors: as `acquire`; `LockLostError` when one is lost before the last is there. Cost: one round trip per name.
+   * Acquires all of `names` (at most 1,000) or none, under one `waitMs` and one `signal`. Names are ordered by their
+   * bytes, so sets cannot deadlock each other. While waiting for a name, the set holds those before it.
+   * Errors: as for `acquire`; `LockLostError` if a lock is lost before the set is complete.
    * @example
    * const accounts = await locks.acquireAll(["account:9", "account:7"]);
    * console.log(accounts.tokens.get("account:7"));
@@ -99,15 +100,14 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   acquireAll(names: readonly string[], options?: AcquireOptions): Promise<LockSet>;
   /**
-   * One exclusive lock by name, with defaults for its requests; `reentrant` for the scoped form. No I/O.
+   * Returns an exclusive lock bound to `name` and default options. Performs no I/O.
    * @example
    * const ledger = locks.mutex("ledger", { waitMs: 10_000 });
    * await ledger.request(async () => "alone");
    */
   mutex(name: string, defaults?: MutexOptions): Mutex;
   /**
-   * Many readers or one writer, in order, so that neither starves. Throws `NotSupportedError` where `traits.shared` is
-   * false.
+   * Returns a FIFO read-write lock. Throws `NotSupportedError` without `traits.shared`.
    * @example
    * const { read, write } = locks.readWriteLock("catalogue");
    * await Promise.all([read.request(async () => "beside"), read.request(async () => "each other")]);
@@ -115,14 +115,14 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   readWriteLock(name: string, defaults?: RecipeOptions): ReadWriteLock;
   /**
-   * At most `permits` holders at once. Throws `NotSupportedError` where `traits.limits` is false.
+   * Returns a semaphore with at most `permits` concurrent holders. Throws `NotSupportedError` without `traits.limits`.
    * @example
    * const encoders = locks.semaphore("encoders", { permits: 3 });
    * await encoders.request(async () => "one of three");
    */
   semaphore(name: string, options: SemaphoreOptions): Semaphore;
   /**
-   * One leader among all that stand for it.
+   * Returns the leader election for `name`.
    * @example
    * const stop = new AbortController();
    * await locks.election("scheduler").lead(
@@ -134,19 +134,17 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   election(name: string, defaults?: LeaseOptions): Election;
   /**
-   * Who holds and who waits, name by name; the pending requests of a name in the order of its queue. A snapshot for people
-   * and dashboards, not to decide by.
-   * `prefix` filters names, `limit` bounds the answer (default 10,000 entries).
+   * Lists holders and waiters, each name's waiters in queue order. The result is for monitoring and may already be out
+   * of date. `JSON.stringify` writes its tokens as strings.
    * @example
    * const { held, pending } = await locks.query({ prefix: "invoice:" });
    * for (const { name, label } of held) console.log(name, "is held by", label);
    */
   query(filter?: QueryFilter): Promise<QueryResult>;
   /**
-   * Ends the request that holds `name` with `token`, by hand: its holder's signal aborts at its next renewal at the
-   * latest. Resolves to false when nobody holds it with that token. The next request is granted at once, while the evicted
-   * holder may still be at work: fencing tokens protect then. With `graceMs` it is granted when the evicted holder has
-   * released the lock or that time is over.
+   * Revokes the hold with `token`; resolves to false if there is none. The holder's signal aborts at its next renewal
+   * at the latest. Without `graceMs` the next waiter is granted immediately, while the evicted holder may still be
+   * running.
    * @example
    * const [holder] = (await locks.query({ name: "invoice:42" })).held;
    * if (holder?.token) await locks.evict("invoice:42", holder.token, { graceMs: 5_000 });
@@ -161,18 +159,17 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   detach<T>(callback: () => T): T;
   /**
-   * Withdraws what is pending (it rejects with `ClosedError`), releases what is held, then lets go of the engine. With
-   * `finishMs` what is held may finish first: callbacks of `request` and handles have that long to end, and the callbacks
-   * may still ask for other locks. Resolves as soon as nothing is held. Called again meanwhile, the shorter time counts.
-   * Never takes more than a few seconds longer, whatever the server does.
+   * Rejects pending requests with `ClosedError`, releases held locks and disconnects. With `finishMs`, running
+   * callbacks and handles first get that long to finish, and the callbacks may still acquire other locks. A second call
+   * can only shorten that time. An unresponsive store adds at most a few seconds.
    */
   close(options?: CloseOptions): Promise<void>;
   /** @deprecated Passing `close` as a listener is supported for older programs. Use `closeOnSignal`. */
   close(signal?: CloseOptions | `SIG${string}` | Event): Promise<void>;
   /**
-   * Closes, with these options, when the process is told to end by SIGTERM or SIGINT; a second signal ends the time to finish.
-   * Then the signal ends the process as usual. When the program listens to the signal itself, this only closes, and the
-   * program has to end. Call it once, right after `connect`; nothing of it stays after `close`.
+   * Shuts down gracefully on SIGTERM or SIGINT; a second signal cuts `finishMs` short. The signal then terminates the
+   * process, unless the program has its own listener for it. An unhandled `ClosedError` does not interrupt the
+   * shutdown.
    * @example
    * locks.closeOnSignal({ finishMs: 20_000 });
    */
@@ -181,10 +178,9 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
 
 export interface EvictOptions {
   /**
-   * How long the name stays taken while the evicted holder stops, in ms. Default 0; at most 86,400,000. Evicting it once more frees the
-   * name at once. A holder that releases before it has learned of the eviction does not end this time. On MySQL it learns of it only by
-   * its next renewal: leave more than a third of its `ttlMs`.
-   * Without effect where `traits.minHold` is false.
+   * How long the name stays reserved while the evicted holder stops, in milliseconds. Default: 0. Maximum: 86,400,000.
+   * A second eviction ends the reservation, as does a release by a holder that knows of the eviction. Allow time for
+   * the holder to be notified; see the engine's page. Has no effect without `traits.minHold`.
    */
   graceMs?: number | undefined;
 }
@@ -284,7 +280,7 @@ class EngineLockManager implements LockManager {
   async evict(name: string, token: bigint, options: EvictOptions = {}): Promise<boolean> {
     checkName(name);
     const graceMs = checkGrace(options);
-    if (typeof token !== "bigint") throw new TypeError("a token is a bigint");
+    if (typeof token !== "bigint") throw new TypeError("token must be a bigint. Convert a string with BigInt(token).");
     this.#requests.checkOpen();
     // No engine gives such a token, and not every one can be asked about it.
     if (token < 1n || token > HIGHEST_TOKEN) return false;

@@ -1,7 +1,4 @@
-/**
- * Several locks at once, all or none. Everybody takes them in the same order (the bytes of their names), so two that want
- * the same ones never wait for each other in a circle.
- */
+/** Acquires several locks, all or none. */
 import { unlessAborted } from "../../runtime/abort.ts";
 import { ConfigError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
@@ -10,9 +7,9 @@ import type { Hold } from "./hold.ts";
 import { checkName, type RenewOptions, type Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
 
-/** Locks that are held together, and lost together: as soon as one of them is. */
+/** Locks that are held together. The set is lost as soon as one of them is. */
 export interface LockSet extends AsyncDisposable {
-  /** Without doubles, in the order of their bytes, which is the order in which they were taken. */
+  /** The distinct names, in UTF-8 byte order. */
   readonly names: readonly string[];
   readonly mode: LockMode;
   /** The locks themselves, in the order of `names`. */
@@ -27,9 +24,9 @@ export interface LockSet extends AsyncDisposable {
   assertHeld(): void;
   /** Milliseconds to the earliest deadline; 0 when one is not held. */
   remainingMs(): number;
-  /** Makes all leases full again; `ttlMs` as for one lock. Cost: one round trip, as renewals travel together. */
+  /** Renews all leases in one batch. `ttlMs` applies to each lock. */
   renew(options?: RenewOptions): Promise<void>;
-  /** Gives all of them back. Never throws for a lost one; twice is harmless. Cost: one round trip each, side by side. */
+  /** Releases all locks concurrently. Idempotent, and does not throw for a lost lock. */
   release(): Promise<void>;
   toJSON(): { name: string; mode: LockMode; token: string }[];
 }
@@ -87,16 +84,16 @@ class HeldLockSet implements LockSet {
   }
 }
 
-const MOST_NAMES = 1_000;
+const MAX_NAMES = 1_000;
 const MAX_CONCURRENT_ATTEMPTS = 128;
 /** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
 const MAX_CONFLICTS = 2;
 
-/** Without doubles, in the order of their bytes in UTF-8: the same in every process and language. */
+/** Removes duplicates and sorts by UTF-8 bytes, an order that is the same in every process and language. */
 export function inByteOrder(names: readonly string[]): string[] {
   if (!Array.isArray(names)) throw new TypeError("names must be an array of lock names");
-  if (names.length === 0 || names.length > MOST_NAMES) {
-    throw new ConfigError(`acquireAll takes from 1 to ${MOST_NAMES} names, not ${names.length}`);
+  if (names.length === 0 || names.length > MAX_NAMES) {
+    throw new ConfigError(`acquireAll requires between 1 and ${MAX_NAMES} names; received ${names.length}`);
   }
   for (const name of names) checkName(name);
   const keyed = [...new Set(names)].map((name) => ({ name, bytes: Buffer.from(name) }));

@@ -19,13 +19,13 @@ import {
 import { reenter } from "./reentrancy.ts";
 import type { Requests } from "./requests.ts";
 
-/** Options of a recipe: as for `acquire`. The recipe itself decides the mode. */
+/** The options of `acquire`, except `mode`. */
 export type RecipeOptions = Omit<AcquireOptions, "mode">;
 
 export interface MutexOptions extends RecipeOptions {
   /**
-   * A `request` inside a callback of the same mutex goes on under the same hold. Follows the async context; for the scoped
-   * form only: `acquire` and `tryAcquire` never enter again. Default false.
+   * Lets a `request` inside a callback of the same mutex run under the existing hold. Ownership follows the async
+   * context; see `LockManager.detach`. `acquire` and `tryAcquire` are never reentrant. Default: false.
    */
   reentrant?: boolean | undefined;
 }
@@ -102,7 +102,7 @@ export class RecipeLock implements NamedLock {
 
   #check(given: RequestOptions): Wanted {
     if (given.mode !== undefined) {
-      throw new ConfigError("a recipe decides the mode itself: leave it out");
+      throw new ConfigError("mode must not be set on a mutex, semaphore or read-write lock");
     }
     const { limit, mode } = this.#recipe;
     // Default waits are not for requests that do not wait: given by hand there, they are refused.
@@ -118,8 +118,8 @@ export class RecipeLock implements NamedLock {
     const inside = this.#recipe.notInsideShared ? this.#requests.nesting.holding(this.#name) : undefined;
     if (inside?.hold.mode === "shared") {
       throw new NotSupportedError(
-        `write was asked for inside a callback that holds read on ${JSON.stringify(this.#name)}: it would wait for itself. ` +
-          "Leave the read callback first, then take write and look again",
+        `the write lock was requested inside a callback that holds the read lock on ${JSON.stringify(this.#name)}, which would deadlock. ` +
+          "Return from the read callback, acquire the write lock, and read again.",
       );
     }
     return wanted;

@@ -1,4 +1,4 @@
-/** Options, and the checks that every call makes before anything else happens. Units stand in the names. */
+/** Public options and their validation. */
 import { ConfigError, NotSupportedError } from "../../runtime/errors.ts";
 import type { Obstacle, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
@@ -8,22 +8,25 @@ import { checkLabel } from "./label.ts";
 
 export interface LeaseOptions {
   /**
-   * The lease, in ms: how long the lock outlives a crashed holder. Renewed every third of it while held.
-   * Default 30,000; 100 to 86,400,000; fractions are rounded up. Sets nothing on session engines (`traits.lease`).
+   * The lease in milliseconds: how long the lock outlives a crashed holder. Renewed after each third. Default: 30,000.
+   * Range: 100 to 86,400,000, rounded up. Has no effect on session engines.
    */
   ttlMs?: number | undefined;
   /**
-   * The name stays taken for this long after the grant, even after release, exit or crash, in ms. Default 0; at most
-   * 86,400,000. `NotSupportedError` where `traits.minHold` is false.
+   * Keeps the name reserved for this many milliseconds after the grant, even after a release or a crash. Default: 0.
+   * Maximum: 86,400,000. Requires `traits.minHold`.
    */
   minHoldMs?: number | undefined;
-  /** The lock is lost (reason "max-hold") and released when held for so long, in ms. More than `graceMs`. Default: no limit. */
+  /**
+   * Ends the lock (reason "max-hold") this many milliseconds after the caller received it. Must exceed `graceMs`.
+   * Default: no limit.
+   */
   maxHoldMs?: number | undefined;
-  /** `signal` aborts this long before the deadline, to leave time to stop, in ms. Default 0; at most half of `ttlMs`. */
+  /** Aborts the lock's signal this many milliseconds before the deadline. Default: 0. Maximum: half of `ttlMs`. */
   graceMs?: number | undefined;
   /**
-   * Who this is, for people: shown by `query()`, by `holdfast ls` and to those for whom the lock is busy. At most 100
-   * characters. Default: the environment variable HOLDFAST_LABEL, else host and pid.
+   * Identifies the holder in `query()`, `holdfast ls` and timeout errors. At most 100 characters. Default: the
+   * environment variable HOLDFAST_LABEL, or host and pid.
    */
   label?: string | undefined;
 }
@@ -42,31 +45,33 @@ export interface TryOptions extends LeaseOptions {
 }
 
 export interface AcquireOptions extends TryOptions {
-  /** Give up with `LockTimeoutError` after so many ms. Default: wait for ever. 0: one attempt. */
+  /** Rejects with `LockTimeoutError` after this many milliseconds; 0 makes one attempt. Default: no timeout. */
   waitMs?: number | undefined;
   /** Withdraws the request while it is pending; ignored once granted. */
   signal?: AbortSignal | undefined;
 }
 
 export interface RequestOptions extends AcquireOptions {
-  /** Call back with null at once when the lock is not free. */
+  /** Calls the callback with null instead of waiting for a busy lock. */
   ifAvailable?: boolean | undefined;
-  /** End all holders and go to the front. They may still be at work when the callback begins: fencing tokens protect then. */
+  /** Revokes all holders and goes to the front of the queue. They may still be running, so use fencing tokens. */
   steal?: boolean | undefined;
 }
 
 export interface CloseOptions {
   /**
-   * For how long held locks and running callbacks may finish, in ms. Default 0; at most 86,400,000. Their signals abort (reason
-   * "closing") when a tenth of it is left, or the lock's own `graceMs` if that is more; those of elections' terms at once.
+   * How long held locks and running callbacks may take to finish, in milliseconds. Default: 0. Maximum: 86,400,000.
+   * Signals abort (reason "closing") when a tenth of it is left, or the lock's `graceMs` if that is longer. A leader's
+   * signal aborts immediately.
    */
   finishMs?: number | undefined;
 }
 
 export interface RenewOptions {
   /**
-   * The length of the lease from now on, in ms: 100 to 86,400,000, at least twice the lock's `graceMs`. A shorter lease counts for
-   * the holder at once; if the holder crashes, the lock stays taken until the longer one ends. Default: as it is.
+   * The new lease length in milliseconds: 100 to 86,400,000, and at least twice `graceMs`. A failed renewal leaves the
+   * length unchanged. The store never shortens a lease, so after a crash an earlier, longer lease still applies.
+   * Default: unchanged.
    */
   ttlMs?: number | undefined;
 }
@@ -104,7 +109,7 @@ const LONGEST_TTL_MS = 86_400_000;
 /** Checks `name`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
 export function checkName(name: unknown): asserts name is string {
   if (Array.isArray(name)) throw new TypeError("a lock name must be a string; acquireAll takes an array of names");
-  if (typeof name !== "string") throw new TypeError(`a lock name must be a string, not ${describe(name)}`);
+  if (typeof name !== "string") throw new TypeError(`a lock name must be a string; received ${describe(name)}`);
   if (name.startsWith("-")) throw new NotSupportedError("a lock name must not start with '-'");
   const problem = nameProblem(name);
   if (problem !== undefined) throw new ConfigError(problem);
@@ -115,16 +120,16 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
   const { signal } = given;
   const mode: unknown = given.mode === undefined ? "exclusive" : given.mode;
   if (mode !== "exclusive" && mode !== "shared") {
-    throw new TypeError(`mode must be "exclusive" or "shared", not ${describe(mode)}`);
+    throw new TypeError(`mode must be "exclusive" or "shared"`);
   }
   if (signal !== undefined && !(signal instanceof AbortSignal)) {
-    throw new TypeError(`signal must be an AbortSignal, not ${describe(signal)}`);
+    throw new TypeError(`signal must be an AbortSignal; received ${describe(signal)}`);
   }
   const ifAvailable = flag("ifAvailable", given.ifAvailable);
   const steal = flag("steal", given.steal);
   checkCombination(given, mode, ifAvailable, steal);
   if (steal && !traits.steal)
-    throw new NotSupportedError(`the ${traits.engine} engine does not support steal; evict() ends a holder by hand`);
+    throw new NotSupportedError(`the ${traits.engine} engine does not support steal. Use evict() to remove a holder.`);
   if (mode === "shared" && !traits.shared) {
     throw new NotSupportedError(`the ${traits.engine} engine, as configured, supports exclusive locks only`);
   }
@@ -151,17 +156,17 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
-  if (steal && ifAvailable) throw new NotSupportedError("steal and ifAvailable exclude each other");
-  if (steal && mode === "shared") throw new NotSupportedError("steal is for exclusive locks only");
+  if (steal && ifAvailable) throw new NotSupportedError("steal and ifAvailable cannot be combined");
+  if (steal && mode === "shared") throw new NotSupportedError("steal requires an exclusive lock");
   if (!steal && !ifAvailable) return;
   const option = steal ? "steal" : "ifAvailable";
-  if (given.signal !== undefined) throw new NotSupportedError(`signal and ${option} exclude each other`);
-  if (given.waitMs !== undefined) throw new NotSupportedError(`waitMs and ${option} exclude each other`);
+  if (given.signal !== undefined) throw new NotSupportedError(`signal and ${option} cannot be combined`);
+  if (given.waitMs !== undefined) throw new NotSupportedError(`waitMs and ${option} cannot be combined`);
 }
 
 /** Null stands for no options, as in Web Locks. Throws `TypeError` or `ConfigError`. */
 export function checkObject(options: unknown, known: readonly string[]): void {
-  if (typeof options !== "object") throw new TypeError(`options must be an object, not ${describe(options)}`);
+  if (typeof options !== "object") throw new TypeError(`options must be an object; received ${describe(options)}`);
   checkKnown(options, known);
 }
 
@@ -189,8 +194,8 @@ export function callbackOf<T, Lock>(
   second: ((lock: Lock) => T) | undefined,
 ): { readonly options: RequestOptions; readonly run: (lock: Lock | null) => T } {
   const callback: unknown = typeof first === "function" ? first : second;
-  if (typeof callback !== "function") throw new TypeError("request needs a callback");
-  if (typeof first === "function" && second !== undefined) throw new TypeError("the options stand before the callback");
+  if (typeof callback !== "function") throw new TypeError("request requires a callback");
+  if (typeof first === "function" && second !== undefined) throw new TypeError("options must precede the callback");
   const options = typeof first === "function" ? {} : (first ?? {});
   checkObject(options, REQUEST_OPTIONS);
   return { options, run: callback as (lock: Lock | null) => T };
@@ -203,14 +208,14 @@ export function checkRenewal(options: RenewOptions, graceMs: number, hasLease: b
   const ttlMs = Math.ceil(between("ttlMs", options.ttlMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
   checkGraceOf(ttlMs, graceMs);
   if (!hasLease)
-    throw new NotSupportedError("ttlMs cannot be changed: the lease is that of the session with the server");
+    throw new NotSupportedError("ttlMs cannot be changed: this engine uses the session timeout as the lease");
   return ttlMs;
 }
 
 /** Throws `NotSupportedError`. */
 export function checkHandOver(traits: Traits): void {
   if (traits.handOver) return;
-  throw new NotSupportedError(`the ${traits.engine} engine cannot hand a lock over to another process`);
+  throw new NotSupportedError(`the ${traits.engine} engine does not support handOver and takeOver`);
 }
 
 /** For how long a lock that is handed over stays taken. Throws `TypeError` or `ConfigError`. */
@@ -221,9 +226,7 @@ export function checkTransit(options: RenewOptions, usualMs: number): number {
 
 function checkGraceOf(ttlMs: number, graceMs: number): void {
   if (graceMs <= ttlMs / 2) return;
-  throw new ConfigError(
-    `graceMs (${graceMs}) must be at most half of ttlMs (${ttlMs}): the other half is for renewing`,
-  );
+  throw new ConfigError(`graceMs (${graceMs}) must be at most half of ttlMs (${ttlMs}), to leave time for renewals`);
 }
 
 type Leasing = Pick<Wanted, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs" | "label">;
@@ -241,7 +244,7 @@ export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: 
   const maxHoldMs = between("maxHoldMs", firstGiven(given.maxHoldMs, defaults.maxHoldMs, Infinity), 1, Infinity);
   if (maxHoldMs <= graceMs) {
     throw new ConfigError(
-      `maxHoldMs (${maxHoldMs}) must be more than graceMs (${graceMs}): the signal would abort at once`,
+      `maxHoldMs (${maxHoldMs}) must be greater than graceMs (${graceMs}), or the signal would abort immediately`,
     );
   }
   checkGraceOf(ttlMs, graceMs);
@@ -270,7 +273,7 @@ function wait(waitMs: number | undefined): number {
 
 export function flag(option: string, value: unknown): boolean {
   if (value !== undefined && typeof value !== "boolean") {
-    throw new TypeError(`${option} must be true or false, not ${describe(value)}`);
+    throw new TypeError(`${option} must be true or false; received ${describe(value)}`);
   }
   return value ?? false;
 }
@@ -283,10 +286,12 @@ function firstGiven(given: number | undefined, usual: number | undefined, otherw
 
 function between(option: string, value: unknown, least: number, most: number): number {
   if (typeof value !== "number") {
-    throw new TypeError(`${option} must be a number of milliseconds, not ${describe(value)}`);
+    throw new TypeError(`${option} must be a number of milliseconds; received ${describe(value)}`);
   }
   if (!(value >= least && value <= most)) {
-    throw new ConfigError(`${option} must be from ${least} to ${most} milliseconds, not ${value}`);
+    throw new ConfigError(
+      `${option} must be between ${least} and ${most}; received ${value}. The value is in milliseconds.`,
+    );
   }
   return value;
 }

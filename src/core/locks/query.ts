@@ -1,4 +1,4 @@
-/** The picture of who holds and who waits. */
+/** Lists holders and waiters. */
 import type { Engine, QueueEntry } from "../contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { serializable } from "../../runtime/json.ts";
@@ -12,24 +12,24 @@ import { checkName } from "./options.ts";
 export interface LockInfo extends LabelledClient {
   readonly name: string;
   readonly mode: LockMode;
-  /** How many requests like this one may be held at once: 1, a semaphore's permits, `Infinity` for readers. */
+  /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` (null in JSON) for readers. */
   readonly limit: number;
   /** Null while pending. */
   readonly token: bigint | null;
-  /** Wall clock of the engine, ms since 1970: when it was granted, or queued while pending. */
+  /** When it was granted or, if pending, queued: milliseconds since the Unix epoch on the store's clock. */
   readonly sinceMs: number;
-  /** What is left of its lease, in ms; null where the lease is a session's. */
+  /** The remaining lease in milliseconds; null on session engines. */
   readonly remainingMs: number | null;
-  /** Nobody holds it any more: `minHoldMs` keeps the name taken for `remainingMs`. */
+  /** The holder is gone, but the name stays reserved for `remainingMs`. */
   readonly isReleased: boolean;
 }
 
 export interface QueryFilter {
   /** Only this name. Cost: one round trip. */
   name?: string | undefined;
-  /** Only names that start with it. Default: all. */
+  /** Only names with this prefix. Default: all names except the records of scheduled jobs. */
   prefix?: string | undefined;
-  /** At most so many entries, held and pending together. Default 10,000. */
+  /** The maximum number of entries, held and pending together. Default: 10,000. */
   limit?: number | undefined;
 }
 
@@ -47,7 +47,7 @@ export function checkFilter(filter: QueryFilter): void {
   const { name, prefix, limit = DEFAULT_LIMIT } = filter;
   if (name !== undefined) checkName(name);
   if (prefix !== undefined && typeof prefix !== "string") throw new TypeError("prefix must be a string");
-  if (!(limit >= 1)) throw new ConfigError("limit must be a number from 1");
+  if (!(limit >= 1)) throw new ConfigError("limit must be a number of at least 1");
 }
 
 export async function queryEngine(engine: Engine, filter: QueryFilter): Promise<QueryResult> {

@@ -9,8 +9,8 @@ export interface ReadWriteLock {
   /** Shared with other readers. */
   readonly read: NamedLock;
   /**
-   * Alone. Asked for inside a `read.request` callback of the same name (as the async context tells), it is refused with
-   * `NotSupportedError`: it would wait for its own reader.
+   * Exclusive. Inside a `read.request` callback of the same name it would deadlock, so it rejects with
+   * `NotSupportedError`.
    */
   readonly write: NamedLock;
 }

@@ -8,16 +8,16 @@ import { describe } from "./options.ts";
 import type { Requests } from "./requests.ts";
 
 export interface SemaphoreOptions extends RecipeOptions {
-  /** How many may be held at once: an integer from 1 to 1,000,000. */
+  /** The maximum number of concurrent holders: an integer from 1 to 1,000,000. */
   permits: number;
 }
 
 export interface Semaphore extends NamedLock {
-  /** How many may be held at once. */
+  /** The maximum number of concurrent holders. */
   readonly permits: number;
 }
 
-const MOST_PERMITS = 1_000_000;
+const MAX_PERMITS = 1_000_000;
 
 class QueueSemaphore extends RecipeLock implements Semaphore {
   readonly permits: number;
@@ -31,8 +31,8 @@ class QueueSemaphore extends RecipeLock implements Semaphore {
 /** Errors: `ConfigError` for other permits, `NotSupportedError` where the engine has no limits (`traits.limits`). */
 export function semaphore(requests: Requests, name: string, options: SemaphoreOptions): Semaphore {
   const { permits, ...defaults } = options ?? {};
-  if (!Number.isInteger(permits) || permits < 1 || permits > MOST_PERMITS) {
-    throw new ConfigError(`permits must be an integer from 1 to ${MOST_PERMITS}, not ${describe(permits)}`);
+  if (!Number.isInteger(permits) || permits < 1 || permits > MAX_PERMITS) {
+    throw new ConfigError(`permits must be an integer between 1 and ${MAX_PERMITS}; received ${describe(permits)}`);
   }
   const { traits } = requests.engine;
   if (!traits.limits) {

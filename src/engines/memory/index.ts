@@ -9,9 +9,9 @@ import { MemorySpace } from "./space.ts";
 import { MemoryStore } from "./store.ts";
 
 export interface MemoryOptions {
-  /** Engines with the same name share their locks; "" is the space of the URL `memory:`. Default: a space of its own. */
+  /** Engines with the same name share their locks; "" is the name of the URL `memory:`. Default: private locks. */
   name?: string | undefined;
-  /** Default: this machine's clocks. Hand over a `ManualClock` to decide what time it is. */
+  /** Pass a `ManualClock` to control time in tests. Default: the system clock. */
   clock?: Clock | undefined;
 }
 
@@ -24,12 +24,12 @@ function spaceNamed(name: string): MemorySpace {
 }
 
 /**
- * Locks in this process's memory. Cost of every operation: no round trip.
+ * Creates an engine that keeps its locks in this process.
  * @example
  * import { connect } from "holdfast";
  * import { memory } from "holdfast/engines/memory";
  *
- * const locks = await connect(memory()); // a space of its own, for one test
+ * const locks = await connect(memory()); // private locks, for one test
  * await locks.close();
  */
 export function memory(options: MemoryOptions = {}): Engine {
@@ -39,9 +39,10 @@ export function memory(options: MemoryOptions = {}): Engine {
   return new LeaseEngine(new MemoryStore(space, clock), clock);
 }
 
-/** `memory:` is one space for a process, or for each of its worker threads; `memory:name` is another one for each name. */
+/** Creates the engine for `memory:` or `memory:NAME`. Equal URLs share their locks within one thread. */
 export function fromUrl(url: string | URL): Engine {
   const name = urlText(url).slice("memory:".length);
-  if (/[?#]/.test(name)) throw new ConfigError("memory: takes a plain name and no options, for example memory:test");
+  if (/[?#]/.test(name))
+    throw new ConfigError("a memory: URL must not have parameters. Use a plain name, such as memory:test");
   return memory({ name });
 }
