@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { type DynamicModule, Injectable, SetMetadata } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
+import { freePort } from "../../servers/free-port.ts";
 import { ClosedError, type LockManager, type RequestOptions } from "../../src/index.ts";
 import { HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
 import { asProgram, examplesOf, ROOT } from "../docs/examples.ts";
@@ -95,6 +96,63 @@ test("at shutdown a method that holds its lock ends first, and no other begins",
   assert.equal(await run, "a");
   await closed;
 });
+
+test("a locked method keeps its name and length", async () => {
+  const { app, jobs } = await start("job", {});
+  assert.deepEqual([jobs.run.name, jobs.run.length], ["run", 1]);
+  await app.close();
+});
+
+test("with oncePer a method runs once per run key", async () => {
+  const { app, jobs } = await start("scheduled", { oncePer: "1d", runKey: (id) => id });
+  jobs.end.resolve();
+  assert.deepEqual([await jobs.run("a"), await jobs.run("a"), await jobs.run("b")], ["a", undefined, "b"]);
+  await app.close();
+});
+
+test("with lazy the application starts while the store is down", async () => {
+  const engine = `redis://127.0.0.1:${await freePort()}?connectTimeoutMs=100`;
+  const { app, jobs } = await start("job", {}, HoldfastModule.forRoot({ engine, lazy: true }));
+  await assert.rejects(jobs.run("a"), { code: "ENGINE_UNAVAILABLE" });
+  await app.close();
+});
+
+test(
+  "work finishes before the destroy hooks of any module, and those hooks can still use locks",
+  { timeout: 60_000 },
+  async () => {
+    const order = [];
+    const moduleOf = (name, more) => {
+      const useFactory = (locks) => ({
+        async onApplicationBootstrap() {
+          this.lifetime = await locks.acquire(name);
+        },
+        async onModuleDestroy() {
+          await this.lifetime.release();
+          await locks.request(name, () => order.push("destroyed"));
+        },
+      });
+      return {
+        module: class {
+          name = name;
+        },
+        providers: [{ provide: name, inject: [LOCKS], useFactory }],
+        ...more,
+      };
+    };
+    const holdfast = HoldfastModule.forRoot({ engine: "memory:order", finishMs: 3_600_000 });
+    const imports = [moduleOf("global", { global: true }), holdfast, moduleOf("child", {})];
+    const app = await NestFactory.createApplicationContext(moduleOf("root", { imports }), { logger: ["error"] });
+    let closed: Promise<void> | undefined;
+    await app.get(LOCKS).request("work", async () => {
+      closed = app.close();
+      await new Promise((resolve) => setTimeout(resolve, 50));
+      order.push("finished");
+    });
+    await closed;
+    assert.deepEqual(order, ["finished", "destroyed", "destroyed", "destroyed"]);
+  },
+);
 
 test("the program of the page compiles with TypeScript's decorators, and runs", () => {
   const [example] = examplesOf("docs/integrations/nest.md");

@@ -75,7 +75,7 @@ const ARROWS: Record<string, readonly string[]> = {
   index: [...CONTRACT, "engines", "core/locks", "core/jobs"],
   "integrations/redlock-compat": [...CONTRACT, "index", "clients/redis", "engines/"],
   "integrations/opentelemetry": [...BASE, "index"],
-  "integrations/nest": [...BASE, "index"],
+  "integrations/nest": [...BASE, "index", "core/locks"],
   thread: [...CONTRACT, "core/lease", "engines"],
   testing: [...CONTRACT, "core/lease"],
   cli: [...CONTRACT, "index", "core/jobs", "engines", "engines/", "fence", "clients/zookeeper"],
@@ -122,7 +122,7 @@ test("clients of servers are never imported by the core, and elsewhere only when
       .join("/");
     // Entries of their own, for those who have the library.
     if (name === "@opentelemetry/api") return from.startsWith("src/integrations/opentelemetry/");
-    if (name === "@nestjs/common") return from.startsWith("src/integrations/nest/");
+    if (name.startsWith("@nestjs/")) return from.startsWith("src/integrations/nest/");
     if (name in peerDependencies) return dynamic && /^src\/(engines|clients|fence)\//.test(from);
     return name in dependencies && from.startsWith("src/cli/");
   };

@@ -1,13 +1,21 @@
-/** `holdfast/nest`: locks in a Nest application: a module, and a decorator for methods. docs/integrations/nest.md shows both. */
+/** `holdfast/nest`: a Nest module and a method decorator. See docs/integrations/nest.md. */
 import { type DynamicModule, type FactoryProvider, Inject, type ModuleMetadata } from "@nestjs/common";
-import { connect, type Engine, type LeaseOptions, type LockManager, type RequestOptions } from "../../index.ts";
+import { warnUnknown } from "../../config/known-options.ts";
+import { connect, type Engine, type LeaseOptions, type LockManager } from "../../index.ts";
+import { Shutdown, shutdownModules } from "./shutdown.ts";
+import { LOCKS } from "./tokens.ts";
+
+export { Lock, type OncePerLockOptions } from "./lock-decorator.ts";
+export { LOCKS } from "./tokens.ts";
 
 export interface HoldfastModuleOptions {
-  /** A URL, or an engine made by a factory: what `connect` takes. */
-  engine: string | Engine;
-  /** For every request: what `connect` takes. */
+  /** The first argument of `connect`: a URL or an engine. */
+  engine: string | URL | Engine;
+  /** Lets the application start while the store is unavailable. Default: false. */
+  lazy?: boolean | undefined;
+  /** Default lease options for every request. */
   defaults?: LeaseOptions | undefined;
-  /** How long work that holds a lock may go on when the application shuts down, in ms. Default: 10,000. */
+  /** How long work under a lock may continue during shutdown, in milliseconds. Default: 10,000. */
   finishMs?: number | undefined;
 }
 
@@ -18,10 +26,6 @@ export interface HoldfastModuleAsyncOptions extends Pick<ModuleMetadata, "import
 
 const DEFAULT_FINISH_MS = 10_000;
 const OPTIONS = Symbol("holdfast options");
-const SHUTDOWN = Symbol("holdfast shutdown");
-
-/** The token of the application's `LockManager`. */
-export const LOCKS: unique symbol = Symbol("holdfast locks");
 
 /** Injects the application's `LockManager`: `constructor(@InjectLocks() private readonly locks: LockManager)`. */
 export function InjectLocks(): PropertyDecorator & ParameterDecorator {
@@ -46,72 +50,25 @@ export class HoldfastModule {
     return {
       module: HoldfastModule,
       global: true,
-      imports,
+      imports: [...imports, ...shutdownModules()],
       providers: [
         { provide: OPTIONS, inject, useFactory },
         {
           provide: LOCKS,
           inject: [OPTIONS],
-          useFactory: ({ engine, defaults }: HoldfastModuleOptions) => connect(engine, defaults),
+          useFactory: (options: HoldfastModuleOptions) => {
+            warnUnknown(options, ["engine", "lazy", "defaults", "finishMs"], "HoldfastModule.forRoot");
+            return connect(options.engine, { lazy: options.lazy, ...options.defaults });
+          },
         },
         {
-          provide: SHUTDOWN,
+          provide: Shutdown,
           inject: [LOCKS, OPTIONS],
-          useFactory: (locks: LockManager, { finishMs = DEFAULT_FINISH_MS }: HoldfastModuleOptions) => ({
-            // Before the phase in which databases disconnect: the work under the locks may need them.
-            beforeApplicationShutdown: () => locks.close({ finishMs }),
-          }),
+          useFactory: (locks: LockManager, { finishMs = DEFAULT_FINISH_MS }: HoldfastModuleOptions) =>
+            new Shutdown(locks, finishMs),
         },
       ],
-      exports: [LOCKS],
+      exports: [LOCKS, Shutdown],
     };
-  }
-}
-
-const INJECTED = Symbol("locks of the decorated class");
-
-type LockDecorator<Parameters extends unknown[]> = <Method extends (...parameters: Parameters) => Promise<unknown>>(
-  target: object,
-  key: string | symbol,
-  descriptor: TypedPropertyDescriptor<Method>,
-) => void;
-
-/**
- * Runs the method while it holds a lock, as `locks.request` does.
- *
- * @param name The lock's name, or how to make it from the method's arguments.
- * @param options As for `locks.request`. With `ifAvailable`, the method is left out when the lock is taken, and the call resolves to undefined.
- */
-export function Lock<Parameters extends unknown[] = never[]>(
-  name: string | ((...parameters: Parameters) => string),
-  options: RequestOptions = {},
-): LockDecorator<Parameters> {
-  return (target, key, descriptor) => {
-    const method = descriptor.value;
-    if (method === undefined) throw new TypeError(`@Lock() is for methods, and ${String(key)} is none`);
-    Inject(LOCKS)(target, INJECTED);
-    const locked = async function (this: { readonly [INJECTED]: LockManager }, ...parameters: Parameters) {
-      const lockName = typeof name === "string" ? name : name(...parameters);
-      return await this[INJECTED].request(lockName, options, (lock) =>
-        lock === null ? undefined : method.apply(this, parameters),
-      );
-    };
-    keepMetadata(method, locked);
-    descriptor.value = locked as unknown as typeof method;
-  };
-}
-
-/** `reflect-metadata`, which Nest loads. */
-interface Metadata {
-  getOwnMetadataKeys(target: object): unknown[];
-  getOwnMetadata(key: unknown, target: object): unknown;
-  defineMetadata(key: unknown, value: unknown, target: object): void;
-}
-
-/** What decorators below this one have noted on the method: routes, cron expressions … */
-function keepMetadata(from: object, to: object): void {
-  const metadata = Reflect as unknown as Metadata;
-  for (const key of metadata.getOwnMetadataKeys(from)) {
-    metadata.defineMetadata(key, metadata.getOwnMetadata(key, from), to);
   }
 }

@@ -1,0 +1,69 @@
+/** The `@Lock` method decorator. */
+import { Inject } from "@nestjs/common";
+import { ConfigError, type JobOptions, type LockManager, type RequestOptions } from "../../index.ts";
+import { LOCKS } from "./tokens.ts";
+
+/** Makes `@Lock` run the method once per period, as `locks.oncePer` does. */
+export interface OncePerLockOptions extends Omit<JobOptions, "period" | "at" | "runKey"> {
+  /** The length of the period, such as "1m" or "1d". */
+  oncePer: number | string;
+  /** A run key, or a function that derives it from the method's arguments. */
+  runKey?: string | ((...parameters: never[]) => string) | undefined;
+}
+
+const INJECTED = Symbol("locks of the decorated class");
+
+type LockDecorator<Parameters extends unknown[]> = <Method extends (...parameters: Parameters) => Promise<unknown>>(
+  target: object,
+  key: string | symbol,
+  descriptor: TypedPropertyDescriptor<Method>,
+) => void;
+
+/**
+ * Runs the method under a lock, as `locks.request` does.
+ *
+ * @param name The lock name, or a function that derives it from the method's arguments.
+ * @param options If `ifAvailable` or `oncePer` causes the method to be skipped, the call resolves to undefined.
+ */
+export function Lock<Parameters extends unknown[] = never[]>(
+  name: string | ((...parameters: Parameters) => string),
+  options: RequestOptions | OncePerLockOptions = {},
+): LockDecorator<Parameters> {
+  return (target, key, descriptor) => {
+    const method = descriptor?.value;
+    if (method === undefined) throw new TypeError(`@Lock() applies only to methods; ${String(key)} is not a method`);
+    Inject(LOCKS)(target, INJECTED);
+    const locked = async function (this: { readonly [INJECTED]?: LockManager }, ...parameters: Parameters) {
+      const locks = this?.[INJECTED];
+      if (locks === undefined)
+        throw new ConfigError(`${String(key)} uses @Lock() and must be called on an instance that Nest created`);
+      const lockName = typeof name === "string" ? name : name(...parameters);
+      const run = (): Promise<unknown> => method.apply(this, parameters);
+      if (options === null || !("oncePer" in options)) {
+        return await locks.request(lockName, options, (lock) => (lock === null ? undefined : run()));
+      }
+      const { oncePer: period, runKey: keyOf, ...rest } = options;
+      const runKey = typeof keyOf === "function" ? keyOf(...(parameters as unknown[] as never[])) : keyOf;
+      const result = await locks.oncePer(lockName, { ...rest, period, runKey }, run);
+      return result.status === "ran" ? result.value : undefined;
+    };
+    copyIdentity(method, locked);
+    descriptor.value = locked as unknown as typeof method;
+  };
+}
+
+/** `reflect-metadata`, which Nest loads. */
+interface Metadata {
+  getOwnMetadataKeys(target: object): unknown[];
+  getOwnMetadata(key: unknown, target: object): unknown;
+  defineMetadata(key: unknown, value: unknown, target: object): void;
+}
+
+/** Rate limiters and Swagger identify a handler by its name; other decorators store routes and schedules on it. */
+function copyIdentity(from: { readonly name: string; readonly length: number }, to: object): void {
+  Object.defineProperties(Object.assign(to, from), { name: { value: from.name }, length: { value: from.length } });
+  const metadata = Reflect as unknown as Metadata;
+  for (const key of metadata.getOwnMetadataKeys(from)) {
+    metadata.defineMetadata(key, metadata.getOwnMetadata(key, from), to);
+  }
+}

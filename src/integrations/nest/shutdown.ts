@@ -1,0 +1,52 @@
+/** Lets work under locks finish before the application's `onModuleDestroy` hooks disconnect the databases that it uses. */
+import type { DynamicModule } from "@nestjs/common";
+import type { ModulesContainer } from "@nestjs/core";
+import { drain } from "../../core/locks/lock-manager.ts";
+import type { LockManager } from "../../index.ts";
+import { systemClock } from "../../runtime/clock.ts";
+
+export class Shutdown {
+  readonly #locks: LockManager;
+  #remainingMs: number;
+  #startedAtMs = -Infinity;
+  #draining: Promise<void> | undefined;
+
+  constructor(locks: LockManager, finishMs: number) {
+    this.#locks = locks;
+    this.#remainingMs = finishMs;
+  }
+
+  /** A handle acquired before this point lasts as long as the application, and a destroy hook releases it. */
+  started(): void {
+    this.#startedAtMs = systemClock.monotonicMs();
+  }
+
+  /** Does not close the manager, because destroy hooks may still use locks. */
+  drain(): Promise<void> {
+    const untilMs = systemClock.monotonicMs() + this.#remainingMs;
+    return (this.#draining ??= drain(this.#locks, this.#remainingMs, this.#startedAtMs).then(() => {
+      this.#remainingMs = Math.max(0, untilMs - systemClock.monotonicMs());
+    }));
+  }
+
+  beforeApplicationShutdown(): Promise<void> {
+    return this.#locks.close({ finishMs: this.#remainingMs });
+  }
+}
+
+/**
+ * Nest runs hooks in order of a module's distance from the root: version 10 destroys the farthest module first, version 11
+ * the nearest. With one module at each extreme, ours is the first destroy hook and the last bootstrap hook in both.
+ */
+export function shutdownModules(): Promise<DynamicModule>[] {
+  return [-Infinity, Infinity].map(async (distance) => {
+    // oxlint-disable-next-line typescript/no-extraneous-class -- Nest identifies modules by their class
+    class HoldfastHooksModule {}
+    const useFactory = (modules: ModulesContainer, shutdown: Shutdown): object => {
+      for (const module of modules.values()) if (module.metatype === HoldfastHooksModule) module.distance = distance;
+      return { onApplicationBootstrap: () => shutdown.started(), onModuleDestroy: () => shutdown.drain() };
+    };
+    const inject = [(await import("@nestjs/core")).ModulesContainer, Shutdown];
+    return { module: HoldfastHooksModule, providers: [{ provide: "hooks", inject, useFactory }] };
+  });
+}

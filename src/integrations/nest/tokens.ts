@@ -1,0 +1,2 @@
+/** The injection token of the application's `LockManager`. */
+export const LOCKS: unique symbol = Symbol("holdfast locks");
