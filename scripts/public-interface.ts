@@ -55,7 +55,14 @@ function parse(path: string): Module {
   for (const { docs, statement } of statements) {
     const list = /^(import|export) (?:type )?\{([^}]*)\}(?: from "(.+)")?;/.exec(statement);
     const own = /^(?:export )?(?:declare )?(?:abstract )?(?:function|class|interface|type|const) (\w+)/.exec(statement);
-    if (list !== null) {
+    const all = /^export \* from "(.+)\.[jt]s";/.exec(statement)?.[1];
+    if (all !== undefined) {
+      const origin = join(dirname(path), `${all}.d.ts`);
+      for (const name of parse(origin).exported) {
+        module.exported.add(name);
+        module.foreign.set(name, { path: origin, name });
+      }
+    } else if (list !== null) {
       const [, keyword, names = "", from] = list;
       for (const each of names.split(",").filter((part) => part.trim() !== "")) {
         const [name = "", alias = name] = each
@@ -115,18 +122,21 @@ class Surface {
 }
 
 /** Compiles the declarations of `src`. */
-export function publicInterface(): {
+export function publicInterface(root: string = process.cwd()): {
   readonly entries: readonly Entry[];
   readonly declarations: readonly Declaration[];
 } {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-api-"));
   try {
     const options = ["-p", "tsconfig.build.json", "--emitDeclarationOnly", "--outDir", folder];
-    const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], { encoding: "utf8" });
+    const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], {
+      cwd: root,
+      encoding: "utf8",
+    });
     if (compiler.status !== 0) throw new Error(compiler.stdout + compiler.stderr);
     const surface = new Surface();
-    const entries = entryPoints().map(({ name, module }) =>
-      surface.entry(name, join(folder, `${module}.d.ts`), `src/${module}.ts`),
+    const entries = entryPoints(root).map(({ name, module }) =>
+      surface.entry(name, join(folder, `${module}.d.ts`), join(root, "src", `${module}.ts`)),
     );
     return { entries, declarations: surface.declarations };
   } finally {

@@ -7,7 +7,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { format } from "prettier";
-import { type Declaration, type Entry, publicInterface } from "./public-interface.ts";
+import { type Declaration, type Entry, publicInterface, withoutDocs } from "./public-interface.ts";
 
 export const REFERENCE = "docs/reference";
 /** Above an example that uses `locks` without connecting. */
@@ -31,6 +31,8 @@ function docsOf(comment: string): Docs {
   const text = before
     .replaceAll(/^@param (\w+) /gm, "- `$1`: ")
     .replaceAll(/^@throws /gm, "\nErrors: ")
+    .replaceAll(/^@returns /gm, "\nReturns: ")
+    .replaceAll(/@deprecated\b/g, "**Deprecated.**")
     .replace(/^- /m, "\n- ")
     .replaceAll(/\bdocs\/([\w/-]+\.md)/g, "[$1](../$1)")
     .trim();
@@ -43,7 +45,7 @@ function depth(code: string): number {
 
 /** `acquire(name: string, options?: AcquireOptions): Promise<HeldLock>` */
 function onOneLine(code: string): string {
-  return code
+  return withoutDocs(code)
     .replaceAll(/\s+/g, " ")
     .replaceAll(/ \| undefined(?=[;,) ]|$)/g, "")
     .replaceAll("readonly ", "")
@@ -139,16 +141,10 @@ function index(entries: readonly Entry[]): string {
   const lines = entries.map(
     (entry) => `- [\`${entry.name}\`](${pageOf(entry.name)}): ${aboutOf(entry).split(/(?<=\.)\s/)[0]}`,
   );
-  const missing = entries
-    .flatMap(({ exports }) => exports)
-    .filter(({ code }) => /^(declare )?(abstract )?(class|function)/.test(code))
-    .filter(({ name, docs }) => !name.endsWith("Error") && docsOf(docs).example === "")
-    .map(({ name }) => `\`${name}\``);
   return [
     "# Reference",
     "Every export, its types and its docstring. `npm run reference` writes these pages.",
     lines.join("\n"),
-    `Functions and classes without an example of their own yet: ${[...new Set(missing)].join(", ")}.`,
   ].join("\n\n");
 }
 

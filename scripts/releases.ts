@@ -1,0 +1,23 @@
+/** Builds earlier releases from git history, for mixed-fleet tests and benchmarks. */
+import { execFile } from "node:child_process";
+import { mkdir, symlink } from "node:fs/promises";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { cachedDirectory } from "../servers/cache.ts";
+
+/** The release that must be able to share a store with this one. */
+export const PREVIOUS_RELEASE = "a60aa81";
+
+const ROOT = join(import.meta.dirname, "..");
+const run = promisify(execFile);
+
+/** Returns a checkout of `commit` with its `dist`. It uses this checkout's compiler and drivers. */
+export function buildRelease(commit: string): Promise<string> {
+  return cachedDirectory(`release-${commit}`, async (cwd) => {
+    await mkdir(cwd);
+    await run("git", ["archive", "--output", join(cwd, "source.tar"), commit], { cwd: ROOT });
+    await run("tar", ["-xf", "source.tar"], { cwd });
+    await symlink(join(ROOT, "node_modules"), join(cwd, "node_modules"), "junction");
+    await run(process.execPath, ["scripts/build.ts"], { cwd });
+  });
+}

@@ -1,0 +1,33 @@
+/** One client of mixed-fleet-long.test.ts. It increments a counter file under the lock and records its history. */
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { historyFile, HistoryRecorder } from "../../engine-kit/history/index.ts";
+
+const [module, url, id, rounds] = process.argv.slice(2);
+const locks = await (await import(module)).connect(url);
+const recorder = new HistoryRecorder(id, historyFile(id));
+process.send("connected");
+await once(process, "message");
+
+async function hold(mode, work) {
+  const request = recorder.request({ name: "fleet", mode });
+  await locks.request("fleet", { mode }, async (lock) => {
+    request.granted(lock);
+    await work(lock);
+    request.releasing();
+  });
+  request.released();
+}
+
+for (let n = 0; n < Number(rounds); n++) {
+  await hold("exclusive", async (lock) => {
+    const count = Number(readFileSync("counter", "utf8"));
+    await (n % 10 === 0 ? lock.renew() : sleep(2));
+    writeFileSync("counter", String(count + 1));
+  });
+  if (locks.traits.shared && n % 3 === 0) await hold("shared", () => sleep(2));
+  await sleep(3);
+}
+await locks.close();
+process.disconnect();

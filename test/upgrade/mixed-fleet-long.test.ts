@@ -1,0 +1,58 @@
+/** Two processes of the previous release and two of this one share a store, under the history checker. */
+import assert from "node:assert/strict";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { checkHistory, readHistory } from "../../engine-kit/history/index.ts";
+import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { SHARED_ENGINES, startStore } from "../support/stores.ts";
+
+const ROUNDS = 100;
+/** Less than a waiter's keep-alive interval, so a wake-up that is lost between the releases is a violation. */
+const HANDOFF_MS = 2_500;
+const MODULES = {
+  old: pathToFileURL(join(await buildRelease(PREVIOUS_RELEASE), "dist/index.js")).href,
+  new: import.meta.resolve("../../src/index.ts"),
+};
+
+async function runFleet(t, engine, ids) {
+  const store = await startStore(engine);
+  t.after(() => store.stop());
+  const cwd = (await temporaryDirectory("fleet")).path;
+  writeFileSync(join(cwd, "counter"), "0");
+  const clients = [];
+  for (const id of ids) {
+    const child = fork(
+      join(import.meta.dirname, "fleet-program.ts"),
+      [MODULES[id.slice(0, 3)], store.url, id, String(ROUNDS)],
+      { cwd },
+    );
+    t.after(() => child.kill("SIGKILL"));
+    const exit = once(child, "exit");
+    assert.equal((await Promise.race([once(child, "message"), exit]))[0], "connected", id);
+    clients.push({ child, exit });
+  }
+  for (const { child } of clients) child.send("start");
+  for (const { exit } of clients) assert.deepEqual(await Promise.resolve(exit), [0, null]);
+  const events = readHistory(ids.map((id) => join(cwd, id)));
+  const report = checkHistory(events, { passesOnWithinMs: HANDOFF_MS, complete: true });
+  assert.deepEqual(report.violations.map(report.draw), []);
+  assert.equal(Number(readFileSync(join(cwd, "counter"), "utf8")), ids.length * ROUNDS);
+  const order = events
+    .filter(({ kind }) => kind === "granted")
+    .map((event) => event.process[0])
+    .join("");
+  assert.match(order, /(o+n+){5}/, "the releases took turns");
+}
+
+for (const engine of SHARED_ENGINES) {
+  test(`${engine} ${PREVIOUS_RELEASE}: mixed fleet`, { timeout: 120_000 }, async (t) => {
+    // Either release may create the store, and either may connect after the other.
+    await runFleet(t, engine, ["old1", "new1", "old2", "new2"]);
+    await runFleet(t, engine, ["new1", "old1", "new2", "old2"]);
+  });
+}
