@@ -23,8 +23,6 @@ export interface Cost {
   readonly what: string;
   readonly value: number;
   readonly unit: string;
-  /** The goal: at most this. */
-  readonly atMost?: number;
 }
 
 interface Store {
@@ -38,7 +36,7 @@ const WAITERS = 10_000;
 const NAMES = 100_000;
 const IN_FLIGHT = 500;
 const TTL_MS = 30_000;
-const WATCHED_MS = 30_000;
+const WATCHED_MS = 20_000;
 const STARTS = 15;
 const MAIN = join(import.meta.dirname, "../dist/cli/main.cjs");
 
@@ -66,7 +64,7 @@ const STORES: Readonly<Record<string, () => Promise<Store>>> = {
     });
   },
   async redis() {
-    const server = await startRedis();
+    const server = await startRedis({ open: true });
     if (cpus().length > 1) spawnSync("taskset", ["-pc", "0", String(server.pid)]);
     const admin = new Redis(server.port);
     return {
@@ -84,7 +82,7 @@ const STORES: Readonly<Record<string, () => Promise<Store>>> = {
 async function crowd(engine: string, { url, bytes }: Store): Promise<Cost[]> {
   const locks = await connect(url);
   const holder = await locks.acquire("crowd");
-  const [heap, kept, from] = [heapBytes(), await bytes?.(), performance.now()];
+  const [kept, from] = [await bytes?.(), performance.now()];
   let inside = 0;
   const waiting = Array.from({ length: WAITERS }, async () => {
     const lock = await locks.acquire("crowd");
@@ -94,23 +92,20 @@ async function crowd(engine: string, { url, bytes }: Store): Promise<Cost[]> {
   });
   while ((await locks.query({ prefix: "crowd", limit: WAITERS + 1 })).pending.length < WAITERS) await sleep(50);
   const queuedMs = performance.now() - from;
-  const costs: Cost[] = [
-    { engine, what: "a waiter, in the process", value: (heapBytes() - heap) / WAITERS, unit: "bytes" },
-    { engine, what: "10,000 waiters stand in the queue after", value: queuedMs / 1_000, unit: "s" },
-  ];
+  const costs: Cost[] = [{ engine, what: "time to queue 10,000 waiters", value: queuedMs / 1_000, unit: "s" }];
   if (bytes !== undefined && kept !== undefined) {
-    costs.push({ engine, what: "a waiter, in the engine", value: ((await bytes()) - kept) / WAITERS, unit: "bytes" });
+    costs.push({ engine, what: "storage per waiter", value: ((await bytes()) - kept) / WAITERS, unit: "bytes" });
   }
   const served = performance.now();
   await holder.release();
   await Promise.all(waiting);
   const rate = (WAITERS / (performance.now() - served)) * 1_000;
-  costs.push({ engine, what: "10,000 waiters on one name", value: rate, unit: "hand-offs a second" });
+  costs.push({ engine, what: "10,000 waiters on one name", value: rate, unit: "handoffs/s" });
   await locks.close();
   return costs;
 }
 
-/** A hundred thousand names held by one process, over one TTL. */
+/** A hundred thousand names held by one process, over two renewals. */
 async function manyNames(engine: string, { url }: Store): Promise<Cost[]> {
   const locks = await connect(url, { ttlMs: TTL_MS });
   const heap = heapBytes();
@@ -132,11 +127,11 @@ async function manyNames(engine: string, { url }: Store): Promise<Cost[]> {
     await Promise.all(held.slice(at, at + IN_FLIGHT).map((lock) => lock.release()));
   }
   await locks.close();
-  const what = "100,000 names held by one process, TTL 30 s";
+  const what = "100,000 held locks";
   return [
-    { engine, what: `${what}: event loop busy`, value: utilization * 100, unit: "%", atMost: 20 },
-    { engine, what: `${what}: each`, value: perLock, unit: "bytes" },
-    { engine, what: `${what}: taken in`, value: takenMs / 1_000, unit: "s" },
+    { engine, what: `${what}, event loop utilization`, value: utilization * 100, unit: "%" },
+    { engine, what: `${what}, heap per lock`, value: perLock, unit: "bytes" },
+    { engine, what: `${what}, time to acquire`, value: takenMs / 1_000, unit: "s" },
   ];
 }
 
@@ -158,10 +153,10 @@ function commandLine(): Cost[] {
   });
   rmSync(folder, { recursive: true });
   const kibibytes = Number(/VmRSS:\s*(\d+)/.exec(stdout)?.[1]);
-  const engine = "holdfast run, sqlite";
+  const engine = "CLI";
   return [
     { engine, what: "`node -e 0`, for comparison", value: plain, unit: "ms" },
-    { engine, what: "`holdfast run x -- true` takes longer by", value: added, unit: "ms", atMost: 40 },
+    { engine, what: "`holdfast run x -- true`, additional time", value: added, unit: "ms" },
     { engine, what: "memory while COMMAND runs", value: kibibytes / 1024, unit: "MiB" },
   ];
 }

@@ -121,7 +121,7 @@ const { values } = parseArgs({
 // A waiter that closes rejects its request; nobody listens to the rest of the crowd then.
 process.on("unhandledRejection", () => {});
 
-const server = await startZooKeeper();
+const server = await startZooKeeper({ anonymous: true });
 try {
   const points: HerdPoint[] = [];
   console.log("| waiters | recipe 1: events | requests | recipe 2: events | requests |");

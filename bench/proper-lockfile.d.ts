@@ -7,6 +7,8 @@ declare module "proper-lockfile" {
     maxTimeout?: number;
     randomize?: boolean;
   }
-  const lockfile: { lock(file: string, options?: { retries?: Retries }): Promise<() => Promise<void>> };
+  const lockfile: {
+    lock(file: string, options?: { retries?: Retries; realpath?: boolean }): Promise<() => Promise<void>>;
+  };
   export default lockfile;
 }

@@ -1,0 +1,104 @@
+/** The servers of one engine, and their load counters. SQL servers and ZooKeeper commit to disk. */
+import { globSync, readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { text } from "node:stream/consumers";
+import { temporaryDirectory } from "../servers/exit-cleanup.ts";
+import { startMariadb } from "../servers/mariadb.ts";
+import { startPostgres } from "../servers/postgres.ts";
+import { startRedis } from "../servers/redis.ts";
+import { startZooKeeper } from "../servers/zookeeper.ts";
+import { nodeCommand, pin, startProgram } from "./program.ts";
+
+export interface Store {
+  readonly url: string;
+  /** The same store with added latency. Equals `url` without a server. */
+  readonly distantUrl: string;
+  /** Commands so far, as the servers count them. Redis includes the commands inside scripts. */
+  commands(): Promise<number>;
+  cpuMs(): number;
+  stop(): Promise<unknown>;
+}
+
+interface Started {
+  readonly server: { readonly port: number; readonly pid: number; stop(): Promise<void> };
+  readonly url: string;
+  readonly commands: () => Promise<unknown>;
+}
+
+async function redis(): Promise<Started> {
+  const server = await startRedis({ open: true });
+  const commands = async () =>
+    /total_commands_processed:(\d+)/.exec(String(await server.command("INFO", "stats")))?.[1];
+  return { server, url: server.url, commands };
+}
+
+async function postgres(): Promise<Started> {
+  const settings = { shared_buffers: "128MB", max_connections: "300", shared_preload_libraries: "pg_stat_statements" };
+  const server = await startPostgres({ disk: true, settings });
+  await server.query("CREATE EXTENSION pg_stat_statements");
+  const commands = async () =>
+    (await server.query("SELECT sum(calls) AS n FROM pg_stat_statements WHERE toplevel"))[0]?.["n"];
+  return { server, url: server.url, commands };
+}
+
+async function mysql(): Promise<Started> {
+  const server = await startMariadb({ disk: true, settings: ["innodb-buffer-pool-size=128M", "max-connections=300"] });
+  const commands = async () => (await server.query("SHOW GLOBAL STATUS LIKE 'Questions'"))[0]?.["Value"];
+  return { server, url: server.adminUrl, commands };
+}
+
+async function zookeeper(): Promise<Started> {
+  const server = await startZooKeeper({ anonymous: true, tickTimeMs: 2_000 });
+  const commands = async () => /Received: (\d+)/.exec(await text(connect(server.port, "127.0.0.1").end("srvr")))?.[1];
+  return { server, url: `zookeeper://${server.address}/holdfast`, commands };
+}
+
+const STARTERS: Record<string, (() => Promise<Started>)[]> = {
+  redis: [redis],
+  redlock: [redis, redis, redis, redis, redis],
+  postgres: [postgres],
+  mysql: [mysql],
+  zookeeper: [zookeeper],
+};
+
+export async function startStore(engine: string, latencyMs: number): Promise<Store> {
+  const started = await Promise.all((STARTERS[engine] ?? []).map((start) => start()));
+  let url = started.map((each) => each.url).join() || "memory:";
+  if (engine === "redlock") url = `redlock:${url}?bootstrap=true`;
+  if (engine === "sqlite") url = `sqlite:${(await temporaryDirectory("bench")).path}/locks.db`;
+  const relay = startProgram(nodeCommand("latency-program.ts"));
+  pin(relay.pid, "server");
+  let distantUrl = url;
+  for (const { server } of started) {
+    pin(server.pid, "server");
+    distantUrl = distantUrl.replace(`:${server.port}`, `:${await relay.ask<number>(server.port, latencyMs)}`);
+  }
+  let readings = 0;
+  const threadCpuMs = new Map<string, number>();
+  return {
+    url,
+    distantUrl,
+    async commands() {
+      const counts = await Promise.all(started.map(({ commands }) => commands()));
+      readings++;
+      return counts.reduce((sum: number, count) => sum + Number(count) - readings, 0);
+    },
+    cpuMs() {
+      for (const { server } of started) readCpu(String(server.pid), threadCpuMs);
+      return [...threadCpuMs.values()].reduce((sum, ms) => sum + ms, 0);
+    },
+    stop: () => (relay.stop(), Promise.all(started.map(({ server }) => server.stop()))),
+  };
+}
+
+/** Updates the CPU time of every thread of a process and its children. Linux only. */
+function readCpu(pid: string, threadCpuMs: Map<string, number>): void {
+  for (const thread of globSync(`/proc/${pid}/task/*`)) {
+    try {
+      threadCpuMs.set(thread, Number.parseInt(readFileSync(`${thread}/schedstat`, "utf8")) / 1e6);
+      for (const child of readFileSync(`${thread}/children`, "utf8").match(/\d+/g) ?? []) readCpu(child, threadCpuMs);
+    } catch {
+      // The thread has exited, and keeps its last reading.
+    }
+  }
+}

@@ -1,0 +1,71 @@
+/** Acquire/release cycles per second when no two requests want the same name. */
+import type { Sample } from "./client-program.ts";
+import { interleave, median, ratio, rounded, type Table } from "./harness.ts";
+import { PREVIOUS } from "./libraries/index.ts";
+import type { Library } from "./libraries/library.ts";
+import { nodeCommand, pin, startProgram } from "./program.ts";
+import type { Store } from "./store.ts";
+
+const WARM_UP_MS = 2_500;
+const ROUND_MS = 150;
+
+export async function uncontended(
+  engine: string,
+  libraries: readonly Library[],
+  store: Store,
+  rounds: number,
+): Promise<Table> {
+  const clients = await Promise.all(
+    libraries.map(async (library, id) => {
+      const program = startProgram(
+        (await library.command?.()) ?? nodeCommand("client-program.ts", engine, library.name),
+      );
+      pin(program.pid, "client");
+      return { ...library, program, id };
+    }),
+  );
+  const measure = (url: string, workers: number, times: number, ms: number): Promise<number[][]> =>
+    interleave(clients, times, async ({ program, command, id }) =>
+      command && workers > 1 ? NaN : (await program.ask<Sample>("run", url, `free${id}`, ms, 0, workers)).rate,
+    );
+  const warm = async (url: string, workers: number, warmUpMs: number): Promise<number[][]> => {
+    await measure(url, workers, 1, warmUpMs);
+    return await measure(url, workers, rounds, ROUND_MS);
+  };
+  await measure(store.url, 1, 1, 1);
+  const columns = new Map([
+    ["Cold", await measure(store.url, 1, 1, 2 * ROUND_MS)],
+    ["Warm", await warm(store.url, 1, WARM_UP_MS)],
+  ]);
+  if (store.distantUrl !== store.url) columns.set("1 ms latency", await warm(store.distantUrl, 1, ROUND_MS));
+  columns.set("64 names", await warm(store.url, 64, 3 * ROUND_MS));
+  for (const { program } of clients) program.stop();
+
+  const row = (title: string, cell: (rates: number[][]) => string): string[] => [
+    title,
+    ...[...columns.values()].map(cell),
+  ];
+  const against = (title: string, others: typeof clients): Table => {
+    const fastest = (rates: number[][]): number[] =>
+      others.map(({ id }) => rates[id] ?? []).sort((a, b) => median(b) - median(a))[0] ?? [];
+    return others.length === 0 ? [] : [row(`**Ratio to ${title}**`, (rates) => ratio(rates[0] ?? [], fastest(rates)))];
+  };
+  return [
+    ["Uncontended, cycles/s", ...columns.keys()],
+    ...clients.map(({ name, kind, id }) =>
+      row(kind === "baseline" ? `Baseline: ${name}` : name, (rates) => rounded(median(rates[id] ?? []))),
+    ),
+    ...against(
+      "baseline",
+      clients.filter(({ kind }) => kind === "baseline"),
+    ),
+    ...against(
+      "fastest peer",
+      clients.filter(({ kind }) => kind === "peer"),
+    ),
+    ...against(
+      PREVIOUS,
+      clients.filter(({ name }) => name === PREVIOUS),
+    ),
+  ];
+}
