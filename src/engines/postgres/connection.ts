@@ -1,31 +1,51 @@
-/** What the engine needs of a PostgreSQL client library. Three are adapted: pg.ts, postgres-js.ts, pglite.ts. */
+/** What the engine requires of a PostgreSQL driver. The adapters are pg.ts, postgres-js.ts and pglite.ts. */
+import type { SqlConnection } from "../../clients/sql/connection.ts";
 
-export interface Connection {
+export type Values = readonly (string | null)[];
+
+export interface Connection extends SqlConnection {
   /**
-   * Runs one statement whose only column is the text `answer`; resolves to that of its first row. Values are text too, so
-   * nothing depends on how a library, or its user, converts types. `prepareAs`: the name of a prepared statement; "" for none.
+   * Runs one statement and resolves to the text column `answer` of its first row. Values are text too, so that the driver's
+   * type conversions do not matter. `prepareAs` names a prepared statement.
    */
-  run(text: string, values: readonly (string | null)[], prepareAs: string): Promise<string | null>;
-  /** Runs several statements without values. */
+  run(text: string, values?: Values, prepareAs?: string): Promise<string | null>;
+  /** Runs several statements in one implicit transaction. */
   runScript(text: string): Promise<void>;
-  /** Calls `heard` with each notification that comes through `channel`, a plain word. Resolves when the server listens. */
-  listen(channel: string, heard: (payload: string) => void): Promise<void>;
-  /** Calls `ended` when the connection, or the one that listens for it, has ended. Several may ask for it. */
-  onEnd(ended: () => void): void;
-  /** The server process as the connection was told at its start; undefined where the library does not say. */
+  /** Subscribes to `channel`, a plain identifier. A second call replaces the listener. */
+  listen(channel: string, listener: (payload: string) => void): Promise<void>;
+  /** The backend's process id as reported at login. A pooler reports an invented one. */
   readonly serverProcess: number | undefined;
-  /** Ends the connection at once. Harmless when it has ended. */
-  destroy(): void;
 }
 
 export interface Driver {
-  /** Makes a connection of our own. Gives up after `withinMs` and leaves no socket behind, which would keep the process alive. */
-  connect(withinMs: number): Promise<Connection>;
-  /** Every connection is the same session (PGlite): one is enough. */
+  /** Opens a connection that the application does not share. `signal` destroys it, even after it has opened. */
+  connect(signal: AbortSignal): Promise<Connection>;
+  /** All connections are the application's one session (PGlite). */
   readonly singleSession: boolean;
 }
 
-/** How long it may take to connect: several round trips, and a new process at the server. */
-export function connectsWithinMs(commandTimeoutMs: number): number {
-  return 2 * commandTimeoutMs;
+/** Reports the end of a connection once, including to listeners that are added afterwards. */
+export class EndNotifier {
+  #listeners: (() => void)[] | undefined = [];
+
+  onEnd(listener: () => void): void {
+    if (this.#listeners === undefined) listener();
+    else this.#listeners.push(listener);
+  }
+
+  protected ended(): void {
+    const listeners = this.#listeners ?? [];
+    this.#listeners = undefined;
+    for (const listener of listeners) listener();
+  }
+}
+
+/** Runs a statement whose answer is JSON. */
+export async function queryJson<T>(
+  connection: Connection,
+  text: string,
+  values: Values,
+  prepareAs?: string,
+): Promise<T> {
+  return JSON.parse((await connection.run(text, values, prepareAs)) ?? "") as T;
 }

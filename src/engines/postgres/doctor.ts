@@ -1,115 +1,136 @@
-/** What `holdfast doctor` finds on PostgreSQL. Writes nothing; the one notification is to ourselves. */
-import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
-import { type Connection, connectsWithinMs } from "./connection.ts";
-import { asHoldfastError } from "./failure.ts";
-import { readServer } from "./server-info.ts";
-import type { StoreSettings } from "./store.ts";
+/** The checks of `holdfast doctor`. They change no data. */
+import { readFileSync } from "node:fs";
+import { connectWithDeadline, endConnection } from "../../clients/sql/connection.ts";
+import {
+  clockDifference,
+  examine,
+  judgeRoundTrips,
+  judgeWakeups,
+  measure,
+} from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
+import { type Connection, queryJson } from "./connection.ts";
+import { receivesNotifications } from "./database.ts";
+import { asHoldfastError, codeOf, PRIVILEGES_ADVICE } from "./failure.ts";
+import { judgeFormat, judgeTables, schemaState } from "./migration.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { ROUTINE_NAMES } from "./schema.ts";
+import { type Catalog, judgeServer, readServer, type ServerInfo } from "./server-info.ts";
+import { arrayOf } from "./statements.ts";
 
-const DETAILS = `
-  SELECT json_build_object(
-    'mayCreate', CASE WHEN to_regnamespace(quote_ident($1)) IS NULL THEN has_database_privilege(current_database(), 'CREATE')
-      ELSE has_schema_privilege(quote_ident($1), 'CREATE') END,
-    'procedures', ARRAY(SELECT proname FROM pg_proc
-      WHERE pronamespace = to_regnamespace(quote_ident($1)) AND proname LIKE 'request\\_v%' ORDER BY proname),
-    'missingRights', ARRAY(SELECT wanted || ' on ' || relname FROM pg_class, unnest(ARRAY['SELECT', 'INSERT', 'UPDATE', 'DELETE']) AS wanted
-      WHERE relnamespace = to_regnamespace(quote_ident($1)) AND relkind = 'r' AND NOT has_table_privilege(pg_class.oid, wanted)),
-    'replicas', (SELECT count(*) FROM pg_stat_replication),
-    'synchronous', current_setting('synchronous_standby_names'),
-    'commit', current_setting('synchronous_commit')
-  )::text AS answer`;
+const DETAILS = readFileSync(new URL("./queries/doctor.sql", import.meta.url), "utf8");
+const NOW = "SELECT (extract(epoch FROM clock_timestamp()) * 1000)::text AS answer";
+/** A transaction is reported after this many later transactions, or after this many seconds. */
+const LONG_TRANSACTION = { age: 1_000, seconds: 60 };
 
 interface Details {
-  readonly mayCreate: boolean;
-  readonly procedures: readonly string[];
-  readonly missingRights: readonly string[];
+  readonly missingPrivileges: readonly string[];
   readonly replicas: number;
-  readonly synchronous: string;
+  /** Null without pg_read_all_stats. */
+  readonly synchronousReplicas: number | null;
   readonly commit: string;
+  readonly statementTimeout: string;
+  readonly oldest: { readonly pid: number; readonly age: number; readonly seconds: number | null } | null;
 }
 
-export function diagnose(settings: StoreSettings): Promise<readonly Finding[]> {
-  return examine(settings.clock, look(settings), asHoldfastError);
+export function diagnose(options: ResolvedOptions): Promise<readonly Finding[]> {
+  return examine(options.clock, connectAndCheck(options), asHoldfastError);
 }
 
-async function* look(settings: StoreSettings): AsyncIterable<Finding> {
-  const { clock, driver, schema, migrate } = settings;
-  const withinMs = connectsWithinMs(settings.commandTimeoutMs);
-  const connection = await driver.connect(withinMs);
+async function* connectAndCheck(options: ResolvedOptions): AsyncIterable<Finding> {
+  const { clock, driver, connectTimeoutMs, commandTimeoutMs } = options;
+  const controller = new AbortController();
+  const connect = (signal: AbortSignal): Promise<Connection> => driver.connect(signal);
+  const connection = await connectWithDeadline({ clock, server: "PostgreSQL", connectTimeoutMs, connect }, controller);
+  const timeoutMs = connectTimeoutMs + commandTimeoutMs;
+  const timer = startTimeout(clock, timeoutMs, () =>
+    controller.abort(new EngineUnavailableError(`PostgreSQL did not complete the checks within ${timeoutMs} ms`)),
+  );
   try {
-    const { isPooled, hasSchema, findings } = await readServer(connection, schema);
-    yield good("connection", isPooled ? "a pooler answers, with another session each time" : "the server answers");
-    yield* findings;
-    if (findings.some(({ verdict }) => verdict === "broken")) return;
-    const details = JSON.parse((await connection.run(DETAILS, [schema], "")) ?? "{}") as Details;
-    yield judgeCommits(details);
-    yield judgeReplicas(details);
-    yield hasSchema ? judgeRights(details, schema) : judgeMissing(details, schema, migrate);
-    const channel = `holdfast_${Buffer.from(clock.randomBytes(12)).toString("hex")}`;
-    yield await withListener(
-      () => driver.connect(withinMs),
-      (listener) => {
-        return wakeups(clock, async (arrived) => {
-          await listener.listen(channel, arrived);
-          await connection.run("SELECT pg_notify($1, 'doctor')::text AS answer", [channel], "");
-        });
-      },
-    );
-    yield await clockDifference(clock, async () => Number(await connection.run(NOW, [], "")));
-    yield judgeRoundTrips(await measure(clock, () => connection.run("SELECT '' AS answer", [], "")));
+    yield* check(connection, options, controller.signal);
+  } catch (error) {
+    controller.signal.throwIfAborted();
+    throw error;
   } finally {
-    connection.destroy();
+    timer.cancel();
+    endConnection(connection);
   }
 }
 
-const NOW = "SELECT (extract(epoch FROM clock_timestamp()) * 1000)::text AS answer";
-
-async function withListener(
-  connect: () => Promise<Connection>,
-  work: (listener: Connection) => Promise<Finding>,
-): Promise<Finding> {
-  const listener = await connect();
-  try {
-    return await work(listener);
-  } finally {
-    listener.destroy();
-  }
+async function* check(connection: Connection, options: ResolvedOptions, signal: AbortSignal): AsyncIterable<Finding> {
+  const { clock, driver, schema } = options;
+  const server = await readServer(connection, schema);
+  yield good(
+    "connection",
+    server.isDirect || driver.singleSession ? "connected directly" : "connected through a pooler",
+  );
+  const findings = [...judgeServer(server), judgeFormat(server.catalog, options)];
+  yield* findings;
+  if (findings.some(({ verdict }) => verdict === "broken")) return;
+  const details = await queryJson<Details>(connection, DETAILS, [schema, arrayOf(ROUTINE_NAMES)]).catch(
+    (error: unknown) => {
+      if (codeOf(error) !== "42501") throw error;
+    },
+  );
+  if (details) yield* [judgeCommits(details, server), judgeReplicas(details, server), judgeTransactions(details)];
+  else yield unknown("replicas", "this role may not read the statistics views", "run doctor as a role that may");
+  yield judgeAccess(server.catalog, details?.missingPrivileges ?? [], options);
+  yield judgeWakeups(await receivesNotifications(connection, server, options, signal));
+  yield await clockDifference(clock, async () => Number(await connection.run(NOW)));
+  yield judgeRoundTrips(await measure(clock, () => connection.runScript("SELECT 1")));
 }
 
-function judgeCommits({ commit }: Details): Finding {
+function judgeCommits({ commit, statementTimeout }: Details, { standbyNames }: ServerInfo): Finding {
+  // A direct session has turned the timeout off.
+  if (standbyNames && statementTimeout !== "0") {
+    const found = `statement_timeout is ${statementTimeout}, which can acknowledge a grant before it is replicated`;
+    return unsafe("settings", found, "set it to 0 for this role, or connect without the pooler");
+  }
   const found = `synchronous_commit is ${commit}`;
-  return good("settings", commit === "off" ? `${found}, but Holdfast flushes what it grants all the same` : found);
+  return good("settings", commit === "off" ? `${found}, but Holdfast turns it on for grants` : found);
 }
 
-function judgeReplicas({ replicas, synchronous, commit }: Details): Finding {
-  const found = `${replicas} connected, synchronous_standby_names is '${synchronous}'`;
-  if (synchronous !== "" && replicas === 0) {
-    return broken(
-      "replicas",
-      found,
-      "each grant waits for a replica that is not there: start it, or empty the setting",
-    );
+function judgeReplicas({ replicas, synchronousReplicas, commit }: Details, { standbyNames }: ServerInfo): Finding {
+  const found = `${replicas} connected, synchronous_standby_names is '${standbyNames ?? ""}'`;
+  if (!standbyNames || commit === "local") {
+    if (replicas === 0) return good("replicas", found);
+    const advice = standbyNames ? "set synchronous_commit to on" : "list the replicas in synchronous_standby_names";
+    return unsafe("replicas", `${found}: a failover can lose recent locks`, advice);
   }
-  if (replicas === 0 || (synchronous !== "" && commit !== "local")) return good("replicas", found);
-  return unsafe(
-    "replicas",
-    `${found}: a failover forgets the latest locks`,
-    synchronous === "" ? "name the replicas in synchronous_standby_names" : "set synchronous_commit to on",
+  if (replicas === 0 || synchronousReplicas === 0) {
+    return broken("replicas", found, "grants wait for a standby that is not connected: start it, or clear the setting");
+  }
+  return synchronousReplicas === null
+    ? unknown("replicas", found, "grant pg_read_all_stats to check that a connected replica is synchronous")
+    : good("replicas", found);
+}
+
+/** Old row versions cost space and time, but do not affect safety. */
+function judgeTransactions({ oldest }: Details): Finding {
+  if (oldest === null || (oldest.age < LONG_TRANSACTION.age && (oldest.seconds ?? 0) < LONG_TRANSACTION.seconds)) {
+    return good("vacuum", "no session delays the removal of old row versions");
+  }
+  return good(
+    "vacuum",
+    `a long transaction (pid ${oldest.pid}) keeps the row versions of ${oldest.age} later transactions`,
+    "the lock tables grow until it ends; end it, or keep locks in a separate database",
   );
 }
 
-function judgeRights({ missingRights }: Details, schema: string): Finding {
-  if (missingRights.length === 0) return good("tables", `in the schema ${schema}; this user may read and write them`);
-  const found = `this user lacks ${missingRights.join(", ")} in the schema ${schema}`;
-  return broken("tables", found, "`holdfast sql postgres` prints the least privileges");
-}
-
-function judgeMissing({ procedures, mayCreate }: Details, schema: string, migrate: boolean): Finding {
-  const found =
-    procedures.length === 0
-      ? `the tables of Holdfast are not in the schema ${schema} yet`
-      : `the schema ${schema} has only the procedures of another release (${procedures.join(", ")})`;
-  if (migrate && mayCreate) return good("tables", found, "the first connection makes what is missing");
-  const why = migrate ? "this user may not create them" : "migrate=false forbids to make them";
-  return broken("tables", `${found}, and ${why}`, "`holdfast sql postgres` prints them for somebody who may");
+function judgeAccess(catalog: Catalog, missingPrivileges: readonly string[], options: ResolvedOptions): Finding {
+  const finding = judgeTables(catalog, options);
+  if (finding.verdict === "broken") return finding;
+  if (schemaState(catalog) === "damaged") {
+    const advice =
+      "unless a restore is running, apply the output of `holdfast sql postgres`, and exclude the tables from schema tools";
+    return unsafe("tables", `tables or constraints were dropped from the schema ${options.schema}`, advice);
+  }
+  if (missingPrivileges.length === 0) return finding;
+  return broken(
+    "tables",
+    `this role lacks ${missingPrivileges.join(", ")} in the schema ${options.schema}`,
+    PRIVILEGES_ADVICE,
+  );
 }

@@ -1,41 +1,46 @@
-/** What an error of PostgreSQL means for the command that it ended, by its SQLSTATE. Messages may be translated. */
-import { isNativeError } from "node:util/types";
+/** Classifies errors by SQLSTATE, because the server may translate its messages. */
+import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
-/**
- * - `again`: undone by the server, because of other transactions or a time limit; may be sent again on the same connection.
- * - `schema`: tables or procedures are missing: another server, or a database that was made anew.
- * - `refused`: trying again does not help before somebody has changed something.
- * - `broken`: whether it happened is unknown, or the connection is of no use any more.
- */
-export type Failure = "again" | "schema" | "refused" | "broken";
+/** Serialization failure, deadlock, lock timeout, cancellation. */
+const CONFLICT = /^(40001|40P01|55P03|57014)$/;
+/** A missing schema, routine, table, unique constraint or column. */
+const MISSING = /^(3F000|42883|42P01|42P10|42703)$/;
+/** Login, missing database, missing privilege. */
+const DENIED = /^(28...|3D000|42501)$/;
+/** PgBouncer reports a failed login as a protocol violation, and pg reports a missing password without a code. */
+const LOGIN_FAILED = /(SASL|password) authentication failed|client password must be/;
 
-export function failureOf(error: unknown): Failure {
-  const state = sqlState(error);
-  if (state === undefined) return error instanceof ConfigError ? "refused" : "broken";
-  if (/^(40001|40P01|55P03|57014)$/.test(state)) return "again";
-  if (/^(3F000|42883|42P01)$/.test(state)) return "schema";
-  // Logins, missing databases, missing rights.
-  if (/^(28|3D000|42501)/.test(state)) return "refused";
-  return "broken";
+export const PRIVILEGES_ADVICE = "run `holdfast sql postgres` to see the required privileges";
+
+export function classify(error: unknown): Failure {
+  const code = codeOf(error);
+  if (CONFLICT.test(code)) return "conflict";
+  return error instanceof ConfigError || MISSING.test(code) || DENIED.test(code) ? "refused" : "broken";
 }
 
-export function sqlState(error: unknown): string | undefined {
-  const code = typeof error === "object" && error !== null && "code" in error ? error.code : undefined;
-  return typeof code === "string" && /^[0-9A-Z]{5}$/.test(code) ? code : undefined;
+/** A SQLSTATE or a Node.js error code; empty if there is none. */
+export function codeOf(error: unknown): string {
+  const code = (error as { code?: unknown } | null | undefined)?.code;
+  return typeof code === "string" ? code : "";
 }
 
-/** The error that callers get. */
+export class MissingSchemaError extends EngineUnavailableError {}
+
+/** Converts a driver's error to the one that callers receive. */
 export function asHoldfastError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
-  const message = isNativeError(error) && error.message !== "" ? error.message : (sqlState(error) ?? "no reason given");
-  if (sqlState(error) === "42501") {
-    const advice = "`holdfast sql postgres` prints the least privileges";
-    return new ConfigError(`PostgreSQL refused: ${message}; ${advice}`, { cause: error });
-  }
-  if (failureOf(error) === "refused") return new ConfigError(`PostgreSQL refused: ${message}`, { cause: error });
-  if (sqlState(error) === "25006") {
-    return new EngineUnavailableError("this PostgreSQL server only reads now (a failover?)", { cause: error });
-  }
-  return new EngineUnavailableError(`PostgreSQL failed: ${message}`, { cause: error });
+  const code = codeOf(error);
+  const message = (error as Partial<Error> | null | undefined)?.message || code || "unknown error";
+  const cause = { cause: error };
+  if (code === "42501") return new ConfigError(`PostgreSQL denied access: ${message}; ${PRIVILEGES_ADVICE}`, cause);
+  if (DENIED.test(code) || LOGIN_FAILED.test(message))
+    return new ConfigError(`PostgreSQL refused the login: ${message}`, cause);
+  if (MISSING.test(code)) return new MissingSchemaError(`PostgreSQL failed: ${message}`, cause);
+  if (code === "25006")
+    return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", cause);
+  const advice = /SELF_SIGNED|UNABLE_TO_(VERIFY|GET_ISSUER)/.test(code)
+    ? ". Supply the server's CA certificate, for example with ca=FILE in the URL."
+    : "";
+  return new EngineUnavailableError(`PostgreSQL failed: ${message}${advice}`, cause);
 }

@@ -1,61 +1,87 @@
-/** The `pg` library. Connections of our own are made from a URL, or as a user's pool makes its own. */
-import type { ConnectionOptions } from "node:tls";
+/** The adapter for `pg`. It connects with the settings of a URL or of the application's pool. */
+import { importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import type { Connection, Driver } from "./connection.ts";
+import { type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
 
-/** A `Pool` of `pg`: only its settings and its class of clients are used. It may be exhausted, and is never closed. */
+/** A `Pool` of `pg`. Holdfast uses only its settings and its client class, and never closes it. */
 export interface PgPool {
   readonly options: object;
 }
 
-export interface PgSettings {
-  readonly connectionString: string;
-  readonly ssl?: ConnectionOptions | undefined;
-}
-
-/** The part of a `pg` client that is used here. */
 interface PgClient {
   connect(): Promise<unknown>;
+  end(): Promise<unknown>;
   query(query: object | string): Promise<{ readonly rows?: readonly { readonly answer?: string | null }[] }>;
   on(event: "error" | "end", listener: () => void): unknown;
   on(event: "notification", listener: (message: { channel: string; payload?: string }) => void): unknown;
   readonly processID?: number | null;
+  /** `end()` waits for the server, and pg has no public way to abandon a connection. */
   readonly connection: { readonly stream: { destroy(): void; ref?(): void; unref?(): void } };
 }
 
 type PgClientClass = new (options: object) => PgClient;
 
-export function pgByUrl(settings: PgSettings): Driver {
-  return {
-    singleSession: false,
-    async connect(withinMs) {
-      return await open(await installedClient(), settings, withinMs);
-    },
-  };
+interface PgOptions {
+  readonly password?: unknown;
+  readonly onConnect?: (client: PgClient) => unknown;
 }
 
-/** The import stands in a `try`: a bundler then accepts that the library is not installed. */
-async function installedClient(): Promise<PgClientClass> {
-  try {
-    const { default: pg } = await import("pg");
-    return pg.Client as unknown as PgClientClass;
-  } catch (error) {
-    throw new ConfigError("the postgres engine needs the package pg: npm install pg", { cause: error });
-  }
+const MIN_VERSION = "8.11";
+/** Holdfast enforces its own timeouts and reads only text. */
+const OWN_OPTIONS = {
+  connectionTimeoutMillis: 0,
+  query_timeout: undefined,
+  statement_timeout: undefined,
+  binary: false,
+  types: { getTypeParser: () => String },
+};
+
+export function pgByUrl(options: object): Driver {
+  return { singleSession: false, connect: async (signal) => await open(await installedClient(), options, signal) };
 }
 
-/** Errors: `ConfigError` when `pool` is no pool. */
+/** Throws `ConfigError` if `pool` is not a pool of a supported version. */
 export function pgByPool(pool: PgPool): Driver {
-  const Client = "Client" in pool ? pool.Client : undefined;
-  if (typeof Client !== "function") throw new ConfigError("`pool` is not a Pool of the package pg");
-  // The options are read anew for each connection: a pool's password may change while it is in use.
-  return { singleSession: false, connect: (withinMs) => open(Client as PgClientClass, pool.options, withinMs) };
+  const { Client } = pool as { Client?: PgClientClass };
+  if (typeof Client !== "function") throw new ConfigError("pool must be a Pool of the pg package");
+  if (!isSupported(Client)) {
+    throw new ConfigError(`pool must come from pg ${MIN_VERSION} or later. ${installAdvice("pg@latest")}`);
+  }
+  // The options are read for each connection, because the application may rotate the password.
+  return { singleSession: false, connect: (signal) => open(Client, pool.options, signal) };
 }
 
-async function open(Client: PgClientClass, options: object, withinMs: number): Promise<Connection> {
-  const connection = new PgConnection(new Client({ ...options, connectionTimeoutMillis: withinMs }));
+async function installedClient(): Promise<PgClientClass> {
+  const module = await loadDriver<{ default: { Client: PgClientClass } }>({
+    name: "pg",
+    minVersion: MIN_VERSION,
+    isSupported: (pg) => isSupported(pg.default.Client),
+    load: async () => {
+      try {
+        return await import("pg");
+      } catch (error) {
+        return importFailure(error);
+      }
+    },
+  });
+  return module.default.Client;
+}
+
+/** pg does not export its version. This recognizes only releases before `unref` was added. */
+function isSupported(Client: PgClientClass | undefined): boolean {
+  return typeof (Client?.prototype as { unref?: unknown } | undefined)?.unref === "function";
+}
+
+async function open(Client: PgClientClass, options: PgOptions, signal: AbortSignal): Promise<Connection> {
+  signal.throwIfAborted();
+  // pg-pool makes the password non-enumerable, so a spread would drop it.
+  const client = new Client({ ...options, password: options.password, ...OWN_OPTIONS });
+  if (client.connection === undefined) throw new ConfigError("pool must use pg's JavaScript client, not pg-native");
+  const connection = new PgConnection(client);
+  signal.addEventListener("abort", () => connection.destroy());
   try {
-    await connection.open();
+    await client.connect();
+    await options.onConnect?.(client);
     return connection;
   } catch (error) {
     connection.destroy();
@@ -63,67 +89,55 @@ async function open(Client: PgClientClass, options: object, withinMs: number): P
   }
 }
 
-class PgConnection implements Connection {
+class PgConnection extends EndNotifier implements Connection {
   readonly #client: PgClient;
-  #underWay = 0;
-  #hasEnded = false;
-  readonly #onEnd: (() => void)[] = [];
+  readonly #listeners = new Map<string, (payload: string) => void>();
 
   constructor(client: PgClient) {
+    super();
     this.#client = client;
-    client.on("error", () => this.#ended());
-    client.on("end", () => this.#ended());
+    client.on("error", () => this.destroy());
+    client.on("end", () => this.ended());
+    client.on("notification", ({ channel, payload = "" }) => this.#listeners.get(channel)?.(payload));
   }
 
   get serverProcess(): number | undefined {
     return this.#client.processID ?? undefined;
   }
 
-  async open(): Promise<void> {
-    await this.#client.connect();
-    this.#client.connection.stream.unref?.();
-  }
-
-  async run(text: string, values: readonly (string | null)[], prepareAs: string): Promise<string | null> {
-    const name = prepareAs === "" ? {} : { name: prepareAs };
-    const { rows } = await this.#whileReferenced(this.#client.query({ ...name, text, values: [...values] }));
+  async run(text: string, values: Values = [], prepareAs?: string): Promise<string | null> {
+    const { rows } = await this.#query({ name: prepareAs, text, values });
     return rows?.[0]?.answer ?? null;
   }
 
   async runScript(text: string): Promise<void> {
-    await this.#whileReferenced(this.#client.query(text));
+    await this.#query(text);
   }
 
-  async listen(channel: string, heard: (payload: string) => void): Promise<void> {
-    this.#client.on("notification", (message) => {
-      if (message.channel === channel) heard(message.payload ?? "");
-    });
-    await this.runScript(`LISTEN ${channel}`);
+  async listen(channel: string, listener: (payload: string) => void): Promise<void> {
+    this.#listeners.set(channel, listener);
+    await this.#query(`LISTEN ${channel}`);
   }
 
-  onEnd(ended: () => void): void {
-    if (this.#hasEnded) ended();
-    else this.#onEnd.push(ended);
+  /** Without a Terminate message, poolers and TLS servers log an error. */
+  end(): void {
+    this.#client.end().catch(() => {});
+    this.destroy();
   }
 
   destroy(): void {
     this.#client.connection.stream.destroy();
+    this.ended();
   }
 
-  /** A connection keeps the process alive only while it is asked something. */
-  async #whileReferenced<T>(work: Promise<T>): Promise<T> {
+  /** The socket keeps the process alive only during a query. */
+  async #query(query: object | string): ReturnType<PgClient["query"]> {
     const { stream } = this.#client.connection;
-    if (this.#underWay++ === 0) stream.ref?.();
+    stream.ref?.();
     try {
-      return await work;
+      return await this.#client.query(query);
     } finally {
-      if (--this.#underWay === 0) stream.unref?.();
+      stream.unref?.();
     }
-  }
-
-  #ended(): void {
-    if (this.#hasEnded) return;
-    this.#hasEnded = true;
-    for (const ended of this.#onEnd) ended();
   }
 }

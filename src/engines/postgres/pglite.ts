@@ -1,5 +1,6 @@
-/** PGlite: PostgreSQL inside this process. It has one session for everybody, which belongs to the user. */
-import type { Connection, Driver } from "./connection.ts";
+/** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
+import { ConfigError } from "../../runtime/errors.ts";
+import { type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
 
 /** An instance of `PGlite`. */
 export interface Pglite {
@@ -9,19 +10,22 @@ export interface Pglite {
 }
 
 export function pglite(database: Pglite): Driver {
+  if (typeof database.exec !== "function") throw new ConfigError("pglite must be an instance of PGlite");
   return { singleSession: true, connect: async () => new PgliteConnection(database) };
 }
 
-class PgliteConnection implements Connection {
+class PgliteConnection extends EndNotifier implements Connection {
   readonly serverProcess = undefined;
   readonly #database: Pglite;
-  #stopListening: (() => Promise<void>) | undefined;
+  #listener: ((payload: string) => void) | undefined;
+  #subscription: ReturnType<Pglite["listen"]> | undefined;
 
   constructor(database: Pglite) {
+    super();
     this.#database = database;
   }
 
-  async run(text: string, values: readonly (string | null)[]): Promise<string | null> {
+  async run(text: string, values: Values = []): Promise<string | null> {
     const { rows } = await this.#database.query(text, [...values]);
     return (rows as { answer?: string | null }[])[0]?.answer ?? null;
   }
@@ -30,15 +34,14 @@ class PgliteConnection implements Connection {
     await this.#database.exec(text);
   }
 
-  async listen(channel: string, heard: (payload: string) => void): Promise<void> {
-    this.#stopListening = await this.#database.listen(channel, heard);
-  }
-
-  onEnd(): void {
-    // It ends with this process.
+  async listen(channel: string, listener: (payload: string) => void): Promise<void> {
+    this.#listener = listener;
+    await (this.#subscription ??= this.#database.listen(channel, (payload) => this.#listener?.(payload)));
   }
 
   destroy(): void {
-    void this.#stopListening?.().catch(() => {});
+    this.#subscription?.then((unsubscribe) => unsubscribe()).catch(() => {});
+    this.#subscription = undefined;
+    this.ended();
   }
 }

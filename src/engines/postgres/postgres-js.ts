@@ -1,111 +1,189 @@
-/** The `postgres` library (postgres.js). Each of our connections is an instance of its own with one connection. */
-import { ConfigError } from "../../runtime/errors.ts";
-import type { Connection, Driver } from "./connection.ts";
+/** The adapter for postgres.js. Each connection is a separate instance with the application's settings and one socket. */
+import { once } from "node:events";
+import { Socket } from "node:net";
+import { nextTick } from "../../runtime/clock.ts";
+import { importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
+import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
 
-/** An instance made by `postgres(…)`: only its settings are used. */
+/** An instance of postgres.js. Holdfast uses only its settings, and never closes it. */
 export interface PostgresJs {
   readonly options: object;
 }
 
-/** The part of an instance that is used here. */
+interface Options {
+  readonly host: readonly string[];
+  readonly port: readonly number[];
+  readonly path?: string | false;
+  readonly timers?: object;
+  socket?: ((options: Options) => Socket | Promise<Socket>) | undefined;
+}
+
+type Rows = readonly { readonly answer?: string | null }[] & { readonly state?: { readonly pid?: number } };
+
 interface Instance {
+  readonly options: Options;
   unsafe(
     text: string,
-    values?: unknown[],
-    options?: { prepare: boolean },
-  ): Promise<readonly { answer?: string | null }[]>;
-  listen(
-    channel: string,
-    heard: (payload: string) => void,
-    onListen: () => void,
-    onError: () => void,
-  ): Promise<unknown>;
+    values: unknown[],
+    options: { prepare: boolean },
+  ): Promise<Rows> & { executed?: boolean; run?(): void };
   end(options: { timeout: number }): Promise<void>;
 }
 
-/** One connection that stays, needs no types, and keeps no process alive while it is idle. */
+type Library = (options: object) => Instance;
+
+const MIN_VERSION = "3.4";
+/** One connection, with none of the application's timeouts, conversions or callbacks. */
 const OWN_OPTIONS = {
+  // The library uses options that have `shared` as they are, including the application's parsers and state.
+  shared: undefined,
   max: 1,
+  min: 0,
   idle_timeout: null,
   max_lifetime: null,
+  connect_timeout: 0,
   query_timeout: 0,
+  queue_timeout: 0,
   fetch_types: false,
   types: {},
+  transform: undefined,
+  onnotice: () => {},
+  onparameter: undefined,
   no_subscribe: true,
   unref_sockets: true,
 };
 
-/** The import stands in a `try`: a bundler then accepts that the library is not installed. */
-async function installedLibrary(): Promise<(options: object) => Instance> {
-  try {
-    const { default: make } = await import("postgres");
-    return make;
-  } catch (error) {
-    throw new ConfigError("the package postgres is not installed: npm install postgres", { cause: error });
-  }
-}
-
 export function postgresJs(sql: PostgresJs): Driver {
+  if (!Array.isArray((sql.options as Partial<Options> | undefined)?.host)) {
+    throw new ConfigError("sql must be an instance of the postgres package (postgres.js)");
+  }
+  /** The host that last worked, or the one after the host that last failed. */
+  let hostIndex = 0;
   return {
     singleSession: false,
-    async connect(withinMs) {
-      const make = await installedLibrary();
-      const options = { ...sql.options, ...OWN_OPTIONS, connect_timeout: withinMs / 1_000 };
-      const connection = new PostgresJsConnection(make(options));
-      try {
-        await connection.run("SELECT '' AS answer", [], "");
-      } catch (error) {
-        // The library would go on trying.
-        connection.destroy();
-        throw error;
+    async connect(signal) {
+      const library = await installedLibrary();
+      const options = sql.options as Options;
+      for (let attempts = 1; ; attempts++) {
+        signal.throwIfAborted();
+        const connection = new PostgresJsConnection(library, options, hostIndex);
+        signal.addEventListener("abort", () => connection.destroy());
+        try {
+          await connection.open();
+          return connection;
+        } catch (error) {
+          connection.destroy();
+          hostIndex = (hostIndex + 1) % options.host.length;
+          if (attempts >= options.host.length) throw error;
+        }
       }
-      return connection;
     },
   };
 }
 
-class PostgresJsConnection implements Connection {
-  readonly serverProcess = undefined;
-  readonly #instance: Instance;
-  readonly #onEnd: (() => void)[] = [];
+async function installedLibrary(): Promise<Library> {
+  const module = await loadDriver<{ default: Library }>({
+    name: "postgres",
+    minVersion: MIN_VERSION,
+    load: async () => {
+      try {
+        return await import("postgres");
+      } catch (error) {
+        return importFailure(error);
+      }
+    },
+  });
+  return module.default;
+}
 
-  constructor(instance: Instance) {
-    this.#instance = instance;
+class PostgresJsConnection extends EndNotifier implements Connection {
+  serverProcess: number | undefined;
+  readonly #instance: Instance;
+  readonly #listeners = new Map<string, (payload: string) => void>();
+  /** Version 3 only. */
+  #socket: Socket | undefined;
+
+  constructor(library: Library, options: Options, hostIndex: number) {
+    super();
+    this.#instance = library({
+      ...options,
+      ...OWN_OPTIONS,
+      host: [options.host[hostIndex]],
+      port: [options.port[hostIndex] ?? options.port[0]],
+      timers: options.timers && { nextTick, ...options.timers },
+      // The library's own listen() opens a second socket and keeps the process alive.
+      onnotify: (channel: string, payload: string) => this.#listeners.get(channel)?.(payload),
+      // Otherwise it would reconnect unnoticed, to a session that is not configured and does not listen.
+      onclose: () => this.destroy(),
+    });
   }
 
-  async run(text: string, values: readonly (string | null)[], prepareAs: string): Promise<string | null> {
-    const rows = await this.#instance.unsafe(text, [...values], { prepare: prepareAs !== "" });
-    return rows[0]?.answer ?? null;
+  async open(): Promise<void> {
+    const { options } = this.#instance;
+    if (!("reserve" in this.#instance)) {
+      throw new ConfigError(`postgres must be version ${MIN_VERSION} or later. ${installAdvice("postgres@latest")}`);
+    }
+    await new Promise<void>((resolve, reject) => {
+      this.onEnd(() => reject(new EngineUnavailableError("PostgreSQL closed the connection during login")));
+      if (!("unref_sockets" in options)) this.#supplySocket(options, reject);
+      this.#query("SELECT 1").then(({ state }) => {
+        this.serverProcess = state?.pid;
+        resolve();
+      }, reject);
+    });
+  }
+
+  async run(text: string, values?: Values, prepareAs?: string): Promise<string | null> {
+    return (await this.#query(text, values, prepareAs !== undefined))[0]?.answer ?? null;
   }
 
   async runScript(text: string): Promise<void> {
-    await this.#instance.unsafe(text);
+    await this.#query(text);
   }
 
-  async listen(channel: string, heard: (payload: string) => void): Promise<void> {
-    let listens = false;
-    // The library listens again by itself, but what was notified meanwhile is lost. So the first loss ends this connection. Version 3 of the
-    // library tells of it only when it listens again.
-    const lost = (): void => {
-      if (listens) this.#end();
-    };
-    const listening = (): void => {
-      lost();
-      listens = true;
-    };
-    await this.#instance.listen(channel, heard, listening, lost);
-  }
-
-  onEnd(ended: () => void): void {
-    this.#onEnd.push(ended);
+  async listen(channel: string, listener: (payload: string) => void): Promise<void> {
+    this.#listeners.set(channel, listener);
+    await this.#query(`LISTEN ${channel}`);
   }
 
   destroy(): void {
-    void this.#instance.end({ timeout: 0 });
+    this.#instance.end({ timeout: 0 }).catch(() => {});
+    this.ended();
   }
 
-  #end(): void {
-    this.destroy();
-    for (const ended of this.#onEnd.splice(0)) ended();
+  /** Version 3 can neither unreference nor destroy its socket, and retries a failed login forever. */
+  #supplySocket(options: Options, fail: (error: unknown) => void): void {
+    const {
+      socket: custom,
+      path,
+      host: [host = "localhost"],
+      port: [port = 5432],
+    } = options;
+    options.socket = async () => {
+      if (this.#socket !== undefined) throw new EngineUnavailableError("PostgreSQL closed the connection during login");
+      // The library reads `host` for SNI.
+      const socket = (await custom?.(options)) ?? Object.assign(new Socket().setNoDelay(), { host, port });
+      this.#socket = socket.on("error", fail).on("close", () => this.destroy());
+      if (custom === undefined) socket.connect(path ? { path } : { host, port });
+      this.onEnd(() => socket.destroy());
+      if (custom === undefined) await once(socket, "connect");
+      return socket;
+    };
+  }
+
+  async #query(text: string, values: Values = [], prepare: boolean = false): Promise<Rows> {
+    this.#socket?.ref?.();
+    try {
+      const query = this.#instance.unsafe(text, [...values], { prepare });
+      // Version 4 would start the query through the global queueMicrotask, which fake timers replace.
+      if (query.executed === false && query.run !== undefined) {
+        query.executed = true;
+        query.run();
+      }
+      return await query;
+    } finally {
+      this.#socket?.unref?.();
+    }
   }
 }

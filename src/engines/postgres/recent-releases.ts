@@ -1,6 +1,6 @@
 /**
- * The releases of the last second. The server acknowledges a release before it is on the disk, so a crash may forget it; repeated
- * afterwards, the lock is free at once and not only when its lease ends.
+ * The latest releases. The server acknowledges a release before flushing it, so a crash may lose it. Repeating it after the
+ * reconnect frees the lock before its lease expires.
  */
 import type { Clock } from "../../runtime/clock.ts";
 

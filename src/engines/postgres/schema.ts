@@ -1,18 +1,22 @@
-/** The engine's tables and procedures: made on first use, or only checked. */
+/** The definition of the tables and procedures. See docs/design/postgres.md for the compatibility rules. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../../runtime/errors.ts";
-import type { Connection } from "./connection.ts";
-import { sqlState } from "./failure.ts";
 
-/** In the order in which they can be created. */
-const FILES: readonly string[] = [
-  readFileSync(new URL("./sql/tables.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/flush.sql", import.meta.url), "utf8"),
+export const DEFAULT_SCHEMA = "holdfast";
+
+/** Migration N produces format N. Each is idempotent. */
+const MIGRATIONS: readonly string[] = [
+  readFileSync(new URL("./migrations/001-tables.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./migrations/002-queue-summary.sql", import.meta.url), "utf8"),
+];
+
+/** Callees come first, so that a script that stops anywhere leaves a working schema. */
+const ROUTINES: string = [
+  readFileSync(new URL("./sql/configure.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/name-row.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/holder-json.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/wake.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/recheck-after.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/holder-of.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/grant-waiting.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/tell-first-waiter.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/advance-queue.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/look-ahead.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/join-queue.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/leave-queue.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
@@ -21,45 +25,34 @@ const FILES: readonly string[] = [
   readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/take-over.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/sweep.sql", import.meta.url), "utf8"),
-];
+].join("\n");
 
-export const DEFAULT_SCHEMA = "holdfast";
+export const FORMAT: number = MIGRATIONS.length;
+export const ROUTINE_NAMES: readonly string[] = ROUTINES.match(/(?<=(?:FUNCTION|PROCEDURE) holdfast\.)\w+/g) ?? [];
 
-/** The number at the end of the procedures' names. Clients of different releases find their own, on the same tables. */
-export const PROCEDURES_VERSION = 1;
+/** A comment needs no new privilege, and is dumped and dropped with its table. Format 1 has none. */
+const FORMAT_COMMENT = `COMMENT ON TABLE holdfast.names IS 'holdfast format ${FORMAT}, compatible with 1';\n`;
 
-/** The SQL that makes the tables and procedures: for those who let no program create them. */
+/** `oldestClient`: the lowest format whose clients may use the tables. */
+export function parseFormat(comment: string | null): { readonly format: number; readonly oldestClient: number } {
+  const [, format = "1", oldestClient = format] =
+    /^holdfast format (\d+)(?:, compatible with (\d+))?/.exec(comment ?? "") ?? [];
+  return { format: Number(format), oldestClient: Number(oldestClient) };
+}
+
+/** Returns an idempotent SQL script that creates or upgrades the tables and procedures in `schema` (default: `holdfast`). */
 export function schemaSql(schema: string = DEFAULT_SCHEMA): string {
-  return inSchema(FILES.join("\n"), schema);
+  return inSchema([...MIGRATIONS, ROUTINES, FORMAT_COMMENT].join("\n"), schema);
 }
 
-/** Names in the SQL files begin with `holdfast.`; this puts another schema there. */
+/** Replaces the default schema in the text of a SQL file. */
 export function inSchema(text: string, schema: string): string {
-  return text.replace(/\bholdfast\.|(?<=SCHEMA IF NOT EXISTS )holdfast\b/g, (found) =>
-    found.endsWith(".") ? `${quoted(schema)}.` : quoted(schema),
-  );
+  if (schema === DEFAULT_SCHEMA) return text;
+  return text.replaceAll(/\bholdfast(?=\.)|(?<=SCHEMA (?:IF NOT EXISTS )?)holdfast\b/g, () => quoteIdentifier(schema));
 }
 
-function quoted(schema: string): string {
-  return /^[a-z_][a-z0-9_]*$/.test(schema) ? schema : `"${schema.replaceAll('"', '""')}"`;
-}
-
-/**
- * Makes what is missing. Any number of processes may do so at the same time: an advisory lock of this transaction puts them
- * into a row, because `IF NOT EXISTS` fails when two create the same thing at once.
- */
-export async function createSchema(connection: Connection, schema: string): Promise<void> {
-  try {
-    await connection.runScript(
-      `BEGIN; SELECT pg_advisory_xact_lock(hashtextextended('holdfast schema', 0)); ${schemaSql(schema)} COMMIT;`,
-    );
-  } catch (error) {
-    await connection.runScript("ROLLBACK").catch(() => {});
-    if (sqlState(error) !== "42501") throw error;
-    throw new ConfigError(
-      "the tables of Holdfast are missing in this database and this user may not create them; " +
-        "`holdfast sql postgres` prints them for somebody who may",
-      { cause: error },
-    );
-  }
+/** The name also appears in dollar-quoted bodies and in comments, which `$$` or a line break would end. */
+function quoteIdentifier(name: string): string {
+  const escaped = name.replaceAll(/["$\\\n\r]/g, (char) => `\\${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  return escaped === name ? `"${name}"` : `U&"${escaped}"`;
 }

@@ -1,80 +1,88 @@
-/** What the server says about itself when we connect, and what Holdfast cannot work with. */
+/** Reads and judges the server's settings. `connect` and `doctor` use the same findings. */
+import { readFileSync } from "node:fs";
 import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
-import type { Connection } from "./connection.ts";
-import { inSchema, PROCEDURES_VERSION } from "./schema.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { type Connection, queryJson } from "./connection.ts";
+import { codeOf } from "./failure.ts";
+import { ROUTINE_NAMES } from "./schema.ts";
+import { arrayOf } from "./statements.ts";
 
-const OLDEST_VERSION = 130_000;
+const SERVER = readFileSync(new URL("./queries/server.sql", import.meta.url), "utf8");
+const ACTIVITY = readFileSync(new URL("./queries/activity.sql", import.meta.url), "utf8");
+const MIN_VERSION = 130_000;
 
-const QUESTION = `
-  SELECT json_build_object(
-    'version', current_setting('server_version_num')::integer,
-    'onlyReads', pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on',
-    'process', pg_backend_pid(),
-    'hasSchema', to_regproc('holdfast.request_v${PROCEDURES_VERSION}') IS NOT NULL,
-    'writesSafely', current_setting('fsync') = 'on' AND current_setting('full_page_writes') = 'on'
-  )::text AS answer`;
-
-interface Answer {
-  readonly version: number;
-  readonly onlyReads: boolean;
-  readonly process: number;
-  readonly hasSchema: boolean;
-  readonly writesSafely: boolean;
+/** What exists in Holdfast's schema. */
+export interface Catalog {
+  readonly tables: number;
+  /** Tables of the application that have the name of one of Holdfast's. */
+  readonly foreignTables: readonly string[];
+  readonly keys: number;
+  readonly routines: readonly string[];
+  readonly comment: string | null;
+  readonly mayUse: boolean;
+  readonly mayMigrate: boolean;
 }
 
 export interface ServerInfo {
-  /** A pooler stands between us and the server: the next command may run in another session. */
-  readonly isPooled: boolean;
-  /** Certainly no pooler: the client library tells which server process it was given. */
+  readonly product: string;
+  readonly version: number;
+  readonly isReadOnly: boolean;
+  readonly isDurable: boolean;
+  readonly standbyNames: string | null;
+  /** False behind a pooler, where the next command may run in another session, and on PGlite. */
   readonly isDirect: boolean;
-  readonly hasSchema: boolean;
-  /** What is wrong with the server, and what is right. */
-  readonly findings: readonly Finding[];
+  readonly catalog: Catalog;
 }
 
-/** Asks the server about itself. One round trip. */
+interface Activity {
+  readonly isRestoring: boolean;
+  readonly stalledCommits: number;
+}
+
+/** Also configures a direct session, in the same round trip. Rejects with `ConfigError` if the server is not PostgreSQL. */
 export async function readServer(connection: Connection, schema: string): Promise<ServerInfo> {
-  const answer = JSON.parse((await connection.run(inSchema(QUESTION, schema), [], "")) ?? "{}") as Answer;
-  const { serverProcess } = connection;
-  return {
-    isPooled: serverProcess !== undefined && serverProcess !== answer.process,
-    isDirect: serverProcess === answer.process,
-    hasSchema: answer.hasSchema,
-    findings: [judgeVersion(answer), judgeRole(answer), judgeDurability(answer)],
-  };
+  const values = [schema, String(connection.serverProcess), arrayOf(ROUTINE_NAMES)];
+  const server = await queryJson<ServerInfo>(connection, SERVER, values).catch(async (error: unknown) => {
+    // Syntax errors, unknown settings and unsupported features suggest another product.
+    if (/^(0A|22|42|55|XX)/.test(codeOf(error))) checkProduct(await connection.run("SELECT version() AS answer"));
+    throw error;
+  });
+  checkProduct(server.product);
+  return server;
 }
 
-function judgeVersion({ version }: Answer): Finding {
-  const found = `this server is PostgreSQL ${Math.floor(version / 10_000)}.${version % 10_000}`;
-  if (version >= OLDEST_VERSION) return good("version", found);
-  return broken("version", found, "Holdfast needs PostgreSQL 13 or newer");
-}
-
-function judgeRole({ onlyReads }: Answer): Finding {
-  if (!onlyReads) return good("writes", "this server takes writes");
-  return broken("writes", "this PostgreSQL server only reads (a replica?)", "locks need the one that writes");
-}
-
-function judgeDurability({ writesSafely }: Answer): Finding {
-  if (writesSafely) return good("persistence", "each grant is flushed to the disk");
-  return unsafe(
-    "persistence",
-    "this PostgreSQL server runs with fsync or full_page_writes off, so a crash of its machine may forget locks",
-    "set both to on",
+function checkProduct(version: string | null): void {
+  const product = /CockroachDB|Redshift|-YB-/.exec(version ?? "")?.[0].replace("-YB-", "YugabyteDB");
+  if (product === undefined) return;
+  throw new ConfigError(
+    `the server must be PostgreSQL 13 or later; this one is ${product}, which is not supported. ` +
+      "Holdfast's procedures depend on PostgreSQL's storage and locking. Use another database for locks.",
   );
 }
 
-/**
- * Settings for a session of our own, whatever the server's, the database's or the user's defaults are. Never sent through a pooler: they
- * would stay in a session that others get next.
- *
- * Not `statement_timeout`: where a procedure of ours commits and the synchronous replica is away, it would end the wait for the replica, and
- * the server would report success. Our statements wait for nothing else but locks.
- */
-export async function prepareSession(connection: Connection, commandTimeoutMs: number): Promise<void> {
-  await connection.runScript(`
-    SET default_transaction_isolation = 'read committed';
-    SET statement_timeout = 0;
-    SET lock_timeout = ${Math.ceil(commandTimeoutMs)};
-    SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('idle_session_timeout', 'transaction_timeout');`);
+/** Reports no activity where pg_stat_activity is not readable. */
+export async function readActivity(connection: Connection, stalledAfterMs: number = 0): Promise<Activity> {
+  try {
+    return await queryJson<Activity>(connection, ACTIVITY, [String(stalledAfterMs)]);
+  } catch (error) {
+    if (codeOf(error) !== "42501") throw error;
+    return { isRestoring: false, stalledCommits: 0 };
+  }
+}
+
+export function judgeServer({ version, isReadOnly, isDurable }: ServerInfo): readonly Finding[] {
+  const found = `the server is PostgreSQL ${Math.floor(version / 10_000)}.${version % 10_000}`;
+  return [
+    version >= MIN_VERSION ? good("version", found) : broken("version", found, "use PostgreSQL 13 or later"),
+    isReadOnly
+      ? broken("writes", "the PostgreSQL server is read-only", "connect to the primary")
+      : good("writes", "the server accepts writes"),
+    isDurable
+      ? good("persistence", "each grant is flushed to disk")
+      : unsafe(
+          "persistence",
+          "PostgreSQL runs with fsync or full_page_writes off, so a host crash can lose locks",
+          "set both to on",
+        ),
+  ];
 }

@@ -1,108 +1,47 @@
-/** The lease store in PostgreSQL: each verb of the queue is a call of one procedure (sql/). */
-import type { Clock } from "../../runtime/clock.ts";
-import type { Client, Queue, QueueEntry, Traits } from "../../core/contract/engine.ts";
-import { ConfigError, type LossReason } from "../../runtime/errors.ts";
-import { type Finding, heed } from "../../core/diagnostics/finding.ts";
-import { GrantPoller } from "../../core/lease/grant-poller.ts";
+/** The lease store in PostgreSQL. Each operation is one call of a procedure in sql/. */
+import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
+import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
+import { SchemaRecovery } from "../../core/lease/schema-recovery.ts";
 import { Sweeper } from "../../core/lease/sweeper.ts";
-import { CommandQueue, type QueueSettings, type Reply } from "./command-queue.ts";
-import { CommandQueues } from "./command-queues.ts";
-import { type Connection, connectsWithinMs, type Driver } from "./connection.ts";
-import { asHoldfastError } from "./failure.ts";
-import { createSchema } from "./schema.ts";
-import { prepareSession, readServer, type ServerInfo } from "./server-info.ts";
-import { bytes, Statements } from "./statements.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { ActiveRequests } from "./active-requests.ts";
+import { Database } from "./database.ts";
+import { MissingSchemaError } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
 import { RecentReleases } from "./recent-releases.ts";
-import { WakeupListener } from "./wakeup-listener.ts";
+import { answerOf, entryOf, NO_LIMIT, type QueueRow, type StateReply } from "./replies.ts";
+import { arrayOf, bytes } from "./statements.ts";
 
-export interface StoreSettings {
-  readonly clock: Clock;
-  readonly driver: Driver;
-  readonly schema: string;
-  readonly migrate: boolean;
-  readonly connections: number;
-  readonly commandTimeoutMs: number;
-  readonly rememberMs: number;
-}
-
-/** `integer` has no infinity: readers, who know no limit, have the largest one. */
-const NO_LIMIT = 2_147_483_647;
 const NAMES_PAGE = 500;
-/** Behind a pooler a notification that has not arrived after so long will hardly do so. */
-const POOLED_PROBE_MS = 500;
-
-type StateReply =
-  | { readonly state: "held"; readonly token: string }
-  | { readonly state: "pending"; readonly recheckMs: number | null; readonly holder: string | null }
-  | { readonly state: "busy"; readonly holder: string | null }
-  | { readonly state: "gone"; readonly reason: LossReason };
-
-interface QueueRow {
-  readonly shared: boolean;
-  readonly maxHolders: number;
-  readonly token: string | null;
-  readonly details: string;
-  readonly sinceMs: number;
-  readonly remainingMs: number;
-  readonly isReleased: boolean;
-}
-
-interface Details {
-  readonly client: Client;
-  readonly value?: string;
-}
+const MAX_BUSY_WAIT_MS = 1_000;
 
 export class PostgresStore implements LeaseStore {
-  readonly #settings: StoreSettings;
-  readonly #statements: Statements;
-  readonly #queues: CommandQueues;
-  /** Renewals have a connection of their own, so that they never wait behind a lock. Notifications arrive there too. */
-  readonly #renewals: CommandQueue;
-  readonly #listener: WakeupListener;
-  readonly #poller: GrantPoller;
+  readonly #options: ResolvedOptions;
+  readonly #active: ActiveRequests;
+  readonly #recovery: SchemaRecovery;
   readonly #sweeper: Sweeper;
   readonly #recentReleases: RecentReleases;
-  #server: ServerInfo | undefined;
+  #database: Database;
   #events: StoreEvents | undefined;
+  #wasDisconnected = false;
   #latestDetails: { readonly client: Client; readonly text: string } | undefined;
 
-  constructor(settings: StoreSettings) {
-    const { clock, commandTimeoutMs, rememberMs } = settings;
-    this.#settings = settings;
-    this.#statements = new Statements(settings.schema);
-    this.#listener = new WakeupListener({
-      clock,
-      connect: () => this.#connect(),
-      notify: (channel, payload) => this.#ask("", this.#statements.notify, [channel, payload]),
-      heard: (requestId, token) => this.#granted(requestId, token),
-      resumed: () => this.#resumed(),
-    });
-    const queueSettings: Omit<QueueSettings, "handOver"> = {
-      clock,
-      commandTimeoutMs,
-      connect: () => this.#connect(),
-      createSchema: (connection) => this.#createSchema(connection),
-      mayPrepare: () => this.#server?.isPooled === false,
-      channel: () => this.#listener.channel,
-      replied: (reply) => this.#replied(reply),
-    };
-    this.#queues = new CommandQueues(queueSettings, settings.driver.singleSession ? 1 : settings.connections);
-    this.#renewals = new CommandQueue({
-      ...queueSettings,
-      connect: () => this.#listener.connect(() => this.#renewals.connect()),
-      handOver: () => false,
-    });
-    this.#poller = new GrantPoller(clock, (requestIds) =>
-      this.#ask("", this.#statements.granted, [`{${requestIds.join(",")}}`]),
-    );
+  constructor(options: ResolvedOptions) {
+    const { clock } = options;
+    this.#options = options;
+    this.#database = this.#createDatabase();
+    this.#active = new ActiveRequests(clock);
     this.#recentReleases = new RecentReleases(clock);
-    this.#sweeper = new Sweeper(clock, rememberMs, async (after) => {
-      const { last } = await this.#ask<{ last: string | null }>("", this.#statements.sweep, [
-        `\\x${after}`,
-        String(rememberMs),
-      ]);
-      return last;
+    this.#sweeper = new Sweeper(clock, options.rememberMs, (after) => this.#sweep(`\\x${after}`));
+    this.#recovery = new SchemaRecovery({
+      clock,
+      engine: "postgres",
+      isMissing: (error) => error instanceof MissingSchemaError,
+      repair: () => this.#database.repair(),
+      checkAll: () => this.#events?.checkAll(),
     });
   }
 
@@ -116,8 +55,8 @@ export class PostgresStore implements LeaseStore {
       minHold: true,
       handOver: true,
       lease: "lease",
-      wakeups: this.#events !== undefined && this.#listener.channel === null ? "recheck" : "push",
-      scope: this.#settings.driver.singleSession ? "process" : "network",
+      wakeups: this.#events !== undefined && this.#database.listener === undefined ? "recheck" : "push",
+      scope: this.#options.driver.singleSession ? "process" : "network",
       survivesRestart: true,
       survivesFailover: false,
       survivesClockJump: false,
@@ -125,184 +64,215 @@ export class PostgresStore implements LeaseStore {
   }
 
   async open(events: StoreEvents): Promise<void> {
+    const database = this.#database;
+    // No socket is referenced while the client waits for a test notification.
+    const alive = this.#options.clock.stayAlive();
     try {
-      await this.#renewals.connect();
-      await this.#listener.probe(this.#server?.isDirect === true ? this.#settings.commandTimeoutMs : POOLED_PROBE_MS);
+      await database.open();
     } catch (error) {
-      await this.close();
-      throw asHoldfastError(error);
+      database.close();
+      this.#database = this.#createDatabase();
+      throw error;
+    } finally {
+      alive.cancel();
     }
     this.#events = events;
-    this.#sweeper.start();
+    if (database.schema === "damaged") this.#recovery.noticeLoss();
+    if (database.listener === undefined) {
+      this.#active.startPolling((waiters, holders) =>
+        this.#recovery.run(() => database.send("poll", [arrayOf(waiters), arrayOf(holders)], { priority: "release" })),
+      );
+    }
+    await this.#sweeper.start(() => this.#sweep(this.#isFormat1 ? bytes("") : null));
   }
 
   async diagnose(): Promise<readonly Finding[]> {
-    return await (await import("./doctor.ts")).diagnose(this.#settings);
+    return await (await import("./doctor.ts")).diagnose(this.#options);
   }
 
-  async request(request: LeaseRequest): Promise<Answer> {
+  request(request: LeaseRequest): Promise<Answer> {
     const { name, requestId, mode, limit, ttlMs, pendingTtlMs, minHoldMs, wait, steal } = request;
     const values = [
       bytes(name),
       requestId,
       String(mode === "shared"),
       String(mode === "exclusive" ? 1 : Math.min(limit, NO_LIMIT)),
-      String(Math.ceil(ttlMs)),
-      String(Math.ceil(pendingTtlMs)),
-      String(Math.ceil(minHoldMs)),
+      wholeMs(ttlMs),
+      wholeMs(pendingTtlMs),
+      wholeMs(minHoldMs),
       String(wait),
       String(steal),
       this.#detailsOf(request),
     ];
-    const reply = await this.#ask<StateReply>(name, this.#statements.request, values);
-    return this.#answer(reply, request);
+    return this.#recovery.request(request, () => this.#add("request", request, values));
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    return await Promise.all(
-      renewals.map(async (renewal) => {
-        const { name, requestId, ttlMs, pendingTtlMs } = renewal;
-        const values = [bytes(name), requestId, String(Math.ceil(ttlMs)), String(Math.ceil(pendingTtlMs))];
-        const reply = await new Promise<StateReply>((resolve, reject) => {
-          const settle = { resolve: resolve as (answer: unknown) => void, reject };
-          this.#renewals.add({ statement: this.#statements.renew, lockName: name, values, ...settle });
-        });
-        return this.#answer(reply, renewal);
-      }),
+    this.#noteUse();
+    // Retries delay the answers of the whole batch, so its shortest lease bounds them.
+    const retryUntilMs =
+      this.#options.clock.monotonicMs() +
+      renewals.reduce((ms, { ttlMs }) => Math.min(ms, ttlMs / 20), MAX_BUSY_WAIT_MS);
+    const answers = await this.#recovery.renew(renewals, () =>
+      Promise.all(renewals.map((each) => this.#renew(each, retryUntilMs))),
     );
+    renewals.forEach(({ requestId }, index) => this.#active.answered(requestId, answers[index] as Answer));
+    this.#database.listener?.ensure();
+    return answers;
   }
 
   async release(name: string, requestId: string): Promise<void> {
-    this.#poller.remove(requestId);
     await this.#leave(name, requestId, true);
     this.#recentReleases.add(name, requestId);
   }
 
-  async withdraw(name: string, requestId: string): Promise<void> {
-    this.#poller.remove(requestId);
-    await this.#leave(name, requestId, false);
+  withdraw(name: string, requestId: string): Promise<void> {
+    return this.#leave(name, requestId, false);
   }
 
+  /** Concurrent calls share one query. */
   async inspect(name: string): Promise<Queue> {
-    const rows = await this.#ask<readonly QueueRow[]>(name, this.#statements.inspect, [bytes(name)]);
+    const rows = await this.#recovery.run(() => this.#database.send<QueueRow[]>("inspect", [bytes(name)], { name }));
     return rows.map(entryOf);
   }
 
   async *names(prefix: string): AsyncIterable<string> {
     for (let from = bytes(prefix); ;) {
-      const page = await this.#ask<readonly string[]>("", this.#statements.names, [
-        from,
-        bytes(prefix),
-        String(NAMES_PAGE),
-      ]);
+      // UTF-8 never contains the byte ff.
+      const values = [from, `${bytes(prefix)}ff`, String(NAMES_PAGE)];
+      const page = await this.#recovery.run(() => this.#database.send<string[]>("names", values));
       for (const name of page) yield Buffer.from(name, "hex").toString();
       if (page.length < NAMES_PAGE) return;
       from = `\\x${page.at(-1)}00`;
     }
   }
 
-  async evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
-    const channel = this.#listener.channel;
-    const reply = await this.#ask<{ evicted: boolean }>(name, this.#statements.evict, [
-      bytes(name),
-      String(token),
-      String(Math.ceil(graceMs)),
-      channel,
-    ]);
-    return reply.evicted;
+  evict(name: string, token: bigint, graceMs: number = 0): Promise<boolean> {
+    return this.#evict(name, token, graceMs, null);
   }
 
-  async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
+  async handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    this.#active.remove(requestId);
+    if (this.#isFormat1) {
+      // Its procedure cannot check the holder, so an eviction between these two steps goes unnoticed.
+      const [answer] = await this.renew([{ name, requestId, ttlMs: 0, pendingTtlMs: 0 }]);
+      if (answer?.state !== "held") return false;
+    }
+    return await this.#evict(name, token, ttlMs, requestId);
+  }
+
+  takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     const { name, requestId, ttlMs, minHoldMs } = request;
-    const reply = await this.#ask<StateReply>(name, this.#statements.takeOver, [
+    const values = [
       bytes(name),
       String(token),
       requestId,
-      String(Math.ceil(ttlMs)),
-      String(Math.ceil(minHoldMs)),
+      wholeMs(ttlMs),
+      wholeMs(minHoldMs),
       this.#detailsOf(request),
-      this.#listener.channel,
-    ]);
-    return this.#answer(reply, request);
+    ];
+    return this.#recovery.request({ ...request, wait: false }, () => this.#add("takeOver", request, values));
   }
 
   async close(): Promise<void> {
     this.#sweeper.stop();
-    this.#poller.stop();
-    this.#listener.close();
-    this.#renewals.close();
-    this.#queues.close();
+    this.#active.close();
+    this.#database.close();
   }
 
-  #ask<T>(lockName: string, statement: Statements[keyof Statements], values: readonly (string | null)[]): Promise<T> {
-    return this.#queues.send<T>({ statement, lockName, values });
+  get #isFormat1(): boolean {
+    return this.#database.schema === "outdated";
   }
 
-  async #leave(name: string, requestId: string, keepMinHold: boolean): Promise<void> {
-    await this.#ask(name, this.#statements.release, [bytes(name), requestId, String(keepMinHold)]);
+  #createDatabase(): Database {
+    return new Database(this.#options, {
+      isNeeded: () => this.#active.hasAny,
+      resumed: () => this.#events?.checkAll(),
+      disconnected: () => (this.#wasDisconnected = true),
+      wake: (requestId, token) => {
+        if (token === "") {
+          this.#events?.check(requestId);
+          return;
+        }
+        this.#active.granted(requestId, BigInt(token));
+        this.#events?.granted(requestId, BigInt(token));
+      },
+    });
   }
 
-  #answer(reply: StateReply, { requestId, ttlMs, pendingTtlMs }: Renewal): Answer {
-    if (reply.state === "pending") {
-      if (this.#listener.channel === null) this.#poller.add(requestId);
-      const { recheckMs, holder } = reply;
-      return { state: "pending", ttlMs: pendingTtlMs, recheckMs, holder: clientOf(holder) };
-    }
-    this.#poller.remove(requestId);
-    if (reply.state === "busy") return { state: "busy", holder: clientOf(reply.holder) };
-    return reply.state === "held" ? { state: "held", token: BigInt(reply.token), ttlMs } : reply;
+  async #add(verb: "request" | "takeOver", request: LeaseRequest, values: readonly string[]): Promise<Answer> {
+    const { name, requestId } = request;
+    this.#noteUse();
+    this.#active.add(request);
+    const answer = answerOf(await this.#database.send<StateReply>(verb, values, { name }), request);
+    if (answer.state === "busy") this.#active.remove(requestId);
+    else this.#active.answered(requestId, answer);
+    this.#database.listener?.ensure();
+    return answer;
   }
 
-  #replied({ granted = [] }: Reply): void {
-    for (const [requestId, token] of granted) this.#granted(requestId, token);
-  }
-
-  /** Somebody granted the request, or, without a token, ended it. */
-  #granted(requestId: string, token: string): void {
-    this.#poller.remove(requestId);
-    if (token === "") this.#events?.check(requestId);
-    else this.#events?.granted(requestId, BigInt(token));
-  }
-
-  /** The server or the connection was away: grants may have been told to nobody, and the last releases forgotten. */
-  #resumed(): void {
-    for (const { name, requestId } of this.#recentReleases.takeAll()) this.release(name, requestId).catch(() => {});
-    this.#events?.checkAll();
-  }
-
-  async #connect(): Promise<Connection> {
-    const { clock, driver, schema, commandTimeoutMs } = this.#settings;
-    const withinMs = connectsWithinMs(commandTimeoutMs);
-    const connection = await driver.connect(withinMs);
-    const late = clock.after(withinMs, () => connection.destroy());
-    try {
-      if (this.#server === undefined) {
-        const server = await readServer(connection, schema);
-        // Whoever runs PGlite knows how it writes.
-        const heeded = server.findings.filter(({ verdict }) => verdict === "broken" || !driver.singleSession);
-        heed(heeded, "HOLDFAST_UNSAFE_SERVER");
-        if (!server.hasSchema) await this.#createSchema(connection);
-        this.#server = server;
-      }
-      if (!this.#server.isPooled && !driver.singleSession) await prepareSession(connection, commandTimeoutMs);
-      return connection;
-    } catch (error) {
-      connection.destroy();
-      throw error;
-    } finally {
-      late.cancel();
+  /** A holder's row is locked briefly when the first waiter joins, which must not fail an explicit `lock.renew()`. */
+  async #renew(renewal: Renewal, retryUntilMs: number): Promise<Answer> {
+    const { clock } = this.#options;
+    const { name, requestId, ttlMs, pendingTtlMs, isWaiting } = renewal;
+    const values = [bytes(name), requestId, wholeMs(ttlMs), wholeMs(pendingTtlMs)];
+    const verb = this.#isFormat1 ? "renewFormat1" : "renew";
+    const backoff = new Backoff(clock, 2, 100);
+    for (;;) {
+      const reply = await this.#database.send<StateReply>(verb, values, {
+        priority: isWaiting ? "keep-alive" : "renewal",
+      });
+      if (reply.state !== "busy" || isWaiting || clock.monotonicMs() >= retryUntilMs) return answerOf(reply, renewal);
+      const alive = clock.stayAlive();
+      await sleep(clock, backoff.next());
+      alive.cancel();
     }
   }
 
-  async #createSchema(connection: Connection): Promise<void> {
-    const { schema, migrate } = this.#settings;
-    if (!migrate) {
-      throw new ConfigError("the tables of Holdfast are missing in this database; `holdfast sql postgres` prints them");
-    }
-    await createSchema(connection, schema);
+  #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+    this.#noteUse();
+    this.#active.remove(requestId);
+    const values = [bytes(name), requestId, String(keepsMinHold)];
+    return this.#recovery.release(requestId, () =>
+      this.#database.send("release", values, { name, priority: "release" }),
+    );
   }
 
-  /** Who asks, and what the request publishes. All requests of a manager come from one client: its text is made once. */
+  async #evict(name: string, token: bigint, graceMs: number, holderId: string | null): Promise<boolean> {
+    const values = [bytes(name), String(token), wholeMs(graceMs)];
+    // A second copy would end the grace period that the first one started.
+    const options = { name, priority: "release", isIdempotent: false } as const;
+    const { evicted } = await this.#recovery.run<{ evicted: boolean }>(() =>
+      this.#isFormat1
+        ? this.#database.send("evictFormat1", values, options)
+        : this.#database.send(
+            "evict",
+            [...values, holderId, String(holderId === null ? MIN_POLLED_GRACE_MS : 0)],
+            options,
+          ),
+    );
+    return evicted;
+  }
+
+  async #sweep(after: string | null): Promise<string | null> {
+    const values = [after, String(this.#options.rememberMs)];
+    return (await this.#recovery.run(() => this.#database.send<{ last: string | null }>("sweep", values))).last;
+  }
+
+  /** Starts the background work that an idle client defers. */
+  #noteUse(): void {
+    this.#sweeper.touch();
+    if (!this.#wasDisconnected) return;
+    this.#wasDisconnected = false;
+    for (const { name, requestId } of this.#recentReleases.takeAll()) {
+      this.#leave(name, requestId, true).catch(() => {
+        this.#recentReleases.add(name, requestId);
+        this.#wasDisconnected = true;
+      });
+    }
+  }
+
+  /** All requests of a manager have the same client, so its encoding is cached. */
   #detailsOf({ client, value }: LeaseRequest): string {
     if (value !== undefined) return bytes(JSON.stringify({ client, value }));
     if (this.#latestDetails?.client !== client) {
@@ -312,21 +282,6 @@ export class PostgresStore implements LeaseStore {
   }
 }
 
-/** `details`: as hexadecimal digits. */
-function clientOf(details: string | null): Client | undefined {
-  return details === null ? undefined : (JSON.parse(Buffer.from(details, "hex").toString()) as Details).client;
-}
-
-function entryOf(row: QueueRow): QueueEntry {
-  const { client, value } = JSON.parse(Buffer.from(row.details, "hex").toString()) as Details;
-  return {
-    mode: row.shared ? "shared" : "exclusive",
-    limit: row.maxHolders === NO_LIMIT ? Infinity : row.maxHolders,
-    token: row.token === null ? null : BigInt(row.token),
-    client,
-    sinceMs: row.sinceMs,
-    remainingMs: row.remainingMs,
-    isReleased: row.isReleased,
-    ...(value === undefined ? {} : { value }),
-  };
+function wholeMs(ms: number): string {
+  return String(Math.ceil(ms));
 }

@@ -1,79 +1,144 @@
-/** What a postgres: URL says. */
+/** Converts a URL to options for `pg`. TLS is resolved here, because pg lets any ssl parameter discard its `ssl` option. */
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions } from "node:tls";
+import {
+  booleanOption,
+  checkUnknownParameters,
+  type OptionTable,
+  readOptions,
+  stringOption,
+} from "../../config/option-table.ts";
+import { contradiction, readPem, readTls, TLS_OPTIONS, warnUnverified } from "../../config/tls.ts";
+import { parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import type { PgSettings } from "./pg.ts";
 
-export interface UrlOptions {
-  readonly settings: PgSettings;
-  readonly migrate: boolean | undefined;
-  readonly schema: string | undefined;
+/** The TLS parameters of pg, libpq and Prisma. */
+const SSL_OPTIONS = {
+  ssl: stringOption(),
+  sslmode: stringOption(),
+  sslrootcert: stringOption(),
+  sslcert: stringOption(),
+  sslkey: stringOption(),
+  sslpassword: stringOption(),
+  sslidentity: stringOption(),
+  sslaccept: stringOption("strict or accept_invalid_certs", /^(strict|accept_invalid_certs)$/),
+  uselibpqcompat: booleanOption,
+};
+
+/** Meant for the application's queries. PgBouncer also rejects the timeouts as startup parameters. */
+const DROPPED = [
+  "statement_timeout",
+  "lock_timeout",
+  "idle_in_transaction_session_timeout",
+  "query_timeout",
+  "binary",
+  "replication",
+  "client_encoding",
+];
+
+/** Passed to pg without a warning: its own, then those of libpq, Prisma, postgres.js and providers. */
+const FOREIGN = [
+  "host port user password options application_name fallback_application_name sslnegotiation channel_binding keepAlive",
+  "connect_timeout target_session_attrs gssencmode sslsni keepalives keepalives_idle keepalives_interval keepalives_count",
+  "schema connection_limit pool_timeout pgbouncer socket_timeout statement_cache_size max_connection_lifetime",
+  "max_idle_connection_lifetime max prepare idle_timeout max_lifetime search_path supa workaround pool pool_mode",
+].flatMap((names) => names.split(" "));
+
+export function parsePostgresUrl(url: string | URL): ServerUrl {
+  // A bare `postgres:` takes everything from the PG* environment variables.
+  const text = urlText(url).replace(/^(postgres(?:ql)?:)(?=$|\?|\/(?!\/))/i, "$1//");
+  return parseUrl(text, "postgres://user:password@host:5432/database");
 }
 
-/** Read by `pg` itself. */
-const FOR_PG = new Set(["host", "sslmode", "sslrootcert", "sslcert", "sslkey", "application_name", "options"]);
-/** Put into URLs for other libraries, which often share one `DATABASE_URL` with us: of no meaning here. */
-const FOR_OTHERS = new Set([
-  "schema",
-  "connection_limit",
-  "pool_timeout",
-  "pgbouncer",
-  "connect_timeout",
-  "socket_timeout",
-]);
-
-/**
- * `postgres://user:password@host:5432/database` (also `postgresql://`), with `?tls=true` (verified), `ca=FILE`, `insecureTls=true`,
- * `holdfastSchema=NAME`, `migrate=false`, and those that `pg` knows. Errors never repeat the URL: it may hold a password.
- */
-export function urlOptions(url: string): UrlOptions {
-  const parsed = URL.parse(url);
-  if (parsed === null) {
-    throw new ConfigError("this postgres: URL cannot be read; use postgres://user:password@host:5432/database");
+/** `table`: the engine's options, which have already been removed from the URL. Throws `ConfigError`. */
+export function pgOptions({ username, password, hosts, path, parameters }: ServerUrl, table: OptionTable): object {
+  if (hosts.length > 1) {
+    throw new ConfigError(
+      "the URL must have one host, because pg supports only one. Use the primary's address, or postgres.js.",
+    );
   }
-  const query = parsed.searchParams;
-  const take = (name: string): string | undefined => {
-    const value = query.get(name) ?? undefined;
-    query.delete(name);
-    return value;
+  const ssl = resolveTls(parameters);
+  for (const name of DROPPED) parameters.delete(name);
+  checkUnknownParameters(parameters, [table, TLS_OPTIONS, SSL_OPTIONS], FOREIGN);
+  // As parameters, IPv6 addresses and unusual passwords are read correctly by every version of pg.
+  const query = new URLSearchParams([...parameters]);
+  for (const [name, value] of Object.entries({ ...hosts[0], user: username, password })) {
+    if (value !== undefined && !query.get(name)) query.set(name, String(value));
+  }
+  const port = Number(query.get("port") || 5432);
+  if (!Number.isInteger(port) || port < 1 || port > 65_535) throw new ConfigError("port must be between 1 and 65535");
+  // pg would replace `ssl` if it found this in the URL.
+  query.delete("sslnegotiation");
+  return {
+    connectionString: `postgres://${encodedPath(path) || "/"}?${query.toString()}`,
+    // Without `host`, older versions of pg verify an IP address against the name "localhost".
+    ssl: ssl && { ...ssl, ...(query.get("host") && { host: query.get("host") }) },
+    sslnegotiation: parameters.get("sslnegotiation"),
+    enableChannelBinding: Boolean(ssl) && /^(require|prefer)$/.test(parameters.get("channel_binding") ?? ""),
   };
-  const ssl = tlsOf(flag("tls", take("tls")), take("ca"), flag("insecureTls", take("insecureTls")));
-  const migrate = flag("migrate", take("migrate"));
-  const schema = take("holdfastSchema");
-  for (const name of FOR_OTHERS) query.delete(name);
-  for (const name of query.keys()) {
-    if (!FOR_PG.has(name)) throw new ConfigError(`postgres: URLs have no option ${name}`);
-  }
-  return { settings: { connectionString: parsed.href, ...(ssl && { ssl }) }, migrate, schema };
 }
 
-function flag(name: string, value: string | undefined): boolean | undefined {
-  if (value === undefined || value === "true" || value === "false")
-    return value === undefined ? undefined : value === "true";
-  throw new ConfigError(`${name} in a postgres: URL is true or false`);
-}
-
-function tlsOf(
-  tls: boolean | undefined,
-  ca: string | undefined,
-  insecure: boolean | undefined,
-): ConnectionOptions | undefined {
-  if (tls !== true) {
-    if (ca !== undefined || insecure === true) throw new ConfigError("ca and insecureTls need tls=true beside them");
-    return undefined;
-  }
-  if (insecure === true) {
-    const code = "HOLDFAST_INSECURE_TLS";
-    process.emitWarning("insecureTls=true: the certificate of the PostgreSQL server is not verified", { code });
-    return { rejectUnauthorized: false };
-  }
-  return ca === undefined ? {} : { ca: readAuthority(ca) };
-}
-
-function readAuthority(file: string): string {
+/** pg encodes the whole URL a second time if it contains a space or a stray percent sign. */
+function encodedPath(path: string): string {
   try {
-    return readFileSync(file, "utf8");
-  } catch (error) {
-    throw new ConfigError(`the file of ca= in the postgres: URL cannot be read: ${file}`, { cause: error });
+    decodeURI(path);
+    return path.replaceAll(" ", "%20");
+  } catch {
+    return encodeURI(path.toWellFormed());
+  }
+}
+
+/** False turns TLS off. Undefined leaves the choice to PGSSLMODE. */
+function resolveTls(parameters: Map<string, string>): ConnectionOptions | false | undefined {
+  const given = readOptions(SSL_OPTIONS, {}, parameters);
+  const { sslrootcert, sslcert, sslkey, sslidentity, sslpassword, uselibpqcompat } = given;
+  const modes = (["sslmode", "ssl", "sslaccept"] as const).flatMap((name) =>
+    given[name] ? [`${name}=${given[name]}`] : [],
+  );
+  const find = (pattern: RegExp): string | undefined => modes.find((mode) => pattern.test(mode));
+  const off = /^\w+=(disable|false|0)$/;
+  const disabledBy = find(off);
+  const verifiedBy = find(/^\w+=(verify-ca|verify-full|strict)$/);
+  const unverifiedBy = find(/^\w+=(no-verify|accept_invalid_certs)$/);
+  const enabledBy =
+    modes.find((mode) => !off.test(mode))?.replace(/=(?!(true|require)$).*/s, "") ??
+    (parameters.get("sslnegotiation") === "direct" ? "sslnegotiation=direct" : undefined) ??
+    (disabledBy === undefined && (sslrootcert || sslcert || sslkey || sslidentity) ? "a certificate" : undefined);
+  const strictBy = parameters.has("tls") ? "tls=true" : parameters.has("ca") ? "ca" : undefined;
+  const own = readTls(parameters, { server: "PostgreSQL", enabledBy, disabledBy, verifiedBy });
+  if (own === undefined) return disabledBy === undefined ? undefined : false;
+
+  const tls: ConnectionOptions = { ...own };
+  const addFile = (option: "ca" | "cert" | "key", name: string, file: string | undefined): void => {
+    if (!file) return;
+    const pem = readPem(name, file);
+    if ((tls[option] ?? pem) !== pem) throw contradiction(name, option);
+    tls[option] = pem;
+  };
+  if (sslrootcert !== "system") addFile("ca", "sslrootcert", sslrootcert);
+  // Prisma uses sslcert for the CA certificate.
+  addFile(sslkey || tls.ca ? "cert" : "ca", "sslcert", sslcert);
+  addFile("key", "sslkey", sslkey);
+  if (sslidentity) tls.pfx = readIdentity(sslidentity);
+  if (sslpassword) tls.passphrase = sslpassword;
+  if (!own.rejectUnauthorized) return tls;
+  // Verification is the default. Leaving it implicit honors NODE_TLS_REJECT_UNAUTHORIZED, as pg does.
+  delete tls.rejectUnauthorized;
+
+  const libpqMode =
+    uselibpqcompat && !strictBy && sslrootcert !== "system" ? find(/^sslmode=(prefer|require|verify-ca)$/) : undefined;
+  const weakenedBy = unverifiedBy ?? (tls.ca || verifiedBy ? undefined : libpqMode);
+  if (weakenedBy === undefined) return libpqMode && tls.ca ? { ...tls, checkServerIdentity: () => undefined } : tls;
+  const requiredBy = strictBy ?? verifiedBy;
+  if (requiredBy !== undefined) throw contradiction(weakenedBy, requiredBy);
+  warnUnverified(weakenedBy, "PostgreSQL");
+  return { ...tls, rejectUnauthorized: false };
+}
+
+function readIdentity(file: string): Buffer {
+  try {
+    return readFileSync(file);
+  } catch {
+    throw new ConfigError("sslidentity in the URL must be the path of a readable PKCS #12 file");
   }
 }

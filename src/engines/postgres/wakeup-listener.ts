@@ -1,101 +1,102 @@
-/** The connection on which this process hears of its grants. It renews leases as well: one connection for both. */
+/** Keeps one connection of the pool subscribed to this client's channel while the client holds or awaits a lock. */
 import { Backoff } from "../../runtime/backoff.ts";
-import type { Clock } from "../../runtime/clock.ts";
+import { type Clock, sleep } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 
 const FIRST_RETRY_MS = 100;
-const LONGEST_RETRY_MS = 2_000;
-const PROBE = "probe";
+const MAX_RETRY_MS = 2_000;
+/** A listening connection that was unused for this long is tested, because a dropped one is merely silent. */
+const VERIFY_AFTER_MS = 4_000;
+const PROBE_TIMEOUT_MS = 500;
 
 export interface ListenerSettings {
   readonly clock: Clock;
-  /** Makes a connection that is ready for use. */
-  connect(): Promise<Connection>;
-  /** Notifies `channel` through another connection. */
-  notify(channel: string, payload: string): Promise<unknown>;
-  /** A notification for a request: granted with a token, or, without one, to be looked at. */
-  heard(requestId: string, token: string): void;
-  /** The connection had ended, and we listen again: notifications may have been lost. */
+  /** Runs `task` on `preferred` if the pool still has it, otherwise on any connection. */
+  withConnection(task: (connection: Connection) => Promise<void>, preferred: Connection | undefined): Promise<unknown>;
+  /** Whether the client holds or awaits a lock. */
+  isNeeded(): boolean;
+  /** An empty token tells the request to check its state. */
+  wake(requestId: string, token: string): void;
+  /** The subscription was interrupted, so notifications may have been lost. */
   resumed(): void;
 }
 
 export class WakeupListener {
+  readonly channel: string;
   readonly #settings: ListenerSettings;
-  readonly #ownChannel: string;
-  #probed: (() => void) | undefined;
-  #worksThrough = false;
-  #isClosed = false;
+  #connection: Connection | undefined;
+  #usedAtMs = -Infinity;
+  #isRestoring = false;
 
   constructor(settings: ListenerSettings) {
     this.#settings = settings;
-    this.#ownChannel = `holdfast_${Buffer.from(settings.clock.randomBytes(12)).toString("hex")}`;
+    this.channel = newChannel(settings.clock);
   }
 
-  /** Where others can notify this process; null when notifications do not arrive. */
-  get channel(): string | null {
-    return this.#worksThrough ? this.#ownChannel : null;
-  }
-
-  /** Makes a connection that listens. `reconnect` is called when it has ended, until it resolves. */
-  async connect(reconnect: () => Promise<void>): Promise<Connection> {
-    const connection = await this.#settings.connect();
-    try {
-      await connection.listen(this.#ownChannel, (payload) => this.#heard(payload));
-    } catch (error) {
-      // A pooler may be there while its server is not: what was opened has to be given up.
-      connection.destroy();
-      throw error;
-    }
-    connection.onEnd(() => this.#reconnect(reconnect));
-    return connection;
-  }
-
-  /**
-   * Finds out whether notifications arrive: a pooler takes LISTEN and forgets it. One of our own that arrives later than `patienceMs` still
-   * counts, from then on.
-   */
-  async probe(patienceMs: number): Promise<void> {
-    const heard = new Promise<void>((resolve) => {
-      const timer = this.#settings.clock.after(patienceMs, resolve);
-      this.#probed = () => {
-        timer.cancel();
-        resolve();
-      };
+  async subscribe(connection: Connection): Promise<void> {
+    await connection.listen(this.channel, (payload) => {
+      // Any role can send a notification.
+      const [, requestId, token = ""] = /^(\S+)(?: (\d+))?$/.exec(payload) ?? [];
+      if (requestId !== undefined) this.#settings.wake(requestId, token);
     });
-    // An idle connection keeps no process alive, so a program that has nothing else to do would end here.
-    const alive = this.#settings.clock.stayAlive();
-    try {
-      await this.#settings.notify(this.#ownChannel, PROBE);
-      await heard;
-    } finally {
-      alive.cancel();
-    }
+    this.#usedAtMs = this.#settings.clock.monotonicMs();
+    if (connection === this.#connection) return;
+    this.#connection = connection;
+    connection.onEnd(() => {
+      if (this.#connection !== connection) return;
+      this.#connection = undefined;
+      this.ensure();
+    });
+    this.#settings.resumed();
   }
 
-  close(): void {
-    this.#isClosed = true;
+  /** Records that `connection` has responded. */
+  noteReply(connection: Connection): void {
+    if (connection === this.#connection) this.#usedAtMs = this.#settings.clock.monotonicMs();
   }
 
-  #heard(payload: string): void {
-    if (payload === PROBE) {
-      this.#worksThrough = true;
-      this.#probed?.();
-      return;
-    }
-    const [requestId = "", token = ""] = payload.split(" ");
-    this.#settings.heard(requestId, token);
+  /** Restores or tests the subscription in the background, if necessary. */
+  ensure(): void {
+    if (!this.#isRestoring && this.#needsAttention()) void this.#restore();
   }
 
-  #reconnect(reconnect: () => Promise<void>): void {
+  #needsAttention(): boolean {
+    const isFresh = this.#settings.clock.monotonicMs() - this.#usedAtMs < VERIFY_AFTER_MS;
+    return (this.#connection === undefined || !isFresh) && this.#settings.isNeeded();
+  }
+
+  async #restore(): Promise<void> {
     const { clock } = this.#settings;
-    const backoff = new Backoff(clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
-    const attempt = (): void => {
-      if (this.#isClosed) return;
-      reconnect().then(
-        () => this.#settings.resumed(),
-        () => clock.after(backoff.next(), attempt),
-      );
-    };
-    clock.after(backoff.next(), attempt);
+    const backoff = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
+    this.#isRestoring = true;
+    while (this.#needsAttention()) {
+      await this.#settings.withConnection((connection) => this.subscribe(connection), this.#connection).catch(() => {});
+      await sleep(clock, backoff.next());
+    }
+    this.#isRestoring = false;
   }
+}
+
+function newChannel(clock: Clock): string {
+  return `holdfast_${Buffer.from(clock.randomBytes(12)).toString("hex")}`;
+}
+
+/** Whether notifications pass through a pooler. They do in session mode, but not in transaction mode. */
+export async function probeNotifications(clock: Clock, listener: Connection, sender: Connection): Promise<boolean> {
+  // A LISTEN would stay behind in a shared session, so sharing is ruled out first, as far as it can be observed.
+  const backends: (string | null)[] = [];
+  for (const each of [listener, sender, sender, listener])
+    backends.push(await each.run("SELECT pg_backend_pid()::text AS answer"));
+  if (backends[0] === backends[1] || backends[1] !== backends[2] || backends[0] !== backends[3]) return false;
+
+  const channel = newChannel(clock);
+  const arrival = Promise.withResolvers<boolean>();
+  await listener.listen(channel, () => arrival.resolve(true));
+  await sender.runScript(`NOTIFY ${channel}`);
+  const timer = startTimeout(clock, PROBE_TIMEOUT_MS, () => arrival.resolve(false));
+  const hasArrived = await arrival.promise;
+  timer.cancel();
+  await listener.runScript(`UNLISTEN ${channel}`);
+  return hasArrived;
 }

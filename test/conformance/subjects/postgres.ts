@@ -16,8 +16,6 @@ import type { Subject } from "../../../engine-kit/subject.ts";
 import { faultsWithoutServer } from "./memory.ts";
 
 const TTL_MS = 2_000;
-/** Shorter than a lease, so that lost replies are noticed in time. */
-const COMMAND_TIMEOUT_MS = 1_200;
 
 export const POSTGRES_TRAITS: Traits = {
   engine: "postgres",
@@ -81,7 +79,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
   };
   const open = (clock: Clock, defaults?: LeaseOptions): Promise<LockManager> => {
     if (reached === undefined) throw new Error("the server has not been started");
-    const store = postgresStore({ ...reached.options, clock, commandTimeoutMs: COMMAND_TIMEOUT_MS });
+    const store = postgresStore({ ...reached.options, clock });
     return connect(
       new LeaseEngine(
         deafWhile(store, () => wakeupsDropped),

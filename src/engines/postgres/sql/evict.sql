@@ -1,57 +1,68 @@
--- Ends the request that holds a name with a token, also one that is only kept by its minimum hold. With `p_grace_ms` the name stays
--- held for so long, as by a minimum hold, so that the evicted process can stop.
+-- Ends the hold that has `p_token`, even if only its minimum hold remains. The name stays taken for `p_grace_ms`.
+-- With `p_request_id` this is an ownership transfer, which succeeds only while that request is the holder.
+--
 -- `answer`: {"evicted": true | false, "granted": [["request id", "token" or ""], …]}
-CREATE OR REPLACE PROCEDURE holdfast.evict_v1(p_name bytea, p_token bigint, p_grace_ms bigint, p_channel text, INOUT answer text)
-  LANGUAGE plpgsql AS $$
+CREATE OR REPLACE PROCEDURE holdfast.evict_v2(
+  p_name bytea, p_token bigint, p_grace_ms bigint, p_request_id text, p_min_polled_grace_ms bigint, p_channel text, INOUT answer text
+) LANGUAGE plpgsql AS $$
 DECLARE
-  now     timestamptz;
-  entry   holdfast.names;
-  victim  record;
-  evicted boolean := false;
-  held_until timestamptz;
-  wakeups text[] := '{}';
+  now        timestamptz;
+  entry      record;
+  victim     record;
+  kept_until timestamptz;
+  wakeups    text[] := '{}';
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
-  PERFORM holdfast.flush_v1();
+  PERFORM holdfast.configure_v2(1);
 
-  SELECT * INTO entry FROM holdfast.names WHERE name = p_name FOR NO KEY UPDATE;
+  SELECT ctid AS row_id, queued INTO entry
+  FROM holdfast.names WHERE name BETWEEN p_name AND p_name ORDER BY name DESC LIMIT 1 FOR NO KEY UPDATE;
+  IF entry.queued THEN
+    SELECT ctid AS row_id, request_id, channel, max_holders, lease_ends, min_hold_ends INTO victim FROM holdfast.requests
+    WHERE name = p_name AND position >= (SELECT head FROM holdfast.name_row_v2(p_name)) AND token = p_token LIMIT 1 FOR UPDATE;
+  ELSE
+    SELECT ctid AS row_id, request_id, channel, max_holders, lease_ends, min_hold_ends INTO victim FROM holdfast.names
+    WHERE ctid = entry.row_id AND token = p_token;
+  END IF;
   now := clock_timestamp();
-  held_until := now + p_grace_ms * interval '1 millisecond';
-  IF entry.queued THEN
-    SELECT request_id, channel, lease_ends, position FROM holdfast.requests
-    WHERE name = p_name AND token = p_token AND greatest(lease_ends, min_hold_ends) > now INTO victim;
-    evicted := FOUND;
-    IF victim.request_id IS NOT NULL AND held_until > now THEN
-      UPDATE holdfast.requests SET request_id = NULL, channel = NULL, lease_ends = now, min_hold_ends = greatest(min_hold_ends, held_until)
-      WHERE name = p_name AND position = victim.position;
-      wakeups := holdfast.tell_first_waiter_v1(p_name);
-    ELSIF evicted THEN
-      DELETE FROM holdfast.requests WHERE name = p_name AND position = victim.position;
-    END IF;
-  ELSIF entry.token = p_token AND greatest(entry.lease_ends, entry.min_hold_ends) > now THEN
-    IF entry.request_id IS NOT NULL AND held_until > now THEN
-      UPDATE holdfast.names SET request_id = NULL, lease_ends = now, min_hold_ends = greatest(min_hold_ends, held_until)
-      WHERE name = p_name;
-    ELSE
-      UPDATE holdfast.names SET token = NULL, request_id = NULL, lease_ends = now, min_hold_ends = '-infinity'
-      WHERE name = p_name;
-    END IF;
-    SELECT entry.request_id, entry.channel, entry.lease_ends INTO victim;
-    evicted := true;
+  IF (greatest(victim.lease_ends, victim.min_hold_ends) > now
+    AND (p_request_id IS NULL OR (victim.request_id = p_request_id AND victim.lease_ends > now))) IS NOT TRUE
+  THEN
+    answer := '{"evicted":false}';
+    RETURN;
   END IF;
 
-  IF evicted THEN
-    -- Without an id it was released, and only its minimum hold was left.
-    IF victim.request_id IS NOT NULL THEN
-      INSERT INTO holdfast.losses VALUES (victim.request_id, 'evicted', victim.lease_ends) ON CONFLICT DO NOTHING;
-      wakeups := wakeups || concat_ws(' ', coalesce(victim.channel, '-'), victim.request_id);
+  IF victim.request_id IS NOT NULL THEN
+    INSERT INTO holdfast.losses VALUES (victim.request_id, 'evicted', victim.lease_ends) ON CONFLICT (request_id) DO NOTHING;
+    wakeups := wakeups || concat_ws(' ', coalesce(victim.channel, '-'), victim.request_id);
+    IF p_grace_ms > 0 THEN
+      -- A holder without a channel learns of the eviction only from its next poll.
+      IF victim.channel IS NULL THEN p_grace_ms := greatest(p_grace_ms, p_min_polled_grace_ms); END IF;
+      kept_until := greatest(victim.min_hold_ends, now + p_grace_ms * interval '1 ms');
     END IF;
   END IF;
-  IF entry.queued THEN
-    wakeups := wakeups || holdfast.grant_waiting_v1(p_name);
+
+  IF NOT entry.queued THEN
+    UPDATE holdfast.names SET token = CASE WHEN kept_until IS NOT NULL THEN token END, request_id = NULL, lease_ends = now,
+      min_hold_ends = coalesce(kept_until, '-infinity')
+    WHERE ctid = victim.row_id;
+  ELSIF kept_until IS NULL THEN
+    DELETE FROM holdfast.requests WHERE ctid = victim.row_id;
+    wakeups := wakeups || holdfast.advance_queue_v2(p_name, p_left_limit => victim.max_holders);
+  ELSE
+    UPDATE holdfast.requests SET request_id = NULL, channel = NULL, lease_ends = now, min_hold_ends = kept_until
+    WHERE ctid = victim.row_id;
+    wakeups := wakeups || holdfast.advance_queue_v2(p_name, p_kept_until => kept_until);
   END IF;
   COMMIT;
-  answer := format('{"evicted":%s,"granted":%s}', evicted::text, holdfast.wake_v1(wakeups, p_channel));
+  answer := '{"evicted":true,"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
+END $$;
+
+-- For clients of format 1.
+CREATE OR REPLACE PROCEDURE holdfast.evict_v1(p_name bytea, p_token bigint, p_grace_ms bigint, p_channel text, INOUT answer text)
+  LANGUAGE plpgsql AS $$
+BEGIN
+  CALL holdfast.evict_v2(p_name, p_token, p_grace_ms, NULL, 0, p_channel, answer);
 END $$;

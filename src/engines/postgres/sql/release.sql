@@ -1,39 +1,46 @@
--- Takes requests out of their queues, each of another name, in the order of the names' bytes, and grants who is next.
--- `p_keep_min_hold`: true for a release, after which the minimum hold still counts; false for a withdrawal.
+-- Removes requests and grants the next waiters. The arrays are sorted by name.
+-- `p_keep_min_hold`: true for a release, after which the minimum hold still applies; false for a withdrawal.
 --
--- `answer`: {"granted": [["request id", "token"], …]}  (requests of the calling process that were granted)
+-- `answer`: {"granted": [["request id", "token"], …]}  (wake-ups for the calling client)
 --
--- A release that grants nobody is not flushed to the disk: the next grant's flush takes it along. A crash that forgets it leaves the
--- name held until the lease ends.
+-- A release that grants nothing commits asynchronously. If a crash loses it, the lock stays held until its lease expires.
 CREATE OR REPLACE PROCEDURE holdfast.release_v1(
   p_names bytea[], p_request_ids text[], p_keep_min_hold boolean[], p_channel text, INOUT answer text
 ) LANGUAGE plpgsql AS $$
 DECLARE
   now     timestamptz;
+  entry   record;
   wakeups text[] := '{}';
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
+  PERFORM holdfast.configure_v2(cardinality(p_names));
 
   FOR i IN 1 .. cardinality(p_names) LOOP
-    now := clock_timestamp();
-    UPDATE holdfast.names SET
-      token = CASE WHEN p_keep_min_hold[i] AND min_hold_ends > now THEN token END,
-      request_id = NULL,
-      min_hold_ends = CASE WHEN p_keep_min_hold[i] THEN min_hold_ends ELSE '-infinity' END,
-      lease_ends = now
-    WHERE name = p_names[i] AND request_id = p_request_ids[i] AND NOT queued;
-    CONTINUE WHEN FOUND;
-    wakeups := wakeups || holdfast.leave_queue_v1(p_names[i], p_request_ids[i], p_keep_min_hold[i]);
+    SELECT ctid AS row_id, queued, request_id INTO entry
+    FROM holdfast.names WHERE name BETWEEN p_names[i] AND p_names[i] ORDER BY name DESC LIMIT 1 FOR NO KEY UPDATE;
+    IF entry.queued THEN
+      wakeups := wakeups || holdfast.leave_queue_v2(p_names[i], p_request_ids[i], p_keep_min_hold[i]);
+    ELSIF entry.request_id = p_request_ids[i] THEN
+      now := clock_timestamp();
+      UPDATE holdfast.names SET
+        token = CASE WHEN p_keep_min_hold[i] AND min_hold_ends > now THEN token END,
+        details = CASE WHEN p_keep_min_hold[i] AND min_hold_ends > now THEN details END,
+        min_hold_ends = CASE WHEN p_keep_min_hold[i] THEN min_hold_ends ELSE '-infinity' END,
+        request_id = NULL, lease_ends = now
+      WHERE ctid = entry.row_id;
+    ELSE
+      -- Left over if the name's row was deleted manually.
+      DELETE FROM holdfast.requests WHERE request_id = p_request_ids[i];
+    END IF;
   END LOOP;
 
   IF wakeups = '{}' THEN
     PERFORM set_config('synchronous_commit', 'off', true);
     answer := '{}';
   ELSE
-    PERFORM holdfast.flush_v1();
     COMMIT;
-    answer := '{"granted":' || holdfast.wake_v1(wakeups, p_channel) || '}';
+    answer := '{"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
   END IF;
 END $$;

@@ -1,21 +1,20 @@
--- Makes the leases of requests full again and answers how each stands, in the order in which they were given.
+-- Extends leases and returns the state of each request, in order.
 --
--- `answer`: {"answers": [{"state": "held", "token": "…"} | {"state": "pending", "recheckMs": …} | {"state": "gone", "reason": "…"}, …],
---            "granted": [["request id", "token"], …]}  (requests of the calling process that were granted after their answer)
+-- `answer`: {"answers": [{"state": "held", "token": "…"} | {"state": "pending", "recheckMs": …} | {"state": "busy"}
+--                        | {"state": "gone", "reason": "…"}, …],
+--            "granted": [["request id", "token"], …]}  (wake-ups for the calling client, which follow the answers)
 --
--- Rows are locked in the order of name and position, as everywhere. Each answer tells the state at the request's own update:
--- a grant that comes later has not got the longer lease. Names whose first request has run out are put in order afterwards, each in a
--- transaction of its own, because a transaction that holds rows of requests must not wait for a name.
-CREATE OR REPLACE PROCEDURE holdfast.renew_v1(
+-- A locked row is skipped and reported as "busy", so a renewal cannot deadlock and one row cannot delay the others.
+CREATE OR REPLACE PROCEDURE holdfast.renew_v2(
   p_names bytea[], p_request_ids text[], p_ttl_ms bigint[], p_pending_ttl_ms bigint[], p_channel text, INOUT answer text
 ) LANGUAGE plpgsql AS $$
 DECLARE
   ms           CONSTANT interval := '1 ms';
-  item         record;
+  its_row      tid;
   its_token    bigint;
   its_position bigint;
-  recheck      text;
-  answers      text[] := array_fill(NULL::text, ARRAY[cardinality(p_names)]);
+  ahead        record;
+  answers      text[] := '{}';
   overdue      bytea[] := '{}';
   overdue_name bytea;
   wakeups      text[] := '{}';
@@ -23,50 +22,70 @@ BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
-  PERFORM set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
-    set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true);
-  PERFORM holdfast.flush_v1();
+  PERFORM holdfast.configure_v2(1);
 
-  FOR item IN
-    SELECT given.* FROM unnest(p_names, p_request_ids, p_ttl_ms, p_pending_ttl_ms)
-      WITH ORDINALITY AS given(name, request_id, ttl_ms, pending_ttl_ms, number)
-    LEFT JOIN holdfast.requests USING (request_id) ORDER BY given.name, position
-  LOOP
-    UPDATE holdfast.names SET lease_ends = greatest(lease_ends, clock_timestamp() + item.ttl_ms * ms)
-    WHERE name = item.name AND request_id = item.request_id AND NOT queued AND lease_ends > clock_timestamp()
-    RETURNING token INTO its_token;
-    IF NOT FOUND THEN
+  FOR i IN 1 .. cardinality(p_names) LOOP
+    SELECT ctid INTO its_row FROM holdfast.requests WHERE request_id = p_request_ids[i] FOR NO KEY UPDATE SKIP LOCKED;
+    IF FOUND THEN
       UPDATE holdfast.requests SET lease_ends = greatest(lease_ends,
-        clock_timestamp() + CASE WHEN token IS NULL THEN item.pending_ttl_ms ELSE item.ttl_ms END * ms)
-      WHERE request_id = item.request_id AND lease_ends > clock_timestamp()
+        clock_timestamp() + CASE WHEN token IS NULL THEN p_pending_ttl_ms[i] ELSE p_ttl_ms[i] END * ms)
+      WHERE ctid = its_row AND lease_ends > clock_timestamp()
       RETURNING position, token INTO its_position, its_token;
+    ELSE
+      SELECT ctid INTO its_row FROM holdfast.names
+      WHERE ctid = (SELECT row_id FROM holdfast.name_row_v2(p_names[i])) AND request_id = p_request_ids[i] AND NOT queued
+      FOR NO KEY UPDATE SKIP LOCKED;
+      UPDATE holdfast.names SET lease_ends = greatest(lease_ends, clock_timestamp() + p_ttl_ms[i] * ms)
+      WHERE ctid = its_row AND lease_ends > clock_timestamp()
+      RETURNING token INTO its_token;
     END IF;
 
     IF NOT FOUND THEN
-      answers[item.number] := format('{"state":"gone","reason":"%s"}',
-        coalesce((SELECT reason FROM holdfast.losses WHERE request_id = item.request_id), 'expired'));
+      -- One statement, and so one snapshot: the request may be moving from one table to the other.
+      answers[i] := CASE
+        WHEN EXISTS (SELECT FROM holdfast.requests WHERE request_id = p_request_ids[i] AND lease_ends > clock_timestamp())
+          OR EXISTS (SELECT FROM holdfast.name_row_v2(p_names[i]) WHERE request_id = p_request_ids[i] AND lease_ends > clock_timestamp())
+        THEN '{"state":"busy","holder":null}'
+        ELSE format('{"state":"gone","reason":"%s"}',
+          coalesce((SELECT reason FROM holdfast.losses WHERE request_id = p_request_ids[i]), 'expired')) END;
     ELSIF its_token IS NOT NULL THEN
-      answers[item.number] := format('{"state":"held","token":"%s"}', its_token);
+      answers[i] := format('{"state":"held","token":"%s"}', its_token);
     ELSE
-      recheck := holdfast.recheck_after_v1(item.name, its_position);
-      answers[item.number] := format('{"state":"pending","recheckMs":%s,"holder":%s}', recheck, holdfast.holder_of_v1(item.name));
-      IF (recheck = 'null' OR recheck::numeric <= 0) AND item.name <> ALL (overdue) THEN
-        overdue := overdue || item.name;
-      END IF;
+      ahead := holdfast.look_ahead_v2(p_names[i], its_position);
+      answers[i] := ahead.answer;
+      IF ahead.is_overdue AND p_names[i] <> ALL (overdue) THEN overdue := overdue || p_names[i]; END IF;
     END IF;
   END LOOP;
 
-  FOREACH overdue_name IN ARRAY overdue LOOP
+  IF overdue <> '{}' THEN
+    -- Advancing a queue may wait for another renewal, so this one releases its rows first.
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-    PERFORM holdfast.flush_v1();
-    PERFORM FROM holdfast.names WHERE name = overdue_name AND queued FOR NO KEY UPDATE;
-    IF FOUND THEN wakeups := wakeups || holdfast.grant_waiting_v1(overdue_name); END IF;
-  END LOOP;
-
-  answer := '{"answers":[' || array_to_string(answers, ',') || ']';
-  IF wakeups <> '{}' THEN
+    PERFORM holdfast.configure_v2(cardinality(overdue));
+    FOREACH overdue_name IN ARRAY overdue LOOP
+      BEGIN
+        PERFORM FROM holdfast.names WHERE ctid = (SELECT row_id FROM holdfast.name_row_v2(overdue_name)) AND queued
+        FOR NO KEY UPDATE SKIP LOCKED;
+        IF FOUND THEN wakeups := wakeups || holdfast.advance_queue_v2(overdue_name); END IF;
+      EXCEPTION WHEN lock_not_available THEN
+        NULL; -- The waiter checks again.
+      END;
+    END LOOP;
     COMMIT;
-    answer := answer || ',"granted":' || holdfast.wake_v1(wakeups, p_channel);
   END IF;
-  answer := answer || '}';
+  answer := '{"answers":[' || array_to_string(answers, ',') || '],"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
+END $$;
+
+-- For clients of format 1, which take "busy" for a lost lock.
+CREATE OR REPLACE PROCEDURE holdfast.renew_v1(
+  p_names bytea[], p_request_ids text[], p_ttl_ms bigint[], p_pending_ttl_ms bigint[], p_channel text, INOUT answer text
+) LANGUAGE plpgsql AS $$
+BEGIN
+  FOR attempt IN 1 .. 25 LOOP
+    -- Without a channel, wake-ups are sent as notifications and survive a discarded answer.
+    CALL holdfast.renew_v2(p_names, p_request_ids, p_ttl_ms, p_pending_ttl_ms, NULL, answer);
+    IF answer NOT LIKE '%"busy"%' THEN RETURN; END IF;
+    COMMIT;
+    PERFORM pg_sleep(0.002 * attempt);
+  END LOOP;
+  RAISE lock_not_available;
 END $$;

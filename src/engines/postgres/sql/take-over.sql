@@ -1,4 +1,4 @@
--- A hold that only its minimum hold keeps becomes the hold of another request, with a new token.
+-- Gives a lock that was handed over to another request, with a new token. The new token invalidates the queue summary.
 -- `answer`: {"state": "held", "token": "…"}, or {"state": "gone", "reason": "expired"} when there is no such hold
 CREATE OR REPLACE PROCEDURE holdfast.take_over_v1(
   p_name bytea, p_token bigint, p_request_id text, p_ttl_ms bigint, p_min_hold_ms bigint, p_details bytea, p_channel text,
@@ -14,7 +14,7 @@ BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
   END IF;
-  PERFORM holdfast.flush_v1();
+  PERFORM holdfast.configure_v2(1);
 
   SELECT greatest(last_token + 1, (date_part('epoch', clock_timestamp()) * 1000000)::bigint) INTO new_token
   FROM holdfast.names WHERE name = p_name FOR NO KEY UPDATE;
@@ -22,7 +22,7 @@ BEGIN
   new_ends := now + p_ttl_ms * interval '1 millisecond';
   new_hold_ends := CASE WHEN p_min_hold_ms > 0 THEN now + p_min_hold_ms * interval '1 millisecond' ELSE '-infinity' END;
 
-  -- The second condition: asked again after a lost reply. A copy that comes late never makes the lease shorter.
+  -- The second condition matches a retry after a lost reply, which must not shorten the lease.
   UPDATE holdfast.names SET
     token = CASE WHEN request_id IS NULL THEN new_token ELSE token END, request_id = p_request_id, lease_ends = greatest(lease_ends, new_ends),
     min_hold_ends = new_hold_ends, since = now, channel = p_channel, details = p_details

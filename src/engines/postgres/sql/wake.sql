@@ -1,9 +1,8 @@
--- Tells the processes of other clients about their requests, and returns those of the calling process (`p_channel`) as JSON:
--- [["request id", "token"], …]; an empty token asks the request to look for itself.
+-- Notifies other clients, and returns the wake-ups of the calling client as JSON: [["request id", "token"], …]. An empty token
+-- tells the request to check its state. Clients without a channel cannot be told apart; each ignores the ids it does not know.
 --
--- Called after the COMMIT of what it tells of. NOTIFY takes one lock for the whole server until its transaction has ended, so
--- that transaction must have nothing to write to the disk.
-CREATE OR REPLACE FUNCTION holdfast.wake_v1(p_wakeups text[], p_channel text) RETURNS text LANGUAGE plpgsql AS $$
+-- Called after COMMIT: NOTIFY holds a server-wide lock while its transaction commits, so that commit must not wait for the disk.
+CREATE OR REPLACE FUNCTION holdfast.wake_v2(p_wakeups text[], p_channel text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
   wakeup  text;
   channel text;
@@ -11,7 +10,7 @@ DECLARE
 BEGIN
   FOREACH wakeup IN ARRAY p_wakeups LOOP
     channel := split_part(wakeup, ' ', 1);
-    IF channel = p_channel THEN
+    IF channel = coalesce(p_channel, '-') THEN
       own := own || format('["%s","%s"]', split_part(wakeup, ' ', 2), split_part(wakeup, ' ', 3));
     ELSIF channel <> '-' THEN
       PERFORM pg_notify(channel, substr(wakeup, length(channel) + 2));

@@ -1,29 +1,34 @@
--- Tables and procedures of Holdfast's postgres engine. Run this file as a user who may create a schema.
+-- Creates or upgrades Holdfast's tables and procedures. Run it as their owner. It is idempotent and keeps existing locks.
 --
--- The user whose programs lock needs no more than this (here `app`):
+-- The application's role (here `app`) needs only these privileges:
 --   GRANT USAGE ON SCHEMA holdfast TO app;
 --   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app;
---
--- No column that changes is indexed, so that PostgreSQL can write a new version of a row onto the same page (HOT update).
 
-CREATE SCHEMA IF NOT EXISTS holdfast;
+-- Format 1: the tables. Renewals and grants change no indexed column, which allows HOT updates.
 
--- One row a name. Its row lock puts everything that happens to the name into one order.
--- While `queued` is false, the only holder (if there is one) stands in this row. As soon as somebody waits, `queued` is true and
--- all requests of the name, held ones first, stand in `requests`.
+DO $$
+BEGIN
+  CREATE SCHEMA IF NOT EXISTS holdfast;
+EXCEPTION WHEN insufficient_privilege THEN
+  -- PostgreSQL requires CREATE on the database even if the schema exists. If it does not exist, the next statement fails.
+  NULL;
+END $$;
+
+-- One row per name, whose row lock serializes changes to the queue. While `queued` is false, the only holder is stored here.
+-- Otherwise all requests for the name are stored in `requests`, holders first.
 CREATE TABLE IF NOT EXISTS holdfast.names (
   name          bytea PRIMARY KEY,
   last_token    bigint NOT NULL,
   queued        boolean NOT NULL DEFAULT false,
-  token         bigint,                                   -- null: nobody holds the name, or `queued`
+  token         bigint,                                   -- null: free, or `queued`
   request_id    text COLLATE "C",                         -- null: released, kept by its minimum hold
   shared        boolean NOT NULL DEFAULT false,
   max_holders   integer NOT NULL DEFAULT 1,
   lease_ends    timestamptz NOT NULL,
   min_hold_ends timestamptz NOT NULL DEFAULT '-infinity',
   since         timestamptz,
-  channel       text,                                     -- where the process of the request listens; null: nowhere
-  details       bytea                                     -- who asked and what the request publishes, as JSON
+  channel       text,                                     -- for NOTIFY; null: the client polls
+  details       bytea                                     -- the client and its published value, as JSON
 ) WITH (fillfactor = 50);
 
 CREATE TABLE IF NOT EXISTS holdfast.requests (
@@ -42,7 +47,7 @@ CREATE TABLE IF NOT EXISTS holdfast.requests (
   PRIMARY KEY (name, position)
 ) WITH (fillfactor = 70);
 
--- Why a request was ended by somebody else, until its lease would have run out: its holder learns it from its next renewal.
+-- Stolen and evicted requests, so that their holders can be told the reason.
 CREATE TABLE IF NOT EXISTS holdfast.losses (
   request_id text COLLATE "C" PRIMARY KEY,
   reason     text NOT NULL,

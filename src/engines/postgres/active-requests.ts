@@ -1,0 +1,75 @@
+/** The requests that this client has in the database. Without any, the client neither polls nor reconnects. */
+import type { Answer, Renewal } from "../../core/contract/lease-store.ts";
+import { GrantPoller } from "../../core/lease/grant-poller.ts";
+import type { Clock } from "../../runtime/clock.ts";
+
+/** Grants follow queue order, so a poll need not ask about the waiters behind these. */
+const POLLED_WAITERS_PER_NAME = 100;
+
+interface ActiveRequest {
+  readonly name: string;
+  readonly ttlMs: number;
+  isHeld: boolean;
+  untilMs: number;
+}
+
+export class ActiveRequests {
+  readonly #clock: Clock;
+  readonly #requests = new Map<string, ActiveRequest>();
+  #poller: GrantPoller | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** Whether any request has an unexpired lease. */
+  get hasAny(): boolean {
+    const nowMs = this.#clock.monotonicMs();
+    for (const { untilMs } of this.#requests.values()) if (untilMs > nowMs) return true;
+    return false;
+  }
+
+  startPolling(poll: (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>): void {
+    this.#poller = new GrantPoller(this.#clock, (waiters, holders) => {
+      const queues = Map.groupBy(waiters, (requestId) => this.#requests.get(requestId)?.name);
+      return poll(
+        [...queues.values()].flatMap((queue) => queue.slice(0, POLLED_WAITERS_PER_NAME)),
+        holders,
+      );
+    });
+  }
+
+  add({ name, requestId, ttlMs }: Renewal): void {
+    this.#requests.set(requestId, { name, ttlMs, isHeld: false, untilMs: -Infinity });
+  }
+
+  /** An answer may arrive after its request was withdrawn or granted, and must not undo either. */
+  answered(requestId: string, answer: Answer): void {
+    const request = this.#requests.get(requestId);
+    if (request === undefined || answer.state === "busy") return;
+    if (answer.state === "gone") {
+      this.remove(requestId);
+      return;
+    }
+    request.isHeld ||= answer.state === "held";
+    request.untilMs = Math.max(request.untilMs, this.#clock.monotonicMs() + answer.ttlMs);
+    if (request.isHeld) this.#poller?.addHolder(requestId, answer.ttlMs);
+    else this.#poller?.add(requestId, answer.ttlMs);
+  }
+
+  granted(requestId: string, token: bigint): void {
+    const request = this.#requests.get(requestId);
+    if (request !== undefined) this.answered(requestId, { state: "held", token, ttlMs: request.ttlMs });
+  }
+
+  remove(requestId: string): void {
+    this.#requests.delete(requestId);
+    this.#poller?.remove(requestId);
+  }
+
+  close(): void {
+    this.#requests.clear();
+    this.#poller?.stop();
+    this.#poller = undefined;
+  }
+}

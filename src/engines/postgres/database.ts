@@ -1,0 +1,217 @@
+/** One client's access to the database: it prepares connections for the shared SQL pool, and sends batches through it. */
+import { connectWithDeadline, endConnection } from "../../clients/sql/connection.ts";
+import type { SendOptions } from "../../clients/sql/pool-options.ts";
+import { SqlPool } from "../../clients/sql/pool.ts";
+import { heed } from "../../core/diagnostics/finding.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { type Connection, queryJson, type Values } from "./connection.ts";
+import { asHoldfastError, classify, codeOf } from "./failure.ts";
+import { checkFormat, migrateSchema, type SchemaState, schemaState } from "./migration.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-info.ts";
+import { arrayOf, type Statement, statementsFor, type Verb } from "./statements.ts";
+import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeup-listener.ts";
+
+/** Bounds how long a transaction holds its row locks. */
+const MAX_BATCH_SIZE = 250;
+
+interface Call {
+  readonly statement: Statement;
+  readonly values: Values;
+}
+
+type Command = Call | ((connection: Connection) => Promise<unknown>);
+
+interface Reply {
+  readonly answers?: readonly unknown[];
+  readonly granted?: readonly (readonly [requestId: string, token: string])[];
+}
+
+export interface DatabaseEvents extends Pick<ListenerSettings, "isNeeded" | "wake" | "resumed"> {
+  /** A connection has ended, possibly because the server crashed. */
+  disconnected(): void;
+}
+
+export class Database {
+  readonly #options: ResolvedOptions;
+  readonly #events: DatabaseEvents;
+  readonly #statements: Readonly<Record<Verb, Statement>>;
+  readonly #pool: SqlPool<Connection, Command, unknown>;
+  /** Connections with a session of their own, in which statements can be prepared. */
+  readonly #direct = new WeakSet<Connection>();
+  #listener: WakeupListener | undefined;
+  #schema: SchemaState | undefined;
+  #isClosed = false;
+
+  constructor(options: ResolvedOptions, events: DatabaseEvents) {
+    const { clock, commandTimeoutMs, connectTimeoutMs, driver } = options;
+    this.#options = options;
+    this.#events = events;
+    this.#statements = statementsFor(options.schema);
+    this.#pool = new SqlPool<Connection, Command, unknown>({
+      clock,
+      commandTimeoutMs,
+      connectTimeoutMs,
+      server: "PostgreSQL",
+      size: driver.singleSession ? 1 : options.connections,
+      reserved: driver.singleSession ? 0 : 1,
+      maxBatchSize: MAX_BATCH_SIZE,
+      connect: (signal) => this.#connect(signal),
+      canShare: (first, other) =>
+        typeof first === "object" &&
+        typeof other === "object" &&
+        first.statement === other.statement &&
+        first.statement.isBatched,
+      run: (connection, commands) => this.#run(connection, commands),
+      ping: (connection) => connection.runScript("SELECT 1"),
+      classify,
+      toError: asHoldfastError,
+    });
+  }
+
+  /** Undefined where notifications do not arrive. */
+  get listener(): WakeupListener | undefined {
+    return this.#listener;
+  }
+
+  /** Undefined until the first connection is open. */
+  get schema(): SchemaState | undefined {
+    return this.#schema;
+  }
+
+  open(): Promise<void> {
+    return this.#pool.open();
+  }
+
+  send<T>(verb: Verb, values: Values, options?: SendOptions<Connection>): Promise<T> {
+    return this.#pool.send({ statement: this.#statements[verb], values }, options) as Promise<T>;
+  }
+
+  /** Recreates what is missing. Rejects with `EngineUnavailableError` while a restore is in progress. */
+  async repair(): Promise<void> {
+    await this.#pool.send(async (connection) => {
+      const { catalog } = await readServer(connection, this.#options.schema);
+      checkFormat(catalog, this.#options);
+      this.#schema = await this.#migrate(connection, catalog);
+    });
+    if (this.#schema === "damaged") throw new EngineUnavailableError("Holdfast's tables are being restored");
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#pool.close();
+  }
+
+  async #run(connection: Connection, commands: readonly Command[]): Promise<readonly unknown[]> {
+    const first = commands[0] as Command;
+    if (typeof first === "function") return [await first(connection)];
+    const { name, text, isBatched, takesChannel } = first.statement;
+    // All transactions lock names in byte order. The sort is stable, so commands for one name keep their order.
+    const calls = (commands as readonly Call[]).map(({ values }, index) => ({ key: values[0] ?? "", values, index }));
+    calls.sort((left, right) => Number(left.key > right.key) - Number(left.key < right.key));
+    const values = first.values.map((value, column) =>
+      isBatched ? arrayOf(calls.map((call) => call.values[column] ?? "")) : value,
+    );
+    if (takesChannel) values.push(this.#listener?.channel ?? null);
+
+    const reply = await queryJson<Reply>(connection, text, values, this.#direct.has(connection) ? name : undefined);
+    this.#listener?.noteReply(connection);
+    for (const [requestId, token] of reply.granted ?? []) this.#events.wake(requestId, token);
+    if (!isBatched) return [reply];
+    const results: unknown[] = [];
+    calls.forEach(({ index }, position) => (results[index] = reply.answers?.[position]));
+    return results;
+  }
+
+  async #connect(signal: AbortSignal): Promise<Connection> {
+    const connection = await this.#options.driver.connect(signal);
+    try {
+      const server = await readServer(connection, this.#options.schema).catch((error: unknown) => {
+        // The role's statement_timeout still applies, and a new session's catalog caches are empty.
+        if (codeOf(error) !== "57014") throw error;
+        return readServer(connection, this.#options.schema);
+      });
+      checkFormat(server.catalog, this.#options);
+      if (server.standbyNames) await this.#checkStandby(connection);
+      if (server.isDirect) this.#direct.add(connection);
+      if (this.#schema === undefined) await this.#initialize(connection, server, signal);
+      else if (this.#schema === "outdated" && schemaState(server.catalog) === "current") this.#schema = "current";
+      connection.onEnd(() => this.#events.disconnected());
+      return connection;
+    } catch (error) {
+      endConnection(connection);
+      throw error;
+    }
+  }
+
+  /**
+   * A backend that waits for a synchronous standby outlives its client, so replacing connections would fill max_connections.
+   * Terminating that backend instead would make a grant visible that was never replicated.
+   */
+  async #checkStandby(connection: Connection): Promise<void> {
+    const { stalledCommits } = await readActivity(connection, this.#options.commandTimeoutMs / 2);
+    if (stalledCommits === 0) return;
+    throw new EngineUnavailableError(
+      "PostgreSQL is waiting for a synchronous standby. Start it, or change synchronous_standby_names.",
+    );
+  }
+
+  async #initialize(connection: Connection, server: ServerInfo, signal: AbortSignal): Promise<void> {
+    const { clock, driver } = this.#options;
+    // PGlite always runs without fsync.
+    heed(
+      judgeServer(server).filter(({ verdict }) => verdict === "broken" || !driver.singleSession),
+      "HOLDFAST_UNSAFE_SERVER",
+    );
+    const schema =
+      schemaState(server.catalog) === "damaged" ? "damaged" : await this.#migrate(connection, server.catalog);
+    if (await receivesNotifications(connection, server, this.#options, signal)) {
+      this.#listener = new WakeupListener({
+        ...this.#events,
+        clock,
+        isNeeded: () => !this.#isClosed && this.#events.isNeeded(),
+        withConnection: (task, preferred) => this.#pool.send(task, { priority: "release", connection: preferred }),
+      });
+      await this.#listener.subscribe(connection);
+    }
+    this.#schema = schema;
+  }
+
+  async #migrate(connection: Connection, catalog: Catalog): Promise<SchemaState> {
+    const state = schemaState(catalog);
+    if (state !== "current" && (await readActivity(connection)).isRestoring)
+      return state === "outdated" ? state : "damaged";
+    return await migrateSchema(connection, catalog, this.#options);
+  }
+}
+
+/** Behind a pooler, this briefly opens a second connection. If that fails, the client polls, which always works. */
+export async function receivesNotifications(
+  connection: Connection,
+  server: ServerInfo,
+  { clock, driver, connectTimeoutMs }: ResolvedOptions,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (server.isDirect || driver.singleSession) return true;
+  const connect = async (deadline: AbortSignal): Promise<Connection> => {
+    const sender = await driver.connect(AbortSignal.any([signal, deadline]));
+    // A pooler accepts the login even if it has no session to spare.
+    await sender.runScript("SELECT 1").catch((error: unknown) => {
+      sender.destroy();
+      throw error;
+    });
+    return sender;
+  };
+  const sender = await connectWithDeadline({
+    clock,
+    server: "PostgreSQL",
+    connectTimeoutMs: connectTimeoutMs / 3,
+    connect,
+  }).catch(() => {});
+  if (!sender) return false;
+  try {
+    return await probeNotifications(clock, connection, sender);
+  } finally {
+    endConnection(sender);
+  }
+}

@@ -1,0 +1,100 @@
+/** Decides whether the stored format is usable, and creates or upgrades it. */
+import { broken, type Finding, good, heed } from "../../core/diagnostics/finding.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+import type { Connection } from "./connection.ts";
+import { PRIVILEGES_ADVICE } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { FORMAT, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
+import { type Catalog, readServer } from "./server-info.ts";
+
+const TABLES = 3;
+const UNIQUE_KEYS = 4;
+const SQL_ADVICE = "apply the output of `holdfast sql postgres` as the owner of the schema";
+
+/**
+ * The advisory lock serializes concurrent starts, because IF NOT EXISTS does not. The lock timeout keeps ALTER TABLE, and with it
+ * every client, from queueing behind a pg_dump.
+ */
+const PREAMBLE = `
+  SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = 0;
+  SELECT pg_advisory_xact_lock(hashtextextended('holdfast schema', 0));
+  SET LOCAL lock_timeout = 500; SET LOCAL client_min_messages = warning;
+`;
+
+/**
+ * - `absent`: nothing exists, or the installation script stopped early.
+ * - `damaged`: procedures exist without their tables or constraints, as after a schema tool ran or during a restore.
+ * - `outdated`: format 1, which this release can still use.
+ */
+export type SchemaState = "absent" | "damaged" | "outdated" | "current";
+
+export function schemaState({ tables, keys, routines, comment }: Catalog): SchemaState {
+  if (tables < TABLES || keys < UNIQUE_KEYS) return routines.length > 0 ? "damaged" : "absent";
+  const { format } = parseFormat(comment);
+  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name));
+  if (format >= FORMAT) return missing.length === 0 || format > FORMAT ? "current" : "absent";
+  return missing.some((name) => name.endsWith("_v1")) ? "absent" : "outdated";
+}
+
+export function judgeFormat(catalog: Catalog, { migrate }: ResolvedOptions): Finding {
+  const { format, oldestClient } = parseFormat(catalog.comment);
+  if (oldestClient > FORMAT) {
+    const found = `the tables have format version ${format}, which is newer than this release supports (${FORMAT})`;
+    return broken("format", found, "upgrade Holdfast");
+  }
+  if (catalog.tables === 0) return good("format", `new tables will have format version ${FORMAT}`);
+  const upgrade = migrate && catalog.mayMigrate ? "the next connection upgrades it" : `to upgrade it, ${SQL_ADVICE}`;
+  return good("format", `format version ${format}`, format < FORMAT ? upgrade : "");
+}
+
+export function judgeTables(catalog: Catalog, { schema, migrate }: ResolvedOptions): Finding {
+  const [foreign] = catalog.foreignTables;
+  if (foreign !== undefined) {
+    return broken(
+      "tables",
+      `the table ${schema}.${foreign} is not Holdfast's`,
+      "choose another schema with holdfastSchema",
+    );
+  }
+  if (!catalog.mayUse) return broken("tables", `permission denied for schema ${schema}`, PRIVILEGES_ADVICE);
+  const state = schemaState(catalog);
+  if (state === "current" || state === "outdated") return good("tables", `the tables are in the schema ${schema}`);
+  const found = `Holdfast's tables or procedures are missing from the schema ${schema}`;
+  if (migrate && catalog.mayMigrate) return good("tables", found, "the first connection creates them");
+  return broken(
+    "tables",
+    `${found}, and ${migrate ? "this role may not create them" : "migrate=false is set"}`,
+    SQL_ADVICE,
+  );
+}
+
+/** Throws `ConfigError` for a newer format. */
+export function checkFormat(catalog: Catalog, options: ResolvedOptions): void {
+  heed([judgeFormat(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
+}
+
+/** Migrates in one transaction if that is needed and allowed, and resolves to the resulting state. */
+export async function migrateSchema(
+  connection: Connection,
+  catalog: Catalog,
+  options: ResolvedOptions,
+): Promise<SchemaState> {
+  heed([judgeTables(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
+  let state = schemaState(catalog);
+  if (state !== "current" && options.migrate && catalog.mayMigrate) {
+    const [outcome] = await Promise.allSettled([connection.runScript(PREAMBLE + schemaSql(options.schema))]);
+    // A failure does not matter if another client has migrated, or if the old format is still usable.
+    const after = (await readServer(connection, options.schema)).catalog;
+    checkFormat(after, options);
+    state = schemaState(after);
+    if (outcome.status === "rejected" && (state === "absent" || state === "damaged")) throw outcome.reason;
+  }
+  if (state === "outdated") {
+    warnOnce(
+      "HOLDFAST_SCHEMA_OUTDATED",
+      `the schema ${options.schema} has format version 1 and was not upgraded. Locks work, but long queues are slower and a ` +
+        `blocked row delays other renewals. To upgrade, ${SQL_ADVICE}.`,
+    );
+  }
+  return state;
+}

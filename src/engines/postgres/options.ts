@@ -1,0 +1,99 @@
+/** The engine's options, from the factory and from the URL. */
+import { booleanOption, factoryOption, numberOption, type Option, readOptions } from "../../config/option-table.ts";
+import { type Clock, systemClock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import type { Driver } from "./connection.ts";
+import { pgByPool, pgByUrl, type PgPool } from "./pg.ts";
+import { type Pglite, pglite } from "./pglite.ts";
+import { type PostgresJs, postgresJs } from "./postgres-js.ts";
+import { DEFAULT_SCHEMA } from "./schema.ts";
+import { parsePostgresUrl, pgOptions } from "./url.ts";
+
+/** Exactly one of `url`, `pool`, `sql` and `pglite` is required. */
+export interface PostgresOptions {
+  /** `postgres://user:password@host:5432/database`. Requires the `pg` package. */
+  url?: string | URL | undefined;
+  /** A `Pool` of `pg`. Holdfast opens separate connections with its settings and never closes it. */
+  pool?: PgPool | undefined;
+  /** An instance of postgres.js. Holdfast opens separate connections with its settings and never closes it. */
+  sql?: PostgresJs | undefined;
+  /** An instance of PGlite, which runs PostgreSQL in this process. */
+  pglite?: Pglite | undefined;
+  /** The schema of the tables and procedures; `holdfastSchema` in a URL. Default: `holdfast`. */
+  schema?: string | undefined;
+  /** Whether to create and upgrade the tables and procedures. `schemaSql()` returns their definition. Default: true. */
+  migrate?: boolean | undefined;
+  /** The maximum number of connections, plus one for renewals. They open on demand. 1 to 32. Default: 4. */
+  connections?: number | undefined;
+  /** How long a command waits for a silent server or a locked row, in ms. 100 to 60,000. Default: 5,000. */
+  commandTimeoutMs?: number | undefined;
+  /** The timeout for opening a connection, in ms. 100 to 600,000. Default: twice `commandTimeoutMs`. */
+  connectTimeoutMs?: number | undefined;
+  /** How long an unused name keeps its last token, which protects against a clock step back, in ms. 100 ms to 7 days. Default: 1 hour. */
+  rememberMs?: number | undefined;
+  /** Default: the system clock. */
+  clock?: Clock | undefined;
+}
+
+export interface ResolvedOptions {
+  readonly clock: Clock;
+  readonly driver: Driver;
+  readonly schema: string;
+  readonly migrate: boolean;
+  readonly connections: number;
+  readonly commandTimeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly rememberMs: number;
+}
+
+const HOUR_MS = 3_600_000;
+
+/** `schema` in a URL belongs to Prisma. PostgreSQL would silently truncate a longer name. */
+const schemaOption: Option<string> = {
+  parameter: "holdfastSchema",
+  expected: "a name of 1 to 63 bytes without NUL",
+  accepts: (name): name is string =>
+    typeof name === "string" && name !== "" && !name.includes("\0") && Buffer.byteLength(name) <= 63,
+  parse: (text) => text,
+};
+
+const OPTIONS = {
+  url: factoryOption<string | URL>(),
+  pool: factoryOption<PgPool>(),
+  sql: factoryOption<PostgresJs>(),
+  pglite: factoryOption<Pglite>(),
+  schema: schemaOption,
+  migrate: booleanOption,
+  connections: numberOption(1, 32),
+  commandTimeoutMs: numberOption(100, 60_000),
+  connectTimeoutMs: numberOption(100, 600_000),
+  rememberMs: numberOption(100, 168 * HOUR_MS),
+  clock: factoryOption<Clock>(),
+};
+
+/** Throws `ConfigError`. */
+export function resolveOptions(options: PostgresOptions): ResolvedOptions {
+  const url = options?.url === undefined ? undefined : parsePostgresUrl(options.url);
+  const values = readOptions(OPTIONS, options, url?.parameters);
+  const drivers = [
+    url && pgByUrl(pgOptions(url, OPTIONS)),
+    values.pool && pgByPool(values.pool),
+    values.sql && postgresJs(values.sql),
+    values.pglite && pglite(values.pglite),
+  ].filter(Boolean);
+  const [driver] = drivers;
+  if (driver === undefined || drivers.length > 1) {
+    throw new ConfigError(`postgres() requires exactly one of url, pool, sql and pglite; received ${drivers.length}`);
+  }
+  const { commandTimeoutMs = 5_000 } = values;
+  return {
+    clock: values.clock ?? systemClock,
+    driver,
+    schema: values.schema ?? DEFAULT_SCHEMA,
+    migrate: values.migrate ?? true,
+    connections: Math.ceil(values.connections ?? 4),
+    commandTimeoutMs,
+    connectTimeoutMs: values.connectTimeoutMs ?? 2 * commandTimeoutMs,
+    rememberMs: Math.ceil(values.rememberMs ?? HOUR_MS),
+  };
+}

@@ -1,0 +1,31 @@
+-- Describes the server and the schema $1. It reads only catalogs, so it needs no privilege and waits for no table lock.
+--
+-- If the backend is the process $2 that the client logged in to, no pooler shares the session, and it is configured here.
+-- statement_timeout must be off: it can end a procedure's wait for a synchronous standby, and the server then reports success.
+WITH namespace AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text::name),
+tables AS (
+  SELECT oid, relname, relowner FROM pg_class
+  WHERE relnamespace = (TABLE namespace) AND relname IN ('names', 'requests', 'losses')
+)
+SELECT json_build_object(
+  'product', version(),
+  'version', current_setting('server_version_num')::integer,
+  'isReadOnly', pg_is_in_recovery() OR current_setting('transaction_read_only') = 'on',
+  'isDurable', current_setting('fsync') = 'on' AND current_setting('full_page_writes') = 'on',
+  'standbyNames', current_setting('synchronous_standby_names', true),
+  'isDirect', pg_backend_pid()::text = $2::text,
+  'configured', ARRAY(
+    SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), ('statement_timeout', '0'),
+      ('lock_timeout', '750'), ('idle_session_timeout', '0'), ('transaction_timeout', '0')) AS settings (name, value)
+    WHERE pg_backend_pid()::text = $2::text AND current_setting(name, true) IS NOT NULL),
+  'catalog', json_build_object(
+    'tables', (SELECT count(*) FROM tables),
+    'foreignTables', ARRAY(SELECT relname FROM tables WHERE NOT EXISTS (
+      SELECT FROM pg_attribute WHERE attrelid = tables.oid AND attname IN ('min_hold_ends', 'forget_at'))),
+    'keys', (SELECT count(*) FROM pg_index WHERE indrelid = ANY (ARRAY(SELECT oid FROM tables)) AND indisunique),
+    'routines', ARRAY(SELECT proname FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = ANY ($3::text::name[])),
+    'comment', (SELECT obj_description(oid, 'pg_class') FROM tables WHERE relname = 'names'),
+    'mayUse', coalesce(has_schema_privilege((TABLE namespace), 'USAGE'), true),
+    'mayMigrate', coalesce(has_schema_privilege((TABLE namespace), 'CREATE'), has_database_privilege(current_database(), 'CREATE'))
+      AND NOT EXISTS (SELECT FROM tables WHERE NOT pg_has_role(relowner, 'USAGE')))
+)::text AS answer

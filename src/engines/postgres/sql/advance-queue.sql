@@ -1,0 +1,93 @@
+-- Applies the queue rule to one name: deletes expired requests, grants waiters and updates the summary. The caller has locked the
+-- name's row. Returns wake-ups: 'channel request_id token', with '-' for a client that polls.
+--
+-- `p_left_limit`: the `max_holders` of a holder that the caller has deleted.
+-- `p_kept_until`: the end of the minimum hold of a holder that the caller has released.
+-- `p_waiter_left`: the caller has deleted a waiter.
+CREATE OR REPLACE FUNCTION holdfast.advance_queue_v2(
+  p_name bytea, p_left_limit integer DEFAULT NULL, p_kept_until timestamptz DEFAULT NULL, p_waiter_left boolean DEFAULT false
+) RETURNS text[] LANGUAGE plpgsql AS $$
+DECLARE
+  now           timestamptz := clock_timestamp();
+  queue         record;
+  request       record;
+  from_position bigint;
+  is_changed    boolean := p_left_limit IS NOT NULL OR p_kept_until IS NOT NULL;
+  -- No operation runs when a minimum hold ends, so the first waiter must ask when that will be.
+  tells_waiter  boolean := p_kept_until IS NOT NULL;
+  wakeups       text[] := '{}';
+BEGIN
+  SELECT located.row_id, located.head, located.uses_summary, stored.last_token, stored.summary_token, stored.last_position,
+    stored.holders, stored.lowest_limit, stored.holders_at_limit, least(stored.recount_at, p_kept_until) AS recount_at
+  INTO STRICT queue
+  FROM holdfast.name_row_v2(p_name) AS located JOIN holdfast.names AS stored ON stored.ctid = located.row_id;
+
+  IF queue.uses_summary THEN
+    IF p_left_limit IS NOT NULL THEN
+      queue.holders := queue.holders - 1;
+      queue.holders_at_limit := queue.holders_at_limit - (p_left_limit = queue.lowest_limit)::integer;
+    END IF;
+    IF queue.recount_at > now AND queue.holders_at_limit > 0 THEN
+      -- Format 1 reuses the positions of deleted holders, so a waiter may be below `last_position`.
+      SELECT position, position + 1 INTO queue.last_position, from_position FROM holdfast.requests
+      WHERE name = p_name AND position BETWEEN queue.head AND queue.last_position AND token IS NOT NULL
+      ORDER BY position DESC LIMIT 1;
+    END IF;
+  END IF;
+  IF from_position IS NULL THEN
+    is_changed := is_changed OR queue.uses_summary;
+    from_position := queue.head;
+    queue.holders := 0;
+    queue.holders_at_limit := 0;
+    queue.lowest_limit := 2147483647;
+    queue.recount_at := 'infinity';
+  END IF;
+
+  FOR request IN
+    SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, channel
+    FROM holdfast.requests WHERE name = p_name AND position >= from_position ORDER BY position
+  LOOP
+    IF request.ends <= now THEN
+      -- If a renewal is changing this row, the delete waits for it and evaluates the condition again.
+      DELETE FROM holdfast.requests
+      WHERE name = p_name AND position = request.position AND greatest(lease_ends, min_hold_ends) <= now;
+      is_changed := true;
+      CONTINUE WHEN FOUND;
+    END IF;
+
+    IF request.token IS NULL THEN
+      IF queue.holders >= least(queue.lowest_limit, request.max_holders) THEN
+        IF tells_waiter THEN
+          wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id);
+        END IF;
+        EXIT;
+      END IF;
+      queue.last_token := greatest(queue.last_token + 1, (date_part('epoch', now) * 1000000)::bigint);
+      UPDATE holdfast.requests SET token = queue.last_token, since = now, min_hold_ends = coalesce(now + min_hold, '-infinity')
+      WHERE name = p_name AND position = request.position;
+      wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id, queue.last_token);
+    ELSIF request.request_id IS NULL AND p_waiter_left THEN
+      tells_waiter := true;
+    END IF;
+
+    IF queue.holders = 0 THEN queue.head := request.position; END IF;
+    queue.holders := queue.holders + 1;
+    queue.last_position := request.position;
+    queue.recount_at := least(queue.recount_at, request.ends);
+    IF request.max_holders < queue.lowest_limit THEN
+      queue.lowest_limit := request.max_holders;
+      queue.holders_at_limit := 1;
+    ELSIF request.max_holders = queue.lowest_limit THEN
+      queue.holders_at_limit := queue.holders_at_limit + 1;
+    END IF;
+  END LOOP;
+
+  IF is_changed OR queue.holders = 0 OR queue.summary_token IS DISTINCT FROM queue.last_token THEN
+    UPDATE holdfast.names SET
+      queued = queue.holders > 0, lease_ends = now, last_token = queue.last_token, summary_token = queue.last_token,
+      first_position = queue.head, last_position = queue.last_position, holders = queue.holders,
+      lowest_limit = queue.lowest_limit, holders_at_limit = queue.holders_at_limit, recount_at = queue.recount_at
+    WHERE ctid = queue.row_id;
+  END IF;
+  RETURN wakeups;
+END $$;
