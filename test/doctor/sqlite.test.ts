@@ -1,11 +1,14 @@
 /** `holdfast doctor` on a lock file. */
 import assert from "node:assert/strict";
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test, type TestContext } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { connect } from "../../src/index.ts";
 import { expectFaults, expectGood } from "./expect.ts";
+
+requireFacility("linux");
 
 /** Not below the directory of temporary files: on some machines that is in memory. */
 const onDisk = join(import.meta.dirname, "../../node_modules/.cache");
@@ -24,7 +27,7 @@ test("a good file before the first use, while it is used, and afterwards", async
   assert.deepEqual(readdirSync(dirname(path)), [], "the doctor has made files");
   const locks = await connect(url);
   const lock = await locks.acquire("held");
-  assert.match(await expectGood(url), /waiters are told at once/);
+  assert.match(await expectGood(url), /waiters are notified immediately/);
   assert(lock.isHeld());
   await locks.close();
   await expectGood(url);
@@ -36,25 +39,26 @@ test("each fault is named: permissions, another application's file, another vers
   const url = `sqlite:${path}`;
   await (await connect(url)).close();
   chmodSync(path, 0o666);
-  await expectFaults(url, { access: ["unsafe", /every user may take, steal and evict/] });
+  await expectFaults(url, { access: ["unsafe", /any user can acquire, steal and evict/] });
   chmodSync(directory, 0o777);
-  await expectFaults(url, { access: ["unsafe", /every user may delete and replace/] });
+  await expectFaults(url, { access: ["unsafe", /any user can delete and replace/] });
   chmodSync(directory, 0o700);
   chmodSync(path, 0o600);
   const database = new DatabaseSync(path);
-  database.exec("PRAGMA user_version = 1");
+  database.exec("PRAGMA user_version = 4");
   database.close();
-  await expectFaults(url, { file: ["broken", /has version 1/] });
+  await expectFaults(url, { file: ["broken", /format version 4/] });
   writeFileSync(
     join(directory, "notes.txt"),
     "no database, but a text that is long enough to be taken for one: ".repeat(20),
   );
   await expectFaults(`sqlite:${join(directory, "notes.txt")}`, { file: ["broken", /is not a lock file/] });
-  await expectFaults(`sqlite:${join(directory, "nowhere/locks.db")}`, { file: ["broken", /does not exist: make it/] });
+  await expectFaults(`sqlite:${join(directory, "nowhere/locks.db")}`, {
+    file: ["broken", /does not exist. Create it/],
+  });
 });
 
 test("a file in memory is unsafe", async (t) => {
-  if (!existsSync("/dev/shm")) return; // macOS
   const path = join(folder(t, "/dev/shm"), "locks.db");
   await expectFaults(`sqlite:${path}`, { disk: ["unsafe", /in memory.*put the lock file on a disk/] });
   assert.equal(statSync(path, { throwIfNoEntry: false }), undefined);

@@ -4,14 +4,15 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { identityOf, type LockFile, openLockFile } from "./lock-file.ts";
 import { Lifetimes } from "./lifetimes.ts";
-import { bootId, pidSpace, randomId } from "./machine.ts";
+import { bootId, lacksBootId, randomId } from "./machine.ts";
+import { Observations } from "./observations.ts";
 import { Peers } from "./peers.ts";
 import { type OwnPresence, PresenceFolder } from "./presence.ts";
-import type { ProcessGroup } from "./process-group.ts";
+import { pidSpace, type ProcessGroup } from "../../platform/process-group.ts";
 import { QueueFront } from "./queue-front.ts";
 import { engineError } from "./sqlite-errors.ts";
 import { Statements } from "./statements.ts";
-import { Transactions } from "./transactions.ts";
+import { type Priority, Transactions } from "./transactions.ts";
 import { Wakeups } from "./wakeups.ts";
 
 /** When a process ends, the system closes its files in no known order: its lock may outlive its socket by a moment. */
@@ -20,6 +21,10 @@ const IDENTIFY_EVERY_MS = 500;
 /** Each time another process must have swept the new presence file away in the instant before it was locked. */
 const ENTER_TRIES = 10;
 const SWEPT_NAMES = 32;
+/** Other clients delete the row of a connection with another boot id after a week, so an active one rewrites it. */
+const REGISTER_EVERY_MS = 60_000;
+/** How often a connection without a wake-up socket checks for evictions. */
+const POLL_WITHOUT_SOCKET_MS = 25;
 /** Where many processes come at once, so many of them tidy up. */
 const SWEEPING_SHARE = 1 / 16;
 /** A text, which SQLite sorts before every blob: an empty blob is a null on Node 22. */
@@ -62,6 +67,8 @@ export class Connection {
   #presence: OwnPresence | undefined;
   #socket: string | null = null;
   #isRegistered = false;
+  #registeredWallMs = 0;
+  #unsweptHolds = 0;
   #identifiedAtMs = -Infinity;
   #isFileLost = false;
   #closing: Promise<void> | undefined;
@@ -97,7 +104,8 @@ export class Connection {
     this.statements = new Statements(file.database);
     this.#transactions = new Transactions(file, this.statements);
     this.peers = new Peers(options.bootId ?? bootId(clock), clock, this.#folder, this.statements);
-    this.lifetimes = new Lifetimes(this.statements, this.peers, pidSpace());
+    const observations = new Observations(this.statements, lacksBootId(clock) ? undefined : this.peers.bootId);
+    this.lifetimes = new Lifetimes(observations, this.peers, pidSpace());
     this.wakeups = new Wakeups(clock, this.#folder, this.peers.self, {
       granted: (requestId, token) => this.#wasGranted(requestId, token),
       check: (requestId) => events.check(requestId),
@@ -108,7 +116,9 @@ export class Connection {
   async #enter(): Promise<void> {
     for (let tries = 1; this.#presence === undefined; tries++) {
       if (tries > ENTER_TRIES)
-        throw new EngineUnavailableError(`another program removes or locks the files in ${this.#folder.path}`);
+        throw new EngineUnavailableError(
+          `cannot create a presence file: another program keeps deleting or locking files in ${this.#folder.path}`,
+        );
       const id = randomId(this.#clock);
       this.#presence = this.#folder.enter(id);
       if (this.#presence !== undefined) this.#socket = await this.wakeups.listen(id);
@@ -119,14 +129,30 @@ export class Connection {
   }
 
   /** Runs `work` in a write transaction, with one reading of the clocks after the wait for the write lock. */
-  write<T>(work: (now: Instant) => T, comesFirst: boolean = false): Promise<T> {
-    return this.#transactions.run(() => {
-      const { monoMs, wallMs } = instant(this.#clock);
-      const now = { monoMs: Math.floor(monoMs), wallMs: Math.floor(wallMs) };
-      if (!this.#isRegistered) this.#register(now);
-      this.peers.probeSuspects();
-      return work(now);
-    }, comesFirst);
+  write<T>(work: (now: Instant) => T, priority?: Priority, size?: number): Promise<T> {
+    return this.#transactions.run(
+      () => {
+        const { monoMs, wallMs } = instant(this.#clock);
+        const now = { monoMs: Math.floor(monoMs), wallMs: Math.floor(wallMs) };
+        if (!this.#isRegistered || Math.abs(now.wallMs - this.#registeredWallMs) > REGISTER_EVERY_MS)
+          this.#register(now);
+        else if (this.#unsweptHolds >= SWEPT_NAMES / 2) this.#sweepNames(now);
+        this.peers.probeSuspects();
+        return work(now);
+      },
+      priority,
+      size,
+    );
+  }
+
+  /** The number of operations that wait for a transaction. */
+  get backlog(): number {
+    return this.#transactions.backlog;
+  }
+
+  /** A released row stays in the file. Two names are swept for each, so that cleanup keeps up with any rate. */
+  leftHoldBehind(): void {
+    this.#unsweptHolds++;
   }
 
   /** Whether our row is in the file; if not, no request of ours is. */
@@ -143,6 +169,7 @@ export class Connection {
     if (this.#presence === undefined) throw new Error("this connection has no presence file");
     this.peers.register(this.#presence, this.#socket, this.#guarded, this.#holdersLiveOn);
     this.#setRegistered(true);
+    this.#registeredWallMs = now.wallMs;
     if (this.#file.writeLock.hadToWait && this.#clock.random() > SWEEPING_SHARE) return;
     this.peers.sweep();
     this.#sweepNames(now);
@@ -212,7 +239,9 @@ export class Connection {
     const swept = this.statements.get("swept-name").get() as { name: Uint8Array | null } | undefined;
     const after = swept?.name ?? BEFORE_ALL_NAMES;
     const rows = this.statements.get("names-after").all(after, SWEPT_NAMES) as unknown as { name: Uint8Array }[];
-    for (const { name } of rows) new QueueFront(this, name, now).settle();
+    for (const { name } of rows) new QueueFront(this, name, now).settleAll();
+    this.#unsweptHolds = 0;
+    this.statements.get("prune-ended-requests").run(now.wallMs);
     this.statements.get("prune-foreign-requests").run();
     const last = rows.length < SWEPT_NAMES ? undefined : rows.at(-1)?.name;
     this.statements.get("set-swept-name").run(last ?? null);
@@ -232,11 +261,23 @@ export class Connection {
   }
 
   #watchFile(): void {
-    this.#clock.after(IDENTIFY_EVERY_MS, () => {
+    this.#clock.after(this.#socket === null ? POLL_WITHOUT_SOCKET_MS : IDENTIFY_EVERY_MS, () => {
       if (this.#closing !== undefined) return;
       this.checkFile();
-      if (!this.#isFileLost) this.#watchFile();
+      if (this.#isFileLost) return;
+      if (this.requests.size > 0) this.#checkEvictions();
+      this.#watchFile();
     });
+  }
+
+  /** An evicted holder must stop within the grace period even if the wake-up is lost. Reading needs no write lock. */
+  #checkEvictions(): void {
+    try {
+      const ended = this.statements.get("ended-requests").all() as unknown as { requestId: string }[];
+      for (const { requestId } of ended) if (this.requests.has(requestId)) this.#events.check(requestId);
+    } catch {
+      // The next renewal reports the problem.
+    }
   }
 
   close(): Promise<void> {

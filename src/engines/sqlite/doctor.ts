@@ -1,18 +1,16 @@
-/**
- * What `holdfast doctor` finds on a lock file. Makes none, and changes no row in one. (SQLite itself copies a log that the last program
- * has left into the file, as at every use.)
- */
+/** The checks of `holdfast doctor`. They create no lock file and change no row, although SQLite may checkpoint the log. */
 import { accessSync, constants, existsSync, realpathSync, statSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { Clock } from "../../runtime/clock.ts";
 import { examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
-import { accessProblem } from "./access.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { accessProblem, hasFileModes } from "../../platform/file-access.ts";
 import type { StoreOptions } from "./connection.ts";
-import { isInMemory, refuseNetworkFileSystem } from "./file-system.ts";
-import { checkPath, isFresh, SCHEMA_VERSION } from "./lock-file.ts";
-import { randomId } from "./machine.ts";
+import { refuseNetworkFileSystem, storageOf } from "../../platform/file-system.ts";
+import { EMPTY, FORMAT, readFormat } from "./format.ts";
+import { checkPath } from "./lock-file.ts";
+import { lacksBootId, randomId } from "./machine.ts";
 import { PresenceFolder } from "./presence.ts";
 import { engineError, hasLittleSpace } from "./sqlite-errors.ts";
 import { Wakeups } from "./wakeups.ts";
@@ -30,17 +28,21 @@ async function* look(given: string, clock: Clock): AsyncIterable<Finding> {
   const path = existsSync(given) ? realpathSync(given) : given;
   refuseNetworkFileSystem(dirname(path));
   yield judgeDisk(path);
+  if (lacksBootId(clock))
+    yield good("clock", "no boot id is available, so minimum holds are measured with the wall clock");
   const access = judgeAccess(path);
   yield access;
   if (access.verdict === "broken") return;
   if (!existsSync(path)) {
-    yield good("file", `${path} is not there yet`, "the first connection makes it");
+    yield good("file", `${path} does not exist yet`, `the first connection creates it with format version ${FORMAT}`);
     return;
   }
   const database = new DatabaseSync(path);
   try {
     database.exec("PRAGMA busy_timeout = 1000");
-    yield good("file", isFresh(database, path) ? `${path} is empty` : `${path} has locks of version ${SCHEMA_VERSION}`);
+    const format = readFormat(database, path);
+    const advice = format === FORMAT ? "" : `the next connection upgrades it to format version ${FORMAT}`;
+    yield good("file", format === EMPTY ? `${path} is empty` : `${path} has format version ${format}`, advice);
     // Takes the write lock that every lock and release needs, and gives it back.
     yield judgeRoundTrips(await measure(clock, async () => database.exec("BEGIN IMMEDIATE; ROLLBACK")));
   } finally {
@@ -52,11 +54,16 @@ async function* look(given: string, clock: Clock): AsyncIterable<Finding> {
 
 function judgeDisk(path: string): Finding {
   const directory = dirname(path);
-  if (hasLittleSpace(path)) return broken("disk", `the disk of ${directory} is full`, "make room");
-  if (!isInMemory(directory)) return good("disk", `${directory} is on a disk of this machine`);
+  if (hasLittleSpace(path)) return broken("disk", `the disk of ${directory} is full`, "free some disk space");
+  const storage = storageOf(directory);
+  if (storage === "disk") return good("disk", `${directory} is on a local disk`);
+  const advice = "keep the lock file on a local disk";
+  if (storage === "unknown") return unknown("disk", `the file system type of ${directory} is unknown`, advice);
+  if (storage === "network")
+    return unsafe("disk", `${directory} is on a network share, where locking is unreliable`, advice);
   return unsafe(
     "disk",
-    `${directory} is in memory: when the machine restarts, names kept by minHoldMs (--once, --at-least) are free again`,
+    `${directory} is in memory, so a reboot loses minimum holds and the records of scheduled jobs`,
     "put the lock file on a disk",
   );
 }
@@ -70,19 +77,22 @@ function judgeAccess(path: string): Finding {
   } catch {
     return broken(
       "access",
-      `this user may not make files in ${directory}`,
-      "let this user write there, or choose another path",
+      `this user cannot create files in ${directory}`,
+      "grant write permission or choose another path",
     );
+  }
+  if (!hasFileModes()) {
+    return unknown("access", "Windows access control lists were not checked", `restrict write access to ${directory}`);
   }
   const { mode } = statSync(directory);
   const file = statSync(path, { throwIfNoEntry: false });
   if ((mode & OTHERS_WRITE) !== 0 && (mode & STICKY) === 0) {
-    return unsafe("access", `every user may delete and replace files in ${directory}`, `chmod o-w ${directory}`);
+    return unsafe("access", `any user can delete and replace files in ${directory}`, `chmod o-w ${directory}`);
   }
   if (file !== undefined && (file.mode & OTHERS_WRITE) !== 0) {
-    return unsafe("access", `every user may take, steal and evict locks in ${path}`, `chmod o-w ${path}`);
+    return unsafe("access", `any user can acquire, steal and evict locks in ${path}`, `chmod o-w ${path}`);
   }
-  return good("access", "this user may use the file, and not everybody may");
+  return good("access", "this user has write permission, and the file is not world-writable");
 }
 
 /** A message to ourselves, through a socket beside the file. */
@@ -94,7 +104,7 @@ async function judgeWakeups(folder: PresenceFolder, clock: Clock): Promise<Findi
       arrived = heard;
       sockets.sendCheck({ peer: 1, socket: await sockets.listen(randomId(clock)) }, "doctor");
     };
-    return await wakeups(clock, send, `let this user make sockets in ${folder.path}`);
+    return await wakeups(clock, send, `allow this user to create sockets in ${folder.path}`);
   } finally {
     sockets.close();
   }

@@ -1,35 +1,53 @@
-/** The embedded engine: locks in one SQLite file, for all processes of one machine. Needs no server. */
-import { systemClock, type Clock } from "../../runtime/clock.ts";
+/** The embedded engine: locks in one SQLite file, for all processes of one machine. */
+import {
+  booleanOption,
+  checkUnknownParameters,
+  factoryOption,
+  readOptions,
+  stringOption,
+} from "../../config/option-table.ts";
+import { urlText } from "../../config/url.ts";
 import type { Engine } from "../../core/contract/engine.ts";
-import { ConfigError } from "../../runtime/errors.ts";
-import { checkKnown } from "../../config/known-options.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
-import { describeGroup } from "./process-group.ts";
+import { withoutSlashesBeforeDrive } from "../../platform/file-system.ts";
+import { describeGroup } from "../../platform/process-group.ts";
+import { systemClock, type Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import { SqliteStore } from "./store.ts";
 
 export interface SqliteOptions {
-  /** The lock file. Made if it is missing; its directory must exist. On a local disk, shared by all who use the locks. */
+  /** The lock file, on a local disk. It is created if necessary; its directory must exist. */
   path: string;
   /**
-   * The id of a process group, or of a process, that works under the locks of this connection. Should this process crash, its locks
-   * stay held until that group has ended. Default: none.
+   * The id of a process or process group that works under this connection's locks. If the current process crashes, its
+   * locks stay held until that group exits. Default: none.
    */
   guardedPid?: number | undefined;
   /**
-   * The process ends as soon as the locks are closed, and the system closes the file. That saves three `fsync`s: the log (`-wal`) is not
-   * copied into the file, and the next connection goes on with it. Until it is copied, a power cut may take the latest changes
-   * away. Default: false.
+   * Set this if the process exits right after `close()`. It skips the checkpoint of the write-ahead log, so a power failure
+   * before the next checkpoint can lose the latest changes. Default: false.
    */
   endsWithProcess?: boolean | undefined;
-  /** Default: this machine's clocks. */
+  /** Default: the system clock. */
   clock?: Clock | undefined;
 }
 
-const OPTIONS: readonly (keyof SqliteOptions)[] = ["path", "guardedPid", "endsWithProcess", "clock"];
+export interface SqliteUrlOptions extends Omit<SqliteOptions, "path"> {
+  /** A `sqlite:` URL; see `fromUrl`. */
+  url: string | URL;
+}
+
+const { expected, accepts } = stringOption("the path of the lock file, without NUL characters", /^[^\0]+$/);
+const OPTIONS = {
+  url: factoryOption<string | URL>(),
+  path: { expected, accepts },
+  guardedPid: factoryOption<number>(),
+  endsWithProcess: booleanOption,
+  clock: factoryOption<Clock>(),
+};
 
 /**
- * Locks in a SQLite file. Cost: one transaction to lock, one to unlock.
- * Throws `ConfigError` for a wrong option; `connect` reports what is wrong with the file.
+ * Creates the SQLite engine. Throws `ConfigError` for an invalid option; `connect` opens the file.
  * @example
  * import { connect } from "holdfast";
  * import { sqlite } from "holdfast/engines/sqlite";
@@ -37,35 +55,49 @@ const OPTIONS: readonly (keyof SqliteOptions)[] = ["path", "guardedPid", "endsWi
  * const locks = await connect(sqlite({ path: "./locks.db" }));
  * await locks.close();
  */
-export function sqlite(options: SqliteOptions): Engine {
-  checkKnown(options, OPTIONS);
-  const { path, guardedPid, endsWithProcess, clock = systemClock } = options;
-  if (typeof path !== "string" || path === "") throw new ConfigError("sqlite needs the path of its lock file");
-  if (path.includes("\0")) throw new ConfigError("the path of a lock file has no NUL in it");
+export function sqlite(options: SqliteOptions | SqliteUrlOptions): Engine {
+  const { url, ...given } = readOptions(OPTIONS, options);
+  if (url !== undefined && given.path !== undefined) throw new ConfigError("pass either path or url, not both");
+  const { parameters, ...location } = url === undefined ? { parameters: new Map<string, string>() } : parse(url);
+  const {
+    path,
+    guardedPid,
+    endsWithProcess,
+    clock = systemClock,
+  } = readOptions(OPTIONS, { ...given, ...location }, parameters);
+  checkUnknownParameters(parameters, [OPTIONS]);
+  if (path === undefined) throw new ConfigError("sqlite() requires the path of the lock file, or a url");
   const guarded = guardedPid === undefined ? undefined : describeGroup(guardedPid);
   return new LeaseEngine(new SqliteStore({ path, clock, guarded, endsWithProcess }), clock);
 }
 
 /**
- * `sqlite:./locks.db`, `sqlite:/var/lib/app/locks.db`, `sqlite:///var/lib/app/locks.db`. The path is percent-decoded
- * (`%20` is a space, `%25` a percent sign); a query or a fragment is refused, so write `?` as `%3F` and `#` as `%23`.
+ * Creates the engine for `sqlite:./locks.db`, `sqlite:/var/lib/app/locks.db` or `sqlite:///C:/app/locks.db`. Surrounding
+ * whitespace is ignored. The path is percent-decoded, so write `%`, `?` and `#` as `%25`, `%3F` and `%23`.
  */
-export function fromUrl(url: string, options: Omit<SqliteOptions, "path"> = {}): Engine {
-  const text = url.replace(/^sqlite:/i, "");
-  if (/[?#]/.test(text)) {
-    throw new ConfigError("sqlite: takes a path and no options; write ? as %3F and # as %23 where the path has them");
+export function fromUrl(url: string | URL, options: Omit<SqliteOptions, "path"> = {}): Engine {
+  return sqlite({ ...options, url });
+}
+
+function parse(url: string | URL): { path: string; parameters: Map<string, string> } {
+  const [, location = "", query] = /^(?:sqlite:)?([^?]*)(?:\?(.*))?$/is.exec(urlText(url)) ?? [];
+  if (String(url).includes("#")) throw new ConfigError("a sqlite: URL must not contain #. Write it as %23.");
+  const encoded = withoutSlashesBeforeDrive(location);
+  if (/^([a-z][a-z0-9+.-]+:)?\/\/[^/]/i.test(encoded)) {
+    throw new ConfigError("a sqlite: URL must not have a host. Write sqlite:/absolute/path or sqlite:./relative/path.");
   }
-  if (/^\/\/[^/]/.test(text)) {
-    throw new ConfigError("sqlite: has no host; write sqlite:/absolute/path or sqlite:./relative/path");
+  const path = decodePath(encoded.replace(/^\/\/\//, "/"));
+  const parameters = new Map(new URLSearchParams(query));
+  if (path === ":memory:" || parameters.get("mode") === "memory") {
+    throw new ConfigError("a sqlite: URL must name a file. For locks within one process, use the URL memory:");
   }
-  let path: string;
+  return { path, parameters };
+}
+
+function decodePath(encoded: string): string {
   try {
-    path = decodeURIComponent(text.replace(/^\/\/\//, "/"));
-  } catch (error) {
-    throw new ConfigError("sqlite: the path is not well percent-encoded; write a percent sign as %25", {
-      cause: error,
-    });
+    return decodeURIComponent(encoded);
+  } catch {
+    throw new ConfigError("the path of a sqlite: URL must be percent-encoded. Write a percent sign as %25.");
   }
-  if (path === ":memory:") throw new ConfigError("sqlite: needs a file; for locks within one process use memory:");
-  return sqlite({ ...options, path });
 }

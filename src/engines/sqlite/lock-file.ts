@@ -4,18 +4,15 @@ import { basename, dirname, join, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { newFileMode } from "./access.ts";
-import { refuseNetworkFileSystem } from "./file-system.ts";
+import { newFileMode } from "../../platform/file-access.ts";
+import { refuseNetworkFileSystem } from "../../platform/file-system.ts";
+import { EMPTY, FORMAT, INDEXES, migrate, readFormat, single } from "./format.ts";
 import { randomId } from "./machine.ts";
 import { fileIdentity, PresenceFolder } from "./presence.ts";
 import { engineError, isDiskFull, TryAgain } from "./sqlite-errors.ts";
-import { SCHEMA } from "./statements.ts";
 import { WriteLock } from "./write-lock.ts";
 import { WriteQueue } from "./write-queue.ts";
 
-/** "Hold", as in schema.sql. */
-const APPLICATION_ID = 0x486f6c64;
-export const SCHEMA_VERSION = 3;
 /** Small pages: a lock and its release write one each, and the log holds whole pages. */
 const PAGE_BYTES = 1024;
 /** Processes that use a file which was deleted have noticed it after this time, or are stopped. */
@@ -77,12 +74,14 @@ export function checkPath(path: string): void {
   const directory = dirname(path);
   const found = statSync(directory, { throwIfNoEntry: false });
   if (found === undefined) {
-    throw new ConfigError(`the directory ${directory} does not exist: make it (mkdir -m 700), or choose another path`);
+    throw new ConfigError(`the directory ${directory} does not exist. Create it or choose another path.`);
   }
   if (!found.isDirectory()) throw new ConfigError(`${directory} is not a directory`);
   const file = statSync(path, { throwIfNoEntry: false });
   if (file !== undefined && !file.isFile()) {
-    throw new ConfigError(`${path} is not a file: give the path of a lock file, for example ${join(path, "locks.db")}`);
+    throw new ConfigError(
+      `${path} is not a file. Specify the path of a lock file, for example ${join(path, "locks.db")}`,
+    );
   }
 }
 
@@ -99,8 +98,8 @@ function createEmpty(path: string, clock: Clock): boolean {
     chmodSync(draft, newFileMode(directory));
   } catch (error) {
     if (isDiskFull(error)) throw engineError(error, path);
-    const advice = "let this user write there, or choose another path";
-    throw new ConfigError(`no lock file can be made in ${directory}: ${advice}`, { cause: error });
+    const advice = "Grant this user write permission or choose another path.";
+    throw new ConfigError(`cannot create a lock file in ${directory}. ${advice}`, { cause: error });
   }
   try {
     linkSync(draft, path);
@@ -118,38 +117,22 @@ function createEmpty(path: string, clock: Clock): boolean {
  * locks in a file that somebody has deleted; nobody must hold the same locks in a new one.
  */
 function prepare(database: DatabaseSync, path: string, mayMake: () => boolean): void {
+  // Deno would block the event loop for 5 s by default.
+  database.exec("PRAGMA busy_timeout = 0");
   // In one transaction, or another process makes the tables between two of the questions.
-  const fresh = inTransaction(database, "BEGIN", () => isFresh(database, path));
+  const format = inTransaction(database, "BEGIN", () => readFormat(database, path));
+  const fresh = format === EMPTY;
   if (fresh && !mayMake()) throw new TryAgain();
   if (fresh) database.exec(`PRAGMA page_size = ${PAGE_BYTES}`);
   const mode = single(database, "PRAGMA journal_mode = WAL");
   if (mode !== "wal") {
     throw new ConfigError(
-      `the file system of ${path} cannot keep a write-ahead log (SQLite uses "${String(mode)}" there)`,
+      `the file system of ${path} must support a write-ahead log; SQLite selected journal mode "${String(mode)}". Use a local disk.`,
     );
   }
   database.exec("PRAGMA synchronous = NORMAL; PRAGMA trusted_schema = OFF; PRAGMA journal_size_limit = 4194304");
-  if (!fresh) return;
-  inTransaction(database, "BEGIN IMMEDIATE", () => {
-    // Another process may have been first.
-    if (isFresh(database, path)) database.exec(SCHEMA);
-  });
-}
-
-/** Whether the file is empty. Throws `ConfigError` when it is not ours, or of another version. */
-export function isFresh(database: DatabaseSync, path: string): boolean {
-  const application = single(database, "PRAGMA application_id");
-  const version = Number(single(database, "PRAGMA user_version"));
-  if (application === APPLICATION_ID) {
-    if (version === SCHEMA_VERSION) return false;
-    throw new ConfigError(
-      `the lock file ${path} has version ${version}, this Holdfast knows ${SCHEMA_VERSION}: use one version of Holdfast ` +
-        "for all programs that share a lock file, or a lock file for each",
-    );
-  }
-  const tables = single(database, "SELECT count(*) FROM sqlite_schema");
-  if (application === 0 && version === 0 && tables === 0) return true;
-  throw new ConfigError(`${path} is a database of another application: give Holdfast a file of its own`);
+  if (format !== FORMAT) inTransaction(database, "BEGIN IMMEDIATE", () => migrate(database, path));
+  database.exec(INDEXES);
 }
 
 function inTransaction<T>(database: DatabaseSync, begin: "BEGIN" | "BEGIN IMMEDIATE", work: () => T): T {
@@ -166,9 +149,4 @@ function inTransaction<T>(database: DatabaseSync, begin: "BEGIN" | "BEGIN IMMEDI
     }
     throw error;
   }
-}
-
-function single(database: DatabaseSync, sql: string): unknown {
-  const row = database.prepare(sql).get();
-  return row === undefined ? undefined : Object.values(row)[0];
 }

@@ -3,13 +3,10 @@ import type { Instant } from "../../runtime/clock.ts";
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, Renewal } from "../../core/contract/lease-store.ts";
-import { heldPrefix, watched, type Wish } from "../../core/contract/queue.ts";
+import { watched, type Wish } from "../../core/contract/queue.ts";
 import type { Connection } from "./connection.ts";
 import { ROUNDING_MS, type Row } from "./lifetimes.ts";
 import { QueueFront } from "./queue-front.ts";
-
-/** What a row needs to be ended. */
-type Victim = Pick<Row, "position" | "requestId" | "connection" | "ttlMs">;
 
 interface Ahead extends Wish {
   readonly connection: number;
@@ -45,17 +42,20 @@ export class NameQueue {
   }
 
   #request(request: LeaseRequest): Answer {
-    const { rows, held } = this.#front.settle();
+    const front = this.#front;
+    if (request.steal) front.settleAll();
+    else front.settle(request);
     const own = this.#connection.requests.get(request.requestId);
     if (own !== undefined) return this.#renewAt(own.position, request);
+    const first = front.holders[0] ?? front.firstWaiter;
     if (request.steal) {
-      for (const row of rows.slice(0, held)) this.#end(row, "stolen");
-      return this.#insertHeld((rows[0]?.position ?? 0) - 1, request);
+      for (const row of front.holders) this.#end(row, "stolen");
+      return this.#insertHeld((first?.position ?? 0) - 1, request);
     }
-    if (held === rows.length && heldPrefix([...rows, request], held) > held) {
-      return this.#insertHeld((rows.at(-1)?.position ?? 0) + 1, request);
+    if (front.firstWaiter === undefined && front.hasRoomFor(request)) {
+      return this.#insertHeld(front.lastHeldPosition + 1, request);
     }
-    if (!request.wait) return { state: "busy", holder: rows[0] && clientOf(rows[0]) };
+    if (!request.wait) return { state: "busy", holder: first && clientOf(first) };
     const last = this.#get("last-position").get(this.#name) as { position: number } | undefined;
     const position = (last?.position ?? 0) + 1;
     this.#insert(position, request, null, request.pendingTtlMs);
@@ -143,7 +143,10 @@ export class NameQueue {
     if (position === undefined || (row !== undefined && (row.token === null || BigInt(row.token) !== token))) return;
     this.#connection.note(requestId, undefined);
     if (row === undefined) return;
-    if (row.holdEndsMs > this.#now.monoMs) this.#get("keep-minimum-hold").run(this.#name, position);
+    if (row.holdEndsMs > this.#now.monoMs) {
+      this.#get("keep-minimum-hold").run(this.#name, position);
+      this.#connection.leftHoldBehind();
+    }
     // Once its lease is over, the command that it guards may keep it held.
     else if (row.endsMs > this.#now.monoMs) this.#get("delete-request").run(this.#name, position);
     this.#passOn(position);
@@ -165,21 +168,33 @@ export class NameQueue {
    * `graceMs` the name stays held for so long, so that the evicted process can stop.
    */
   evict(token: bigint, graceMs: number): boolean {
-    this.#front.settle();
-    const victim = this.#get("held-by-token").get(this.#name, token) as Victim | undefined;
+    const victim = this.#holderOf(token);
     if (victim === undefined) return false;
     this.#end(victim, "evicted", graceMs);
     this.#passOn(victim.position);
     return true;
   }
 
+  /** Like `evict`, but only while the request still holds the lock, so that it cannot end an eviction's grace period. */
+  handOver(requestId: string, token: bigint, ttlMs: number): boolean {
+    const holder = this.#holderOf(token);
+    if (holder?.requestId !== requestId || holder.endsMs <= this.#now.monoMs) return false;
+    this.#end(holder, "evicted", ttlMs);
+    this.#connection.note(requestId, undefined);
+    this.#passOn(holder.position);
+    return true;
+  }
+
+  #holderOf(token: bigint): Row | undefined {
+    return this.#front.settleAll().find((row) => row.token !== null && BigInt(row.token) === token);
+  }
+
   /** The hold with this token, which only its minimum hold keeps, becomes one of `request`. */
   takeOver(request: LeaseRequest, token: bigint): Answer {
-    const { rows, held } = this.#front.settle();
+    const kept = this.#holderOf(token);
     const own = this.#connection.requests.get(request.requestId);
     if (own !== undefined) return this.#renewAt(own.position, request);
-    const kept = rows.slice(0, held).find((row) => row.requestId === "" && BigInt(row.token ?? 0) === token);
-    if (kept === undefined) return { state: "gone", reason: "expired" };
+    if (kept?.requestId !== "") return { state: "gone", reason: "expired" };
     const { position, mode, limit } = kept;
     this.#get("delete-request").run(this.#name, position);
     const answer = this.#insertHeld(position, { ...request, mode, limit });
@@ -206,11 +221,23 @@ export class NameQueue {
   }
 
   /** Ends a held request against its owner's will; its next renewal says why. */
-  #end(victim: Victim, reason: "stolen" | "evicted", graceMs = 0): void {
+  #end(victim: Row, reason: "stolen" | "evicted", graceMs = 0): void {
     const { position, requestId, connection, ttlMs } = victim;
     if (requestId !== "" && graceMs > 0) {
-      const untilMs = this.#now.monoMs + Math.ceil(graceMs);
-      this.#get("keep-for-grace").run(untilMs, untilMs, Math.ceil(graceMs), this.#name, position);
+      const { lifetimes, peers } = this.#connection;
+      const { monoMs, wallMs } = this.#now;
+      const keptMs = Math.ceil(Math.max(graceMs, lifetimes.remaining(this.#name, victim, this.#now).holdMs));
+      // Processes with another boot id count a minimum hold from the grant.
+      const minHoldMs = Math.max(wallMs - victim.sinceWallMs, 0) + keptMs;
+      this.#get("keep-for-grace").run(
+        peers.self,
+        monoMs + Math.ceil(graceMs),
+        monoMs + keptMs,
+        minHoldMs,
+        this.#name,
+        position,
+      );
+      this.#connection.leftHoldBehind();
     } else this.#get("delete-request").run(this.#name, position);
     if (requestId === "") return;
     this.#get("prune-ended-requests").run(this.#now.wallMs);
@@ -240,11 +267,12 @@ export class NameQueue {
     ) as unknown as Ahead[];
     let recheckMs = Infinity;
     for (const each of ahead.slice(0, AHEAD_OF_EXCLUSIVE)) {
-      recheckMs = Math.min(recheckMs, each.boot === peers.bootId ? each.endsMs - monoMs : each.ttlMs);
+      // A released minimum hold has no TTL; `endsInMs` covers it.
+      recheckMs = Math.min(recheckMs, each.boot === peers.bootId ? each.endsMs - monoMs : each.ttlMs || Infinity);
     }
     // The first waiter looks after all holders; the others look after those just ahead of them.
-    const { rows, held, endsInMs } = this.#front;
-    if (rows[held] === undefined || rows[held].position === position || recheckMs === Infinity) {
+    const { holders, firstWaiter, endsInMs } = this.#front;
+    if (firstWaiter === undefined || firstWaiter.position === position || recheckMs === Infinity) {
       recheckMs = Math.min(recheckMs, endsInMs);
     }
     if (!this.#watch(request.requestId, wish, ahead)) recheckMs = Math.min(recheckMs, UNWATCHED_RECHECK_MS);
@@ -253,7 +281,7 @@ export class NameQueue {
       ttlMs: request.pendingTtlMs,
       recheckMs: recheckMs === Infinity ? null : Math.max(recheckMs, 1),
       from: this.#now,
-      holder: rows[0] && clientOf(rows[0]),
+      holder: holders[0] && clientOf(holders[0]),
     };
   }
 
@@ -265,8 +293,7 @@ export class NameQueue {
     const processes = new Set<number>();
     for (const index of positions.length === 0 ? [queue.length - 1] : positions) {
       const each = queue[index];
-      if (each !== undefined && each.connection !== peers.self && each.boot === peers.bootId)
-        processes.add(each.connection);
+      if (each !== undefined && each.connection !== peers.self) processes.add(each.connection);
     }
     const addresses = [...processes].map((id) => peers.address(id));
     if (wakeups.watch(requestId, addresses)) return true;

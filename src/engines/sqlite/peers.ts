@@ -1,7 +1,8 @@
 /** All connections to a lock file: who they are, whether they still live, and what crashed ones have left behind. */
+import { SOCKET_SUFFIX } from "../../platform/local-socket.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import { PRESENCE_SUFFIX, type OwnPresence, type PresenceFolder, SOCKET_SUFFIX } from "./presence.ts";
-import type { ProcessGroup } from "./process-group.ts";
+import { PRESENCE_SUFFIX, type OwnPresence, type PresenceFolder } from "./presence.ts";
+import type { ProcessGroup } from "../../platform/process-group.ts";
 import type { Statements } from "./statements.ts";
 import type { Address } from "./wakeups.ts";
 
@@ -16,6 +17,7 @@ export interface Peer {
   readonly guardStarted: string | null;
   readonly pidSpace: string | null;
   readonly crashed: number;
+  readonly openedWallMs: number;
 }
 
 const MOST_KNOWN = 1_024;
@@ -100,16 +102,17 @@ export class Peers {
 
   #probe(id: number): void {
     const peer = this.get(id);
-    if (peer === undefined || peer.boot !== this.bootId || peer.presence === null) return;
+    // The boot id is irrelevant: processes that can share a SQLite file also see each other's file locks.
+    if (peer === undefined || peer.presence === null) return;
     if (this.#folder.probe(peer.presence, peer.presenceInode ?? "") !== "crashed") return;
     this.#statements.get("mark-crashed").run(id);
     this.#folder.remove(peer.presence);
-    if (peer.socket?.endsWith(SOCKET_SUFFIX) === true) this.#folder.remove(peer.socket);
+    if (peer.socket !== null) this.#folder.remove(peer.socket);
   }
 
   /** Removes what crashed processes have left. Bounded: the rest is for the next connection. */
   sweep(): void {
-    const open = this.#statements.get("open-connections").all(this.bootId, MOST_PROBES) as unknown as { id: number }[];
+    const open = this.#statements.get("open-connections").all(MOST_PROBES) as unknown as { id: number }[];
     for (const { id } of open) if (id !== this.self) this.#probe(id);
     this.#prune();
     const registered = this.#statements.get("registered-file");

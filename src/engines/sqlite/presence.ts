@@ -8,13 +8,13 @@
  * opened through node:fs: closing any descriptor of a file drops all POSIX locks that the process has on it.
  */
 import { existsSync, mkdirSync, readdirSync, statSync, unlinkSync } from "node:fs";
-import { join } from "node:path";
+import { basename, isAbsolute, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { shareAs } from "./access.ts";
+import { shareAs } from "../../platform/file-access.ts";
+import { SOCKET_SUFFIX } from "../../platform/local-socket.ts";
 import { isBusy } from "./sqlite-errors.ts";
 
 export const PRESENCE_SUFFIX = ".alive";
-export const SOCKET_SUFFIX = ".socket";
 
 /** Device and inode of the file at `path`; undefined when there is none. A copy of a file has another identity. */
 export function fileIdentity(path: string): string | undefined {
@@ -55,7 +55,7 @@ export class PresenceFolder {
 
   /** Lets all who may use the lock file use the file or socket `name`. */
   share(name: string): void {
-    shareAs(this.#lockFile, join(this.path, name));
+    shareAs(this.#lockFile, isAbsolute(name) ? name : join(this.path, name));
   }
 
   #make(): void {
@@ -66,7 +66,7 @@ export class PresenceFolder {
 
   /**
    * Whether the process lives that registered the file `name` with `inode`. Inside a write transaction of the lock file.
-   * A missing file, or another one under its name (a copy, a restored backup), is "unknown". Cost: about 50 µs.
+   * A missing file, or another one under its name (a copy, a restored backup), is "unknown".
    */
   probe(name: string, inode: string): Presence {
     const path = join(this.path, name);
@@ -98,12 +98,13 @@ export class PresenceFolder {
     }
   }
 
-  /** Removes a file of this folder; harmless when it is gone. */
+  /** Removes a file of this folder, or a socket in the temporary directory. Names come from the lock file and are not trusted. */
   remove(name: string): void {
+    const isFallbackSocket = isAbsolute(name) && basename(name).startsWith("holdfast-") && name.endsWith(SOCKET_SUFFIX);
     try {
-      unlinkSync(join(this.path, name));
+      unlinkSync(isFallbackSocket ? name : join(this.path, basename(name)));
     } catch {
-      // Gone already, or not ours to remove; a later sweep looks again.
+      // Already deleted, or owned by another user. A later sweep retries.
     }
   }
 

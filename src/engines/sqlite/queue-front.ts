@@ -1,56 +1,155 @@
 /** The front of a name's queue, inside a write transaction: removes requests whose time is up, and grants the next ones. */
 import type { Instant } from "../../runtime/clock.ts";
-import { heldPrefix } from "../../core/contract/queue.ts";
-import type { Connection } from "./connection.ts";
-import { ROUNDING_MS, type Row } from "./lifetimes.ts";
+import type { Wish } from "../../core/contract/queue.ts";
+import { type Lifetimes, ROUNDING_MS, type Row } from "./lifetimes.ts";
+import type { Peers } from "./peers.ts";
+import type { Statements } from "./statements.ts";
 
-/** How many rows the statement `requests-after` returns at a time. */
-const PAGE_ROWS = 32;
+/** Most operations need only the first rows, so pages start small and double. */
+const FIRST_PAGE_ROWS = 3;
+const MAX_PAGE_ROWS = 256;
 const BEFORE_ALL = Number.MIN_SAFE_INTEGER;
 const MICROS_PER_MS = 1_000;
 
+export interface QueueContext {
+  readonly statements: Statements;
+  readonly peers: Peers;
+  readonly lifetimes: Lifetimes;
+  wake(peer: number, requestId: string, token?: bigint): void;
+}
+
+/** How the holders beyond the first page are taken into account: by an upper bound, by a count in SQL, or row by row. */
+type Precision = "estimate" | "count" | "read";
+
+interface Position {
+  readonly position: number;
+  readonly token: number | null;
+}
+
 export class QueueFront {
-  readonly #connection: Connection;
+  readonly #connection: QueueContext;
   readonly #name: Uint8Array;
   readonly #now: Instant;
-  /** What `settle` has found: the held requests, in order; behind them the first pending one, if there is one. */
-  rows: readonly Row[] = [];
-  held: number = 0;
+  #count = 0;
+  #limit = Infinity;
+  #isEstimated = false;
+  /** The first holders, in order; all of them after `settleAll`. */
+  holders: Row[] = [];
+  firstWaiter: Row | undefined;
+  /** No holder has a higher position. */
+  lastHeldPosition: number = 0;
   /** In how many ms the first of the held ones may end by itself. */
   endsInMs: number = Infinity;
   isSettled: boolean = false;
 
-  constructor(connection: Connection, name: Uint8Array, now: Instant) {
+  constructor(connection: QueueContext, name: Uint8Array, now: Instant) {
     this.#connection = connection;
     this.#name = name;
     this.#now = now;
   }
 
-  /** Brings the front up to date, by the rule of `engine/queue.ts`. Reads no further than the first request that has to wait. */
-  settle(): this {
-    const rows: Row[] = [];
-    this.rows = rows;
-    this.held = 0;
-    this.endsInMs = Infinity;
+  /**
+   * Removes expired requests and grants the next ones. Shared holders are counted only when their number may keep the first
+   * waiter, or else `newcomer`, from being granted.
+   */
+  settle(newcomer?: Wish): void {
+    this.#settle("estimate");
+    const next = this.firstWaiter ?? newcomer;
+    if (this.#isEstimated && next?.mode === "shared" && !this.hasRoomFor(next)) this.#settle("count");
+  }
+
+  /** Like `settle`, but reads and returns every holder. */
+  settleAll(): readonly Row[] {
+    this.#settle("read");
+    return this.holders;
+  }
+
+  /** The rule of core/contract/queue.ts, applied to totals instead of a list of holders. */
+  hasRoomFor({ mode, limit }: Wish): boolean {
+    return this.#count === 0 || (mode === "shared" && this.#count < Math.min(this.#limit, limit));
+  }
+
+  #settle(precision: Precision): void {
+    this.holders = [];
+    this.firstWaiter = undefined;
+    this.lastHeldPosition = this.#count = 0;
+    this.endsInMs = this.#limit = Infinity;
+    this.#isEstimated = false;
     this.isSettled = true;
     for (const row of this.all()) {
-      const leftMs = this.leftMs(row);
-      if (leftMs <= 0) {
-        this.#connection.statements.get("delete-request").run(this.#name, row.position);
+      if (!this.#visit(row)) return;
+      if (precision === "read" || this.#count !== FIRST_PAGE_ROWS || !this.#skipHolders(row.position, precision))
         continue;
-      }
-      rows.push(row);
-      if (row.token === null) {
-        if (heldPrefix(rows, this.held) === this.held) break;
-        this.#grant(row);
-      }
-      this.held = rows.length;
-      this.endsInMs = Math.min(this.endsInMs, leftMs);
+      for (const waiter of this.all(this.lastHeldPosition)) if (!this.#visit(waiter)) break;
+      return;
     }
-    return this;
+  }
+
+  /** Returns false at the first request that has to wait. */
+  #visit(row: Row): boolean {
+    const leftMs = this.leftMs(row);
+    if (leftMs <= 0) {
+      this.#connection.statements.get("delete-request").run(this.#name, row.position);
+      return true;
+    }
+    if (row.token === null) {
+      if (this.hasRoomFor(row)) this.#grant(row);
+      if (row.token === null) {
+        this.firstWaiter = row;
+        return false;
+      }
+    }
+    this.holders.push(row);
+    this.#addHolders(1, row.mode === "exclusive" ? 1 : row.limit, leftMs, row.position);
+    return true;
+  }
+
+  #addHolders(count: number, limit: number | null, endsInMs: number, lastPosition: number): void {
+    this.#count += count;
+    this.#limit = Math.min(this.#limit, limit ?? Infinity);
+    this.endsInMs = Math.min(this.endsInMs, endsInMs);
+    this.lastHeldPosition = lastPosition;
+  }
+
+  /** Adds the holders behind `after` to the totals without reading them. Returns false if they have to be read. */
+  #skipHolders(after: number, precision: Precision): boolean {
+    const { statements, peers } = this.#connection;
+    const last = this.#findLastHolder(after);
+    if (last === after) return false;
+    if (precision === "estimate") {
+      const { limit } = statements.get("lowest-limit").get(this.#name) as { limit: number | null };
+      this.#addHolders(last - after, limit, Infinity, last);
+      this.#isEstimated = true;
+      return true;
+    }
+    const { monoMs } = this.#now;
+    const totals = statements.get("count-holders").get(peers.bootId, monoMs, monoMs, this.#name, after, last);
+    const { count, live, limit, endsMs } = totals as Record<"count" | "live" | "limit" | "endsMs", number>;
+    if (live === count) this.#addHolders(count, limit, endsMs - monoMs, last);
+    return live === count;
+  }
+
+  /** A binary search, since holders precede waiters. Returns `after` if no holder follows it. */
+  #findLastHolder(after: number): number {
+    const { statements } = this.#connection;
+    const last = statements.get("last-position").get(this.#name) as unknown as Position;
+    if (last.token !== null) return Math.max(last.position, after);
+    let low = after;
+    for (let high = last.position - 1; low < high;) {
+      const middle = Math.floor((low + high) / 2);
+      const next = statements.get("next-behind").get(this.#name, middle) as unknown as Position;
+      if (next.token === null) high = middle;
+      else low = next.position;
+    }
+    return low;
   }
 
   #grant(row: Row): void {
+    // The end of a minimum hold must be written on the clock of the request, so its own process completes the grant.
+    if (row.minHoldMs > 0 && row.boot !== null && row.boot !== this.#connection.peers.bootId) {
+      this.#connection.wake(row.connection, row.requestId);
+      return;
+    }
     const token = this.nextToken();
     const { wallMs } = this.#now;
     const { statements } = this.#connection;
@@ -66,7 +165,7 @@ export class QueueFront {
     const clockToken = this.#now.wallMs * MICROS_PER_MS;
     const row = statements.get("next-token").get(clockToken) ?? statements.get("new-counter").get(clockToken);
     const { token } = row as { token: number };
-    if (!Number.isSafeInteger(token)) throw new Error("the fencing tokens of this lock file are used up");
+    if (!Number.isSafeInteger(token)) throw new Error("the fencing tokens of this lock file are exhausted");
     return token;
   }
 
@@ -82,25 +181,23 @@ export class QueueFront {
 
   /** Looks whether the processes of the holders and of the first waiters live. True when one of them has crashed. */
   findCrashed(): boolean {
-    const { peers } = this.#connection;
-    const alive = this.#page(BEFORE_ALL).filter((row) => row.crashed !== 1);
-    for (const row of alive) peers.suspect(row.connection);
+    const { peers, statements } = this.#connection;
+    const list = () => statements.get("front-connections").all(this.#name) as unknown as { id: number }[];
+    const alive = list();
+    for (const { id } of alive) peers.suspect(id);
     peers.probeSuspects();
-    return this.#page(BEFORE_ALL).filter((row) => row.crashed !== 1).length < alive.length;
+    return list().length < alive.length;
   }
 
-  /** The whole queue, in order. */
-  *all(): Generator<Row> {
-    for (let after = BEFORE_ALL; ;) {
-      const page = this.#page(after);
+  /** The queue in order, starting behind the position `from`. */
+  *all(from: number = BEFORE_ALL): Generator<Row> {
+    const statement = this.#connection.statements.get("requests-after");
+    for (let after = from, size = FIRST_PAGE_ROWS; ; size = Math.min(2 * size, MAX_PAGE_ROWS)) {
+      const page = statement.all(this.#name, after, size) as unknown as Row[];
       yield* page;
       const last = page.at(-1);
-      if (last === undefined || page.length < PAGE_ROWS) return;
+      if (last === undefined || page.length < size) return;
       after = last.position;
     }
-  }
-
-  #page(after: number): Row[] {
-    return this.#connection.statements.get("requests-after").all(this.#name, after) as unknown as Row[];
   }
 }

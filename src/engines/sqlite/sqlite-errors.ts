@@ -2,7 +2,7 @@
 import { statfsSync } from "node:fs";
 import { dirname } from "node:path";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
-import { accessProblem } from "./access.ts";
+import { accessProblem } from "../../platform/file-access.ts";
 
 const BUSY = 5;
 const LOCKED = 6;
@@ -75,27 +75,26 @@ export function engineError(error: unknown, path: string): unknown {
     case READONLY:
       return new ConfigError(
         accessProblem(path) ??
-          `the lock file ${path} cannot be written: give this user write permission for it and for its directory`,
+          `the lock file ${path} cannot be written. Grant this user write permission on the file and its directory.`,
         options,
       );
     case CANTOPEN:
       return new ConfigError(
         accessProblem(path) ??
-          `the lock file ${path} cannot be opened: it must be a file that this user may read and write, in a directory ` +
-            "where this user may make files (SQLite keeps two more beside it)",
+          `the lock file ${path} cannot be opened. This user needs read and write permission on the file and its directory.`,
         options,
       );
     case CORRUPT:
     case NOTADB:
       return new ConfigError(
-        `${path} is not a lock file, or it is damaged: choose another path, or stop every program that uses it and ` +
-          "remove it together with its -wal and -shm files (all locks in it are then forgotten)",
+        `${path} is not a lock file, or it is damaged. Choose another path, or stop all programs that use it and ` +
+          "delete it together with its -wal and -shm files, which discards its locks.",
         options,
       );
     case IOERR:
       return new EngineUnavailableError(
-        `the lock file ${path} cannot be used: ${messageOf(error)}. If somebody has removed it, or its -wal or -shm ` +
-          "file, while it was in use: stop every program that uses it, then remove what is left of the three",
+        `the lock file ${path} cannot be used: ${messageOf(error)}. If the file or its -wal or -shm file was ` +
+          "deleted while in use, stop all programs that use it and delete the remaining files.",
         options,
       );
     default:

@@ -10,6 +10,9 @@ COMMIT
 -- name: rollback
 ROLLBACK
 
+-- name: format
+PRAGMA user_version
+
 -- name: next-token
 -- Arguments: the wall clock in µs. Returns: the token.
 UPDATE counter SET token = max(token + 1, ?) WHERE only_row = 1 RETURNING token
@@ -19,7 +22,8 @@ UPDATE counter SET token = max(token + 1, ?) WHERE only_row = 1 RETURNING token
 INSERT INTO counter VALUES (1, ?, NULL) RETURNING token
 
 -- name: requests-after
--- The queue of a name in order, 32 rows at a time. Arguments: name, the position after which to begin.
+-- The queue of a name in order. Arguments: name, the position after which to begin, how many rows.
+-- SQLite recompiles a statement whenever a bare LIMIT parameter is bound, so the limit is an expression.
 SELECT request.position, request.request_id AS requestId, request.connection, request.mode,
        request.max_holders AS "limit", request.token, request.ends_ms AS endsMs, request.ttl_ms AS ttlMs,
        request.min_hold_ms AS minHoldMs, request.hold_ends_ms AS holdEndsMs, request.since_wall_ms AS sinceWallMs,
@@ -28,7 +32,7 @@ SELECT request.position, request.request_id AS requestId, request.connection, re
   FROM request LEFT JOIN connection ON connection.id = request.connection
  WHERE request.name = ? AND request.position > ?
  ORDER BY request.position
- LIMIT 32
+ LIMIT ? + 0
 
 -- name: requests-ahead
 -- Who stands before a position, nearest first, without those whose lease is over or whose process has crashed.
@@ -40,11 +44,28 @@ SELECT request.connection, request.mode, request.max_holders AS "limit", request
    AND (max(request.ends_ms, request.hold_ends_ms) > ? OR connection.boot IS NOT ?)
    AND (connection.crashed > connection.holders_live_on) IS NOT 1
  ORDER BY request.position DESC
- LIMIT ?
+ LIMIT ? + 0
 
 -- name: last-position
 -- Arguments: name.
-SELECT position FROM request WHERE name = ? ORDER BY position DESC LIMIT 1
+SELECT position, token FROM request WHERE name = ? ORDER BY position DESC LIMIT 1
+
+-- name: lowest-limit
+-- Among holders and waiters. The condition matches the index request_limit. Arguments: name.
+SELECT min(max_holders) AS "limit" FROM request INDEXED BY request_limit
+ WHERE name = ? AND mode = 'shared' AND max_holders < 9007199254740991
+
+-- name: count-holders
+-- `live` counts those whose lease is certainly valid. Arguments: boot, now, now, name, after position, last position.
+SELECT count(*) AS count, min(max_holders) AS "limit", min(ends_ms) AS endsMs,
+       count(*) FILTER (WHERE boot = ? AND crashed = 0 AND ends_ms > ? AND ends_ms - ttl_ms <= ?) AS live
+  FROM request LEFT JOIN connection ON connection.id = request.connection
+ WHERE name = ? AND position > ? AND position <= ?
+
+-- name: front-connections
+-- The connections of the first requests, unless they are known to have crashed. Arguments: name.
+SELECT id FROM connection
+ WHERE crashed = 0 AND id IN (SELECT connection FROM request WHERE name = ? ORDER BY position LIMIT 32)
 
 -- name: position-of
 -- Arguments: name, request id.
@@ -88,14 +109,11 @@ UPDATE request SET request_id = '', ends_ms = hold_ends_ms, ttl_ms = 0 WHERE nam
 
 -- name: keep-for-grace
 -- The holder was evicted. The name stays held while it stops, as by a minimum hold.
--- Arguments: end of that time, the same, its length, name, position.
+-- The row moves to the evicting connection, on whose clock the new times are.
+-- Arguments: connection, end of the grace period, end of the hold, length of the hold since the grant, name, position.
 UPDATE request
-   SET request_id = '', ends_ms = ?, hold_ends_ms = max(hold_ends_ms, ?), min_hold_ms = max(min_hold_ms, ?), ttl_ms = 0
+   SET request_id = '', connection = ?, ends_ms = ?, hold_ends_ms = ?, min_hold_ms = ?, ttl_ms = 0
  WHERE name = ? AND position = ?
-
--- name: held-by-token
--- Arguments: name, token.
-SELECT position, request_id AS requestId, connection, ttl_ms AS ttlMs FROM request WHERE name = ? AND token = ?
 
 -- name: published-values
 -- Arguments: name.
@@ -103,7 +121,7 @@ SELECT position, CAST(value AS BLOB) AS value FROM request WHERE name = ? AND va
 
 -- name: next-behind
 -- Arguments: name, position.
-SELECT request_id AS requestId, connection, token
+SELECT position, request_id AS requestId, connection, token
   FROM request WHERE name = ? AND position > ? ORDER BY position LIMIT 1
 
 -- name: names
@@ -117,6 +135,9 @@ INSERT INTO ended_request VALUES (?, ?, ?) ON CONFLICT (request_id) DO UPDATE SE
 -- name: ended-reason
 -- Arguments: request id.
 SELECT reason FROM ended_request WHERE request_id = ?
+
+-- name: ended-requests
+SELECT request_id AS requestId FROM ended_request
 
 -- name: prune-ended-requests
 -- Arguments: wall clock.
@@ -149,7 +170,7 @@ VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
 -- name: connection
 -- Arguments: id.
 SELECT id, boot, presence, presence_inode AS presenceInode, socket, guard_pid AS guardPid,
-       guard_started AS guardStarted, pid_space AS pidSpace, crashed
+       guard_started AS guardStarted, pid_space AS pidSpace, crashed, opened_wall_ms AS openedWallMs
   FROM connection WHERE id = ?
 
 -- name: mark-crashed
@@ -161,8 +182,8 @@ UPDATE connection SET crashed = 1 WHERE id = ?
 UPDATE connection SET presence = NULL, presence_inode = NULL, socket = NULL WHERE id = ?
 
 -- name: open-connections
--- A few, of which some may have crashed. Arguments: boot, how many.
-SELECT id FROM connection WHERE boot = ? AND presence IS NOT NULL AND crashed = 0 ORDER BY random() LIMIT ?
+-- A few, of which some may have crashed. Arguments: how many.
+SELECT id FROM connection WHERE presence IS NOT NULL AND crashed = 0 ORDER BY random() LIMIT ?
 
 -- name: prune-connections
 -- Crashed, closed or of an old boot, and without requests. Arguments: own boot, wall clock a week ago.

@@ -2,8 +2,6 @@
 import { readFileSync } from "node:fs";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
 
-/** The tables of a new file. */
-export const SCHEMA: string = readFileSync(new URL("./schema.sql", import.meta.url), "utf8");
 const STATEMENTS = readFileSync(new URL("./statements.sql", import.meta.url), "utf8");
 
 let texts: Map<string, string> | undefined;

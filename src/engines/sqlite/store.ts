@@ -1,11 +1,12 @@
 /** The lock file as a lease store: each verb is one write transaction. */
-import type { Instant } from "../../runtime/clock.ts";
+import { type Instant, setImmediate } from "../../runtime/clock.ts";
 import type { OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { BEFORE_ALL_NAMES, Connection, type StoreOptions } from "./connection.ts";
 import { NameQueue } from "./name-queue.ts";
+import type { Priority } from "./transactions.ts";
 
 const TRAITS: Traits = {
   engine: "sqlite",
@@ -23,6 +24,7 @@ const TRAITS: Traits = {
   survivesClockJump: true,
 };
 
+const MAX_BACKLOG = 100_000;
 const DELETED: Answer = { state: "gone", reason: "deleted" };
 
 export class SqliteStore implements LeaseStore {
@@ -46,6 +48,10 @@ export class SqliteStore implements LeaseStore {
   }
 
   request(request: LeaseRequest): Promise<Answer> {
+    if ((this.#connection?.backlog ?? 0) >= MAX_BACKLOG) {
+      const message = `at most ${MAX_BACKLOG} operations can wait for the lock file. Limit the number of concurrent requests.`;
+      return Promise.reject(new EngineUnavailableError(message));
+    }
     return this.#write((connection, now) => new NameQueue(connection, request.name, now).request(request));
   }
 
@@ -54,15 +60,19 @@ export class SqliteStore implements LeaseStore {
     const isLost = ({ requestId }: Renewal): boolean => this.#lost.has(requestId);
     // Told before anything else is done: the connection to the lost file is closed only then.
     if (renewals.every(isLost)) return renewals.map(() => DELETED);
-    return await this.#write((connection, now) => {
-      const queues = new Map<string, NameQueue>();
-      return renewals.map((renewal) => {
-        if (isLost(renewal)) return DELETED;
-        const queue = queues.get(renewal.name) ?? new NameQueue(connection, renewal.name, now);
-        queues.set(renewal.name, queue);
-        return queue.renew(renewal);
-      });
-    }, true);
+    return await this.#write(
+      (connection, now) => {
+        const queues = new Map<string, NameQueue>();
+        return renewals.map((renewal) => {
+          if (isLost(renewal)) return DELETED;
+          const queue = queues.get(renewal.name) ?? new NameQueue(connection, renewal.name, now);
+          queues.set(renewal.name, queue);
+          return queue.renew(renewal);
+        });
+      },
+      renewals[0]?.isWaiting ? "normal" : "renewal",
+      renewals.length,
+    );
   }
 
   release(name: string, requestId: string, token: bigint): Promise<void> {
@@ -80,7 +90,7 @@ export class SqliteStore implements LeaseStore {
       await this.#write((connection, now) => {
         work(new NameQueue(connection, name, now));
         connection.leaveIfIdle();
-      }, true);
+      }, "release");
     } catch (error) {
       // The file cannot be written, but the end of this process, which follows, also gives up what it holds.
       if (this.#options.endsWithProcess !== true) throw error;
@@ -93,6 +103,10 @@ export class SqliteStore implements LeaseStore {
 
   evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
     return this.#write((connection, now) => new NameQueue(connection, name, now).evict(token, graceMs));
+  }
+
+  handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    return this.#write((connection, now) => new NameQueue(connection, name, now).handOver(requestId, token, ttlMs));
   }
 
   takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
@@ -126,13 +140,12 @@ export class SqliteStore implements LeaseStore {
     await this.#lostClosed;
   }
 
-  /** `comesFirst`: before the requests of other processes. */
-  #write<T>(work: (connection: Connection, now: Instant) => T, comesFirst: boolean = false): Promise<T> {
+  #write<T>(work: (connection: Connection, now: Instant) => T, priority?: Priority, size?: number): Promise<T> {
     this.#connection?.checkFile();
     const connection = this.#connection;
     // Not awaited here: the usual case takes no extra turn.
-    if (connection !== undefined) return connection.write((now) => work(connection, now), comesFirst);
-    return this.#open().then((opened) => opened.write((now) => work(opened, now), comesFirst));
+    if (connection !== undefined) return connection.write((now) => work(connection, now), priority, size);
+    return this.#open().then((opened) => opened.write((now) => work(opened, now), priority, size));
   }
 
   /** The connection to the file at the path; opens it when it was lost. */

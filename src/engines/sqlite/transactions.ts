@@ -1,6 +1,10 @@
-/** The write transactions of one connection: what is asked for in one turn of the event loop shares a transaction. */
+/**
+ * The write transactions of one connection. Calls made in one turn of the event loop share a transaction. Unlike in
+ * runtime/batcher.ts, a batch is formed only once the write lock is held, so that renewals can overtake a backlog.
+ */
 import { queueMicrotask, setImmediate } from "../../runtime/clock.ts";
 import type { StatementSync } from "node:sqlite";
+import { FORMAT, unsupportedFormat } from "./format.ts";
 import type { LockFile } from "./lock-file.ts";
 import { engineError } from "./sqlite-errors.ts";
 import type { Statements } from "./statements.ts";
@@ -10,7 +14,15 @@ const LARGEST_BATCH = 64;
 /** A program that locks in a loop must not keep the event loop from its timers: other locks would not be renewed. */
 const MOST_IN_A_TURN = 64;
 
+/**
+ * A holder's "renewal" runs before this connection's other work, which stays in order. A "renewal" or "release" also gets
+ * the write lock before other processes.
+ */
+export type Priority = "renewal" | "release" | "normal";
+
 interface Job {
+  /** The number of requests that it touches. */
+  readonly size: number;
   readonly work: () => unknown;
   readonly resolve: (value: never) => void;
   readonly reject: (error: unknown) => void;
@@ -21,7 +33,9 @@ export class Transactions {
   readonly #begin: StatementSync;
   readonly #commit: StatementSync;
   readonly #rollback: StatementSync;
-  #jobs: Job[] = [];
+  readonly #format: StatementSync;
+  readonly #renewals: Job[] = [];
+  readonly #jobs: Job[] = [];
   #scheduled = false;
   /** So many of the next jobs get a transaction each: one of them has failed, and must not take the others along. */
   #separate = 0;
@@ -32,6 +46,7 @@ export class Transactions {
 
   constructor(file: LockFile, statements: Statements) {
     this.#file = file;
+    this.#format = statements.get("format");
     this.#begin = statements.get("begin");
     this.#commit = statements.get("commit");
     this.#rollback = statements.get("rollback");
@@ -39,18 +54,22 @@ export class Transactions {
 
   /**
    * Runs `work` inside a write transaction, soon, together with what else is asked for in this turn. Rejects with what `work` throws, and
-   * with `EngineUnavailableError` when the file cannot be written; then nothing is written. `comesFirst`: see `WriteLock`.
+   * with `EngineUnavailableError` when the file cannot be written; then nothing is written.
    */
-  run<T>(work: () => T, comesFirst: boolean = false): Promise<T> {
-    if (comesFirst) this.#file.writeLock.comeFirst();
+  run<T>(work: () => T, priority: Priority = "normal", size: number = 1): Promise<T> {
+    if (priority !== "normal") this.#file.writeLock.comeFirst();
     return new Promise<T>((resolve, reject) => {
-      this.#jobs.push({ work, resolve, reject });
+      (priority === "renewal" ? this.#renewals : this.#jobs).push({ size, work, resolve, reject });
       if (this.#scheduled) return;
       this.#scheduled = true;
       if (this.#inTurn === 0) setImmediate(() => (this.#inTurn = 0));
       if (++this.#inTurn > MOST_IN_A_TURN) setImmediate(() => this.#next());
       else queueMicrotask(() => this.#next());
     });
+  }
+
+  get backlog(): number {
+    return this.#renewals.length + this.#jobs.length;
   }
 
   /** Inside a transaction: calls `run` once it is committed. */
@@ -75,7 +94,9 @@ export class Transactions {
 
   /** Inside the transaction; ends it either way. */
   #runBatch(): void {
-    const batch = this.#jobs.splice(0, this.#separate > 0 ? 1 : LARGEST_BATCH);
+    const limit = this.#separate > 0 ? 1 : LARGEST_BATCH;
+    const batch = take(this.#renewals, limit);
+    if (batch.length < limit) batch.push(...take(this.#jobs, limit));
     if (this.#separate > 0) this.#separate--;
     const results: unknown[] = [];
     const error = this.#write(batch, results);
@@ -87,13 +108,17 @@ export class Transactions {
       this.#jobs.unshift(...batch);
       this.#separate = batch.length;
     }
-    this.#scheduled = this.#jobs.length > 0;
+    if (this.#renewals.length > 0) this.#file.writeLock.comeFirst();
+    this.#scheduled = this.backlog > 0;
     if (this.#scheduled) setImmediate(() => this.#next());
   }
 
   /** Commits, or rolls back and returns the error. */
   #write(batch: readonly Job[], results: unknown[]): unknown {
     try {
+      // A newer release may have migrated the file since it was opened.
+      const format = this.#format.get()?.["user_version"];
+      if (format !== FORMAT) throw unsupportedFormat(this.#file.path, format);
       for (const job of batch) results.push(job.work());
       this.#commit.run();
     } catch (error) {
@@ -120,11 +145,17 @@ export class Transactions {
   }
 
   #failAll(error: unknown): void {
-    const jobs = this.#jobs;
-    this.#jobs = [];
+    const jobs = [...this.#renewals.splice(0), ...this.#jobs.splice(0)];
     this.#separate = 0;
     this.#scheduled = false;
     const known = engineError(error, this.#file.path);
     for (const job of jobs) job.reject(known);
   }
+}
+
+/** Removes jobs from the front until their sizes reach `limit`. */
+function take(jobs: Job[], limit: number): Job[] {
+  let size = 0;
+  const last = jobs.findIndex((job) => (size += job.size) >= limit);
+  return jobs.splice(0, last < 0 ? jobs.length : last + 1);
 }

@@ -6,12 +6,10 @@
  * One line a message: `granted REQUEST TOKEN`, `check REQUEST`, and `from PEER` as the first line of a link, so that the link
  * can be used in both directions.
  */
-import { closeSync, constants, openSync } from "node:fs";
 import { createConnection, createServer, type Server, type Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { isAbsolute, join } from "node:path";
+import { socketAddresses, SocketDirectory } from "../../platform/local-socket.ts";
 import { sleep, type Clock } from "../../runtime/clock.ts";
-import { type PresenceFolder, SOCKET_SUFFIX } from "./presence.ts";
+import type { PresenceFolder } from "./presence.ts";
 
 /** Where another connection listens, as written in its row; null: nowhere. */
 export interface Address {
@@ -26,11 +24,9 @@ export interface WakeupEvents {
   linkEnded(peer: number): void;
 }
 
-/** sockaddr_un: 108 bytes with the closing zero on Linux, 104 elsewhere. */
-const LONGEST_SOCKET_PATH = process.platform === "linux" ? 107 : 103;
-/** A link that failed is not tried again for so long, or its failure would start the next try at once. */
 /** How long closing waits for wake-ups to leave. */
 const LONGEST_FLUSH_MS = 200;
+/** A failed link is not retried for this long; otherwise each failure would start the next attempt. */
 const RETRY_AFTER_MS = 1_000;
 /** What a stopped process has not read stays in our memory. With more than this, its waiters rely on their keep-alives. */
 const MOST_UNSENT_BYTES = 64 * 1024;
@@ -56,27 +52,26 @@ export class Wakeups {
   readonly #sockets = new Set<Socket>();
   readonly #watching = new Map<string, readonly number[]>();
   readonly #failedAtMs = new Map<number, number>();
-  #folderHandle: number | undefined;
+  readonly #directory: SocketDirectory;
   #server: Server | undefined;
 
   constructor(clock: Clock, folder: PresenceFolder, self: number, events: WakeupEvents) {
     this.#clock = clock;
     this.#folder = folder;
+    this.#directory = new SocketDirectory(folder.path);
     this.#self = self;
     this.#events = events;
   }
 
   /** Listens; resolves to the address for the row of this connection, or to null when no socket can be made. */
   async listen(id: string): Promise<string | null> {
-    const isWindows = process.platform === "win32";
-    const name = isWindows ? `\\\\.\\pipe\\holdfast-${id}` : id + SOCKET_SUFFIX;
-    if (await this.#listenAt(this.#resolve(name))) {
-      if (!isWindows) this.#folder.share(name);
-      return name;
+    for (const address of socketAddresses(id)) {
+      const path = this.#directory.resolve(address);
+      if (path === undefined || !(await this.#listenAt(path))) continue;
+      this.#folder.share(address);
+      return address;
     }
-    // A file system without sockets, or a path too long to name one.
-    const elsewhere = join(tmpdir(), `holdfast-${id}${SOCKET_SUFFIX}`);
-    return (await this.#listenAt(elsewhere)) ? elsewhere : null;
+    return null;
   }
 
   #listenAt(path: string): Promise<boolean> {
@@ -92,16 +87,6 @@ export class Wakeups {
         resolve(true);
       });
     });
-  }
-
-  /** A socket beside the lock file, by a path short enough for the system: containers that share the folder share it. */
-  #resolve(socket: string): string {
-    if (isAbsolute(socket)) return socket;
-    const path = join(this.#folder.path, socket);
-    if (Buffer.byteLength(path) <= LONGEST_SOCKET_PATH || process.platform !== "linux") return path;
-    // Only the folder is opened here, never a file that carries locks.
-    this.#folderHandle ??= openSync(this.#folder.path, constants.O_RDONLY | constants.O_DIRECTORY);
-    return `/proc/self/fd/${this.#folderHandle}/${socket}`;
   }
 
   /** Tells another connection that its request was granted. */
@@ -162,8 +147,7 @@ export class Wakeups {
     this.#links.clear();
     this.#callers.clear();
     this.#watching.clear();
-    if (this.#folderHandle !== undefined) closeSync(this.#folderHandle);
-    this.#folderHandle = undefined;
+    this.#directory.close();
   }
 
   #send(address: Address, line: string): void {
@@ -176,13 +160,8 @@ export class Wakeups {
     if (known !== undefined) return known;
     const failedAtMs = this.#failedAtMs.get(peer) ?? -Infinity;
     if (socket === null || this.#clock.monotonicMs() - failedAtMs < RETRY_AFTER_MS) return undefined;
-    let path: string;
-    try {
-      path = this.#resolve(socket);
-    } catch {
-      return undefined;
-    }
-    return this.#link(createConnection({ path }), peer);
+    const path = this.#directory.resolve(socket);
+    return path === undefined ? undefined : this.#link(createConnection({ path }), peer);
   }
 
   #link(socket: Socket, peer: number): Link {

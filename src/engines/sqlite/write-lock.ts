@@ -112,8 +112,8 @@ export class WriteLock {
     this.#lastWritten = written;
     if (this.#quietMs < PATIENCE_MS) return undefined;
     return new EngineUnavailableError(
-      `the lock file ${this.#path} has been locked by another process for ${PATIENCE_MS} ms, and nothing was written to it: ` +
-        "a process that uses it is stopped or hangs",
+      `the lock file ${this.#path} has been locked by another process for ${PATIENCE_MS} ms without a write. ` +
+        "Check for a stopped or hung process.",
       { cause },
     );
   }

@@ -11,7 +11,7 @@
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmdirSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
 import type { Clock } from "../../runtime/clock.ts";
-import { shareAs } from "./access.ts";
+import { shareAs } from "../../platform/file-access.ts";
 import { randomId } from "./machine.ts";
 
 export const QUEUE_AFTER_MS = 200;

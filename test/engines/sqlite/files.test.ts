@@ -20,7 +20,7 @@ import { extname, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { refuseNetworkFileSystem } from "../../../src/engines/sqlite/file-system.ts";
+import { refuseNetworkFileSystem } from "../../../src/platform/file-system.ts";
 import { fromUrl, sqlite } from "../../../src/engines/sqlite/index.ts";
 import { ConfigError, connect, LockLostError } from "../../../src/index.ts";
 import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
@@ -75,8 +75,8 @@ test("permissions that somebody has given to the lock file are kept, and go for 
 
 test("a missing folder, a folder as the file and a file as the folder are refused with what to do", async (t) => {
   const folder = temporaryFolder(t);
-  assert.match(await refusal(sqlite({ path: join(folder, "away", "locks.db") })), /does not exist: make it/);
-  assert.match(await refusal(sqlite({ path: folder })), /give the path of a lock file/);
+  assert.match(await refusal(sqlite({ path: join(folder, "away", "locks.db") })), /does not exist. Create it/);
+  assert.match(await refusal(sqlite({ path: folder })), /Specify the path of a lock file/);
   writeFileSync(join(folder, "file"), "");
   assert.match(await refusal(sqlite({ path: join(folder, "file", "locks.db") })), /is not a directory/);
 });
@@ -137,7 +137,7 @@ test("a file of a newer version is refused with what to do", async (t) => {
   const database = new DatabaseSync(path);
   database.exec("PRAGMA user_version = 99");
   database.close();
-  assert.match(await refusal(sqlite({ path })), /has version 99.*use one version of Holdfast/);
+  assert.match(await refusal(sqlite({ path })), /format version 99.*Upgrade Holdfast/);
 });
 
 test("a file or folder that cannot be written is refused with what to do", async (t) => {
@@ -162,8 +162,8 @@ test("a file or folder that cannot be written is refused with what to do", async
   );
   chmodSync(folder, 0o755);
   const [existing = "", made = ""] = run.stdout.split("\n");
-  assert.match(existing, /^CONFIG .*belongs to user \d+, and this user may not write to it/, run.stdout + run.stderr);
-  assert.match(made, /^CONFIG no lock file can be made/, run.stdout + run.stderr);
+  assert.match(existing, /^CONFIG .*belongs to user \d+ and is not writable/, run.stdout + run.stderr);
+  assert.match(made, /^CONFIG cannot create a lock file/, run.stdout + run.stderr);
 });
 
 test("network and shared file systems are refused where they can be recognised", () => {
@@ -192,7 +192,7 @@ test("network and shared file systems are refused where they can be recognised",
   refuseNetworkFileSystem("/mnt/over/locks", facts(0x65735546, mounts));
 });
 
-test("URLs: relative and absolute, percent-decoded, without options", async (t) => {
+test("URLs: relative and absolute, percent-decoded", async (t) => {
   const folder = temporaryFolder(t);
   const locks = await connect(`sqlite:${folder}/a%20b%3F%23%25.db`);
   assert.ok(existsSync(join(folder, "a b?#%.db")));
@@ -201,10 +201,12 @@ test("URLs: relative and absolute, percent-decoded, without options", async (t) 
   assert.ok(existsSync(join(folder, "c.db")));
   await slashes.close();
   for (const [url, message] of [
-    ["sqlite:", /needs the path/],
-    ["sqlite:./locks.db?mode=memory", /no options/],
-    ["sqlite:./locks.db#x", /no options/],
-    ["sqlite://host/locks.db", /has no host/],
+    ["sqlite:", /path of the lock file/],
+    ["sqlite:./locks.db?mode=memory", /must name a file/],
+    ["sqlite:./locks.db?endWithProcess", /Did you mean endsWithProcess/],
+    ['"sqlite:./locks.db"', /quotes/],
+    ["sqlite:./locks.db#x", /%23/],
+    ["sqlite://host/locks.db", /must not have a host/],
     ["sqlite:./100%.db", /percent/],
     ["sqlite:a%00b", /NUL/],
     ["sqlite::memory:", /memory:/],

@@ -4,7 +4,7 @@ import { DatabaseSync } from "node:sqlite";
 import type { TestContext } from "node:test";
 import type { Clock } from "../../../src/runtime/clock.ts";
 import type { Answer, LeaseRequest, Renewal } from "../../../src/core/contract/lease-store.ts";
-import type { ProcessGroup } from "../../../src/engines/sqlite/process-group.ts";
+import type { ProcessGroup } from "../../../src/platform/process-group.ts";
 import { SqliteStore } from "../../../src/engines/sqlite/store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { temporaryFolder } from "./workers.ts";

@@ -1,8 +1,7 @@
 /** A process group that keeps locks held as long as it runs: the command of `holdfast run`, which may outlive its supervisor. */
-import { readdirSync, readFileSync } from "node:fs";
-import { ConfigError } from "../../runtime/errors.ts";
-import { pidSpace } from "./machine.ts";
-import { systemCode } from "./sqlite-errors.ts";
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { ConfigError } from "../runtime/errors.ts";
+import { namespaceId } from "./boot.ts";
 
 export interface ProcessGroup {
   /** The process group's id, which is its leader's pid; or the pid of a process that leads no group. */
@@ -22,13 +21,15 @@ interface ProcessState {
 
 /** Describes the group led by `pid`, a child of this process. Throws `ConfigError` when there is no such process. */
 export function describeGroup(pid: number): ProcessGroup {
-  if (!Number.isSafeInteger(pid) || pid < 2) throw new ConfigError("guardedPid must be the id of a process group");
-  if (!exists(pid)) throw new ConfigError(`guardedPid: there is no process ${pid}`);
+  if (!Number.isSafeInteger(pid) || pid < 2)
+    throw new ConfigError(`guardedPid must be a process id of at least 2; received ${pid}`);
+  if (!exists(pid)) throw new ConfigError(`guardedPid must be the id of a running process; received ${pid}`);
   return { pid, startedAt: readProcess(pid)?.startedAt ?? "", pidSpace: pidSpace() };
 }
 
 /** Whether a process of the group still runs. Only for groups of this process's own PID namespace, of this boot. */
 export function groupRuns(group: ProcessGroup): boolean {
+  // Windows has no process groups: libuv passes the id to OpenProcess.
   if (process.platform === "win32") return exists(group.pid);
   if (!exists(-group.pid) && !exists(group.pid)) return false;
   if (process.platform !== "linux") return true;
@@ -44,12 +45,22 @@ export function groupRuns(group: ProcessGroup): boolean {
   });
 }
 
+/** Identifies the PID namespace of this process. Empty if unknown, as when /proc belongs to another namespace. */
+export function pidSpace(): string {
+  if (process.platform !== "linux") return process.platform;
+  try {
+    return readlinkSync("/proc/self") === String(process.pid) ? namespaceId("pid") : "";
+  } catch {
+    return "";
+  }
+}
+
 function exists(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    return systemCode(error) === "EPERM";
+    return (error as NodeJS.ErrnoException).code === "EPERM";
   }
 }
 

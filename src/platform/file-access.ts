@@ -1,4 +1,4 @@
-/** Who may use a lock file: its owner, or all members of a group. What lies beside the file follows it. */
+/** The permissions of a lock file, for its owner or for a group. The auxiliary files get the same permissions. */
 import { accessSync, chmodSync, chownSync, constants, statSync } from "node:fs";
 
 const OWNER_ONLY = 0o600;
@@ -6,6 +6,11 @@ const OWNER_AND_GROUP = 0o660;
 const GROUP_AND_OTHERS = 0o066;
 const SET_GROUP_ID = 0o2000;
 const GROUP_WRITE = 0o020;
+
+/** False on Windows, where ACLs control access and libuv derives the mode from the read-only attribute alone. */
+export function hasFileModes(): boolean {
+  return process.platform !== "win32";
+}
 
 /**
  * The permissions of a new lock file. A directory that is writable for its group and hands that group on to new files
@@ -18,6 +23,7 @@ export function newFileMode(directory: string): number {
 
 /** Lets all who may use `lockFile` use `path`, a file, socket or folder that this process has made beside it. */
 export function shareAs(lockFile: string, path: string): void {
+  if (!hasFileModes()) return;
   const { mode, uid, gid } = statSync(lockFile);
   const made = statSync(path);
   const shared = mode & GROUP_AND_OTHERS;
@@ -38,10 +44,11 @@ export function accessProblem(lockFile: string): string | undefined {
     try {
       accessSync(path, constants.R_OK | constants.W_OK);
     } catch {
+      if (!hasFileModes()) return `${path} is not writable. Clear its read-only attribute and check its permissions.`;
       return (
-        `the lock file ${lockFile} cannot be used: ${path} belongs to user ${file.uid}, and this user may not write to it. Users ` +
-        "who share locks need a directory of their group: install -d -m 2770 -g GROUP DIRECTORY. A lock file that was " +
-        "there before is made anew if you remove it, and all that lies beside it, while no program uses it"
+        `the lock file ${lockFile} cannot be used: ${path} belongs to user ${file.uid} and is not writable by this user. ` +
+        "To share locks between users, use a group directory (install -d -m 2770 -g GROUP DIRECTORY). If the file predates " +
+        "that setup, stop all programs that use it and delete it together with its -wal, -shm and -presence entries."
       );
     }
   }

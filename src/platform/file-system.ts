@@ -1,6 +1,6 @@
 /** Recognises file systems on which SQLite's locks do not work between machines. */
-import { readFileSync, statfsSync } from "node:fs";
-import { ConfigError } from "../../runtime/errors.ts";
+import { readFileSync, realpathSync, statfsSync } from "node:fs";
+import { ConfigError } from "../runtime/errors.ts";
 
 /** The magic numbers of Linux (linux/magic.h and the file systems' own headers). */
 const NETWORK_TYPES: ReadonlyMap<number, string> = new Map([
@@ -39,9 +39,21 @@ const SYSTEM: FileSystemFacts = {
 /** tmpfs and ramfs. */
 const IN_MEMORY = new Set([0x01021994, 0x858458f6]);
 
-/** Whether what stands in `directory` is gone when the machine restarts, as far as that can be seen. */
-export function isInMemory(directory: string): boolean {
-  return IN_MEMORY.has(SYSTEM.type(directory));
+/** Where `directory` is stored, beyond what `refuseNetworkFileSystem` rules out. Only Linux has fixed statfs type numbers. */
+export function storageOf(directory: string): "disk" | "memory" | "network" | "unknown" {
+  if (process.platform === "linux") return IN_MEMORY.has(SYSTEM.type(directory)) ? "memory" : "disk";
+  if (process.platform !== "win32") return "unknown";
+  try {
+    // The native call resolves a mapped drive to its UNC path.
+    return realpathSync.native(directory).startsWith("\\\\") ? "network" : "disk";
+  } catch {
+    return "unknown";
+  }
+}
+
+/** On Windows, turns the URL path `///C:/app` into `C:/app`. */
+export function withoutSlashesBeforeDrive(path: string): string {
+  return process.platform === "win32" ? path.replace(/^\/+(?=[a-z](:|%3A))/i, "") : path;
 }
 
 /** Throws `ConfigError` when `directory` is on a network or shared file system, as far as that can be seen. */
@@ -54,8 +66,8 @@ export function refuseNetworkFileSystem(directory: string, facts: FileSystemFact
   }
   if (kind === undefined) return;
   throw new ConfigError(
-    `${directory} is on ${kind}, where file locks do not work reliably: put the lock file on a local disk, or use an ` +
-      "engine with a server (redis:, mysql:, zookeeper:) for locks between machines",
+    `${directory} is on ${kind}, where file locks do not work reliably. Put the lock file on a local disk, or use an ` +
+      "engine with a server (redis:, mysql:, zookeeper:) for locks between machines.",
   );
 }
 
