@@ -6,7 +6,7 @@ import { memoryFence } from "../src/fence/memory.ts";
 import type { Recording } from "./recording.ts";
 
 export interface Lock {
-  /** Resolves when it is granted; to nothing where the lock tells its holder nothing, as the articles' do. */
+  /** Resolves when it is granted; to nothing where the lock tells its holder nothing, as naive locks do. */
   acquire(): Promise<RecordedGrant | undefined>;
   release(): Promise<void>;
 }

@@ -32,7 +32,7 @@ export async function drawBoth(scenario: Scenario): Promise<string> {
     const canvas = picture(run, frame, EN, scenario.servers);
     height = Math.max(height, head + canvas.layout.height + MARGIN / 2);
     const x = MARGIN + index * (WIDTH + GAP);
-    const title = text("title", x, 32, run.lock === "article" ? "A simple lock" : "Holdfast");
+    const title = text("title", x, 32, run.lock === "naive" ? "Naive lock" : "Holdfast");
     const verdict = verdicts[index]?.map((line, row) =>
       text(failed(run) ? "alarm-note" : "note", x, 52 + LINE * row, line),
     );
@@ -54,17 +54,13 @@ function linesOf(run: Run, scenario: Scenario): string[] {
 /** The page that has all pictures. */
 export function gallery(): string {
   const problems = SCENARIOS.map(({ id }) => {
-    const { title, article, fails, holdfast } = storyOf(EN, id);
-    return `## ${title}\n\n${article}\n\n![${title}: a simple lock on the left, Holdfast on the right.](${id}.svg)\n\n**Left:** ${fails}\n\n**Right:** ${holdfast}\n`;
+    const { title, naive, fails, holdfast } = storyOf(EN, id);
+    return `## ${title}\n\n${naive} ${fails}\n\n![Timelines](${id}.svg)\n\n**Holdfast:** ${holdfast}\n`;
   });
   return [INTRODUCTION, ...problems].join("\n");
 }
 
-const INTRODUCTION = `# The laboratory
+const INTRODUCTION = `# Laboratory
 
-What goes wrong with simple distributed locks, and how Holdfast meets the same faults. The problems come from two Chinese articles that explain
-such locks. Both locks run on the same simulated servers, and the checker of the test suite judges them.
-
-\`npm run lab\` in a copy of this repository shows the same as a page, in English and Chinese: change the faults, play them, step through them.
-\`npm run lab -- --export FOLDER\` writes that page as one file, and the pictures; without FOLDER to this one.
+Each picture shows a naive lock (left) and Holdfast (right) under the same simulated fault. \`npm run lab\` serves an interactive version in English and Chinese.
 `;

@@ -1,4 +1,4 @@
-/** The page as one file that needs no server: style sheets, the articles' locks and the script stand in it. */
+/** The page as one file that needs no server: style sheets, the naive locks and the script stand in it. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { bundleForBrowsers } from "./browser/bundle.ts";
@@ -15,18 +15,18 @@ export async function bundlePage(): Promise<string> {
   const styles = STYLES.map((name) => read(`page/${name}`)).join("");
   return read("page/index.html")
     .replace("<style></style>", () => `<style>${styles}</style>`)
-    .replace("<script></script>", () => `${articleLocks()}<script type="module">${script}</script>`);
+    .replace("<script></script>", () => `${naiveLocks()}<script type="module">${script}</script>`);
 }
 
-function articleLocks(): string {
-  return readdirSync(join(import.meta.dirname, "article"))
-    .map((name) => `<script type="text/plain" data-source="${name}">${articleLock(name)}</script>`)
+function naiveLocks(): string {
+  return readdirSync(join(import.meta.dirname, "naive"))
+    .map((name) => `<script type="text/plain" data-source="${name}">${naiveLock(name)}</script>`)
     .join("");
 }
 
 /** As it runs, without imports and types; a lock that it builds on comes first. */
-function articleLock(name: string): string {
-  const code = read(`article/${name}`);
-  const others = [...code.matchAll(/from "\.\/([\w.-]+)"/g)].map(([, other = ""]) => `${articleLock(other)}\n`);
+function naiveLock(name: string): string {
+  const code = read(`naive/${name}`);
+  const others = [...code.matchAll(/from "\.\/([\w.-]+)"/g)].map(([, other = ""]) => `${naiveLock(other)}\n`);
   return others.join("") + code.replace(/^[\s\S]*?^(?=const|export (?:async )?function)/m, "");
 }

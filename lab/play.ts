@@ -9,17 +9,17 @@ export { normalSettings, type Range, type Scenario, type Settings } from "./scen
 export { SCENARIOS } from "./scenarios/index.ts";
 
 export interface Runs {
-  readonly article: Run;
+  readonly naive: Run;
   readonly holdfast: Run;
 }
 
-/** Plays a problem with the article's lock and with Holdfast: same servers, same program, same faults. The same seed gives the same runs. */
+/** Plays a problem with the naive lock and with Holdfast: same servers, same program, same faults. The same seed gives the same runs. */
 export async function play(id: string, settings: Settings = {}, seed = 1): Promise<Runs> {
   const scenario = SCENARIOS.find((each) => each.id === id);
   if (scenario === undefined)
     throw new TypeError(`no problem is called ${id}; there are ${SCENARIOS.map((each) => each.id).join(", ")}`);
   return {
-    article: await playLock(scenario, "article", settings, seed),
+    naive: await playLock(scenario, "naive", settings, seed),
     holdfast: await playLock(scenario, "holdfast", settings, seed),
   };
 }

@@ -7,8 +7,8 @@ const [id, seed = "1"] = process.argv.slice(2);
 if (id !== undefined) console.log(JSON.stringify(await play(id, {}, Number(seed)), undefined, 2));
 else
   for (const scenario of SCENARIOS) {
-    const { article, holdfast } = await play(scenario.id);
-    for (const run of [article, holdfast]) {
+    const { naive, holdfast } = await play(scenario.id);
+    for (const run of [naive, holdfast]) {
       const wrong = run.violations.map(({ promise, text }) => `${promise}: ${text}`);
       console.log(`${scenario.id}, ${run.lock}: counter ${run.value} of ${run.additions}. ${wrong.join("; ")}`);
     }

@@ -77,7 +77,7 @@ export interface Measures {
 }
 
 export interface Run {
-  readonly lock: "article" | "holdfast";
+  readonly lock: "naive" | "holdfast";
   readonly faults: readonly Fault[];
   readonly endMs: number;
   /** How many clients have added one, and what the counter says: a smaller number means that additions were lost. */

@@ -1,4 +1,4 @@
-/** What a problem of the articles consists of. */
+/** What a scenario consists of. */
 import type { SimulatedProcess, World } from "../engine-kit/simulation/world.ts";
 import type { Lock } from "./addition.ts";
 import type { Limits } from "./judgement.ts";
@@ -43,7 +43,7 @@ export interface Scenario<Name extends string = string> {
   readonly id: string;
   readonly servers: "mysql" | "redis" | "redlock" | "zookeeper";
   readonly settings: Readonly<Record<Name, Range>>;
-  /** The article's lock, shown as it runs: a file in `lab/article/`. */
+  /** The naive lock, shown as it runs: a file in `lab/naive/`. */
   readonly source: string;
   /** Drawn from a world of its own, so that both locks meet the same. */
   plan(dice: World, settings: Readonly<Record<Name, number>>): Plan;

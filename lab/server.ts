@@ -41,7 +41,7 @@ function serve(port: number): void {
   });
   server.on("error", (error) => {
     console.error(
-      `the laboratory cannot listen on port ${port}: ${error.message}. Another one: PORT=17801 npm run lab`,
+      `the laboratory cannot listen on port ${port}: ${error.message}. Choose another: PORT=17801 npm run lab`,
     );
     process.exitCode = 1;
   });

@@ -15,7 +15,8 @@ export const LARGEST_SEED = 99_999;
 
 export function readAddress(): View {
   const given = new URLSearchParams(location.hash.slice(1));
-  const scenario = SCENARIOS.find(({ id }) => id === given.get("problem")) ?? SCENARIOS[0];
+  const named = (name: string | null): Scenario | undefined => SCENARIOS.find(({ id }) => id === name);
+  const scenario = named(given.get("problem")) ?? named("redis-pause");
   if (scenario === undefined) throw new Error("the laboratory has no problem");
   const settings = { ...normalSettings(scenario) };
   for (const [name, { least, most }] of Object.entries(scenario.settings))
@@ -26,7 +27,7 @@ export function readAddress(): View {
     scenario,
     settings,
     seed: seedIn(given.get("seed")) ?? 1,
-    language: language in LANGUAGES ? language : own,
+    language: Object.hasOwn(LANGUAGES, language) ? language : own,
     atMs: within(given.get("at"), 0, Infinity),
   };
 }

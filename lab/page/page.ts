@@ -20,7 +20,7 @@ let runs: Runs | undefined;
 let dragsPause = false;
 let endMs = 0;
 
-const panels = [new Panel("article"), new Panel("holdfast")];
+const panels = [new Panel("naive"), new Panel("holdfast")];
 const player = new Player(panels, () => change({ atMs: player.nowMs }));
 
 let writing: ReturnType<typeof setTimeout> | undefined;
@@ -60,20 +60,20 @@ function draw(): void {
   document.documentElement.lang = language;
   document.title = `${story.title} · Holdfast`;
   find("h1").textContent = story.title;
-  find(".lead").innerHTML = coloured(story.article);
+  find(".lead").innerHTML = coloured(story.naive);
   for (const each of document.querySelectorAll<HTMLElement>("[data-label]"))
     each.textContent = labels[each.dataset["label"] as Label];
   for (const each of document.querySelectorAll<HTMLElement>("[data-language]"))
     each.setAttribute("aria-pressed", String(each.dataset["language"] === language));
-  find("[data-lock=article] h2").textContent = labels.articleLock;
+  find("[data-lock=naive] h2").textContent = labels.naiveLock;
   find("pre code").textContent = find(`script[data-source="${scenario.source}"]`).textContent;
   drawSettings(view, texts);
   if (runs === undefined) return;
-  const frame = frameOf([runs.article, runs.holdfast]);
+  const frame = frameOf([runs.naive, runs.holdfast]);
   endMs = dragsPause ? Math.max(endMs, frame.endMs) : frame.endMs;
   for (const panel of panels) panel.draw(runs[panel.lock], view, { ...frame, endMs }, texts);
   find(".legend").innerHTML = legendOf(
-    [spansOf(runs.article), spansOf(runs.holdfast)],
+    [spansOf(runs.naive), spansOf(runs.holdfast)],
     "pauseMs" in scenario.settings,
     texts,
   );

@@ -36,7 +36,7 @@ export class Panel {
     this.#element.classList.toggle("broken", failed(run));
     find(".verdict", this.#element).textContent = verdict;
     const words =
-      run.lock === "article"
+      run.lock === "naive"
         ? failed(run)
           ? story.fails
           : `${labels.sound} ${story.change}`
@@ -75,7 +75,7 @@ export class Panel {
     const rows = this.moments.map(
       ({ atMs, text }) => `<tr><th scope="row">${secondsOf(atMs)}</th><td>${coloured(text)}</td></tr>`,
     );
-    const title = this.lock === "article" ? labels.articleLock : "Holdfast";
+    const title = this.lock === "naive" ? labels.naiveLock : "Holdfast";
     return `<table><caption>${title}</caption><thead><tr><th scope="col">${labels.time}</th><th scope="col">${labels.event}</th></tr></thead><tbody>${rows.join("")}</tbody></table>`;
   }
 }
@@ -84,7 +84,7 @@ export function secondsOf(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
 }
 
-/** The clients' names in their colours: no text has the English article "A". */
+/** The clients' names in their colours: no text has "A" as an ordinary word. */
 export function coloured(words: string): string {
   return escaped(words).replaceAll(/\b[A-Z]\b/g, (name) => `<b class="ink-${colourOf(name)}">${name}</b>`);
 }

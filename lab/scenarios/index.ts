@@ -1,4 +1,4 @@
-/** All problems that the laboratory plays, in the order of the articles. */
+/** All problems that the laboratory plays. */
 import type { Scenario } from "../scenario.ts";
 import { mysqlCrash } from "./mysql-crash.ts";
 import { mysqlMonitor } from "./mysql-monitor.ts";

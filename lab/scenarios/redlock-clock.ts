@@ -19,7 +19,7 @@ export const redlockClock: Scenario<"node" | "jumpMs" | "leaseMs"> = {
         { name: "A", atMs: dice.between(200, 500), workMs: 4_000 },
         { name: "B", atMs: atMs + dice.between(300, 900), workMs: 3_500 },
       ],
-      // A reaches nodes 1, 2 and 3 only, as in the article.
+      // A reaches nodes 1, 2 and 3 only.
       faults: [
         { kind: "cut", client: "A", server: nodeName(4), atMs: 0, forMs: atMs },
         { kind: "cut", client: "A", server: nodeName(5), atMs: 0, forMs: atMs },

@@ -16,5 +16,5 @@ export const zookeeperHerd: Scenario<"waiters"> = {
     faults: [],
   }),
   limits: () => ({ woken: 1 }),
-  setUp: (lock, recording) => zookeeperServers(lock, recording, { article: "one node", sessionMs: 10_000 }),
+  setUp: (lock, recording) => zookeeperServers(lock, recording, { naive: "one node", sessionMs: 10_000 }),
 };

@@ -17,5 +17,5 @@ export const zookeeperPause: Scenario<"pauseMs" | "sessionMs"> = {
     ],
     faults: [{ kind: "pause", client: "A", atMs: dice.between(1_500, 2_000), forMs: pauseMs }],
   }),
-  setUp: (lock, recording, { sessionMs }) => zookeeperServers(lock, recording, { article: "queue", sessionMs }),
+  setUp: (lock, recording, { sessionMs }) => zookeeperServers(lock, recording, { naive: "queue", sessionMs }),
 };

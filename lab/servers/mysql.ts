@@ -1,5 +1,5 @@
 /**
- * A simulated MySQL server. For the article's lock it is a table with one row, which knows the statements that the lock sends. For
+ * A simulated MySQL server. For the naive lock it is a table with one row, which knows the statements that the lock sends. For
  * Holdfast it keeps the queue by the rule in TypeScript, with which the engine's tests compare its SQL on real servers; what runs on the
  * client is the real lease engine.
  */
@@ -8,17 +8,17 @@ import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import type { LeaseStore } from "../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
-import { mysqlLock, type TableClient } from "../article/mysql-lock.ts";
-import { monitor } from "../article/mysql-monitor.ts";
+import { mysqlLock, type TableClient } from "../naive/mysql-lock.ts";
+import { monitor } from "../naive/mysql-monitor.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
 import type { Run } from "../run.ts";
 import type { Servers } from "../scenario.ts";
 
 export interface MySqlSettings {
-  /** How long a waiting client of the article sleeps between two looks. */
+  /** How long a waiting client of the naive lock sleeps between two looks. */
   readonly pollMs: number;
-  /** After so long the article's monitor frees the lock; undefined: there is no monitor. */
+  /** After so long the naive monitor frees the lock; undefined: there is no monitor. */
   readonly timeoutMs?: number;
   /** Holdfast's. */
   readonly leaseMs: number;
@@ -57,7 +57,7 @@ function roundTrip<T>(
   });
 }
 
-/** The article's table: who has the lock, and since when. */
+/** The naive table: who has the lock, and since when. */
 class Table {
   readonly #recording: Recording;
   #owner: string | null = null;

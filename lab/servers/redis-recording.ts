@@ -20,7 +20,7 @@ export type Look = (
   wallMs: number,
 ) => { readonly holder: string | null; readonly leftMs: number };
 
-/** For the locks of the articles: a plain key with a time-out. */
+/** For the naive locks: a plain key with a timeout. */
 export const lookAtKey: Look = (ask) => ({
   holder: ask(["GET", "lock"]) as string | null,
   leftMs: Number(ask(["PTTL", "lock"])),

@@ -1,11 +1,11 @@
-/** A Redis server, or a master with a replica, for the article's lock and for Holdfast. */
+/** A Redis server, or a master with a replica, for the naive lock and for Holdfast. */
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { keyOf } from "../../src/engines/redis/keys.ts";
 import { RedisStore } from "../../src/engines/redis/store.ts";
 import type { Connection, Source } from "../../src/clients/redis/connection.ts";
 import { RedisClient } from "../../src/clients/redis/index.ts";
-import { redisLock } from "../article/redis-lock.ts";
+import { redisLock } from "../naive/redis-lock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
 import {
@@ -32,7 +32,7 @@ const TIMEOUT_MS = 1_000;
 const REPLICA_TIMEOUT_MS = 3_000;
 
 export function redisServers(lock: Run["lock"], recording: Recording, { leaseMs, lagMs }: RedisSettings): Servers {
-  const look = lock === "article" ? lookAtKey : lookAtQueue;
+  const look = lock === "naive" ? lookAtKey : lookAtQueue;
   const server = (name: string): RecordedRedis => new RecordedRedis(name, recording, look);
   if (lagMs === undefined) {
     const only = server("Redis");
@@ -54,7 +54,7 @@ async function lockOf(
   leaseMs: number,
   minReplicas: number,
 ): ReturnType<Servers["lockFor"]> {
-  if (lock === "article") {
+  if (lock === "naive") {
     const sleep = (ms: number): Promise<void> => new Promise((resolve) => process.after(ms, resolve));
     return redisLock({ name: process.name, send: reconnecting(() => source.open()), sleep }, leaseMs);
   }

@@ -1,11 +1,11 @@
-/** Five Redlock nodes, for the article's lock and for Holdfast. */
+/** Five Redlock nodes, for the naive lock and for Holdfast. */
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { RedlockEngine } from "../../src/engines/redlock/engine.ts";
 import { firstList, textOf, voteKey } from "../../src/engines/redlock/members.ts";
 import { lockKey, NODE_KEY, VOTE_KEY } from "../../src/engines/redlock/scripts.ts";
 import { type Settings, settingsOf } from "../../src/engines/redlock/settings.ts";
 import type { Lock } from "../addition.ts";
-import { redlock } from "../article/redlock.ts";
+import { redlock } from "../naive/redlock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
 import { type Look, lookAtKey, reconnecting, RecordedRedis, recordedSource } from "./redis-recording.ts";
@@ -20,7 +20,7 @@ export function nodeName(number: number): string {
 
 export interface RedlockSettings {
   readonly leaseMs: number;
-  /** On which nodes the article's lock is given back: on all (default), or only where it was granted. */
+  /** On which nodes the naive lock is given back: on all (default), or only where it was granted. */
   readonly releases?: "all" | "granted";
 }
 
@@ -29,14 +29,14 @@ export function redlockServers(
   recording: Recording,
   { leaseMs, releases = "all" }: RedlockSettings,
 ): Servers {
-  const look = lock === "article" ? lookAtKey : lookAtRecord;
+  const look = lock === "naive" ? lookAtKey : lookAtRecord;
   const nodes = Array.from({ length: NODES }, (_, index) => new RecordedRedis(nodeName(index + 1), recording, look));
   const settings = settingsOf(NODES, { maxTtlMs: leaseMs });
   if (lock === "holdfast") initialize(nodes, settings);
   return {
     lockFor: (process) =>
-      lock === "article"
-        ? articleLock(process, nodes, recording, { leaseMs, releases })
+      lock === "naive"
+        ? naiveLock(process, nodes, recording, { leaseMs, releases })
         : engineLock(process, nodes, recording, settings),
     disturb: (fault) => {
       const node = nodes.find(({ name }) => "server" in fault && name === fault.server);
@@ -66,7 +66,7 @@ function initialize(nodes: readonly RecordedRedis[], { maxTtlMs }: Settings): vo
   }
 }
 
-async function articleLock(
+async function naiveLock(
   process: SimulatedProcess,
   nodes: readonly RecordedRedis[],
   recording: Recording,

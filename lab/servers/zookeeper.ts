@@ -1,4 +1,4 @@
-/** A simulated ZooKeeper server, which speaks the protocol, for the article's locks and for Holdfast. */
+/** A simulated ZooKeeper server, which speaks the protocol, for the naive locks and for Holdfast. */
 import type { Weather } from "../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { ZooKeeperEngine } from "../../src/engines/zookeeper/engine.ts";
@@ -9,16 +9,16 @@ import { JuteReader } from "../../src/clients/zookeeper/jute.ts";
 import { OpCode, Xid } from "../../src/clients/zookeeper/protocol.ts";
 import { SimulatedZooKeeper } from "../../test/simulation/zookeeper/server.ts";
 import { SimulatedSocket } from "../../test/simulation/zookeeper/socket.ts";
-import { zookeeperLock } from "../article/zookeeper-lock.ts";
-import { zookeeperQueue } from "../article/zookeeper-queue.ts";
+import { zookeeperLock } from "../naive/zookeeper-lock.ts";
+import { zookeeperQueue } from "../naive/zookeeper-queue.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
 import type { Run } from "../run.ts";
 import type { Servers } from "../scenario.ts";
 
 export interface ZooKeeperSettings {
-  /** Which of the article's two locks. */
-  readonly article: "one node" | "queue";
+  /** Which of the two naive locks. */
+  readonly naive: "one node" | "queue";
   readonly sessionMs: number;
 }
 
@@ -31,12 +31,12 @@ const LARGEST_PACKET = 1_048_576;
 export function zookeeperServers(
   lock: Run["lock"],
   recording: Recording,
-  { article, sessionMs }: ZooKeeperSettings,
+  { naive, sessionMs }: ZooKeeperSettings,
 ): Servers {
   const server = new SimulatedZooKeeper(recording.world, 0);
   /** Sessions, and whose they are. */
   const owners = new Map<bigint, string>();
-  const path = lock === "holdfast" ? lockPath(ROOT, "lock") : article === "queue" ? "/queue" : "/lock";
+  const path = lock === "holdfast" ? lockPath(ROOT, "lock") : naive === "queue" ? "/queue" : "/lock";
   if (path === "/queue") {
     const how = { owner: 0n, sequential: false, isContainer: false, nowMs: 0 };
     server.tree.create(path, Buffer.alloc(0), how);
@@ -55,7 +55,7 @@ export function zookeeperServers(
         return await holdfastLock(new ZooKeeperEngine({ ...shared, ...settings, openSocket }), sessionMs);
       }
       const zk = await ZooKeeper.connect(ADDRESS, { ...shared, openSocket });
-      return article === "queue" ? zookeeperQueue(zk) : zookeeperLock(zk, process.name);
+      return naive === "queue" ? zookeeperQueue(zk) : zookeeperLock(zk, process.name);
     },
   };
 }
@@ -93,7 +93,7 @@ function recorded(
       const reader = new JuteReader(body);
       const xid = reader.int32();
       if (!answered) {
-        reader.int32(); // the time-out
+        reader.int32(); // the timeout
         owners.set(reader.int64(), name);
       } else if (xid === Xid.notification) recording.wakeUp(NAME, name);
       answered = true;

@@ -34,10 +34,10 @@ async function open(address: string): Promise<{ page: Page; errors: unknown[] }>
 async function use(address: string, id: string): Promise<void> {
   const { page, errors } = await open(`${address}#problem=${id}&language=en`);
   const text = async (selector: string): Promise<string> => (await page.locator(selector).textContent()) ?? "";
-  assert.match(await text("[data-lock=article] .verdict"), /^✗/, "the article's lock fails");
+  assert.match(await text("[data-lock=naive] .verdict"), /^✗/, "the naive lock fails");
   assert.match(await text("[data-lock=holdfast] .verdict"), /^✓/, "Holdfast does not");
   assert.notEqual(await text("h1"), id, "the problem has a title");
-  assert.notEqual(await text("pre code"), "", "the article's lock is shown");
+  assert.notEqual(await text("pre code"), "", "the naive lock is shown");
   assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, "nothing is cut off");
 
   // Played to the end, by keyboard.
@@ -47,7 +47,7 @@ async function use(address: string, id: string): Promise<void> {
   await page.locator("[name=play]", { hasText: "Play" }).waitFor();
   await page.locator("[name=moment]").press("Home");
   await page.locator("[name=next]").press("Enter");
-  assert.match(await text("[data-lock=article] .now"), /\d s/);
+  assert.match(await text("[data-lock=naive] .now"), /\d s/);
 
   // Each setting at both ends, and another seed: the page goes on, and Holdfast does not fail.
   for (const slider of await page.locator("form input[type=range]").all())

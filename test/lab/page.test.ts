@@ -8,38 +8,35 @@ import { pathToFileURL } from "node:url";
 import { bundlePage } from "../../lab/page-file.ts";
 import { startChromium } from "../../servers/chromium.ts";
 
-test("a problem is played in the browser: the article's lock fails, Holdfast does not, and a link keeps what is shown", async (t) => {
+test("a problem is played in the browser: the naive lock fails, Holdfast does not, and a link keeps what is shown", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-lab-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "index.html");
   writeFileSync(file, await bundlePage());
   const browser = await startChromium();
   t.after(() => browser.close());
-  const page = await browser.newPage();
+  const page = await browser.newPage({ locale: "en-US" });
   const errors: unknown[] = [];
   page.on("pageerror", (error) => errors.push(error));
 
-  await page.goto(`${pathToFileURL(file).href}#problem=redis-pause&language=en`);
-  const [article, holdfast] = [page.locator("[data-lock=article]"), page.locator("[data-lock=holdfast]")];
+  await page.goto(`${pathToFileURL(file).href}#problem=__proto__&language=constructor`); // unknown values select the defaults
+  const [naive, holdfast] = [page.locator("[data-lock=naive]"), page.locator("[data-lock=holdfast]")];
   const played = page.locator(".runs[aria-busy=false]");
   await played.waitFor();
-  assert.match((await article.locator(".verdict").textContent()) ?? "", /^✗ Two holders for .*the counter says 1\.$/);
-  assert.match(
-    (await holdfast.locator(".verdict").textContent()) ?? "",
-    /^✓ Never two holders\..*the counter says 2\.$/,
-  );
+  assert.match((await naive.locator(".verdict").textContent()) ?? "", /^✗ Two holders for .*the counter is 1\.$/);
+  assert.match((await holdfast.locator(".verdict").textContent()) ?? "", /^✓ Never two holders\..*the counter is 2\.$/);
 
   // A pause that is shorter than the lease harms nobody, and the page does not claim that it did.
   await page.locator("[name=pauseMs]").fill("500");
   await played.waitFor();
-  assert.match((await article.locator(".verdict").textContent()) ?? "", /^✓/);
-  assert.match((await article.locator(".story").textContent()) ?? "", /^This time nothing went wrong\./);
+  assert.match((await naive.locator(".verdict").textContent()) ?? "", /^✓/);
+  assert.match((await naive.locator(".story").textContent()) ?? "", /^This time nothing went wrong\./);
 
   await page.locator("[name=back]").click();
   await page.locator("[name=back]").click();
   const shown = await holdfast.locator(".now").textContent();
   await page.waitForURL(/pauseMs=500.*at=\d+/);
-  const again = await browser.newPage();
+  const again = await browser.newPage({ locale: "en-US" });
   await again.goto(page.url());
   await again.locator(".runs[aria-busy=false]").waitFor();
   assert.equal(await again.locator("[data-lock=holdfast] .now").textContent(), shown);

@@ -1,4 +1,4 @@
-/** Each problem of the laboratory happens with the article's lock and does not with Holdfast, whatever the seed. */
+/** Each problem of the laboratory happens with the naive lock and does not with Holdfast, whatever the seed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { play, type Run, SCENARIOS } from "../../lab/play.ts";
@@ -11,13 +11,13 @@ process.removeAllListeners("warning");
 const brokenBy = ({ violations }: Run): string[] => violations.map(({ promise }) => promise);
 
 for (const { id, settings } of SCENARIOS) {
-  test(`${id}: the article's lock fails with ${SEEDS} of ${SEEDS} seeds, Holdfast with none`, async () => {
+  test(`${id}: the naive lock fails with ${SEEDS} of ${SEEDS} seeds, Holdfast with none`, async () => {
     for (let seed = 1; seed <= SEEDS; seed++) {
-      const { article, holdfast } = await play(id, {}, seed);
-      assert.notDeepEqual(brokenBy(article), [], `seed ${seed}: the article's lock does not fail`);
+      const { naive, holdfast } = await play(id, {}, seed);
+      assert.notDeepEqual(brokenBy(naive), [], `seed ${seed}: the naive lock does not fail`);
       assert.deepEqual(brokenBy(holdfast), [], `seed ${seed}`);
       assert.equal(holdfast.value, holdfast.additions, `seed ${seed}`);
-      const holders = [...article.servers, ...holdfast.servers].map(({ holder }) => holder ?? "A");
+      const holders = [...naive.servers, ...holdfast.servers].map(({ holder }) => holder ?? "A");
       assert.deepEqual(
         holders.filter((name) => !/^[A-Z]$/.test(name)),
         [],

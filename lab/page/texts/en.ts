@@ -1,11 +1,10 @@
-/** In English. "A" is always the client: it stands in its colour, so no sentence uses it as an article. */
+/** English texts. The word "A" is colored as a client name, so no sentence starts with it otherwise. */
 import type { Fault } from "../../play.ts";
 import type { Texts } from "./index.ts";
 import { EN_STORIES } from "./en-stories.ts";
 
 const seconds = (ms: number): string => (ms / 1000).toFixed(1);
 const duration = (ms: number): string => (ms < 1000 ? `${Math.round(ms)}\u00a0ms` : `${seconds(ms)}\u00a0s`);
-const NUMBERS = ["No client adds", "One client adds", "Two add", "Three add", "Four add", "Five add"];
 
 function faultOf(fault: Fault): string {
   switch (fault.kind) {
@@ -14,7 +13,7 @@ function faultOf(fault: Fault): string {
     case "crash":
       return fault.client === "monitor" ? "the monitor crashes" : `${fault.client} crashes`;
     case "cut":
-      return `${fault.client} does not reach ${fault.server}`;
+      return `${fault.client} cannot reach ${fault.server}`;
     case "restart":
       return `${fault.server} restarts empty`;
     case "freeze":
@@ -29,82 +28,83 @@ function faultOf(fault: Fault): string {
 export const EN: Texts = {
   stories: EN_STORIES,
   settings: {
-    pollMs: "Asks every",
-    waiters: "Waiting",
+    pollMs: "Polling interval",
+    waiters: "Waiters",
     crashMs: "Crash at",
     monitorCrashMs: "Monitor crashes at",
-    timeoutMs: "Time-out",
+    timeoutMs: "Timeout",
     workMs: "Work",
     pauseMs: "Pause",
     leaseMs: "Lease",
     node: "Node",
     restartMs: "Restart at",
     jumpMs: "Jump",
-    lagMs: "Replica lags by",
-    failoverMs: "Master dies at",
+    lagMs: "Replication lag",
+    failoverMs: "Failover at",
     slowNodes: "Slow nodes",
     slowMs: "Slow for",
     sessionMs: "Session",
   },
   servers: { mysql: "Lock", redis: "Lease", redlock: "Lease", zookeeper: "Lock" },
   labels: {
-    articleLock: "The article’s lock",
+    naiveLock: "Naive lock",
     counter: "Counter",
     nodes: "Nodes",
-    problem: "Problem",
+    problem: "Scenario",
     seed: "Seed",
     another: "Another seed",
     play: "Play",
     stop: "Stop",
     back: "Previous event",
     next: "Next event",
-    moment: "Moment",
+    moment: "Time",
     paused: "paused",
     holds: "holds",
-    believes: "still sure",
+    believes: "stale",
     twoHolders: "two holders",
-    refused: "refused",
+    refused: "rejected",
     crashes: "crashes",
-    forEver: "waits for ever",
-    lost: "one addition lost",
+    forEver: "waits forever",
+    lost: "lost update",
     sound: "This time nothing went wrong.",
     defect: "This must not happen. Please report it, with the address of this page.",
-    code: "The lock as the article describes it",
-    table: "The same as a table",
+    code: "Source of the naive lock",
+    table: "Event table",
     time: "Time",
-    event: "What happens",
+    event: "Event",
     waits: "waits",
     holdsLock: "holds the lock",
-    believesLock: "is sure of it, but the server is not",
+    believesLock: "is a stale holder",
     message: "message to a server",
     drag: "drag: length of the pause",
     token: "token",
     about:
-      "The problems come from two Chinese articles that explain distributed locks with MySQL, Redis, Redlock and ZooKeeper. Both locks run in this page, on the same simulated servers, and the checker of Holdfast’s tests judges them. Holdfast’s engines are the real ones. Only for MySQL a model stands in for their SQL: the one with which the tests compare it on real servers.",
+      "Both locks run in this page on the same simulated servers, and Holdfast’s history checker evaluates them. The engines are the real ones, except that a tested model replaces the SQL of the MySQL engine.",
   },
   say: {
     twoHolders: (ms) => `Two holders for ${seconds(ms)} s.`,
     oneHolder: () => "Never two holders.",
-    waitsForEver: (who) => `${who} waits for ever.`,
-    idle: (ms) => `The lock lies idle for ${duration(ms)}.`,
+    waitsForEver: (who) => `${who} waits forever.`,
+    idle: (ms) => `The lock is idle for ${duration(ms)}.`,
     asksAgain: (perSecond) => {
-      if (perSecond === 0) return "Whoever waits asks only once.";
-      if (perSecond < 1) return "Whoever waits asks less than once a second.";
-      return `Whoever waits asks ${perSecond < 10 ? perSecond : Math.round(perSecond)} times a second.`;
+      if (perSecond === 0) return "Each waiter sends one request.";
+      if (perSecond < 1) return "Each waiter polls less than once a second.";
+      return `Each waiter polls ${perSecond < 10 ? perSecond : Math.round(perSecond)} times a second.`;
     },
     woken: (clients) => `One release wakes ${clients === 1 ? "one client" : `${clients} clients`}.`,
-    counted: (additions, value) => `${NUMBERS[additions] ?? `${additions} add`} one; the counter says ${value}.`,
-    asks: (who) => `${who} asks for the lock.`,
+    counted: (additions, value) =>
+      `After ${additions} ${additions === 1 ? "increment" : "increments"} the counter is ${value}.`,
+    asks: (who) => `${who} requests the lock.`,
     gets: (who, token, believer) =>
-      `${who} gets the lock${token === undefined ? "" : ` and token ${token}`}.${believer === undefined ? "" : ` ${believer} believes that it still has it.`}`,
-    leaseEnds: (who) => `${who}’s lease is over.`,
+      `${who} acquires the lock${token === undefined ? "" : ` and token ${token}`}.${believer === undefined ? "" : ` ${believer} believes that it still has it.`}`,
+    leaseEnds: (who) => `${who}’s lease expires.`,
     wakes: (who, believes, lost) =>
-      `${who} wakes up${believes ? " and believes that it still holds the lock" : lost ? " and learns that its lease is over" : ""}.`,
-    writes: (who, value, lost) => `${who} writes ${value}.${lost ? " The other addition is lost." : ""}`,
-    refused: (who, token, newest) => `${who}’s late write is refused: token ${token} is older than ${newest}.`,
+      `${who} resumes${believes ? " and believes that it still holds the lock" : lost ? " and learns that its lease has expired" : ""}.`,
+    writes: (who, value, lost) => `${who} writes ${value}.${lost ? " The other update is lost." : ""}`,
+    refused: (who, token, newest) => `${who}’s late write is rejected: token ${token} is older than ${newest}.`,
     releases: (who) => `${who} releases the lock.`,
     deletes: (who, whose) => `${who} releases the lock, which is ${whose}’s by now.`,
-    taken: (who) => `The server does not know ${who}’s lock any more.`,
+    taken: (who) => `The server no longer has ${who}’s lock.`,
     fault: faultOf,
     sentence: (words) => `${words.charAt(0).toUpperCase()}${words.slice(1)}.`,
   },

@@ -5,9 +5,9 @@ import { ZH } from "./zh.ts";
 
 export interface Story {
   readonly title: string;
-  /** What the article says. */
-  readonly article: string;
-  /** What happens with the article's lock when it fails. */
+  /** How the naive lock works. */
+  readonly naive: string;
+  /** What happens with the naive lock when it fails. */
   readonly fails: string;
   /** What to change when it did not fail. */
   readonly change: string;
@@ -26,7 +26,7 @@ export interface Texts {
 }
 
 export type Label =
-  | "articleLock"
+  | "naiveLock"
   | "counter"
   | "nodes"
   | "problem"
@@ -92,7 +92,7 @@ export function textsIn(language: string): Texts {
 }
 
 export function storyOf({ stories }: Texts, id: string): Story {
-  return stories[id] ?? { title: id, article: "", fails: "", change: "", holdfast: "" };
+  return stories[id] ?? { title: id, naive: "", fails: "", change: "", holdfast: "" };
 }
 
 /** Chinese sentences have no space between them. */

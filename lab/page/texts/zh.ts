@@ -1,4 +1,4 @@
-/** 中文。术语与两篇文章一致。 */
+/** 中文。 */
 import type { Fault } from "../../play.ts";
 import type { Texts } from "./index.ts";
 import { ZH_STORIES } from "./zh-stories.ts";
@@ -49,7 +49,7 @@ export const ZH: Texts = {
   },
   servers: { mysql: "锁", redis: "租约", redlock: "租约", zookeeper: "锁" },
   labels: {
-    articleLock: "文章中的锁",
+    naiveLock: "朴素的锁",
     counter: "计数器",
     nodes: "节点",
     problem: "问题",
@@ -70,7 +70,7 @@ export const ZH: Texts = {
     lost: "丢了一次加一",
     sound: "这一次没有出错。",
     defect: "这不应该发生。请把本页地址一并报告给我们。",
-    code: "文章所描述的锁",
+    code: "朴素锁的源码",
     table: "以表格显示",
     time: "时间",
     event: "发生了什么",
@@ -81,7 +81,7 @@ export const ZH: Texts = {
     drag: "拖动以改变暂停长度",
     token: "令牌",
     about:
-      "这些问题出自两篇讲解分布式锁（MySQL、Redis、RedLock、ZooKeeper）的文章。两把锁都在本页中运行，使用同样的模拟服务器，由 Holdfast 测试所用的检查器判定对错。Holdfast 的引擎是真实代码，只有 MySQL 的 SQL 由一个模型代替，测试会在真实服务器上将两者对照。",
+      "两把锁都在本页中运行，使用同样的模拟服务器，由 Holdfast 测试所用的检查器判定对错。Holdfast 的引擎是真实代码，只有 MySQL 的 SQL 由一个模型代替，测试会在真实服务器上将两者对照。",
   },
   say: {
     twoHolders: (ms) => `有 ${seconds(ms)} 秒出现两个持有者。`,

@@ -1,4 +1,4 @@
-/** The article's monitor: it frees the field when its owner has had it for longer than the time-out. */
+/** The naive monitor: it frees the field when its owner has had it for longer than the timeout. */
 import type { TableClient } from "./mysql-lock.ts";
 
 export async function monitor(client: TableClient, timeoutMs: number): Promise<void> {

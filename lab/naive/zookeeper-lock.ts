@@ -1,4 +1,4 @@
-/** The article's first lock on ZooKeeper: everybody tries to create the same node, and watches it while it is there. */
+/** The naive lock on ZooKeeper: everybody tries to create the same node, and watches it while it is there. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 

@@ -1,4 +1,4 @@
-/** The lock in a MySQL table as the article describes it: whoever writes its name into the free field has the lock. */
+/** A naive lock in a MySQL table: the client that writes its name into the free field has the lock. */
 import type { Lock } from "../addition.ts";
 
 export interface TableClient {

@@ -1,4 +1,4 @@
-/** The five steps of Redlock as the article describes them. */
+/** The five steps of a naive Redlock. */
 import type { Lock } from "../addition.ts";
 
 export interface Node {

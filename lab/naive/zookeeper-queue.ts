@@ -1,4 +1,4 @@
-/** The article's second lock on ZooKeeper: numbered nodes, of which the lowest has the lock. Each client watches the node before its own. */
+/** The naive lock on ZooKeeper: numbered nodes, of which the lowest has the lock. Each client watches the node before its own. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 

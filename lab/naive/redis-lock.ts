@@ -1,4 +1,4 @@
-/** The lock on one Redis as the article describes it: a key with a time-out. */
+/** A naive lock on one Redis: a key with a timeout. */
 import type { Lock } from "../addition.ts";
 
 export interface Client {
