@@ -1,4 +1,4 @@
-// One at a time: two workers want the same invoice.
+// Mutual exclusion: two workers want the same invoice.
 import { connect } from "holdfast";
 
 const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");

@@ -11,12 +11,8 @@ if (machine === undefined) {
   await Promise.all(machines.map((each) => once(each, "exit")));
 } else {
   const locks = await connect(url);
-  // `ifAvailable` does not wait. `minHoldMs` keeps the name taken for ten seconds from the grant, however short the job is: run this
-  // program again at once, and nobody writes a report. Choose it longer than the machines' clocks differ, and shorter than the pause
-  // between two runs.
-  await locks.request("nightly-report", { ifAvailable: true, minHoldMs: 10_000 }, async (lock) => {
-    if (lock !== null) console.log("the report is written, once");
-  });
+  // Running this program again on the same day (UTC) prints nothing.
+  await locks.oncePer("nightly-report", "1d", async () => console.log("the report is written, once"));
   await locks.close();
 }
 

@@ -1,4 +1,4 @@
-// Readers work side by side, a writer alone. Nobody starves: a reader that comes after a waiting writer waits behind it.
+// Readers work concurrently, a writer alone. Neither starves: a reader that comes after a waiting writer waits behind it.
 import { connect } from "holdfast";
 
 const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");
@@ -6,7 +6,7 @@ const { read, write } = locks.readWriteLock("catalogue");
 let price = 10;
 
 const first = await read.acquire();
-const second = await read.acquire(); // beside the first
+const second = await read.acquire(); // shared with the first
 console.log("two read", price);
 
 const writing = write.request(async () => {

@@ -1,4 +1,4 @@
-// Ten jobs, three at once, in all processes together.
+// Ten jobs, with at most three running across all processes.
 import { connect } from "holdfast";
 
 const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");

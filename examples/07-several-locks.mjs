@@ -1,4 +1,4 @@
-// Two transfers lock the same two accounts in opposite orders, and do not wait for each other for ever.
+// Two transfers lock the same two accounts in opposite orders, and do not deadlock.
 import { connect } from "holdfast";
 
 const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");

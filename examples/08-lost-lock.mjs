@@ -6,7 +6,7 @@ const locks = await connect(process.argv[2] ?? "sqlite:./locks.db");
 const work = locks.request("export", { maxHoldMs: 100 }, async (lock) => {
   let rows = 0;
   while (!lock.signal.aborted) {
-    rows++; // hand the signal to whatever takes long: fetch, a query, a child process
+    rows++; // pass the signal to long operations: fetch, a query, a child process
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
   console.log(rows > 0 ? "stopped in the middle" : "nothing done");

@@ -12,7 +12,7 @@ holdfast run report --once 10s -- echo "not again"
 # The exit code is the command's own.
 holdfast run backup -- sh -c 'exit 3' || echo "the backup failed: $?"
 
-# A command that hangs does not keep its lock for ever.
+# A command that hangs does not keep its lock forever.
 holdfast run backup --max-hold 1s -- sleep 60 || echo "stopped after a second: $?"
 
 # Prints:

@@ -57,7 +57,10 @@ test("every page can be reached from the README", () => {
 test("every error code and every warning of the source is explained", () => {
   const source = globSync("src/**/*.ts", { cwd: ROOT }).map(read).join("\n");
   const errors = /type ErrorCode =([^;]+);/.exec(read("src/runtime/errors.ts"))?.[1] ?? "";
-  const codes = [...errors.matchAll(/"(\w+)"/g), ...source.matchAll(/code(?:: | = )"(HOLDFAST_\w+)"/g)];
+  const codes = [
+    ...errors.matchAll(/"(\w+)"/g),
+    ...source.matchAll(/(?:code(?:: | = )|warn(?:Once)?\(\s*|heed\([^;]*)"(HOLDFAST_\w+)"/g),
+  ];
   const reasons = /type LossReason =([^;]+);/.exec(read("src/runtime/errors.ts"))?.[1] ?? "";
   const words = [...codes, ...reasons.matchAll(/"([\w-]+)"/g)].map(([, word = ""]) => word);
   assert.ok(words.length > 15);
