@@ -1,4 +1,4 @@
-/** Faults on real servers, drawn from a seed, with every history judged. `npm run faults -- --help`; docs/faults.md. */
+/** Seeded fault injection on real servers. See `npm run faults -- --help` and docs/faults.md. */
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { format, resolveConfig } from "prettier";
@@ -7,14 +7,15 @@ import { details, page, table } from "../test/faults/suite/report.ts";
 import { isClean, type RunResult } from "../test/faults/suite/result.ts";
 import { runFaults } from "../test/faults/suite/run.ts";
 
-const HELP = `npm run faults -- --engine redis --seed 42 --minutes 5
-npm run faults -- --engine mysql --engine zookeeper      several, one after the other
-npm run faults                                           all of them, a minute each
-npm run faults -- --json                                 results as JSON on standard output, everything else on standard error
-npm run faults -- --keep DIRECTORY                       keeps the histories of runs in which something was broken
-npm run faults -- --page results.json …                  no run: writes docs/faults.md and docs/faults.json from saved results
-npm run faults -- --blocked-loops                        nothing but event loops blocked for longer than a lease, with holdfast/thread
-engines: ${Object.keys(DEPLOYMENTS).join(", ")}, all`;
+const HELP = `Usage: npm run faults -- [OPTIONS]
+  --engine NAME     repeatable: ${Object.keys(DEPLOYMENTS).join(", ")} (default: all)
+  --seed N          repeatable (default: random)
+  --minutes N       duration of each run (default: 1)
+  --blocked-loops   only block event loops, with clients that use holdfast/thread
+  --keep DIRECTORY  keep the histories of failed runs
+  --json            print results as JSON on stdout, and progress on stderr
+  --write           write the results to docs/faults.md and docs/faults.json
+  --page FILE...    write those files from saved JSON results, without running`;
 
 function parsed() {
   try {
@@ -27,6 +28,7 @@ function parsed() {
         keep: { type: "string" },
         "blocked-loops": { type: "boolean", default: false },
         json: { type: "boolean", default: false },
+        write: { type: "boolean", default: false },
         page: { type: "boolean", default: false },
         help: { type: "boolean", short: "h", default: false },
       },
@@ -50,21 +52,28 @@ function usage(message: string): never {
   process.exit(2);
 }
 
-if (values.page) {
-  const results = positionals.flatMap((file) => JSON.parse(readFileSync(file, "utf8")) as RunResult[]);
+async function writePage(results: readonly RunResult[]): Promise<void> {
   writeFileSync(SAVED, await format(JSON.stringify(results), { parser: "json" }));
-  writeFileSync(PAGE, await format(page(results), { ...(await resolveConfig(PAGE)), parser: "markdown" }));
+  writeFileSync(
+    PAGE,
+    await format(page(readFileSync(PAGE, "utf8"), results), { ...(await resolveConfig(PAGE)), parser: "markdown" }),
+  );
+}
+
+if (values.page) {
+  await writePage(positionals.flatMap((file) => JSON.parse(readFileSync(file, "utf8")) as RunResult[]));
   process.exit();
 }
 
 const engines = values.engine.includes("all") ? Object.keys(DEPLOYMENTS) : values.engine;
 for (const engine of engines) {
-  if (!(engine in DEPLOYMENTS)) usage(`no engine ${engine}; there are ${Object.keys(DEPLOYMENTS).join(", ")}, and all`);
+  if (!(engine in DEPLOYMENTS))
+    usage(`--engine must be one of ${Object.keys(DEPLOYMENTS).join(", ")} or all; received ${engine}`);
 }
 const minutes = Number(values.minutes);
-if (!(minutes > 0 && minutes <= 600)) usage("--minutes is a number above 0");
+if (!(minutes > 0 && minutes <= 600)) usage(`--minutes must be above 0 and at most 600; received ${values.minutes}`);
 const seeds = (values.seed ?? [String(Math.floor(Math.random() * 1e6))]).map(Number);
-if (!seeds.every((seed) => Number.isSafeInteger(seed) && seed >= 0)) usage("--seed is a whole number");
+if (!seeds.every((seed) => Number.isSafeInteger(seed) && seed >= 0)) usage("--seed must be a non-negative integer");
 
 const say = values.json ? console.error : console.log;
 const results: RunResult[] = [];
@@ -85,4 +94,5 @@ for (const engine of engines) {
 }
 say(`\n${table(results)}`);
 if (values.json) console.log(JSON.stringify(results, null, 2));
+if (values.write) await writePage(results);
 process.exitCode = results.every(isClean) ? 0 : 1;

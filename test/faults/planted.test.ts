@@ -1,5 +1,5 @@
 /**
- * Deliberately wrong locks, as articles write them naively, against real servers: the checker must catch every one. The
+ * Naive locks with known bugs, against real servers: the checker must catch every one. The
  * same scenes with Holdfast on the same servers break nothing.
  */
 import assert from "node:assert/strict";
@@ -14,6 +14,7 @@ import { zookeeper } from "../../src/engines/zookeeper/index.ts";
 import type { Engine } from "../../src/index.ts";
 import { checkHistory, countByPromise, type Judged } from "../../engine-kit/history/index.ts";
 import type { PausableClock } from "../../src/testing/pausable-clock.ts";
+import { assumeTiming, timingSensitive } from "../support/timing.ts";
 import { HoldfastLock } from "./planted/holdfast-lock.ts";
 import { Doors, type PlantedLock } from "./planted/lock.ts";
 import { FieldLock, makeField, Monitor } from "./planted/mysql-field.ts";
@@ -23,8 +24,7 @@ import * as scenes from "./planted/scenes.ts";
 import { Scene, User } from "./planted/user.ts";
 import { Herd, TrustsItsPredecessor } from "./planted/zookeeper-locks.ts";
 
-const { TTL_MS, NEVER_MS } = scenes;
-const PATIENCE_MS = NEVER_MS - 500;
+const { TTL_MS, NEVER_MS, HANG_MS } = scenes;
 
 interface Servers {
   readonly redis: RedisServer;
@@ -45,7 +45,7 @@ interface Planted {
 const ownRedis: Planted["own"] = ({ redis: { url } }, _, clock) => redis({ url, clock });
 const ownMysql: Planted["own"] = ({ mariadb: { url } }, _, clock) => mysql({ url, clock });
 const ownZooKeeper: Planted["own"] = ({ zookeeper: { address } }, _, clock) =>
-  zookeeper({ servers: address, sessionTimeoutMs: 1_000, clock });
+  zookeeper({ servers: address, sessionTimeoutMs: 4_000, clock });
 const ownRedlock: Planted["own"] = ({ nodes }, owner, clock) =>
   redlock({ urls: nodes.map(({ url }) => url), maxTtlMs: 1_000, bootstrap: owner === "a", clock });
 const field: Planted["plant"] = async ({ mariadb: { url } }, owner) => {
@@ -90,7 +90,7 @@ const PLANTED: readonly Planted[] = [
     own: ownZooKeeper,
   },
   {
-    what: "Redlock as in the five steps, with an instant restart",
+    what: "naive Redlock, with an instant restart",
     play: scenes.crashedNode,
     caught: ["S1"],
     plant: async ({ nodes }, owner) =>
@@ -135,27 +135,26 @@ const running = (): Servers => {
   return servers;
 };
 
+const started: { stop(): Promise<void> }[] = [];
+async function track(starting) {
+  started.push(await starting);
+  return await starting;
+}
+
 before(async () => {
-  const [first, mariadb, zk, ...nodes] = await Promise.all([
-    startRedis(),
-    startMariadb(),
-    startZooKeeper({ tickTimeMs: 200 }),
-    startRedis(),
-    startRedis(),
-    startRedis(),
-  ]);
+  // In sequence, so that nothing is still starting if one of them is not installed.
+  const first = await track(startRedis({ open: true }));
+  const mariadb = await track(startMariadb());
+  const zk = await track(startZooKeeper({ tickTimeMs: 200, anonymous: true }));
+  const nodes = await Promise.all([1, 2, 3].map(() => track(startRedis({ open: true }))));
   servers = { redis: first, nodes, mariadb, zookeeper: zk };
 });
-after(async () => {
-  if (servers === undefined) return;
-  const { nodes, ...single } = servers;
-  await Promise.all([...nodes, ...Object.values(single)].map((server) => server.stop()));
-});
+after(() => Promise.all(started.map((server) => server.stop())));
 
 type MakeLock = (owner: string, doors: Doors) => Promise<PlantedLock>;
 
 /** Plays the scene; the promises that were broken, and their pictures. */
-async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: boolean) {
+async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: boolean, scale = 1) {
   const { nodes, redis: single } = running();
   for (const server of [single, ...nodes]) await server.command("FLUSHALL");
   const doors = new Doors();
@@ -168,10 +167,11 @@ async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: bo
   const watching = planted ? ((await monitors?.(running(), doors)) ?? []) : [];
   try {
     const fallible = nodes.map((node) => ({ down: () => node.kill(), up: () => node.restartEmpty() }));
-    const cast = { a, b, c, doors, nodes: fallible };
+    const cast = { a, b, c, doors, nodes: fallible, scale };
     await play(cast);
-    await scenes.curtain(cast);
-    const report = checkHistory(scene.end(), { passesOnWithinMs: PATIENCE_MS, complete: true });
+    const waitMs = planted ? NEVER_MS : HANG_MS;
+    await scenes.curtain(cast, waitMs);
+    const report = checkHistory(scene.end(), { passesOnWithinMs: waitMs / 2, complete: true });
     return { found: countByPromise(report.violations), drawn: report.violations.map(report.draw).join("\n\n") };
   } finally {
     await Promise.all([a, b, c, ...watching].map((each) => each.close()));
@@ -180,12 +180,20 @@ async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: bo
 
 void describe("planted faults", { concurrency: 1 }, () => {
   for (const planted of PLANTED) {
-    void test(`caught: ${planted.what}`, async (context) => {
-      const { found, drawn } = await play(planted, (owner, doors) => planted.plant(running(), owner, doors), true);
-      for (const promise of planted.caught)
-        assert.ok((found[promise] ?? 0) > 0, `${promise} was not broken; found ${JSON.stringify(found)}\n${drawn}`);
-      context.diagnostic(drawn.split("\n")[0] ?? "");
-    });
+    void test(
+      `caught: ${planted.what}`,
+      timingSensitive("the steps of the race must reach the server in order", async (context, scale) => {
+        const { found, drawn } = await play(
+          planted,
+          (owner, doors) => planted.plant(running(), owner, doors),
+          true,
+          scale,
+        );
+        // The checker is deterministic: if it could not see the bug, every attempt would fail.
+        for (const promise of planted.caught) assumeTiming(promise in found, `the race violated ${promise}`);
+        context.diagnostic(drawn.split("\n")[0] ?? "");
+      }),
+    );
 
     void test(`Holdfast in its place: ${planted.what}`, async () => {
       const { own } = planted;

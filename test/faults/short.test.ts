@@ -1,6 +1,7 @@
-/** The short form of the fault suite: some seconds of faults on each engine, every history judged. `npm run faults` goes on for longer. */
+/** A few seconds of fault injection on each engine. `npm run faults` runs for longer. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { SEED } from "../seed.ts";
 import { DEPLOYMENTS } from "./suite/deployments/index.ts";
 import { details } from "./suite/report.ts";
 import { runFaults } from "./suite/run.ts";
@@ -13,8 +14,6 @@ const ENGINES = Object.keys(DEPLOYMENTS).filter((engine) => ![...LONG, ...FURTHE
 const FAULT_SECONDS = 4;
 /** That anything happened. A slow machine grants 30, a fast one hundreds. */
 const FEWEST_GRANTS = 10;
-/** A new one with each run would find more, and make a run that nobody can repeat. */
-const SEED = 42;
 
 for (const engine of FURTHER) console.log(`only in npm run test:all: faults of ${engine}`);
 
@@ -29,6 +28,9 @@ void describe("faults", { concurrency: 1 }, () => {
         text,
       );
       assert.ok(result.grants >= FEWEST_GRANTS, `only ${result.grants} grants\n${text}`);
+      if (!["memory", "sqlite"].includes(engine)) {
+        for (const kind of [/frozen/, /restart|killed and/]) assert.match(Object.keys(result.faults).join(), kind);
+      }
       context.diagnostic(text);
     });
   }

@@ -1,7 +1,8 @@
 /** The suite notices: engines with one planted mistake each, under the same faults and the same judge. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { WRONG_ENGINES } from "../conformance/wrong-engines.ts";
+import { setTimeout as sleep } from "node:timers/promises";
+import { engineThrough, WRONG_ENGINES } from "../conformance/wrong-engines.ts";
 import { memoryDeployment } from "./suite/deployments/memory.ts";
 import { runFaults } from "./suite/run.ts";
 
@@ -17,9 +18,22 @@ const NOTICED: Readonly<Record<string, string>> = {
   "no queue: whoever asks at the right moment has it": "complaints",
 };
 
-const MOST_SEEDS = 6;
+const MOST_SEEDS = 30;
 
-void describe("the fault suite notices", { concurrency: 8 }, () => {
+void describe("the fault suite notices", { concurrency: 9 }, () => {
+  void test("an engine that stalls during fault injection and then recovers", async () => {
+    let requests = 0;
+    let stall: Promise<void> | undefined;
+    const engine = (inner) =>
+      engineThrough(inner, async (spec, signal) => {
+        if (spec.name === "account-0" && signal === undefined && ++requests > 5) await (stall ??= sleep(22_000));
+        return await inner.request(spec, signal);
+      });
+    const start = () => memoryDeployment({ engine });
+    const { violations } = await runFaults({ engine: "memory", start, seed: 3, minutes: 0.4, pace: 2.5 });
+    assert.ok((violations.L1 ?? 0) > 0, `found only ${JSON.stringify(violations)}`);
+  });
+
   for (const [mistake, broken] of Object.entries(NOTICED)) {
     void test(mistake, async () => {
       const wrong = WRONG_ENGINES.find((each) => each.mistake === mistake);

@@ -1,5 +1,6 @@
 /** Somebody who uses a lock, right or wrong, and a thing that the lock protects; everything is recorded. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { runningTime } from "../../../engine-kit/expect.ts";
 import { memoryFence, StaleTokenError } from "../../../src/fence/index.ts";
 import type { HistoryEvent } from "../../../engine-kit/history/event.ts";
 import {
@@ -87,7 +88,9 @@ export class User {
 
   /** Whether it is inside, at the latest after `ms`. */
   inside(ms: number): Promise<boolean> {
-    return Promise.race([this.#inside.promise, sleep(ms, false)]);
+    const settled = new AbortController();
+    const timeout = runningTime(ms, settled.signal).then(() => false);
+    return Promise.race([this.#inside.promise, timeout]).finally(() => settled.abort());
   }
 
   write(): void {

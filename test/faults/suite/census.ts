@@ -10,10 +10,10 @@ const OVER = "_destroyed";
 
 type CountedTimer = NodeJS.Timeout & { readonly [OVER]: boolean };
 
-export class Census {
+class Census {
   readonly #sockets = new Set<Socket>();
   readonly #timers = new Map<CountedTimer, string>();
-  readonly #listeners = listeners();
+  #listeners = listeners();
   readonly #setTimeout = globalThis.setTimeout;
 
   /** From now on everything is counted. */
@@ -24,6 +24,12 @@ export class Census {
       socket.once("close", () => this.#sockets.delete(socket));
     });
     this.#watchTimers();
+  }
+
+  /** Makes the present state the baseline. */
+  reset(): void {
+    this.#timers.clear();
+    this.#listeners = listeners();
   }
 
   /** Waits without being counted. */
@@ -64,6 +70,9 @@ export class Census {
     for (const timer of this.#timers.keys()) if (timer[OVER]) this.#timers.delete(timer);
   }
 }
+
+/** Import this module before Holdfast, which captures the timer functions when it loads. */
+export const census = new Census();
 
 /** Where a timer was made: asked for only when looking for a leak, since it is dear. */
 function origin(): string {

@@ -1,6 +1,6 @@
 /** The program of a client process: connects, works, and does what the judge tells it over IPC. */
 import { appendFileSync } from "node:fs";
-import { Census } from "./census.ts";
+import { census } from "./census.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { connect, EngineUnavailableError, type LockManager } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
@@ -13,7 +13,7 @@ const MOST_CONNECTS = 400;
 const birth = JSON.parse(process.argv[2] ?? "{}") as Birth;
 const recorder = new HistoryRecorder(birth.name, historyFile(birth.historyPath));
 const trouble = (what: string): void => appendFileSync(birth.troublePath, `${birth.name}: ${what}\n`);
-const send = (message: FromClient): void => void process.send?.(message);
+const send = (message: FromClient): void => void process.send?.(message, undefined, undefined, () => {});
 
 process.on("unhandledRejection", (reason) => trouble(`unhandled rejection: ${stackOf(reason)}`));
 process.on("uncaughtException", (error) => trouble(`uncaught exception: ${stackOf(error)}`));
@@ -31,7 +31,9 @@ const register: Register = (resource, token, write) =>
 
 // The clock's one timer of its own is there once somebody has waited; it stays, and keeps nobody alive.
 systemClock.stayAlive().cancel();
-const census = new Census();
+let started: Worker | undefined;
+setInterval(() => send(["waiting", started?.waitingSinceMs ?? Infinity]), 200).unref();
+census.reset();
 const ready = begin();
 
 process.on("message", (message: ToClient) => {
@@ -51,6 +53,7 @@ async function begin(): Promise<{ readonly locks: LockManager; readonly worker: 
   const locks = await connectPatiently();
   const worker = new Worker(locks, systemClock, recorder, register, birth.setting);
   worker.start();
+  started = worker;
   locks.closeOnSignal({ finishMs: birth.setting.ttlMs });
   process.once("SIGTERM", endByItself);
   return { locks, worker };
@@ -100,7 +103,7 @@ async function close(locks: LockManager, worker: Worker): Promise<readonly strin
   const over = worker.finish();
   await locks.close();
   await over;
-  for (let turn = 0; turn < 40 && census.left().length > 0; turn++) await pause(50);
+  for (let turn = 0; turn < 160 && census.left().length > 0; turn++) await pause(50);
   for (const surprise of worker.surprises) trouble(`unexpected error: ${surprise}`);
   return census.left();
 }

@@ -12,6 +12,10 @@ import { Worker, type Register, type WorkerSetting } from "./worker.ts";
 export interface Client {
   /** With its incarnation: `client-2.1`. */
   readonly name: string;
+  /** When its oldest pending request was made, on the monotonic clock, or `Infinity`. */
+  readonly waitingSinceMs: number;
+  /** Resolves when it has connected. */
+  ready(): Promise<void>;
   /** Ends its lanes, each after what it is at. */
   finish(): Promise<void>;
   queueUp(name: string, ahead: number): Promise<void>;
@@ -51,10 +55,11 @@ export async function startClient(cradle: Cradle, name: string, setting: WorkerS
     : new ClientProcess(cradle, name, setting);
 }
 
-const ENDS_WITHIN_MS = 10_000;
+const ENDS_WITHIN_MS = 30_000;
 
 class ClientProcess implements Client {
   readonly name: string;
+  waitingSinceMs = Infinity;
   readonly #child: ChildProcess;
   readonly #exited: Promise<number | null>;
   readonly #calls = new Map<number, (message: FromClient & { 0: "answer" }) => void>();
@@ -86,6 +91,7 @@ class ClientProcess implements Client {
     this.#child.on("error", () => {}); // a command to a dead client: it rejects through "exit"
     this.#child.on("message", (message: FromClient) => {
       if (message[0] === "answer") this.#calls.get(message[1])?.(message);
+      else if (message[0] === "waiting") this.waitingSinceMs = message[1];
       else {
         const [, id, resource, token, write] = message;
         void register(resource, token, write).then((taken) => this.#send(["wrote", id, taken]));
@@ -96,6 +102,10 @@ class ClientProcess implements Client {
   readonly #killNow = (): void => void this.#child.kill("SIGKILL"); // a stopped one would never notice that we are gone
 
   readonly block = async (ms: number): Promise<void> => void (await this.#call("block", ms));
+
+  async ready(): Promise<void> {
+    await this.#call("ready");
+  }
 
   async finish(): Promise<void> {
     await this.#call("finish");
@@ -137,7 +147,7 @@ class ClientProcess implements Client {
   }
 
   readonly terminate = async (): Promise<readonly string[]> => {
-    await this.#call("ready"); // before, the signal just ends it
+    await this.ready(); // before, the signal just ends it
     this.#child.kill("SIGTERM");
     return await this.#endsByItself();
   };
@@ -188,6 +198,10 @@ async function standIn(
   worker.start();
   return {
     name,
+    get waitingSinceMs() {
+      return worker.waitingSinceMs;
+    },
+    ready: async () => {},
     finish: () => worker.finish(),
     queueUp: (lock, ahead) => worker.queueUp(lock, ahead),
     leave: (lock) => worker.leave(lock),

@@ -24,8 +24,13 @@ export class Crowd {
     return this.#clients;
   }
 
+  get waitingSinceMs(): number {
+    return Math.min(...this.#clients.map((client) => client.waitingSinceMs));
+  }
+
   async start(): Promise<void> {
     this.#clients = await Promise.all(Array.from({ length: this.#size }, (_, index) => this.#birth(`client-${index}`)));
+    await Promise.all(this.#clients.map((client) => client.ready()));
   }
 
   /** SIGKILL; another one takes its place. */

@@ -38,6 +38,8 @@ export interface FaultKind {
   readonly name: string;
   /** It breaks an assumption under which exclusion is promised: S1 may then break, S2 and S3 may not. */
   readonly breaksExclusion?: boolean;
+  /** Every run begins with these, so that even the shortest one kills, freezes and restarts the servers. */
+  readonly essential?: boolean;
   /** Whether it may happen now. Default: always. */
   readonly possible?: () => boolean;
   /** Lets it happen, for about `forMs`, and undoes it. */

@@ -18,5 +18,6 @@ export type ToClient =
 
 /** An answer, or a write for the register. */
 export type FromClient =
+  | readonly ["waiting", sinceMs: number]
   | readonly [kind: "answer", id: number, result: unknown, error?: string]
   | readonly [kind: "write", id: number, resource: string, token: bigint, write: string];

@@ -6,6 +6,7 @@ import type { Client, Cradle } from "./client.ts";
 import type { Crowd } from "./crowd.ts";
 import type { Deployment, FaultKind } from "./deployment.ts";
 import { Dice } from "./dice.ts";
+import { QuietPeriods, settleMs } from "./quiet-periods.ts";
 
 /** Between two faults, at pace 1. */
 const SERVER_REST_MS = [500, 4_000] as const;
@@ -37,6 +38,7 @@ export class Mischief {
   readonly #now = new Set<string>();
   readonly #open = new Set<string>();
   readonly #pace: number;
+  readonly #quiet: QuietPeriods;
   #last = 0;
 
   constructor({ deployment, clock }: Cradle, crowd: Crowd, judge: HistoryRecorder, seed: number, pace: number) {
@@ -45,8 +47,13 @@ export class Mischief {
     this.#crowd = crowd;
     this.#judge = judge;
     this.#pace = pace;
+    this.#quiet = new QuietPeriods(deployment, crowd);
     this.#serverDice = new Dice(2 * seed);
     this.#clientDice = new Dice(2 * seed + 1);
+  }
+
+  get quietPeriods(): number {
+    return this.#quiet.count;
   }
 
   get hadBursts(): boolean {
@@ -72,11 +79,20 @@ export class Mischief {
   async #disturbServers(endMs: number): Promise<void> {
     const dice = this.#serverDice;
     const { faults, ttlMs } = this.#deployment;
+    const inject = (choose: () => FaultKind): Promise<void> =>
+      this.#quiet.inject(() => {
+        const kind = choose();
+        // Mostly within a lease, sometimes longer.
+        const forMs = dice.chance(0.75) ? dice.between(50, 0.7 * ttlMs) : dice.between(ttlMs, 2 * ttlMs);
+        return this.#during(kind, () => kind.run(forMs, dice));
+      });
+    for (const kind of faults.filter(({ essential }) => essential)) {
+      await sleep(SERVER_REST_MS[0]);
+      if (kind.possible?.() === false) await this.#deployment.serving();
+      await inject(() => kind);
+    }
     while (await this.#rested(dice, SERVER_REST_MS, endMs)) {
-      const kind = dice.pick(faults.filter(({ possible }) => possible?.() ?? true));
-      // Mostly within a lease, now and then past it.
-      const forMs = dice.chance(0.75) ? dice.between(50, 0.7 * ttlMs) : dice.between(ttlMs, 2 * ttlMs);
-      await this.#during(kind, () => kind.run(forMs, dice));
+      await inject(() => dice.pick(faults.filter(({ possible }) => possible?.() ?? true)));
     }
   }
 
@@ -86,14 +102,9 @@ export class Mischief {
     this.#judge.tell({ kind: "disturbed", fault, what: kind.name, breaksExclusion });
     this.#open.add(fault);
     await this.#counted(kind.name, happen);
-    // Its consequences last: reconnects, leases that were given under it.
-    const { ttlMs, roundingMs } = this.#deployment;
-    const settled = setTimeout(
-      () => {
-        if (this.#open.delete(fault)) this.#judge.tell({ kind: "calmed", fault });
-      },
-      ttlMs + roundingMs + 500,
-    );
+    const settled = setTimeout(() => {
+      if (this.#open.delete(fault)) this.#judge.tell({ kind: "calmed", fault });
+    }, settleMs(this.#deployment));
     settled.unref();
   }
 
@@ -104,7 +115,7 @@ export class Mischief {
       const client = dice.pick(this.#crowd.clients);
       const fault = dice.pick(this.#clientFaults(client));
       const forMs = dice.chance(0.7) ? dice.between(20, 0.7 * ttlMs) : dice.between(ttlMs, 2.2 * ttlMs);
-      await this.#counted(fault.name, () => fault.run(client, forMs));
+      await this.#quiet.inject(() => this.#counted(fault.name, () => fault.run(client, forMs)));
     }
   }
 

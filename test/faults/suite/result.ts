@@ -8,6 +8,8 @@ export interface RunResult {
   readonly minutes: number;
   /** How many of each kind. */
   readonly faults: Readonly<Record<string, number>>;
+  /** How often fault injection paused for the liveness check. */
+  readonly quietPeriods: number;
   readonly requests: number;
   readonly grants: number;
   readonly writes: number;

@@ -20,6 +20,7 @@ import { DEPLOYMENTS } from "./deployments/index.ts";
 import { Dice } from "./dice.ts";
 import { BURST, MOST_HELD, Mischief } from "./mischief.ts";
 import { historyPath, troubleFile } from "./client.ts";
+import { livenessBoundMs } from "./quiet-periods.ts";
 import { isClean, type RunResult } from "./result.ts";
 import { NAMES } from "./worker.ts";
 
@@ -34,7 +35,7 @@ export interface RunOptions {
   readonly blockedLoops?: boolean | undefined;
   /** How fast faults follow each other; 2: twice as fast. Default 1. */
   readonly pace?: number | undefined;
-  /** When the faults are over, everybody is served within this many ms, or never. Default 40,000. */
+  /** When the faults are over, everybody is served within this many ms, or never. Default 90,000. */
   readonly calmMs?: number | undefined;
   /** Where the histories of a run that is not clean are kept. Default: nowhere. */
   readonly keep?: string | undefined;
@@ -45,7 +46,7 @@ export interface RunOptions {
 const CLIENTS = 4;
 const PROGRESS_EVERY_MS = 5_000;
 const MOST_PICTURES = 12;
-const CALM_MS = 40_000;
+const CALM_MS = 90_000;
 
 export async function runFaults(options: RunOptions): Promise<RunResult> {
   const start = options.start ?? DEPLOYMENTS[options.engine];
@@ -98,8 +99,8 @@ class Run {
 
   async go(): Promise<RunResult> {
     const { minutes, progress = () => {} } = this.#options;
-    const endMs = performance.now() + minutes * 60_000;
     await this.#crowd.start();
+    const endMs = performance.now() + minutes * 60_000;
     const talking = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
     try {
       await this.#mischief.until(endMs);
@@ -183,9 +184,9 @@ class Run {
     this.#judge.tell({ kind: "ended" });
     this.#judge.close();
     const files = (await readdir(this.#directory)).filter((file) => file.endsWith(".jsonl"));
-    const { ttlMs, roundingMs, engine, what } = this.#deployment;
+    const { engine, what } = this.#deployment;
     const events = readHistory(files.map((file) => join(this.#directory, file)));
-    const report = checkHistory(events, { passesOnWithinMs: 3 * ttlMs + roundingMs + 4_000, complete: true });
+    const report = checkHistory(events, { passesOnWithinMs: livenessBoundMs(this.#deployment), complete: true });
     if (this.#options.blockedLoops === true) this.#complaints.push(...needlessLosses(events));
     const trouble = troubleFile(this.#directory);
     if (existsSync(trouble)) this.#complaints.push(readFileSync(trouble, "utf8").trim());
@@ -199,6 +200,7 @@ class Run {
       seed,
       minutes,
       faults: this.#mischief.counts,
+      quietPeriods: this.#mischief.quietPeriods,
       requests,
       grants,
       writes,

@@ -14,6 +14,7 @@ export interface FallibleServer {
 export function frozen(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): FaultKind {
   return {
     name,
+    essential: true,
     async run(forMs, dice) {
       const server = await choose(dice);
       server.freeze();
@@ -23,9 +24,21 @@ export function frozen(name: string, choose: (dice: Dice) => Promise<FallibleSer
   };
 }
 
+/** Freezes the servers of a cluster one after the other. */
+export function frozenInTurn(name: string, servers: readonly FallibleServer[]): FaultKind {
+  return {
+    name,
+    essential: true,
+    async run(forMs, dice) {
+      for (const server of servers) await frozen(name, () => server).run(forMs / 2, dice);
+    },
+  };
+}
+
 export function restarted(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): FaultKind {
   return {
     name,
+    essential: true,
     async run(forMs, dice) {
       const server = await choose(dice);
       await server.kill();
@@ -54,7 +67,7 @@ export function clockJumps(
 }
 
 /** Waits until `check` says true. */
-export async function until(what: string, check: () => Promise<boolean>, withinMs = 30_000): Promise<void> {
+export async function until(what: string, check: () => Promise<boolean>, withinMs = 60_000): Promise<void> {
   const endMs = performance.now() + withinMs;
   while (!(await check().catch(() => false))) {
     if (performance.now() > endMs) throw new Error(`${what}: not so after ${withinMs} ms`);

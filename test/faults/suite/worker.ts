@@ -31,6 +31,8 @@ export const NAMES = ["page", "pool", ...Array.from({ length: ACCOUNTS }, (_, n)
 /** Between two looks at a lock that is held. */
 const LOOK_EVERY_MS = 40;
 
+const FINAL_CHECK_MS = 30_000;
+
 class GaveUp extends Error {}
 
 interface Wish {
@@ -50,6 +52,8 @@ export class Worker {
   /** What a burst holds on to: a lock that nobody has a handle of is given up. */
   readonly #kept: HeldLock[] = [];
   readonly #line = new Map<string, Promise<() => Promise<void>>>();
+  /** When each pending request was made, oldest first. */
+  readonly #pending = new Map<RecordedRequest, number>();
   #over = false;
   #lanes: Promise<unknown> = Promise.resolve();
 
@@ -59,6 +63,11 @@ export class Worker {
     this.#recorder = recorder;
     this.#register = register;
     this.#setting = setting;
+  }
+
+  /** When the oldest pending request was made, or `Infinity`. */
+  get waitingSinceMs(): number {
+    return this.#pending.values().next().value ?? Infinity;
   }
 
   start(): void {
@@ -78,10 +87,11 @@ export class Worker {
    * when it resolves, for somebody who kills this client then. The history does not tell of them.
    */
   async burst(first: number, names: number, keeps: boolean): Promise<number> {
-    const { ttlMs } = this.#setting;
+    const ttlMs = this.#ttlMs;
+    const waitMs = this.#over ? FINAL_CHECK_MS : 4 * ttlMs;
     const outcomes = await Promise.allSettled(
       Array.from({ length: names }, async (_, index) => {
-        const lock = await this.#locks.acquire(`burst-${first + index}`, { ttlMs, waitMs: 4 * ttlMs });
+        const lock = await this.#locks.acquire(`burst-${first + index}`, { ttlMs, waitMs });
         if (keeps) this.#kept.push(lock);
         else await lock.release();
       }),
@@ -106,7 +116,7 @@ export class Worker {
   /** Asks for `name` and resolves when it is seen in the queue behind `ahead` others; the first one when it holds. */
   async queueUp(name: string, ahead: number): Promise<void> {
     const request = this.#recorder.request({ name });
-    const held = this.#locks.acquire(name, { ttlMs: this.#setting.ttlMs }).then((lock) => {
+    const held = this.#locks.acquire(name, { ttlMs: this.#ttlMs }).then((lock) => {
       request.granted(lock);
       return () => this.#release(lock, request);
     });
@@ -130,13 +140,20 @@ export class Worker {
     await release?.();
   }
 
+  /** The final checks must not depend on the speed of the machine. Redlock is deployed with a short `maxTtlMs`. */
+  get #ttlMs(): number {
+    const { ttlMs, traits } = this.#setting;
+    return this.#over && traits.engine !== "redlock" ? FINAL_CHECK_MS : ttlMs;
+  }
+
   async #work(dice: Dice): Promise<void> {
     while (!this.#over) {
       const wish = this.#wish(dice);
       const request = this.#recorder.request(wish);
       let lock: HeldLock | null = null;
       try {
-        lock = await this.#acquire(wish, dice);
+        this.#pending.set(request, this.#clock.monotonicMs());
+        lock = await this.#acquire(wish, dice).finally(() => this.#pending.delete(request));
         if (lock === null) request.refused("busy");
       } catch (error) {
         request.refused(nameOf(error));

@@ -1,0 +1,53 @@
+/**
+ * Decides when fault injection pauses. The liveness check counts only undisturbed time, so without pauses it could never fail. There is a
+ * full quiet period at regular intervals, and another whenever a request is overdue, so that a stall cannot hide between two of them.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import type { Crowd } from "./crowd.ts";
+import type { Deployment } from "./deployment.ts";
+
+const FAULTS_BETWEEN_MS = 30_000;
+const POLL_INTERVAL_MS = 100;
+
+/** How long the effects of a fault last after it is undone: reconnects, and leases granted during it. */
+export const settleMs = ({ ttlMs, roundingMs }: Deployment): number => ttlMs + roundingMs + 500;
+
+/** How long a free lock may go ungranted, in undisturbed time. */
+export const livenessBoundMs = ({ ttlMs, roundingMs }: Deployment): number => 3 * ttlMs + roundingMs + 4_000;
+
+export class QuietPeriods {
+  count = 0;
+  readonly #deployment: Deployment;
+  readonly #crowd: Crowd;
+  readonly #faults = new Set<Promise<void>>();
+  #current: Promise<void> | undefined;
+  #lastFullMs = systemClock.monotonicMs();
+
+  constructor(deployment: Deployment, crowd: Crowd) {
+    this.#deployment = deployment;
+    this.#crowd = crowd;
+  }
+
+  /** Injects a fault, after the quiet period if one is due or in progress. */
+  async inject(fault: () => Promise<void>): Promise<void> {
+    const nowMs = systemClock.monotonicMs();
+    const overdueMs = nowMs - this.#deployment.ttlMs - settleMs(this.#deployment);
+    if (nowMs - this.#lastFullMs > FAULTS_BETWEEN_MS) this.#current ??= this.#keepQuiet(() => true);
+    const isOverdue = (): boolean => this.#crowd.waitingSinceMs < overdueMs;
+    if (isOverdue()) this.#current ??= this.#keepQuiet(isOverdue);
+    if (this.#current !== undefined) await this.#current;
+    const running = fault();
+    this.#faults.add(running);
+    await running.finally(() => this.#faults.delete(running));
+  }
+
+  async #keepQuiet(isNeeded: () => boolean): Promise<void> {
+    this.count++;
+    await Promise.allSettled(this.#faults);
+    let leftMs = settleMs(this.#deployment) + livenessBoundMs(this.#deployment) + 1_000;
+    for (; leftMs > 0 && isNeeded(); leftMs -= POLL_INTERVAL_MS) await sleep(POLL_INTERVAL_MS);
+    if (leftMs <= 0) this.#lastFullMs = systemClock.monotonicMs();
+    this.#current = undefined;
+  }
+}
