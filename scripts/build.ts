@@ -15,8 +15,8 @@ const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc",
 if (compiler.status !== 0) process.exit(compiler.status ?? 1);
 embedTexts("src", "dist");
 nameLockThread("dist");
+buildEngineKit();
 const entries = entryPoints().map(({ module }) => `${module}.js`);
 await buildCommonJs("dist", entries);
 nameLockThreadInCopy("dist/commonjs");
 await bundleCommandLine();
-buildEngineKit();

@@ -1,24 +1,33 @@
-/** An engine as a third party would write it: exclusive locks in a map of this process. */
+/** A third-party engine: exclusive locks shared between processes, with one SQLite row per name and polling waiters. */
+import { DatabaseSync } from "node:sqlite";
+import { deserialize, serialize } from "node:v8";
 import {
   type Answer,
+  type Clock,
   type Engine,
   LeaseEngine,
   type LeaseRequest,
   type LeaseStore,
   type Queue,
   type Renewal,
-  type StoreEvents,
   systemClock,
   type Traits,
 } from "holdfast/engine";
 
 interface Entry {
   readonly request: LeaseRequest;
-  readonly events: StoreEvents | undefined;
   readonly sinceMs: number;
   token: bigint | null;
   expiresAtMs: number;
 }
+
+interface State {
+  queue: Entry[];
+  lastToken: bigint;
+  lastEvicted?: string;
+}
+
+const POLL_INTERVAL_MS = 50;
 
 export const TRAITS: Traits = {
   engine: "own",
@@ -29,72 +38,63 @@ export const TRAITS: Traits = {
   minHold: false,
   handOver: false,
   lease: "lease",
-  wakeups: "push",
-  scope: "process",
+  wakeups: "recheck",
+  scope: "machine",
   survivesRestart: false,
   survivesFailover: false,
   survivesClockJump: true,
 };
 
-const queues = new Map<string, Entry[]>();
-const evicted = new Set<string>();
-let lastToken = 0n;
+/** Drops expired requests and grants the lock to the first remaining one. */
+function settle(state: State): void {
+  state.queue = state.queue.filter((entry) => entry.expiresAtMs > systemClock.monotonicMs());
+  const [first] = state.queue;
+  if (first !== undefined) first.token ??= ++state.lastToken;
+}
 
-/** The queue of `name` without the requests whose lease is over. Its first request holds the lock. */
-function queueOf(name: string): Entry[] {
-  const queue = (queues.get(name) ?? []).filter((entry) => entry.expiresAtMs > systemClock.monotonicMs());
-  queues.set(name, queue);
-  const first = queue[0];
-  if (first !== undefined && first.token === null) {
-    first.token = ++lastToken;
-    first.events?.granted(first.request.requestId, first.token);
-  }
-  return queue;
+function renew({ queue, lastEvicted }: State, { requestId, ttlMs, pendingTtlMs }: Renewal): Answer {
+  const entry = queue.find(({ request }) => request.requestId === requestId);
+  if (entry === undefined) return { state: "gone", reason: requestId === lastEvicted ? "evicted" : "expired" };
+  const leaseMs = entry.token === null ? pendingTtlMs : ttlMs;
+  entry.expiresAtMs = Math.max(entry.expiresAtMs, systemClock.monotonicMs() + leaseMs);
+  if (entry.token !== null) return { state: "held", token: entry.token, ttlMs: leaseMs };
+  return { state: "pending", ttlMs: leaseMs, recheckMs: POLL_INTERVAL_MS, holder: queue[0]?.request.client };
 }
 
 class OwnStore implements LeaseStore {
   readonly traits = TRAITS;
-  #events: StoreEvents | undefined;
+  readonly #database: DatabaseSync;
 
-  async open(events: StoreEvents): Promise<void> {
-    this.#events = events;
+  constructor(path: string) {
+    this.#database = new DatabaseSync(path, { open: false });
+  }
+
+  async open(): Promise<void> {
+    this.#database.open();
+    this.#database.exec("PRAGMA busy_timeout = 30000; PRAGMA synchronous = OFF");
+    this.#database.exec("CREATE TABLE IF NOT EXISTS locks (name TEXT PRIMARY KEY, state BLOB)");
   }
 
   async request(request: LeaseRequest): Promise<Answer> {
-    const queue = queueOf(request.name);
-    if (!queue.some((entry) => entry.request.requestId === request.requestId)) {
-      if (queue.length > 0 && !request.wait) return { state: "busy" };
-      const token = queue.length === 0 ? ++lastToken : null;
-      const sinceMs = systemClock.wallMs();
-      queue.push({ request, events: this.#events, sinceMs, token, expiresAtMs: Infinity });
-    }
-    return this.#renew(request);
+    return this.#update(request.name, (state) => {
+      const { queue } = state;
+      if (!queue.some((entry) => entry.request.requestId === request.requestId)) {
+        if (queue.length > 0 && !request.wait) return { state: "busy" };
+        const token = queue.length === 0 ? ++state.lastToken : null;
+        queue.push({ request, sinceMs: systemClock.wallMs(), token, expiresAtMs: 0 });
+      }
+      return renew(state, request);
+    });
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    return renewals.map((renewal) => this.#renew(renewal));
-  }
-
-  #renew({ name, requestId, ttlMs, pendingTtlMs }: Renewal): Answer {
-    const queue = queueOf(name);
-    const entry = queue.find(({ request }) => request.requestId === requestId);
-    if (entry === undefined) return { state: "gone", reason: evicted.has(requestId) ? "evicted" : "expired" };
-    const leaseMs = entry.token === null ? pendingTtlMs : ttlMs;
-    const nowMs = systemClock.monotonicMs();
-    const untilMs = nowMs + leaseMs;
-    entry.expiresAtMs = entry.expiresAtMs === Infinity ? untilMs : Math.max(entry.expiresAtMs, untilMs);
-    if (entry.token !== null) return { state: "held", token: entry.token, ttlMs: leaseMs };
-    const ahead = queue.slice(0, queue.indexOf(entry)).map(({ expiresAtMs }) => expiresAtMs);
-    const holder = queue[0]?.request.client;
-    return { state: "pending", ttlMs: leaseMs, recheckMs: Math.min(...ahead) - nowMs, holder };
+    return renewals.map((renewal) => this.#update(renewal.name, (state) => renew(state, renewal)));
   }
 
   async release(name: string, requestId: string): Promise<void> {
-    queues.set(
-      name,
-      queueOf(name).filter(({ request }) => request.requestId !== requestId),
-    );
-    queueOf(name);
+    this.#update(name, (state) => {
+      state.queue = state.queue.filter(({ request }) => request.requestId !== requestId);
+    });
   }
 
   async withdraw(name: string, requestId: string): Promise<void> {
@@ -102,31 +102,50 @@ class OwnStore implements LeaseStore {
   }
 
   async inspect(name: string): Promise<Queue> {
-    return queueOf(name).map(({ request, token, sinceMs, expiresAtMs }) => ({
-      mode: request.mode,
-      limit: request.limit,
-      token,
-      client: request.client,
-      sinceMs,
-      remainingMs: expiresAtMs - systemClock.monotonicMs(),
-      value: request.value,
-    }));
+    return this.#update(name, ({ queue }) => queue).map(({ request, token, sinceMs, expiresAtMs }) => {
+      const { mode, limit, client, value } = request;
+      return { mode, limit, client, value, token, sinceMs, remainingMs: expiresAtMs - systemClock.monotonicMs() };
+    });
   }
 
   async *names(prefix: string): AsyncIterable<string> {
-    for (const name of queues.keys()) if (name.startsWith(prefix) && queueOf(name).length > 0) yield name;
+    const rows = this.#database.prepare("SELECT name FROM locks").all();
+    yield* rows.map((row) => decodeURIComponent(String(row["name"]))).filter((name) => name.startsWith(prefix));
   }
 
   async evict(name: string, token: bigint): Promise<boolean> {
-    const victim = queueOf(name).find((entry) => entry.token === token);
-    if (victim === undefined) return false;
-    evicted.add(victim.request.requestId);
-    await this.release(name, victim.request.requestId);
-    victim.events?.check(victim.request.requestId);
-    return true;
+    return this.#update(name, (state) => {
+      const [holder] = state.queue;
+      if (holder?.token !== token) return false;
+      state.lastEvicted = holder.request.requestId;
+      state.queue.shift();
+      return true;
+    });
   }
 
-  async close(): Promise<void> {}
+  async close(): Promise<void> {
+    if (this.#database.isOpen) this.#database.close();
+  }
+
+  /** Reads, changes and writes the state of one name atomically. */
+  #update<T>(name: string, change: (state: State) => T): T {
+    const key = encodeURIComponent(name);
+    this.#database.exec("BEGIN IMMEDIATE");
+    try {
+      const row = this.#database.prepare("SELECT state FROM locks WHERE name = ?").get(key);
+      const state: State = row === undefined ? { queue: [], lastToken: 0n } : deserialize(row["state"] as Uint8Array);
+      settle(state);
+      const result = change(state);
+      settle(state);
+      this.#database.prepare("REPLACE INTO locks VALUES (?, ?)").run(key, serialize(state));
+      return result;
+    } finally {
+      this.#database.exec("COMMIT");
+    }
+  }
 }
 
-export const ownEngine = (): Engine => new LeaseEngine(new OwnStore(), systemClock);
+/** `url` is `own:PATH`. */
+export function ownEngine(url: string, clock: Clock = systemClock): Engine {
+  return new LeaseEngine(new OwnStore(url.slice("own:".length)), clock);
+}
