@@ -39,6 +39,7 @@ export const SURFACE = [
   "semaphore",
   "acquireAll",
   "election",
+  "oncePer",
 ] as const;
 
 export type Covered = (typeof PROMISES)[number] | keyof RequestOptions | (typeof SURFACE)[number];

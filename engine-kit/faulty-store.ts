@@ -69,6 +69,7 @@ export class FaultyStore implements LeaseStore {
     const faults = this.#faults;
     return this.#store.open(
       {
+        requests: events.requests,
         granted: (requestId, token) => {
           if (!faults.wakeupsDropped) this.#whenRunning(() => events.granted(requestId, token));
         },

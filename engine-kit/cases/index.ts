@@ -1,10 +1,12 @@
 /** All cases, in the order of the model. */
 import type { CaseDefinition } from "../case.ts";
 import { CLOSING } from "./closing.ts";
+import { COMBINATIONS } from "./combinations.ts";
 import { ELECTION } from "./election.ts";
 import { EXCLUSION } from "./exclusion.ts";
 import { HAND_OVER } from "./hand-over.ts";
 import { HANDLE } from "./handle.ts";
+import { JOBS } from "./jobs.ts";
 import { LEASE_OPTIONS } from "./lease-options.ts";
 import { LIVENESS } from "./liveness.ts";
 import { LOCK_SET } from "./lock-set.ts";
@@ -42,4 +44,6 @@ export const CASES: readonly CaseDefinition[] = [
   ...SEMAPHORE,
   ...LOCK_SET,
   ...ELECTION,
+  ...JOBS,
+  ...COMBINATIONS,
 ];

@@ -1,9 +1,18 @@
 /** Deadline and loss: a holder is told in time that its lock is lost, and never by a crash. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
-import { aborted, eventually, pause, rejectsWith, runningTime, unhandledErrors, within } from "../expect.ts";
+import {
+  aborted,
+  eventually,
+  pause,
+  rejectsWith,
+  runningTime,
+  stillPending,
+  unhandledErrors,
+  within,
+} from "../expect.ts";
 import { assumeTiming } from "../timing.ts";
-import { EngineUnavailableError, HoldfastError, LockLostError, type LossReason } from "../../src/index.ts";
+import { HoldfastError, LockLostError, type LossReason } from "../../src/index.ts";
 import { AdjustableClock } from "../../src/testing/pausable-clock.ts";
 import type { Stage } from "../stage.ts";
 
@@ -219,12 +228,12 @@ const silent: CaseDefinition[] = [
       const [locks, other] = await Promise.all([stage.connect(stage.shortLease), stage.connect(stage.shortLease)]);
       const lock = await locks.acquire(stage.name);
       const losing = aborted(lock.signal);
-      const waiting = other.acquire(stage.name).then(
-        (next) => next.release(),
-        (error: unknown) => assert.ok(error instanceof EngineUnavailableError, String(error)),
-      );
+      const waiting = other.acquire(stage.name).then((next) => next.release());
       waiting.catch(() => {});
-      await stage.pendingBehind(() => lock.isHeld(), locks, 1);
+      // Queried on the waiter's connection, which must itself have learned that it is queued.
+      await stage.pendingBehind(() => lock.isHeld(), other, 1);
+      await runningTime(300);
+      await stage.pendingBehind(() => lock.isHeld(), other, 1);
       const unhandled = unhandledErrors();
       try {
         const restart = await stage.kill();
@@ -235,6 +244,7 @@ const silent: CaseDefinition[] = [
           .acquire(`${stage.name} meanwhile`, { waitMs: stage.ttlMs / 4 })
           .catch((error: unknown) => error);
         assert.ok((await within(stage.ttlMs + stage.lateMs, "an answer", answer)) instanceof HoldfastError);
+        await stillPending(stage.ttlMs, "a queued request during an outage", waiting);
         await restart();
         await within(stage.takeoverMs + stage.hangMs, "the waiter", waiting);
         await eventually(stage.takeoverMs + stage.hangMs, "locks work again", async () => {

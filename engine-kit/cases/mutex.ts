@@ -56,15 +56,18 @@ export const MUTEX: readonly CaseDefinition[] = [
   },
   {
     id: "mutex/reentrant-late",
-    title: "a branch that enters again when the hold has been released is refused",
+    title: "a request from a finished scope queues normally",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
       const mutex = locks.mutex(stage.name, { reentrant: true });
       const late = Promise.withResolvers<void>();
-      const stray = await mutex.request(() => ({ entering: late.promise.then(() => mutex.request(() => {})) }));
+      const stray = await mutex.request(({ token }) => ({
+        token,
+        entering: late.promise.then(() => mutex.request((lock) => lock.token)),
+      }));
       late.resolve();
-      await rejectsWith("CLOSED", stray.entering);
+      assert.ok((await stray.entering) > stray.token);
       await mutex.request(() => {});
     },
   },

@@ -210,12 +210,7 @@ function described(error: unknown): string {
 let runs = 0;
 
 if (oracle === undefined) {
-  void test(`NOT COMPARED: Node ${process.version} has no Web Locks of its own; run this on Node 24 or later`, (context) => {
-    context.diagnostic("the oracle is missing: nothing was compared");
-    console.error(
-      `Web Locks: Node ${process.version} has no oracle to compare with; run this test on Node 24 or later.`,
-    );
-  });
+  void test("Web Locks comparison", { skip: "Node.js has no Web Locks API before version 24." });
 } else {
   const compare = async (program: fc.Arbitrary<Step[]>, abortsPending: boolean): Promise<void> => {
     const ours = await connect("memory:");

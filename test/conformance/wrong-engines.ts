@@ -439,7 +439,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   },
   { mistake: "grants are told by wake-ups alone", store: storing(WakeupsOnly), caughtBy: ["L2/lost-wakeups"] },
   { mistake: "waiters ask all the time", store: storing(AsksAllTheTime), caughtBy: ["L2/no-polling"] },
-  { mistake: "no wake-ups", store: storing(WithoutWakeups), caughtBy: ["L2/prompt"] },
+  { mistake: "no wake-ups", store: storing(WithoutWakeups), caughtBy: ["L2/prompt", "evict/notified-within-grace"] },
   {
     mistake: "a request that gave up stays in the queue",
     store: storing(Orphans),

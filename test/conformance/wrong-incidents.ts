@@ -1,7 +1,4 @@
-/**
- * More engines that break the model on purpose: each as a lock has failed in public. Together with those of wrong-engines.ts
- * they show that the cases which carry the number of an incident can fail.
- */
+/** Injected bugs which show that the cases for the failure modes of docs/incidents.md can fail. */
 import { sleep, systemClock } from "../../src/runtime/clock.ts";
 import type { Lease } from "../../src/core/contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
@@ -232,7 +229,7 @@ export const WRONG_INCIDENTS: readonly WrongEngine[] = [
   {
     mistake: "a lock that was handed over is everybody's who knows it",
     store: storing(TakenOverByAll),
-    caughtBy: ["handOver/once"],
+    caughtBy: ["handOver/once", "handOver/race"],
   },
   { mistake: "the lease belongs to the name", engine: oneLeaseForAll(), caughtBy: ["handle/of-its-own"] },
 ];
