@@ -1,16 +1,12 @@
-/**
- * A clock that stands still until a test moves it. Hand it to the memory engine and every lease, wait and minimum hold
- * runs on it, so a test of a program that locks needs no real waiting and gives the same result each time.
- */
-import { setImmediate as turn } from "node:timers/promises";
-import type { Clock, Timer } from "../runtime/clock.ts";
+/** A clock that a test advances explicitly, so that leases, waits and minimum holds take no real time. */
+import { setImmediate, type Clock, type Timer } from "../runtime/clock.ts";
 
 export interface ManualClockOptions {
-  /** Monotonic milliseconds at the start. Default 0. */
+  /** The initial monotonic time, in milliseconds. Default: 0. */
   readonly monotonicMs?: number | undefined;
-  /** Wall-clock milliseconds since 1970 at the start. Default: the first instant of 2025. */
+  /** The initial wall-clock time, in milliseconds since the Unix epoch. Default: 2025-01-01T00:00:00Z. */
   readonly wallMs?: number | undefined;
-  /** Where randomness starts; the same seed draws the same numbers and bytes. Default 1. */
+  /** The seed for `random` and `randomBytes`. Default: 1. */
   readonly seed?: number | undefined;
 }
 
@@ -24,7 +20,7 @@ const START_OF_2025_MS = 1_735_689_600_000;
 const MOST_TIMERS_AT_ONCE = 100_000;
 
 /**
- * Time that a test moves.
+ * A deterministic clock that advances only when the test says so. Pass it to the memory engine.
  *
  * @example
  * import { connect } from "holdfast";
@@ -51,28 +47,32 @@ export class ManualClock implements Clock {
     this.#random = options.seed ?? 1;
   }
 
-  /** How many timers are set. Zero when nothing of the program under test waits any more. */
+  /** The number of pending timers. */
   get timers(): number {
     return this.#timers.size;
   }
 
-  /** How many parts of the program would keep a real process alive now. */
+  /** The number of operations that would keep a real process alive. */
   get keptAliveBy(): number {
     return this.#stayAlive;
   }
 
   /**
-   * Moves both clocks on by `ms`, fires every timer that falls due on the way in its order and at its own time, and
-   * lets promises settle before, between and after them. Whatever a timer throws rejects here.
+   * Advances both clocks by `ms` and fires each timer at its due time, letting promises settle in between. Rejects if a timer throws,
+   * and with `RangeError` if `ms` is negative.
    */
   async advance(ms: number): Promise<void> {
-    if (!(ms >= 0)) throw new RangeError("a monotonic clock goes forward");
+    if (!(ms >= 0))
+      throw new RangeError(`ms must be 0 or greater; received ${ms}. Use jumpWall() to set the wall clock back.`);
     const endMs = this.#monotonicMs + ms;
     let fired = 0;
     await this.settle();
     for (let next = this.#earliest(endMs); next !== undefined; next = this.#earliest(endMs)) {
       fired = next.dueMs > this.#monotonicMs ? 0 : fired + 1;
-      if (fired > MOST_TIMERS_AT_ONCE) throw new Error(`${MOST_TIMERS_AT_ONCE} timers fired in one instant`);
+      if (fired > MOST_TIMERS_AT_ONCE)
+        throw new Error(
+          `${MOST_TIMERS_AT_ONCE} timers fired in one instant. Check for a 0 ms timer that restarts itself.`,
+        );
       this.#move(Math.max(next.dueMs - this.#monotonicMs, 0));
       this.#timers.delete(next);
       next.run();
@@ -82,18 +82,18 @@ export class ManualClock implements Clock {
     await this.settle();
   }
 
-  /** Lets everything happen that needs no time to pass. `advance(0)` also fires the timers that are due. */
+  /** Lets pending promises settle without advancing time. `advance(0)` also fires the timers that are due. */
   async settle(): Promise<void> {
-    await turn(); // all promise jobs have run by then, however long their chain
+    await new Promise((resolve) => setImmediate(resolve)); // The microtask queue is empty by then.
   }
 
-  /** Like `advance` in one step, as after a blocked event loop: timers fire late, at the end of it. */
+  /** Simulates an event loop that is blocked for `ms`: due timers fire late, at the end. */
   async block(ms: number): Promise<void> {
     this.#move(ms);
     await this.advance(0);
   }
 
-  /** A suspended machine, or a wall clock set by hand: only the wall clock moves, by `ms`, forward or back. */
+  /** Moves only the wall clock, as a suspend or a clock adjustment does. `ms` may be negative. */
   jumpWall(ms: number): void {
     this.#wallMs += ms;
   }

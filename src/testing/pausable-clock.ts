@@ -1,17 +1,18 @@
-/** The machine's clock with timers that can be held back: a stand-in for a process that is stopped or killed. */
+/** Variants of the system clock that simulate a paused process or a wall-clock adjustment. */
 import { systemClock, type Clock, type Timer } from "../runtime/clock.ts";
 
+/** The system clock, with timers that can be paused to simulate a stopped process. */
 export class PausableClock implements Clock {
   readonly #late: { readonly run: () => void; cancelled: boolean }[] = [];
   #resumed: Promise<void> | undefined;
   #resume: (() => void) | undefined;
 
-  /** From now on no timer fires; time goes on, as it does for a stopped process. */
+  /** Stops timers from firing. Time continues to pass. */
   pause(): void {
     this.#resumed ??= new Promise((resolve) => (this.#resume = resolve));
   }
 
-  /** Fires, in order, what fell due meanwhile. */
+  /** Fires the timers that became due during the pause, in order. */
   resume(): void {
     this.#resume?.();
     this.#resumed = undefined;
@@ -63,16 +64,17 @@ export class PausableClock implements Clock {
   }
 }
 
-/** The machine's clock whose wall clock can be set: what a suspended machine, or a hand on the clock, looks like. */
+/** A `PausableClock` with an adjustable wall clock, to simulate a suspend or clock skew. */
 export class AdjustableClock extends PausableClock {
   #offsetMs: number;
 
-  /** @param offsetMs By how much the wall clock is wrong from the start. */
+  /** @param offsetMs The initial offset of the wall clock. Default: 0. */
   constructor(offsetMs = 0) {
     super();
     this.#offsetMs = offsetMs;
   }
 
+  /** Moves the wall clock by `ms`, which may be negative. */
   jumpWall(ms: number): void {
     this.#offsetMs += ms;
   }

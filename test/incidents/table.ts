@@ -1,12 +1,19 @@
 /** The table of docs/incidents.md, and who proves its rows: tests by their names, cases of the conformance kit by their data. */
 import { globSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import { join, sep } from "node:path";
+import { transformSync } from "esbuild";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
 import { ENGINES, subjectsOf } from "../conformance/extent.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 
 const PARTS: readonly string[] = ["cli", "recipes", "thread"];
+
+const GROUPS: Record<string, readonly string[]> = {
+  all: ENGINES,
+  servers: ["redis", "mysql", "postgres", "redlock", "zookeeper"],
+  stores: ["memory", "sqlite", "redis", "mysql", "postgres"],
+};
 
 export interface Row {
   readonly number: number;
@@ -21,14 +28,15 @@ export interface Proof {
   readonly by: string;
 }
 
+/** The last column of each row lists where it is tested. */
 export function rows(): Row[] {
   const text = readFileSync(join(ROOT, "docs/incidents.md"), "utf8");
-  return [...text.matchAll(/^\| *(\d+) *\|[^|]+\|[^|]+\|([^|]+)\|$/gm)].map(([, number, on = ""]) => ({
+  return [...text.matchAll(/^\| *(\d+) *\|.+\|([^|\n]+)\|$/gm)].map(([, number, on = ""]) => ({
     number: Number(number),
     on: on
       .trim()
       .split(/ +/)
-      .flatMap((word) => (word === "all" ? ENGINES : [word])),
+      .flatMap((word) => GROUPS[word] ?? [word]),
   }));
 }
 
@@ -38,23 +46,33 @@ export function isKnown(name: string): boolean {
 
 /** Which engine or part the tests of a file are about. */
 function subjectOf(path: string): string | undefined {
-  const [, folder = "", second = ""] = path.split("/");
+  const [, folder = "", second = ""] = path.split(sep);
   if (folder === "engines") return second;
   if (folder === "unit" && second === "recipes") return "recipes";
   return isKnown(folder) ? folder : undefined;
 }
 
-/** A string that begins like this is the name of a test: `incident 38: …`, `incidents 5, 11: …`. */
-const NAME = /["'`]incidents? (\d+(?:, \d+)*): [^"'`\n]*/g;
+const TEST_CALL = /\b(?:test|it|describe)\(\s*["'`](incidents? (\d+(?:, \d+)*): [^"'`\n]*)/g;
+
+/** The tests in `source` that are named `incident 38: …` or `incidents 5, 11: …`. Comments and other strings do not count. */
+export function incidentTests(source: string): { number: number; name: string }[] {
+  if (!source.includes("incident")) return [];
+  // Minifying drops all comments.
+  const { code } = transformSync(source, { loader: "ts", minifyWhitespace: true, legalComments: "none" });
+  return [...code.matchAll(TEST_CALL)].flatMap(([, name = "", numbers = ""]) =>
+    numbers.split(", ").map((number) => ({ number: Number(number), name })),
+  );
+}
 
 export function namedTests(): Proof[] {
   return globSync("test/**/*.test.ts", { cwd: ROOT }).flatMap((path) => {
     const on = subjectOf(path);
     if (on === undefined) return [];
-    const names = readFileSync(join(ROOT, path), "utf8").matchAll(NAME);
-    return [...names].flatMap(([name, numbers = ""]) =>
-      numbers.split(", ").map((number) => ({ number: Number(number), on, by: `${path}: ${name.slice(1)}` })),
-    );
+    return incidentTests(readFileSync(join(ROOT, path), "utf8")).map(({ number, name }) => ({
+      number,
+      on,
+      by: `${path}: ${name}`,
+    }));
   });
 }
 
