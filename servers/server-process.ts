@@ -54,7 +54,7 @@ export async function startProcess(options: ProcessOptions): Promise<ServerProce
 }
 
 const OUTPUT_LIMIT = 64 * 1024;
-const FREEZE_PATIENCE_MS = 2_000;
+const FREEZE_PATIENCE_MS = 30_000;
 /** Makes the kernel kill the server when this program dies without a chance to clean up. */
 const SETPRIV = findProgram("setpriv");
 

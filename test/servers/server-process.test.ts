@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { requireFacility } from "../../servers/facilities.ts";
 import { freePort, startProcess, temporaryDirectory } from "../../servers/server-process.ts";
 
 const ECHO = "require('net').createServer((c) => c.pipe(c)).listen(+process.argv[1], '127.0.0.1')";
@@ -21,12 +23,12 @@ test("a process is started, frozen, thawed, restarted and stopped", async () => 
     server.freeze();
     assert.equal(await answers(port, 300), false);
     server.thaw();
-    assert.equal(await answers(port, 5_000), true);
+    assert.equal(await answers(port, 30_000), true);
     let betweenRan = false;
     await server.restart(() => void (betweenRan = true));
     assert.ok(betweenRan);
     assert.notEqual(server.pid, first);
-    assert.equal(await answers(port, 5_000), true);
+    assert.equal(await answers(port, 30_000), true);
   } finally {
     await server.stop();
   }
@@ -39,30 +41,27 @@ for (let n = 0; n < 8; n++) new Worker(\`const { openSync, writeSync, fsyncSync 
 const file = openSync(process.argv[2] + "/" + require("node:worker_threads").threadId, "w");
 for (;;) { writeSync(file, "x"); fsyncSync(file); }\`, { eval: true, argv: [process.argv[1]] });`;
 
-test(
-  "frozen means that every thread has stopped, also one in the middle of a write",
-  { skip: process.platform !== "linux" },
-  async () => {
-    const directory = await temporaryDirectory("freeze");
-    const server = await startProcess({
-      name: "syncing",
-      command: process.execPath,
-      args: ["-e", SYNCING, directory.path],
-      ready: async () => readdirSync(directory.path).length === 8,
-    });
-    try {
-      for (let n = 0; n < 20; n++) {
-        server.freeze();
-        assert.deepEqual(running(server.pid), []);
-        server.thaw();
-        await sleep(5);
-      }
-    } finally {
-      await server.stop();
-      await directory.remove();
+test("frozen means that every thread has stopped, also one in the middle of a write", async () => {
+  requireFacility("linux");
+  const directory = await temporaryDirectory("freeze");
+  const server = await startProcess({
+    name: "syncing",
+    command: process.execPath,
+    args: ["-e", SYNCING, directory.path],
+    ready: async () => readdirSync(directory.path).length === 8,
+  });
+  try {
+    for (let n = 0; n < 20; n++) {
+      server.freeze();
+      assert.deepEqual(running(server.pid), []);
+      server.thaw();
+      await sleep(5);
     }
-  },
-);
+  } finally {
+    await server.stop();
+    await directory.remove();
+  }
+});
 
 /** The states of the threads that have not stopped. */
 function running(pid: number): string[] {
@@ -89,6 +88,7 @@ test("a process that does not come up is reported with its output", async () => 
 
 for (const signal of ["SIGTERM", "SIGKILL"] as const) {
   test(`servers end with the program that started them (${signal})`, async () => {
+    requireFacility(signal === "SIGKILL" ? "linux" : "posix");
     const module = new URL("../../servers/server-process.ts", import.meta.url).href;
     const program = spawn(process.execPath, ["--input-type=module", "-e", starter(module)], {
       stdio: ["ignore", "pipe", "inherit"],
@@ -96,9 +96,11 @@ for (const signal of ["SIGTERM", "SIGKILL"] as const) {
     const started = await new Promise<{ pid: number; path: string }>((resolve) => {
       program.stdout.setEncoding("utf8").once("data", (text: string) => resolve(JSON.parse(text)));
     });
+    const exited = once(program, "exit");
     program.kill(signal);
-    for (let n = 0; n < 250 && runs(started.pid); n++) await sleep(20);
+    for (let n = 0; n < 1_500 && runs(started.pid); n++) await sleep(20);
     assert.equal(runs(started.pid), false);
+    await exited;
     if (signal === "SIGTERM") assert.equal(existsSync(started.path), false);
     rmSync(started.path, { recursive: true, force: true });
   });

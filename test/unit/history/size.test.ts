@@ -20,10 +20,10 @@ void test("a history of 200,000 events, one name after the other crowded", () =>
       events.push(moved as unknown as HistoryEvent);
     }
   }
-  const startMs = performance.now();
+  const before = process.cpuUsage();
   const report = checkHistory(events, { passesOnWithinMs: 2_000, complete: true });
   assert.deepEqual(report.violations, []);
   assert.ok(report.grants > 25_000, `${report.grants} grants`);
-  // Far more than it takes (about a second), far less than anything that compares all with all.
-  assert.ok(performance.now() - startMs < 20_000);
+  // CPU time does not depend on the load. A quadratic checker would need minutes.
+  assert.ok(process.cpuUsage(before).user < 20e6);
 });
