@@ -45,19 +45,15 @@ export class HoldfastError extends Error {
   }
 
   toJSON(): object {
-    // A callback can throw anything, including a circular object.
     const { cause, ...fields } = jsonFields(this);
-    return { ...fields, message: this.message, cause: isSerializable(cause) ? cause : undefined };
+    return { ...fields, message: this.message, cause: primitiveFields(cause) };
   }
 }
 
-function isSerializable(value: unknown): boolean {
-  try {
-    JSON.stringify(value);
-    return true;
-  } catch {
-    return false;
-  }
+/** A cause can be anything that a callback threw, including a circular object. */
+function primitiveFields(cause: unknown): unknown {
+  if (typeof cause !== "object" || cause === null) return cause;
+  return Object.fromEntries(Object.entries(jsonFields(cause)).filter(([, field]) => typeof field !== "object"));
 }
 
 /** Identifies a holder in logs and messages. */

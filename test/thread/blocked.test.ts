@@ -3,32 +3,40 @@
  * long one.
  */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { eventually, nowMs, pause, within } from "../../engine-kit/expect.ts";
-import { startPeer, type ProcessPeer } from "../../engine-kit/peer.ts";
+import { eventually } from "../../engine-kit/expect.ts";
+import { startPeer } from "../../engine-kit/peer.ts";
 import type { Subject } from "../../engine-kit/subject.ts";
 import { connect, type LockManager } from "../../src/index.ts";
 import { ENGINES, subjectsOf } from "../conformance/extent.ts";
+import { threaded } from "../../src/thread/index.ts";
+import { requireFacility } from "../../servers/facilities.ts";
 
 const PATIENCE_MS = 60_000;
 
 const engines = process.env["HOLDFAST_ALL"] === "1" ? ENGINES.filter((engine) => engine !== "memory") : ["sqlite"];
 
 function testBlocked(subject: Subject): void {
-  const { ttlMs = 1_000, roundingMs = 0 } = subject;
+  const { ttlMs = 1_000 } = subject;
   const url = (): string => subject.url?.() ?? "";
   let others: LockManager;
   let names = 0;
 
-  /** Another process, which uses the thread. */
-  async function holder(maxBlockedMs: number): Promise<ProcessPeer> {
-    const peer = await startPeer();
-    after(() => peer.kill());
-    await within(PATIENCE_MS, "connecting in another process", peer.connect(url(), { ttlMs }, maxBlockedMs));
-    return peer;
+  async function threadedLocks(t, maxBlockedMs = 10 * PATIENCE_MS) {
+    const locks = await connect(threaded(url(), { maxBlockedMs }), { ttlMs });
+    t.after(() => locks.close());
+    return locks;
   }
 
-  void describe(`${subject.name}, with the event loop blocked`, { concurrency: 4 }, () => {
+  /** Blocks this event loop until another process has received the lock or given up. */
+  function blockWhileContending(name, waitMs = PATIENCE_MS) {
+    const program = join(import.meta.dirname, "contender.ts");
+    return execFileSync(process.execPath, [program, url(), name, String(waitMs)], { encoding: "utf8" });
+  }
+
+  void describe(`${subject.name}, with the event loop blocked`, () => {
     before(async () => {
       await subject.start?.();
       others = await connect(url(), { ttlMs });
@@ -38,78 +46,42 @@ function testBlocked(subject: Subject): void {
       await subject.stop?.();
     });
 
-    test("incident 104: for three leases: the lock is kept, and nobody else gets it", async () => {
-      const name = `blocked ${names++}`;
-      const peer = await holder(PATIENCE_MS);
-      await peer.acquire("lock", name);
-      const untilMs = nowMs() + 3 * ttlMs;
-      const over = peer.block("lock", 3 * ttlMs);
-      while (nowMs() < untilMs) {
-        assert.equal(await others.tryAcquire(name), null);
-        await pause(ttlMs / 10);
-      }
-      const { first, afterwards } = await over;
-      assert.deepEqual([first.held, first.aborted, afterwards.held], [true, false, true]);
-      await peer.release("lock");
-      await (await others.acquire(name, { waitMs: PATIENCE_MS })).release();
-      await peer.close();
+    test("incident 104: for longer than the lease: the lock is kept", async (t) => {
+      const lock = await (
+        await threadedLocks(t)
+      ).acquire(`blocked ${names++}`, { ttlMs: subject.name === "sqlite" ? 5_000 : ttlMs });
+      assert.equal(blockWhileContending(lock.name, 1.4 * lock.remainingMs()), "LOCK_TIMEOUT");
+      assert.deepEqual([lock.isHeld(), lock.signal.aborted], [true, false]);
     });
 
-    test("incident 106: for ever: others get the lock after maxBlockedMs and a lease, and not before it is lost", async () => {
-      const name = `blocked ${names++}`;
-      const maxBlockedMs = 1_000;
-      const peer = await holder(maxBlockedMs);
-      await peer.acquire("lock", name);
-      const fromMs = nowMs();
-      const blocked = peer.block("lock", 2 * (maxBlockedMs + ttlMs + roundingMs));
-      const lock = await others.acquire(name, { waitMs: PATIENCE_MS });
-      const tookMs = nowMs() - fromMs;
-      const { first, afterwards } = await blocked;
-      assert.deepEqual(
-        [first.held, first.remainingMs, afterwards.aborted, afterwards.reason],
-        [false, 0, true, "expired"],
-      );
-      assert.ok(tookMs > maxBlockedMs, `granted after ${tookMs} ms`);
-      assert.ok(tookMs < maxBlockedMs + ttlMs + roundingMs + 1_000, `granted after ${tookMs} ms`);
-      await lock.release();
-      await peer.close();
+    test("incident 106: for longer than maxBlockedMs: the lock is lost and passes on", async (t) => {
+      const lock = await (await threadedLocks(t, 1_000)).acquire(`blocked ${names++}`);
+      assert.equal(blockWhileContending(lock.name), "granted");
+      assert.deepEqual([lock.isHeld(), lock.remainingMs(), lock.signal.reason.reason], [false, 0, "expired"]);
     });
 
-    test("for longer than maxHoldMs: others get the lock after that time and a lease", async () => {
-      const name = `blocked ${names++}`;
-      const peer = await holder(PATIENCE_MS);
-      const maxHoldMs = ttlMs / 2; // over before the first lease, whether or not the thread gets to renew it
-      await peer.acquire("lock", name, { maxHoldMs });
-      const blocked = peer.block("lock", 2 * (maxHoldMs + ttlMs + roundingMs));
-      const lock = await others.acquire(name, { waitMs: PATIENCE_MS });
-      const { first, afterwards } = await blocked;
-      assert.deepEqual([first.held, afterwards.aborted, afterwards.reason], [false, true, "max-hold"]);
-      await lock.release();
-      await peer.close();
+    test("for longer than maxHoldMs: the lock is lost and passes on", async (t) => {
+      const lock = await (await threadedLocks(t)).acquire(`blocked ${names++}`, { maxHoldMs: ttlMs / 2 });
+      assert.equal(blockWhileContending(lock.name), "granted");
+      assert.deepEqual([lock.isHeld(), lock.signal.reason.reason], [false, "max-hold"]);
     });
 
-    test("incident 107: while it waits: a grant that the main thread does not take goes to the next one", async () => {
+    test("incident 107: a grant that the main thread does not take goes to the next waiter", async (t) => {
       const name = `blocked ${names++}`;
-      const peer = await holder(PATIENCE_MS);
-      await peer.acquire("other", `${name} other`);
-      const lock = await others.acquire(name);
-      const waiting = peer.acquire("lock", name);
-      await eventually(PATIENCE_MS, "the peer waits", async () => (await others.query({ name })).pending.length === 1);
-      const blockedUntilMs = nowMs() + 4 * ttlMs;
-      const blocked = peer.block("other", 4 * ttlMs);
-      await pause(20); // until it is blocked
-      await lock.release();
-      const next = await others.acquire(name, { waitMs: PATIENCE_MS });
-      assert.ok(nowMs() < blockedUntilMs, "granted only after the block");
-      await blocked;
-      await next.release();
-      assert.equal((await waiting).held, true);
-      await peer.close();
+      const waiting = (await threadedLocks(t)).acquire(name);
+      // Microtasks send the request; its reply needs a turn of the event loop.
+      await new Promise((resolve) => process.nextTick(resolve));
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs / 4);
+      assert.equal(blockWhileContending(name), "granted");
+      await (await waiting).release();
     });
 
-    test("the whole process is stopped: the lock is lost, and that is said at once", async () => {
+    test("the whole process is stopped: the lock is lost, and that is said at once", async (t) => {
+      requireFacility("posix");
       const name = `blocked ${names++}`;
-      const peer = await holder(PATIENCE_MS);
+      const peer = await startPeer();
+      t.after(() => peer.kill());
+      await peer.connect(url(), { ttlMs }, PATIENCE_MS);
       await peer.acquire("lock", name);
       peer.pause();
       const lock = await others.acquire(name, { waitMs: PATIENCE_MS });

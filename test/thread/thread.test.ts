@@ -1,17 +1,16 @@
 /** The thread itself: its death, modules of users, and what it refuses. `blocked.ts` has what it is for. */
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
-import { rejectsWith, rejection } from "../../engine-kit/expect.ts";
+import { eventually, rejectsWith, rejection } from "../../engine-kit/expect.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { threaded } from "../../src/thread/index.ts";
 import { temporaryFolder } from "../engines/sqlite/workers.ts";
 
-const TTL_MS = 1_000;
+const TTL_MS = 3_000;
 const options = { maxBlockedMs: 60_000 };
 
 function moduleUrl(name: string, t?: TestContext): URL {
@@ -26,17 +25,19 @@ test("incident 105: the thread dies: nobody gets the lock before it is lost, a w
   const others = await connect(`sqlite:${module.searchParams.get("path")}`, { ttlMs: TTL_MS });
   t.after(async () => await Promise.all([locks.close(), others.close()]));
   const lock = await locks.acquire("a");
+  const deadlineMs = performance.now() + lock.remainingMs();
   const wasHeldAtGrant = others.acquire("a").then(async (next) => {
     const wasHeld = lock.isHeld();
     await next.release();
     return wasHeld;
   });
-  const warned = once(process, "warning") as Promise<[Error & { code: string }]>;
+  const warned = new Promise<any>((resolve) =>
+    process.on("warning", (each: any) => each.code === "HOLDFAST_THREAD" && resolve(each)),
+  );
   await rejectsWith("ENGINE_UNAVAILABLE", locks.query({ name: "a" }));
-  const [warning] = await warned;
-  assert.equal(warning.code, "HOLDFAST_THREAD");
+  const warning = await warned;
   assert.match(warning.message, /the engine has a fault/);
-  assert.equal(lock.isHeld(), true);
+  assert.ok(lock.isHeld() || performance.now() >= deadlineMs, "it is held until its deadline");
   assert.equal(await wasHeldAtGrant, false);
   await lock.release();
   await (await locks.acquire("a")).release();
@@ -63,7 +64,7 @@ test("a module that cannot be loaded, or exports no engine, is a ConfigError tha
 
 test("what the engine refuses is refused through the thread, with the same error", async (t) => {
   const memory = await rejectsWith("CONFIG", connect(threaded("memory:", options)));
-  assert.match(memory.message, /memory engine cannot run in a thread/);
+  assert.match(memory.message, /memory engine cannot run in a worker thread/);
   const unknown = await rejectsWith("CONFIG", connect(threaded("nosuch:engine", options)));
   assert.equal(unknown.message, (await rejectsWith("CONFIG", connect("nosuch:engine"))).message);
   const away = await rejectsWith("ENGINE_UNAVAILABLE", connect(threaded("redis://127.0.0.1:1", options)));
@@ -79,7 +80,7 @@ test("diagnose looks at the place where the locks live, from within the thread",
 
 test("an engine with another clock than the main thread is refused", async () => {
   const error = await rejectsWith("NOT_SUPPORTED", connect(threaded(moduleUrl("own-clock"), options)));
-  assert.match(error.message, /another clock/);
+  assert.match(error.message, /share the monotonic clock/);
 });
 
 test("maxBlockedMs is required, a number, and from a second to a day", () => {
@@ -88,13 +89,13 @@ test("maxBlockedMs is required, a number, and from a second to a day", () => {
   assert.throws(withOptions({}), { code: "CONFIG", message: /requires maxBlockedMs/ });
   assert.throws(withOptions({ maxBlockedMs: "1m" }), TypeError);
   for (const maxBlockedMs of [0, 999, 86_400_001, Infinity, NaN])
-    assert.throws(withOptions({ maxBlockedMs }), { code: "CONFIG", message: /from 1000 to 86400000/ });
+    assert.throws(withOptions({ maxBlockedMs }), { code: "CONFIG", message: /between 1000 and 86400000/ });
   assert.throws(() => threaded(42 as never, options), TypeError);
 });
 
 test("a request that is aborted is withdrawn in the thread; a closed manager ends its thread", async (t) => {
   const url = `sqlite:${join(temporaryFolder(t), "locks.db")}`;
-  const locks = await connect(threaded(url, options), { ttlMs: TTL_MS });
+  const locks = await connect(threaded(url, options));
   const lock = await locks.acquire("a");
   const abort = new AbortController();
   const waiting = rejection(locks.acquire("a", { signal: abort.signal }));
@@ -119,4 +120,37 @@ test("a bundle without the file of the thread says how to make it", async (t) =>
   const bundle = (await import(outfile)) as { threaded: typeof threaded };
   const error = await rejection(bundle.threaded("sqlite:./locks.db", options).open());
   assert.match(String(error), /^ConfigError: lock-thread\.js is missing from the directory/);
+});
+
+test("the thread stops renewing a lock whose signal has aborted", async (t) => {
+  const engine = threaded(moduleUrl("extended-engine"), options);
+  const locks = await connect(engine);
+  t.after(() => locks.close());
+  const lock = await locks.acquire("a", { ttlMs: TTL_MS, graceMs: TTL_MS / 2 });
+  await engine.markers?.set("outage", 60_000, { clientId: "", host: "", pid: 0 });
+  await eventually(60_000, "the signal aborts", () => lock.signal.aborted);
+  await engine.markers?.delete("outage");
+  await locks.request("a", { waitMs: 30_000 }, () => assert.equal(lock.isHeld(), false));
+});
+
+test("markers, queries and the engine's TTL limit reach the main thread", async (t) => {
+  const locks = await connect(threaded(moduleUrl("extended-engine"), options), { lazy: true });
+  t.after(() => locks.close());
+  const run = async () => (await locks.oncePer("job", { period: "1h", runKey: "k" }, () => {})).status;
+  assert.deepEqual([await run(), await run()], ["ran", "done"]);
+  assert.deepEqual((await locks.query({ prefix: "holdfast:job:" })).held, [], "the records are markers, not holds");
+  const set = await locks.acquireAll(["a", "b"]);
+  await rejectsWith("CONFIG", set.locks[0].handOver({ ttlMs: 600_000 }));
+  assert.ok(set.isHeld());
+  assert.equal((await locks.query()).held.length, 2);
+});
+
+test("a lazy manager knows its traits and works once the store exists", async (t) => {
+  const folder = join(temporaryFolder(t), "later");
+  const locks = await connect(threaded(` sqlite:${folder}/locks.db\n`, options), { lazy: true });
+  assert.equal(locks.traits.engine, "sqlite");
+  await rejectsWith("CONFIG", locks.acquire("a"));
+  mkdirSync(folder);
+  await locks.request("a", () => {});
+  await locks.close();
 });

@@ -11,17 +11,17 @@ import { redis, type RedisOptions } from "../../src/engines/redis/index.ts";
 import { redlock, type RedlockOptions } from "../../src/engines/redlock/index.ts";
 import { sqlite, type SqliteOptions } from "../../src/engines/sqlite/index.ts";
 import { zookeeper, type ZooKeeperOptions } from "../../src/engines/zookeeper/index.ts";
-import { connect } from "../../src/index.ts";
+import { connect, diagnose } from "../../src/index.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "holdfast-arguments-"));
 after(() => rmSync(directory, { recursive: true }));
 
 test("a URL whose password is not percent-encoded: the error says how, and shows no part of it", async () => {
   const logins = [
-    "postgres://app:half/way@h/db",
-    "postgres://app:h@lf#way@h/db",
-    "redis://:half/way@h",
-    "mysql://a:half?way@h/db",
+    "postgres://app:half/way@127.0.0.1:1/db",
+    "postgres://app:h@lf#way@127.0.0.1:1/db",
+    "redis://:half/way@127.0.0.1:1",
+    "mysql://a:half?way@127.0.0.1:1/db",
   ];
   for (const url of logins) {
     await assert.rejects(connect(url), (error: Error) => {
@@ -95,3 +95,33 @@ for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
     }
   });
 }
+
+test("a URL may be an object or have surrounding whitespace", async () => {
+  const [one, other] = [await connect(new URL("memory:same")), await connect(" memory:same\n")];
+  await one.request("a", async () => assert.equal(await other.tryAcquire("a"), null));
+  await assert.rejects(diagnose(new URL("memory:")), { code: "NOT_SUPPORTED" });
+});
+
+test("a misplaced URL does not appear in an error", async () => {
+  const url = "redis://:hunter2@127.0.0.1:1";
+  const locks = await connect("memory:");
+  for (const call of [
+    () => connect([url] as never),
+    () => diagnose(Buffer.from(url) as never),
+    () => connect("memory:", url as never),
+    () => connect("memory:", { ttlMs: url } as never),
+    () => locks.acquire(new URL(url) as never),
+  ]) {
+    await assert.rejects(call, { message: /; received (an object|a string)$/ });
+  }
+});
+
+test("takeOver refuses oversized text, and query warns of a misspelled option", async (t) => {
+  const locks = await connect(memory());
+  const text = await locks.request("\u0001".repeat(512), (lock) => lock.handOver());
+  await assert.rejects(locks.takeOver(text.padEnd(10_000)), { code: "CONFIG" });
+  assert.ok(await locks.takeOver(text));
+  const warning = t.mock.method(process, "emitWarning", () => {});
+  await locks.query({ prefx: "a" } as never);
+  assert.match(String(warning.mock.calls[0]?.arguments[0]), /"prefx"/);
+});

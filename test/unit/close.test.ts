@@ -7,6 +7,8 @@ import { memory } from "../../src/engines/memory/index.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { ClosedError, connect, EngineUnavailableError, LockLostError } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { drain } from "../../src/core/locks/lock-manager.ts";
+import { createWorld, track } from "./unreliable-store.ts";
 
 test("close ends after two seconds though the server never answers, and the signal says why", async () => {
   const clock = new ManualClock();
@@ -139,4 +141,69 @@ test("finishMs: a leader is told at once, and lead() resolves", async () => {
   await locks.close({ finishMs: 10_000 });
   await leading;
   assert.equal(clock.monotonicMs(), 0);
+});
+
+for (const ending of ["handOver", "release", "evict"]) {
+  test(`finishMs: a callback is awaited after ${ending} has ended its lock`, async () => {
+    const { clock, join } = createWorld();
+    const { locks } = await join();
+    const done = Promise.withResolvers<void>();
+    track(
+      locks.request("a", async (lock) => {
+        await (ending === "evict" ? locks.evict("a", lock.token) : lock[ending]());
+        await done.promise;
+      }),
+    );
+    await clock.settle();
+    const closing = track(locks.close({ finishMs: 10_000 }));
+    await clock.advance(5_000);
+    assert.equal(closing.status, "pending");
+    done.resolve();
+    await clock.settle();
+    assert.equal(closing.status, "resolved");
+  });
+}
+
+test("finishMs: a follower and an observer end normally, and a takeover in flight keeps its lock", async () => {
+  const { clock, join } = createWorld();
+  const [{ link, locks }, other] = [await join(), await join()];
+  const term = await other.locks.election("e").campaign();
+  const { signal } = new AbortController();
+  const follower = track(locks.election("e").lead(() => {}, { signal }));
+  const observer = track(Array.fromAsync(locks.election("e").observe({ signal })));
+  const text = await other.locks.request("a", (lock) => lock.handOver());
+  link.latencyMs = 10;
+  const taken = track(locks.takeOver(text));
+  const closing = track(locks.close({ finishMs: 10_000 }));
+  await clock.advance(100);
+  assert.deepEqual([follower.status, observer.status, closing.status], ["resolved", "resolved", "pending"]);
+  assert.ok(taken.value.isHeld() && term.isHeld());
+});
+
+test("closeOnSignal leaves the owner of a handle time to pass on a transfer", async () => {
+  const { clock, join } = createWorld();
+  const { locks } = await join();
+  locks.closeOnSignal();
+  await (await locks.acquire("a")).handOver();
+  const closing = track(locks.close({ finishMs: 20_000 }));
+  await clock.advance(4_000);
+  assert.equal(closing.status, "pending");
+  await clock.advance(1_000);
+  assert.equal(closing.status, "resolved");
+});
+
+test("drain waits for recent locks only, and the manager works afterwards", async () => {
+  const { clock, join } = createWorld();
+  const { locks } = await join();
+  const lifetime = await locks.acquire("lifetime");
+  await clock.advance(10);
+  const recent = await locks.acquire("recent");
+  const draining = track(drain(locks, 10_000, 5));
+  await clock.advance(1_000);
+  await assert.rejects(locks.acquire("a"), ClosedError);
+  await recent.release();
+  await clock.settle();
+  assert.equal(draining.status, "resolved");
+  await clock.advance(20_000);
+  assert.equal(await locks.request("a", () => lifetime.signal.aborted), false);
 });

@@ -4,8 +4,8 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/index.ts";
+import { requireFacility } from "../../../servers/facilities.ts";
 
 const PROGRAM = join(import.meta.dirname, "signalled-program.ts");
 
@@ -17,10 +17,11 @@ interface Ending {
 
 /** Starts the program, sends it the signals once its work has begun, half a second and more apart, and waits for its end. */
 async function run(also: readonly string[], signals: readonly NodeJS.Signals[], managers = 2): Promise<Ending> {
+  requireFacility("posix");
   const program = spawn(process.execPath, [...process.execArgv, PROGRAM, ...also], {
-    stdio: ["ignore", "pipe", "inherit"],
+    stdio: ["ignore", "pipe", also.includes("throws") ? "ignore" : "inherit"],
   });
-  const exited = once(program, "exit") as Promise<[number | null, NodeJS.Signals | null]>;
+  const exited = once(program, "close") as Promise<[number | null, NodeJS.Signals | null]>;
   let text = "";
   const begun = Promise.withResolvers<void>();
   program.stdout.setEncoding("utf8").on("data", (chunk: string) => {
@@ -28,11 +29,11 @@ async function run(also: readonly string[], signals: readonly NodeJS.Signals[], 
     if (text.split("begin").length > managers) begun.resolve();
   });
   await begun.promise;
-  for (const [index, signal] of signals.entries()) {
-    if (index > 0) await sleep(600);
-    program.kill(signal);
-  }
-  const [code, signal] = await exited;
+  const [first, second] = signals;
+  program.kill(first);
+  // Repeated, because a stalled process would take two signals for one.
+  const repeating = setInterval(() => second && program.kill(second), 600);
+  const [code, signal] = await exited.finally(() => clearInterval(repeating));
   return { code, signal, lines: text.trim().split("\n") };
 }
 
@@ -88,4 +89,9 @@ test("no listener stays behind the last manager that closes", async () => {
   for (const locks of managers) await locks.close();
   assert.deepEqual([process.listeners("SIGTERM"), process.listeners("SIGINT")], before);
   assert.throws(() => managers[0]?.closeOnSignal(), { code: "CLOSED" });
+});
+
+test("an unhandled ClosedError does not cut off running work, but any other error still ends the process", async () => {
+  assert.deepEqual(await run(["waits"], ["SIGTERM"]), { code: null, signal: "SIGTERM", lines: BOTH });
+  assert.deepEqual(await run(["throws"], ["SIGTERM"]), { code: 1, signal: null, lines: ["begin", "begin"] });
 });

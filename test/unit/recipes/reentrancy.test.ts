@@ -102,7 +102,8 @@ test("a waiting branch gives up by time-out, by its signal, or at once", async (
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   await mutex.request(async () => {
-    const first = mutex.request(() => sleep(60));
+    const done = Promise.withResolvers<void>();
+    const first = mutex.request(() => done.promise);
     const controller = new AbortController();
     const aborted = mutex.request({ signal: controller.signal }, () => assert.fail("aborted"));
     const timedOut = mutex.request({ waitMs: 5 }, () => assert.fail("timed out"));
@@ -111,6 +112,7 @@ test("a waiting branch gives up by time-out, by its signal, or at once", async (
     await assert.rejects(aborted, /enough/);
     await assert.rejects(timedOut, { code: "LOCK_TIMEOUT" });
     const last = mutex.request((lock) => lock?.isHeld());
+    done.resolve();
     await first;
     assert.equal(await last, true, "those that gave up are passed over");
   });
@@ -178,4 +180,16 @@ test("an awaited nested request that waits for its own callback is warned about,
   });
   assert.deepEqual(warnings, ["HOLDFAST_NESTED"]);
   await locks.close();
+});
+
+test("a branch with waitMs 0 does not wait for another branch", async () => {
+  const mutex = (await connect("memory:")).mutex("zero", { reentrant: true });
+  await mutex.request(async () => {
+    const first = mutex.request(() => sleep(1));
+    await assert.rejects(
+      mutex.request({ waitMs: 0 }, () => {}),
+      { code: "LOCK_TIMEOUT" },
+    );
+    await first;
+  });
 });

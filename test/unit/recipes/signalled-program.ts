@@ -19,6 +19,7 @@ if (also.has("listens")) {
   const end = async (): Promise<void> => {
     print("told");
     await locks.close({ finishMs: 60_000 });
+    await work;
     await sleep(50); // more to do after the locks
     print("done");
     process.exit(7);
@@ -41,12 +42,24 @@ if (also.has("copy")) {
   others[1]?.closeOnSignal({ finishMs: 60_000 });
 }
 
-await Promise.allSettled(
+/** The work lasts until the signal has arrived, however late that is. */
+const isOpen = () =>
+  locks
+    .detach(() => locks.query())
+    .then(
+      () => true,
+      () => false,
+    );
+
+const work = Promise.allSettled(
   [locks, ...others].map((each, index) =>
     each.request(`job ${index}`, async () => {
       print("begin");
-      await sleep(also.has("endless") ? 60_000 : 300 + 50 * index);
+      while (await isOpen()) await sleep(10);
+      await sleep(also.has("endless") ? 600_000 : 50 + 50 * index);
       print("end");
     }),
   ),
 );
+if (also.has("waits")) await locks.acquire("job 0");
+if (also.has("throws")) await locks.acquire("job 0").catch(() => Promise.reject(new Error("an expected crash")));

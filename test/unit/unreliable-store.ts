@@ -1,0 +1,51 @@
+/** Lock managers on one memory store and a manual clock, with switches for the faults that tests of the core need. */
+import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
+import { MemorySpace } from "../../src/engines/memory/space.ts";
+import { MemoryStore } from "../../src/engines/memory/store.ts";
+import { connect, EngineUnavailableError } from "../../src/index.ts";
+import { sleep } from "../../src/runtime/clock.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
+
+const OPERATIONS = ["open", "request", "renew", "release", "withdraw", "evict", "handOver", "takeOver", "inspect"];
+
+export function createWorld() {
+  const clock = new ManualClock();
+  const space = new MemorySpace();
+  async function join(defaults = {}) {
+    const store = new MemoryStore(space, clock);
+    const link = { isDown: false, isDeaf: false, latencyMs: 0, calls: [] as any[], reconnect: () => {} };
+    const open = store.open.bind(store);
+    store.open = (events) => {
+      link.reconnect = () => events.checkAll();
+      const hears = () => !link.isDown && !link.isDeaf;
+      return open({
+        ...events,
+        granted: (id, token) => void (hears() && events.granted(id, token)),
+        check: (id) => void (hears() && events.check(id)),
+      });
+    };
+    for (const operation of OPERATIONS) {
+      const original = store[operation].bind(store);
+      store[operation] = async (...parameters) => {
+        link.calls.push([operation, ...parameters]);
+        if (link.isDown) throw new EngineUnavailableError("the store is down");
+        const result = await original(...parameters);
+        if (link.latencyMs > 0) await sleep(clock, link.latencyMs);
+        return result;
+      };
+    }
+    const engine = new LeaseEngine(store, clock);
+    return { link, store, engine, locks: await connect(engine, defaults) };
+  }
+  return { clock, join };
+}
+
+/** Makes the state of a promise readable. */
+export function track(promise) {
+  const state = { status: "pending", value: undefined as any };
+  promise.then(
+    (value) => Object.assign(state, { status: "resolved", value }),
+    (error) => Object.assign(state, { status: error.code ?? error.name, value: error }),
+  );
+  return state;
+}
