@@ -12,11 +12,11 @@ import { recordRun } from "./last-runs.ts";
 import { leaveStderrAlone, say } from "./report.ts";
 import { EndedEarly, endOf, lostFailure } from "./run/command-end.ts";
 import { checkExecutable } from "./run/executable.ts";
-import { Guard } from "./run/guard.ts";
+import { Watchdog } from "./run/posix/watchdog.ts";
 import { checkNotHeld, HELD_VARIABLE, type HeldNames, readHeldNames, writeHeldNames } from "./run/held-names.ts";
 import { type Holding, holdWhile } from "./run/holding.ts";
-import { inheritedDescriptors } from "./run/inherited-descriptors.ts";
-import { launch, type Launched } from "./run/launch.ts";
+import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
+import { launch, type Launched } from "./run/posix/launch.ts";
 import { readRunOptions, type RunOptions } from "./run/options.ts";
 import { Signals } from "./run/signals.ts";
 import { Supervisor } from "./run/supervisor.ts";
@@ -46,7 +46,7 @@ export interface Prepared {
 interface Run extends Prepared {
   readonly signals: Signals;
   readonly launched: Launched;
-  readonly guard: Guard;
+  readonly watchdog: Watchdog;
 }
 
 /** Resolves to the exit code. Errors: `Failure` and those of the library. */
@@ -75,13 +75,13 @@ export async function runOnce(prepared: Prepared, signals: Signals): Promise<num
   leaveStderrAlone();
   const { options, descriptors } = prepared;
   const launched = await launch({ ...options, descriptors });
-  let guard: Guard | undefined;
+  let watchdog: Watchdog | undefined;
   try {
-    guard = await Guard.start({ ...options, pid: launched.pid });
-    return await tryUntilStoreWorks({ ...prepared, signals, launched, guard });
+    watchdog = await Watchdog.start({ ...options, pid: launched.pid });
+    return await tryUntilStoreWorks({ ...prepared, signals, launched, watchdog });
   } finally {
     launched.cancel();
-    guard?.dismiss();
+    watchdog?.dismiss();
   }
 }
 
@@ -133,9 +133,9 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
 
 /** Resolves to the exit code, or to why COMMAND was stopped. */
 async function runCommand(holding: Holding, run: Run): Promise<number | Failure> {
-  const { options, store, signals, launched, guard } = run;
+  const { options, store, signals, launched, watchdog } = run;
   if (options.verbose) say(`holds ${printable(options.name)}, token ${holding.token}${scopeOf(store)}`);
-  const supervisor = new Supervisor(holding, launched, guard, options);
+  const supervisor = new Supervisor(holding, launched, watchdog, options);
   signals.passTo(launched, supervisor);
   const beganMs = Date.now();
   const outcome = await supervisor.run(writeHeldNames(run.outer, holding.tokens));
@@ -164,7 +164,7 @@ function requestOptions({ options, signals, launched }: Run): AcquireOptions {
     // COMMAND's process id rather than that of holdfast: COMMAND is what people look for, and may outlive holdfast.
     label: `${process.env["HOLDFAST_LABEL"] || hostname()}:${launched.pid}`,
     minHoldMs: atLeastMs,
-    // Time for TERM and KILL before the lease ends. It begins a little before the guard would act.
+    // Time for TERM and KILL before the lease ends. It begins a little before the watchdog would act.
     graceMs: killAfterMs + 2 * slackMs,
     signal: AbortSignal.any([signals.waiting, endedEarly.signal]),
   };

@@ -1,7 +1,7 @@
 /** Who belongs to COMMAND, as the system lists them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProcessGroup } from "../../src/cli/run/command-processes.ts";
+import { ProcessGroup } from "../../src/platform/process-tree.ts";
 import { start, stateOf, until } from "./command-line.ts";
 
 test("a group of which only zombies are left is gone: not everybody's parent collects them", async () => {

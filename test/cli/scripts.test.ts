@@ -13,7 +13,7 @@ const SHELLS = [
   ["/bin/busybox", "sh"],
   ["/bin/zsh", "--emulate", "sh"],
 ].filter(([path]) => existsSync(path ?? ""));
-const script = (name: string): string => readFileSync(join(import.meta.dirname, "../../src/cli/run", name), "utf8");
+const script = (name: string): string => readFileSync(join(import.meta.dirname, "../../src/cli/run/posix", name), "utf8");
 
 interface Guarded {
   readonly command: Running;
@@ -24,7 +24,7 @@ interface Guarded {
 function guarded(shell: readonly string[], kind: "group" | "tree", line: string, tenths = "10"): Guarded {
   const command = new Running(spawn("/bin/sh", ["-c", line], { detached: true, stdio: ["ignore", "pipe", "inherit"] }));
   const [path = "", ...words] = shell;
-  const args = [...words, "-c", script("guard.sh"), "guard", kind, String(command.pid), tenths];
+  const args = [...words, "-c", script("watchdog.sh"), "guard", kind, String(command.pid), tenths];
   const guard = new Running(spawn(path, args, { detached: true, stdio: ["pipe", "pipe", "pipe"] }));
   return { command, guard };
 }

@@ -2,14 +2,14 @@
 import { EngineUnavailableError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
-import type { Ended } from "./launch.ts";
+import type { Ended } from "./posix/launch.ts";
 import type { RunOptions } from "./options.ts";
 import { signalNumber } from "./signals.ts";
 import type { Outcome } from "./supervisor.ts";
 
 /** COMMAND's own exit code, or why we have stopped it. */
 export function endOf(outcome: Outcome, { name, maxHoldMs }: RunOptions): number | Failure {
-  if (outcome.stoppedByGuard) {
+  if (outcome.stoppedByWatchdog) {
     const problem = "holdfast was stopped until its lease was nearly over";
     return new Failure(EXIT.lost, `lock ${JSON.stringify(name)} was lost: ${problem}; COMMAND was stopped`);
   }

@@ -153,6 +153,6 @@ function readKillAfter(given: Arguments, ttlMs: number, slackMs: number): number
     const limit = `is at most half of --ttl (${describeMs(ttlMs / 2)}): the other half is for renewing the lease`;
     throw given.wrong("kill-after", limit);
   }
-  // Holdfast stops COMMAND a little before the guard would, and COMMAND is gone a little before the lease ends.
+  // Holdfast stops COMMAND a little before the watchdog would, and COMMAND is gone a little before the lease ends.
   return Math.min(killAfterMs, ttlMs / 2 - 2 * slackMs);
 }

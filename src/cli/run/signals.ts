@@ -2,9 +2,9 @@
 import { constants } from "node:os";
 import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
 import { EXIT, QuietExit } from "../exit-codes.ts";
-import { Keyboard } from "./keyboard.ts";
-import type { Launched } from "./launch.ts";
-import { isStopped } from "./process-list.ts";
+import { Keyboard } from "./posix/keyboard.ts";
+import type { Launched } from "./posix/launch.ts";
+import { isStopped } from "../../platform/process-list.ts";
 
 /** Those that ask a program to end. */
 const ENDING = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;

@@ -1,9 +1,9 @@
 /** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
-import type { Guard } from "./guard.ts";
+import type { Watchdog } from "./posix/watchdog.ts";
 import type { Holding } from "./holding.ts";
-import type { Ended, Launched } from "./launch.ts";
+import type { Ended, Launched } from "./posix/launch.ts";
 import type { RunOptions } from "./options.ts";
 import type { SignalListener } from "./signals.ts";
 
@@ -13,31 +13,31 @@ const LOOK_MS = 20;
 const AFTER_KILL_MS = 1_000;
 /** Node's longest timer. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-/** How often the guard is told of the lease: so many times while a lease lasts. */
+/** How often the watchdog is told of the lease: so many times while a lease lasts. */
 const TOLD_PER_LEASE = 12;
 const SHORTEST_INTERVAL_MS = 10;
 
 export type Outcome = Ended & {
   readonly maxHoldReached: boolean;
-  /** holdfast was stopped, or blocked, for so long that the guard has stopped COMMAND. */
-  readonly stoppedByGuard: boolean;
+  /** holdfast was stopped, or blocked, for so long that the watchdog has stopped COMMAND. */
+  readonly stoppedByWatchdog: boolean;
 };
 
 export class Supervisor implements SignalListener {
   readonly #lock: Holding;
   readonly #launched: Launched;
-  readonly #guard: Guard;
+  readonly #watchdog: Watchdog;
   readonly #options: RunOptions;
   readonly #timers = new Set<NodeJS.Timeout>();
   #stopping: Promise<void> | undefined;
   #maxHoldReached = false;
   #endRequested = false;
-  #guardKnowsUntilMs = 0;
+  #watchdogKnowsUntilMs = 0;
 
-  constructor(lock: Holding, launched: Launched, guard: Guard, options: RunOptions) {
+  constructor(lock: Holding, launched: Launched, watchdog: Watchdog, options: RunOptions) {
     this.#lock = lock;
     this.#launched = launched;
-    this.#guard = guard;
+    this.#watchdog = watchdog;
     this.#options = options;
   }
 
@@ -51,13 +51,13 @@ export class Supervisor implements SignalListener {
     this.#launched.begin(token, held);
     if (signal.aborted) onLoss();
     const ended = await this.#launched.ended;
-    const stoppedByGuard = this.#guard.hasActed && this.#stopping === undefined;
+    const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
     // After an orderly end, what COMMAND has left running is left alone: daemons are started that way.
     if (this.#stopping !== undefined || this.#endRequested || ended.signal !== null) await this.#stop();
     for (const timer of this.#timers) clearTimeout(timer);
-    this.#guard.dismiss();
-    return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByGuard };
+    this.#watchdog.dismiss();
+    return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByWatchdog };
   }
 
   endRequested(): void {
@@ -72,7 +72,7 @@ export class Supervisor implements SignalListener {
   async #continue(): Promise<void> {
     await this.#lock.renew().catch(() => {}); // not confirmed: what is left of the lease decides
     if (this.#lock.isHeld()) {
-      this.#tellGuard();
+      this.#tellWatchdog();
       this.#launched.processes.signal("SIGCONT");
     } else {
       this.#launched.processes.signal("SIGKILL");
@@ -80,18 +80,18 @@ export class Supervisor implements SignalListener {
   }
 
   #watchLease(): void {
-    this.#tellGuard();
+    this.#tellWatchdog();
     const everyMs = Math.max(SHORTEST_INTERVAL_MS, this.#options.ttlMs / TOLD_PER_LEASE);
-    this.#timers.add(setInterval(() => this.#tellGuard(), everyMs));
+    this.#timers.add(setInterval(() => this.#tellWatchdog(), everyMs));
   }
 
-  #tellGuard(): void {
+  #tellWatchdog(): void {
     const remainingMs = this.#lock.remainingMs();
     const untilMs = systemClock.monotonicMs() + remainingMs;
-    // Only when a renewal has added something: the guard counts down by itself.
-    if (untilMs < this.#guardKnowsUntilMs + 5) return;
-    this.#guardKnowsUntilMs = untilMs;
-    this.#guard.leaseEndsIn(remainingMs);
+    // Only when a renewal has added something: the watchdog counts down by itself.
+    if (untilMs < this.#watchdogKnowsUntilMs + 5) return;
+    this.#watchdogKnowsUntilMs = untilMs;
+    this.#watchdog.leaseEndsIn(remainingMs);
   }
 
   #watchMaxHold(): void {

@@ -1,19 +1,19 @@
 /**
- * The guard is a small process that stops COMMAND when holdfast cannot. Holdfast is the only writer of its standard input:
- * when holdfast is killed, the input ends. When holdfast is stopped or blocked, no line comes, and the guard's countdown to
+ * The watchdog is a small process that stops COMMAND when holdfast cannot. Holdfast is the only writer of its standard input:
+ * when holdfast is killed, the input ends. When holdfast is stopped or blocked, no line comes, and the watchdog's countdown to
  * the end of the lease runs out. Every renewed lease restarts the countdown.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { systemClock } from "../../runtime/clock.ts";
+import { systemClock } from "../../../runtime/clock.ts";
 import { notStarted } from "./launch.ts";
 
 const SHELL = "/bin/sh";
-/** A guard that was killed is replaced at once; if the next one ends too, after pauses that double up to this. */
+/** A watchdog that was killed is replaced at once; if the next one ends too, after pauses that double up to this. */
 const LONGEST_PAUSE_MS = 5_000;
 
-export interface GuardOptions {
+export interface WatchdogOptions {
   readonly pid: number;
   readonly foreground: boolean;
   readonly killAfterMs: number;
@@ -21,25 +21,25 @@ export interface GuardOptions {
   readonly slackMs: number;
 }
 
-export class Guard {
-  readonly #options: GuardOptions;
-  readonly #script = readFileSync(new URL("./guard.sh", import.meta.url), "utf8");
+export class Watchdog {
+  readonly #options: WatchdogOptions;
+  readonly #script = readFileSync(new URL("./watchdog.sh", import.meta.url), "utf8");
   #child: ChildProcess | undefined;
   #leaseEndsMs: number | undefined;
   #hasActed = false;
   #dismissed = false;
   #pauseMs = 0;
 
-  private constructor(options: GuardOptions) {
+  private constructor(options: WatchdogOptions) {
     this.#options = options;
   }
 
   /** Errors: `Failure`. */
-  static async start(options: GuardOptions): Promise<Guard> {
-    const guard = new Guard(options);
-    const child = guard.#start();
-    if (child.pid !== undefined) return guard;
-    guard.#dismissed = true;
+  static async start(options: WatchdogOptions): Promise<Watchdog> {
+    const watchdog = new Watchdog(options);
+    const child = watchdog.#start();
+    if (child.pid !== undefined) return watchdog;
+    watchdog.#dismissed = true;
     return await notStarted(child, SHELL);
   }
 
@@ -54,7 +54,7 @@ export class Guard {
     return this.#hasActed;
   }
 
-  /** Ends the guard. It does nothing to COMMAND's processes any more. */
+  /** Ends the watchdog. It does nothing to COMMAND's processes any more. */
   dismiss(): void {
     this.#dismissed = true;
     this.#kill();
@@ -64,11 +64,11 @@ export class Guard {
     const { pid, foreground, killAfterMs } = this.#options;
     const kind = foreground ? "tree" : "group";
     const tenths = String(Math.ceil(killAfterMs / 100));
-    // Not `sh guard.sh`: the path has "holdfast" in it, and `pkill -f holdfast` must not end the guard.
-    const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$GUARD"', "guard", kind, String(pid), tenths], {
+    // Not `sh watchdog.sh`: the path has "holdfast" in it, and `pkill -f holdfast` must not end the watchdog.
+    const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$WATCHDOG"', "watchdog", kind, String(pid), tenths], {
       stdio: ["pipe", "pipe", "ignore"],
       detached: true,
-      env: { GUARD: this.#script, PATH: `${process.env["PATH"] ?? ""}:/usr/bin:/bin` },
+      env: { WATCHDOG: this.#script, PATH: `${process.env["PATH"] ?? ""}:/usr/bin:/bin` },
       cwd: "/",
     });
     this.#child = child;
@@ -94,7 +94,7 @@ export class Guard {
 
   #tell(): void {
     const pipe: Writable | null | undefined = this.#child?.stdin;
-    // A stopped guard does not read. Lines for it must not fill our memory; it gets the next one when it reads again.
+    // A stopped watchdog does not read. Lines for it must not fill our memory; it gets the next one when it reads again.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
     const { killAfterMs, slackMs } = this.#options;
     const untilKill = Math.max(0, this.#leaseEndsMs - systemClock.monotonicMs() - slackMs);
@@ -102,7 +102,7 @@ export class Guard {
     pipe.write(`${seconds(untilTerm)} ${seconds(untilKill - untilTerm)}\n`);
   }
 
-  /** The guard and its countdown are a process group of their own. */
+  /** The watchdog and its countdown are a process group of their own. */
   #kill(): void {
     const pid = this.#child?.pid;
     if (pid === undefined) return;

@@ -6,7 +6,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { systemClock } from "../../runtime/clock.ts";
+import { systemClock } from "../../../runtime/clock.ts";
 
 const SHELL = "/bin/sh";
 /** How long to wait for the report. */

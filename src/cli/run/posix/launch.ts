@@ -2,8 +2,8 @@
 import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { EXIT, Failure } from "../exit-codes.ts";
-import { type CommandProcesses, ProcessGroup, ProcessTree } from "./command-processes.ts";
+import { EXIT, Failure } from "../../exit-codes.ts";
+import { type CommandProcesses, ProcessGroup, ProcessTree } from "../../../platform/process-tree.ts";
 
 const SHELL = "/bin/sh";
 const FIRST_FREE_DESCRIPTOR = 3;
