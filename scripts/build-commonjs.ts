@@ -6,7 +6,7 @@
  * older TypeScript.
  */
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, relative } from "node:path";
+import { dirname, join, posix } from "node:path";
 import { build } from "esbuild";
 
 const FOLDER = "commonjs";
@@ -14,7 +14,9 @@ const FOLDER = "commonjs";
 /** `entries`: the modules that users import, as paths inside `compiled`. */
 export async function buildCommonJs(compiled: string, entries: readonly string[]): Promise<void> {
   const target = join(compiled, FOLDER);
-  const modules = globSync("**/*.js", { cwd: compiled }).filter((name) => !/^cli\/|\/lock-thread\.js$/.test(name));
+  const modules = globSync("**/*.js", { cwd: compiled }).filter(
+    (name) => !/^cli[/\\]|[/\\]lock-thread\.js$/.test(name),
+  );
   await build({
     entryPoints: modules.map((name) => join(compiled, name)),
     outbase: compiled,
@@ -35,7 +37,8 @@ export async function buildCommonJs(compiled: string, entries: readonly string[]
     rmSync(join(compiled, name));
   }
   for (const entry of entries.map((path) => path.replace(/\.js$/, ""))) {
-    const types = relative(dirname(entry), join(FOLDER, `${entry}.js`));
+    // Import paths use forward slashes on every system.
+    const types = posix.relative(posix.dirname(`/${entry}`), `/${FOLDER}/${entry}.js`);
     writeFileSync(
       join(compiled, `${entry}.d.ts`),
       `export * from "${types.startsWith(".") ? types : `./${types}`}";\n`,

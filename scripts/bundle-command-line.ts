@@ -33,7 +33,7 @@ function withoutWaiting(text: string): string {
 const commandsAtStart: Plugin = {
   name: "commands-at-start",
   setup(build) {
-    build.onLoad({ filter: /\/cli\/\w+\.js$/ }, ({ path }) => ({
+    build.onLoad({ filter: /[/\\]cli[/\\]\w+\.js$/ }, ({ path }) => ({
       contents: withoutWaiting(readFileSync(path, "utf8")),
     }));
   },

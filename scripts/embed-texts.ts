@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 
 /** The one way in which the source reads such a file; `test/unit/house.test.ts` finds others. */
 const TEXT_FILE = /readFileSync\(\s*new URL\("(\.[\w./-]+)", import\.meta\.url\),\s*"utf8",?\s*\)/g;
-const ONLY_IMPORT = /^import \{ readFileSync \} from "node:fs";\n/m;
+const ONLY_IMPORT = /^import \{ readFileSync \} from "node:fs";\r?\n/m;
 
 function literal(text: string): string {
   return `\`${text.replace(/[\\`]|\$\{/g, "\\$&")}\``;

@@ -1,21 +1,30 @@
 /**
- * npm runs this where the package comes from its source: a git address, a folder, `npm pack`. Then it builds. In a working
- * copy, `npm ci` and `npm install` do not wait for it: there `npm run build` is for whoever needs `dist`.
- *
- * JavaScript, for the Node of whoever installs: 22.13 reads no TypeScript without being asked.
+ * Builds the package when npm installs or packs it from source. Installing a working copy's own dependencies does not build.
+ * This file is self-contained JavaScript, so that an old Node can run it and report the required version.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 
-const { INIT_CWD, npm_command: command = "", PNPM_SCRIPT_SRC_DIR } = process.env;
-const here = INIT_CWD === process.cwd() && PNPM_SCRIPT_SRC_DIR === undefined;
+const { INIT_CWD, npm_command: command = "", npm_config_global: global, PNPM_SCRIPT_SRC_DIR } = process.env;
+const here = INIT_CWD === process.cwd() && PNPM_SCRIPT_SRC_DIR === undefined && global !== "true";
 if (here && existsSync(".git") && ["ci", "install", "install-test"].includes(command)) process.exit(0);
 
-function run(program, ...parameters) {
-  const { status } = spawnSync(program, parameters, { stdio: "inherit", shell: process.platform === "win32" });
+const [major, minor] = process.versions.node.split(".").map(Number);
+if (major < 22 || (major === 22 && minor < 13)) {
+  console.error(`Holdfast requires Node 22.13 or later; found ${process.versions.node} (${process.execPath})`);
+  process.exit(1);
+}
+
+function exitOnFailure({ status, error }) {
+  if (error !== undefined) console.error(error.message);
   if (status !== 0) process.exit(status ?? 1);
 }
 
-// A folder that is installed into another project brings no tools of its own.
-if (!existsSync("node_modules/typescript")) run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund");
-run(process.execPath, "--experimental-strip-types", "--disable-warning=ExperimentalWarning", "scripts/build.ts");
+// npm does not install the dependencies of a folder that another project installs.
+if (!existsSync("node_modules/typescript")) {
+  // The flags override settings inherited from the outer npm. The shell is needed because npm is a batch file on Windows.
+  const line = "npm ci --ignore-scripts --no-audit --no-fund --include=dev --include=optional --no-global --no-dry-run";
+  exitOnFailure(spawnSync(line, { stdio: ["ignore", 2, 2], shell: true }));
+}
+const build = ["--experimental-strip-types", "--disable-warning=ExperimentalWarning", "scripts/build.ts"];
+exitOnFailure(spawnSync(process.execPath, build, { stdio: "inherit" }));
