@@ -1,202 +1,181 @@
-/** Reads the words of the command line. A mistake is answered with the line as it should have been. */
+/** Parses the arguments of one command according to its entry in the command table. */
 import { parseArgs } from "node:util";
+import { durationMs } from "../config/duration.ts";
+import { nearest } from "../config/nearest.ts";
 import { nameProblem } from "../core/contract/name.ts";
 import { type CommandSpec, type OptionSpec, optionsOf } from "./commands.ts";
-import { parseDuration } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
-import { nearest } from "../config/nearest.ts";
-import { redactUrl } from "./secrets.ts";
-import { shellLine } from "./shell-words.ts";
+import { redactArgument } from "./secrets.ts";
 
-/** A mistake on the command line. `corrected` are the words after `holdfast` as they should have been. */
+/** A mistake in the arguments. The message must be complete without `corrected`, which is printed only if it is valid. */
 export class UsageError extends Failure {
   override readonly name: string = "UsageError";
+  /** The arguments after `holdfast`, with this mistake fixed. */
+  readonly corrected: readonly string[] | undefined;
 
   constructor(problem: string, corrected?: readonly string[]) {
-    super(EXIT.usage, corrected === undefined ? problem : `${problem}; write: holdfast ${shellLine(safe(corrected))}`);
+    super(EXIT.usage, problem);
+    this.corrected = corrected;
   }
 }
 
-/** Without the passwords in URLs. */
-function safe(words: readonly string[]): string[] {
-  return words.map((word, at) => {
-    if (words[at - 1] === "--url") return redactUrl(word);
-    return word.startsWith("--url=") ? `--url=${redactUrl(word.slice(6))}` : word;
-  });
+/** An argument as a message may quote it. */
+export function quoted(word: string): string {
+  return `"${redactArgument(word)}"`;
+}
+
+/** One occurrence of an option, as `parseArgs` reports it. */
+interface OptionToken {
+  readonly index: number;
+  readonly rawName: string;
+  readonly value: string | undefined;
+  readonly inlineValue: boolean | undefined;
 }
 
 export class Arguments {
   readonly command: CommandSpec;
-  /** The words after the command's name, as given. */
-  readonly words: readonly string[];
-  readonly positionals: readonly string[];
-  /** What stood after `--`; undefined without `--`. */
+  readonly positionals: string[] = [];
+  /** The arguments after `--`; undefined without `--`. */
   readonly rest: readonly string[] | undefined;
-  readonly #values: ReadonlyMap<string, Given>;
+  readonly #words: readonly string[];
+  readonly #options = new Map<string, OptionToken[]>();
 
-  constructor(
-    command: CommandSpec,
-    words: readonly string[],
-    positionals: readonly string[],
-    rest: readonly string[] | undefined,
-    values: ReadonlyMap<string, Given>,
-  ) {
+  /** `words` follow the command's name. Throws `UsageError`. */
+  constructor(command: CommandSpec, words: readonly string[]) {
     this.command = command;
-    this.words = words;
-    this.positionals = positionals;
-    this.rest = rest;
-    this.#values = values;
+    this.#words = words;
+    const end = words.indexOf("--");
+    this.rest = end < 0 ? undefined : words.slice(end + 1);
+    const { tokens } = parseArgs({
+      args: words.slice(0, end < 0 ? undefined : end),
+      options: Object.fromEntries(optionsOf(command).flatMap(parseArgsEntries)),
+      allowPositionals: true,
+      strict: false,
+      tokens: true,
+    });
+    for (const token of tokens) {
+      if (token.kind === "option") this.#addOption(token);
+      else if (token.kind === "positional") this.#addPositional(token.value, token.index);
+    }
   }
 
   has(long: string): boolean {
-    return this.#values.has(long);
+    return this.#options.has(long);
   }
 
   text(long: string): string | undefined {
-    return this.#values.get(long)?.value;
+    return this.texts(long).at(-1);
   }
 
   /** Every value of a repeatable option, in order. */
   texts(long: string): readonly string[] {
-    return this.#values.get(long)?.all ?? [];
+    return this.#options.get(long)?.flatMap(({ value }) => value ?? []) ?? [];
   }
 
-  /** Milliseconds. Errors: `UsageError` with the corrected line. */
+  /** Milliseconds. Throws `UsageError`. */
   time(long: string): number | undefined {
-    const given = this.#values.get(long);
-    if (given?.value === undefined) return undefined;
-    const duration = parseDuration(given.value);
-    if ("ms" in duration) return duration.ms;
-    throw this.wrong(long, duration.problem, duration.fixed);
+    const token = this.#options.get(long)?.at(-1);
+    if (token?.value === undefined) return undefined;
+    const { value, rawName } = token;
+    // flock's spellings take seconds.
+    const isSeconds = /^[\d.]+$/.test(value) && (value === "0" || rawName === "-w" || rawName === "--timeout");
+    const ms = durationMs(isSeconds ? `${value}s` : value);
+    if (ms !== undefined) return ms;
+    const fixed = /^[\d.]+$/.test(value) ? this.#withValue(token, `${value}s`) : undefined;
+    throw this.invalid(long, "must be a duration with a unit, such as 30s or 1h30m", fixed);
   }
 
-  /** A usage error for the value of an option; `fixed` is what should have stood there. */
-  wrong(long: string, problem: string, fixed?: string): UsageError {
-    const given = this.#values.get(long);
-    const message = `--${long} ${problem}`;
-    if (fixed === undefined || given === undefined) return new UsageError(message);
-    return new UsageError(message, [this.command.name, ...replaced(this.words, given, fixed)]);
+  /** The error for an option whose value does not meet `requirement`. */
+  invalid(long: string, requirement: string, corrected?: readonly string[]): UsageError {
+    return new UsageError(`--${long} ${requirement}; received ${quoted(this.text(long) ?? "")}`, corrected);
   }
-}
 
-interface Given {
-  /** Its index in the words. */
-  readonly at: number;
-  readonly value?: string | undefined;
-  /** Given as `--option=value`. */
-  readonly inline: boolean;
-  /** This value and those given before it. */
-  readonly all: readonly string[];
-}
-
-function replaced(words: readonly string[], given: Given, value: string): string[] {
-  const corrected = [...words];
-  if (!given.inline) {
-    corrected[given.at + 1] = value;
-    return corrected;
+  /** The command line with the option `long` renamed to `other`. */
+  renamed(long: string, other: string): string[] | undefined {
+    const token = this.#options.get(long)?.at(-1);
+    return token && this.#withName(token, `--${other}`);
   }
-  const word = corrected[given.at] ?? "";
-  corrected[given.at] = word.slice(0, word.length - (given.value?.length ?? 0)) + value;
-  return corrected;
-}
 
-/** Reads the words after `holdfast COMMAND`. Errors: `UsageError`. */
-export function parseArguments(command: CommandSpec, words: readonly string[]): Arguments {
-  const options = optionsOf(command);
-  const { tokens } = parseArgs({
-    args: [...words],
-    options: Object.fromEntries(options.map((option) => [option.long, parseArgsOption(option)])),
-    allowPositionals: true,
-    strict: false,
-    tokens: true,
-  });
-  const values = new Map<string, Given>();
-  const positionals: string[] = [];
-  const end = tokens.find((token) => token.kind === "option-terminator")?.index;
-  for (const token of tokens) {
-    if (end !== undefined && token.index >= end) break;
-    if (token.kind === "positional") {
-      positionals.push(token.value);
-      // This is COMMAND, and what follows belongs to it. Only the -- is missing.
-      if (command.runs && positionals.length > 1) throw dashesMissing(command, words, token.index, values);
-    } else if (token.kind === "option") {
-      const all = [...(values.get(token.name)?.all ?? []), token.value ?? ""];
-      const given = { at: token.index, value: token.value, inline: token.inlineValue === true, all };
-      checkOption(command, options, token.rawName, token.name, given, words);
-      values.set(token.name, given);
+  #addPositional(word: string, index: number): void {
+    if (this.positionals.push(word) === 1 || !this.command.runs) return;
+    if (this.has("command") || this.rest !== undefined) {
+      throw new UsageError(
+        `unexpected argument ${quoted(word)}. Quote values that contain spaces, and put -- before COMMAND.`,
+      );
     }
+    throw new UsageError("put -- before COMMAND", [this.command.name, ...this.#words.toSpliced(index, 0, "--")]);
   }
-  const rest = end === undefined ? undefined : words.slice(end + 1);
-  return new Arguments(command, words, positionals, rest, values);
+
+  #addOption(token: OptionToken): void {
+    const { rawName, value, inlineValue } = token;
+    const spec = optionsOf(this.command).find((option) => spellings(option).includes(rawName));
+    if (spec === undefined) throw this.#unknown(token);
+    if (spec.argument === undefined) {
+      // No suggestion: dropping "=false" would reverse the meaning.
+      if (inlineValue) throw new UsageError(`${rawName} does not take a value`);
+    } else if (!value || (value.startsWith("-") && !inlineValue)) {
+      throw new UsageError(`${rawName} requires ${spec.argument}`);
+    }
+    this.#options.set(spec.long, [...(this.#options.get(spec.long) ?? []), token]);
+  }
+
+  #unknown(token: OptionToken): UsageError {
+    // The rest may be a URL that was not separated from its option.
+    const name = /^-+.?[\w-]{0,64}/u.exec(token.rawName)?.[0] ?? "";
+    const meant = nearest(name, optionsOf(this.command).flatMap(spellings));
+    if (meant === undefined || name !== token.rawName) {
+      return new UsageError(`unknown option ${name}. Run 'holdfast help ${this.command.name}' for a list.`);
+    }
+    return new UsageError(`unknown option ${name} (did you mean ${meant}?)`, this.#withName(token, meant));
+  }
+
+  #withName({ index, rawName }: OptionToken, name: string): string[] {
+    return [this.command.name, ...this.#words.map((word, at) => (at === index ? word.replace(rawName, name) : word))];
+  }
+
+  #withValue({ index, inlineValue, value = "" }: OptionToken, fixed: string): string[] {
+    const at = inlineValue ? index : index + 1;
+    return [this.command.name, ...this.#words.with(at, `${this.#words[at]?.slice(0, -value.length)}${fixed}`)];
+  }
 }
 
-function parseArgsOption(option: OptionSpec): { type: "string" | "boolean"; short?: string } {
+function spellings({ long, short, aliases = [] }: OptionSpec): string[] {
+  return [`--${long}`, ...(short === undefined ? [] : [`-${short}`]), ...aliases];
+}
+
+function parseArgsEntries(option: OptionSpec): [string, { type: "string" | "boolean"; short?: string }][] {
   const type = option.argument === undefined ? "boolean" : "string";
-  return option.short === undefined ? { type } : { type, short: option.short };
+  return spellings(option).map((spelling) => {
+    const name = spelling.replace(/^-+/, "");
+    return [name, name.length === 1 ? { type, short: name } : { type }];
+  });
 }
 
-function dashesMissing(
-  command: CommandSpec,
-  words: readonly string[],
-  at: number,
-  values: ReadonlyMap<string, Given>,
-): UsageError {
-  if (values.has("command")) return new UsageError("give either -c 'SHELL LINE' or -- COMMAND, not both");
-  return new UsageError("put -- before COMMAND", [command.name, ...words.slice(0, at), "--", ...words.slice(at)]);
+/** The error for a missing or surplus argument. */
+export function wrongUsage({ command }: Arguments, problem: string): UsageError {
+  return new UsageError(`${problem}. Usage: holdfast ${command.usage[0]}`);
 }
 
-function checkOption(
-  command: CommandSpec,
-  options: readonly OptionSpec[],
-  raw: string,
-  long: string,
-  given: Given,
-  words: readonly string[],
-): void {
-  const spec = options.find((option) => option.long === long);
-  if (spec === undefined) throw unknownOption(command, options, raw, given, words);
-  if (spec.argument === undefined) {
-    if (given.inline) throw new UsageError(`${raw} takes no value`, [command.name, ...withoutValue(words, given, raw)]);
-    return;
-  }
-  const looksLikeOption = given.value?.startsWith("-") === true && !given.inline;
-  if (given.value === undefined || given.value === "" || looksLikeOption) {
-    throw new UsageError(`${raw} needs ${spec.argument}`);
-  }
+/** Throws `UsageError` if there are more than `max` positional arguments. */
+export function checkCount(given: Arguments, max: number): void {
+  const extra = given.positionals[max];
+  if (extra !== undefined) throw wrongUsage(given, `unexpected argument ${quoted(extra)}`);
 }
 
-function withoutValue(words: readonly string[], given: Given, raw: string): string[] {
-  return words.map((word, at) => (at === given.at ? raw : word));
-}
-
-function unknownOption(
-  command: CommandSpec,
-  options: readonly OptionSpec[],
-  raw: string,
-  given: Given,
-  words: readonly string[],
-): UsageError {
-  const known = options.map((option) => `--${option.long}`);
-  const meant = raw.startsWith("--") ? nearest(raw, known) : undefined;
-  const problem = `there is no option ${raw}`;
-  if (meant === undefined) return new UsageError(`${problem}; holdfast ${command.name} --help lists them`);
-  const corrected = words.map((word, at) => (at === given.at ? word.replace(raw, meant) : word));
-  return new UsageError(problem, [command.name, ...corrected]);
-}
-
-/** NAME, the first of at most `most` words. Errors: `UsageError`. */
-export function readName(given: Arguments, most: number): string {
+/** NAME, the first of at most `max` positional arguments. Throws `UsageError`. */
+export function readName(given: Arguments, max: number): string {
   const [name] = given.positionals;
-  const { words, command } = given;
-  if (name === undefined) throw new UsageError("NAME is missing", [command.name, "NAME", ...words]);
-  const extra = given.positionals[most];
-  if (extra !== undefined) {
-    throw new UsageError(`${JSON.stringify(extra)} is one word too many`, [
-      command.name,
-      ...given.positionals.slice(0, most),
-    ]);
-  }
+  if (name === undefined) throw wrongUsage(given, "NAME is missing");
+  checkCount(given, max);
   const problem = nameProblem(name);
   if (problem !== undefined) throw new UsageError(problem);
   return name;
+}
+
+/** The TOKEN of `evict`. Throws `UsageError`. */
+export function readToken(given: Arguments): bigint {
+  const [, text] = given.positionals;
+  if (text === undefined) throw wrongUsage(given, "TOKEN is missing ('holdfast show NAME' prints it)");
+  if (!/^\d{1,19}$/.test(text)) throw new UsageError(`TOKEN must be an integer; received ${quoted(text)}`);
+  return BigInt(text);
 }

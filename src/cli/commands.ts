@@ -1,11 +1,13 @@
-/** Every command and every option, once: parsing, help and completion all read this table. */
+/** The table of commands and options. Parsing, help and completion are all derived from it. */
 
-/** What an option takes. Without one it is a switch. */
-export type Argument = "TIME" | "N" | "NAME" | "URL" | "FILE" | "'SHELL LINE'";
+/** The placeholder for an option's value. */
+export type Argument = "TIME" | "PERIOD" | "ZONE" | "KEY" | "N" | "NAME" | "URL" | "FILE" | "MODULE" | "LINE";
 
 export interface OptionSpec {
   readonly long: string;
   readonly short?: string;
+  /** Other spellings, with their dashes. These are the names that flock(1) uses. */
+  readonly aliases?: readonly string[];
   readonly argument?: Argument;
   /** May be given several times. */
   readonly repeatable?: boolean;
@@ -23,134 +25,203 @@ export interface CommandSpec {
   readonly usage: readonly string[];
   readonly summary: string;
   readonly groups: readonly OptionGroup[];
-  /** What its first word can be, where that is known. */
+  /** Printed at the end of the help. */
+  readonly notes?: string;
+  /** The values of its positional argument, if they are fixed. */
   readonly words?: readonly string[];
   /** Takes `-- COMMAND [ARG...]`. */
   readonly runs?: boolean;
 }
 
-const GENERAL: readonly OptionSpec[] = [
-  { long: "help", short: "h", help: "print this and exit" },
-  { long: "version", help: "print the version and exit" },
-];
+const NOT_FOR_JOBS = ["once", "at-least", "shared", "permits", "also"];
 
-const STORE: readonly OptionSpec[] = [
-  { long: "url", argument: "URL", help: "where the locks live (default: SQLite in the user's state directory)" },
-  { long: "url-file", argument: "FILE", help: "read the URL from FILE (this and HOLDFAST_URL keep secrets out of ps)" },
-];
-
-const JSON_OPTION: OptionSpec = { long: "json", help: "print one JSON array" };
-const LOOKING: readonly OptionGroup[] = [{ title: "Options", options: [JSON_OPTION, ...STORE, ...GENERAL] }];
-const EVICTING: readonly OptionGroup[] = [
-  {
-    title: "Options",
-    options: [
-      { long: "force", help: "let the next one begin at once, also if COMMAND still runs" },
-      JSON_OPTION,
-      ...STORE,
-      ...GENERAL,
-    ],
-  },
-];
-const LISTING: readonly OptionGroup[] = [
-  {
-    title: "Options",
-    options: [
-      { long: "watch", help: "show them live in the terminal, until Ctrl-C" },
-      JSON_OPTION,
-      ...STORE,
-      ...GENERAL,
-    ],
-  },
-];
-
-const TTL: OptionSpec = { long: "ttl", argument: "TIME", help: "lease, renewed while COMMAND runs (30s)" };
-
-const KILL_AFTER: OptionSpec = {
-  long: "kill-after",
-  short: "k",
-  argument: "TIME",
-  help: "from TERM to KILL (5s; at most half of --ttl)",
+/** Options that cannot be combined. */
+export const CONFLICTS: Readonly<Record<string, readonly string[]>> = {
+  "no-wait": ["wait"],
+  once: ["wait", "at-least"],
+  "once-per": NOT_FOR_JOBS,
+  "run-key": NOT_FOR_JOBS,
+  exclusive: ["shared", "permits"],
+  permits: ["shared", "also"],
+  url: ["url-file"],
+  watch: ["json"],
 };
 
-const RUNNING: OptionGroup = {
-  title: "Run",
+const GENERAL: readonly OptionSpec[] = [
+  { long: "help", short: "h", help: "print this help and exit" },
+  { long: "version", short: "V", help: "print the version and exit" },
+];
+
+const STORE: OptionGroup = {
+  title: "Store (default: HOLDFAST_URL, or a SQLite file local to this user and host)",
   options: [
-    { long: "command", short: "c", argument: "'SHELL LINE'", help: "run the line with sh -c" },
-    {
-      long: "foreground",
-      help: "stay in the terminal's process group (default when stdin is a terminal)",
-    },
-    { long: "quiet", short: "q", help: "say nothing when busy or waiting" },
-    { long: "verbose", short: "v", help: "say what happens" },
+    { long: "url", argument: "URL", help: "URL of the store" },
+    { long: "url-file", argument: "FILE", help: "read the URL from FILE, which hides it from ps" },
+    { long: "import", argument: "MODULE", repeatable: true, help: "load a module that registers a third-party engine" },
+  ],
+};
+
+const SCHEDULE: readonly OptionSpec[] = [
+  {
+    long: "once-per",
+    argument: "PERIOD",
+    help: "one run per PERIOD across all hosts, such as 1m, 1d, 1w or 1mo (at most 31d)",
+  },
+  { long: "time-zone", argument: "ZONE", help: "IANA time zone in which days begin (default: UTC)" },
+  {
+    long: "run-key",
+    argument: "KEY",
+    help: "identify the run by KEY instead of the clock; KEY is remembered for PERIOD (default: 1d)",
+  },
+];
+const PERIOD: OptionGroup = { title: "Period (default: the schedule of the job's latest run)", options: SCHEDULE };
+
+const LEASE: readonly OptionSpec[] = [
+  { long: "ttl", argument: "TIME", help: "lease, renewed while COMMAND runs (default: 30s)" },
+  {
+    long: "kill-after",
+    short: "k",
+    argument: "TIME",
+    help: "delay between SIGTERM and SIGKILL (default: 5s; at most half of --ttl)",
+  },
+];
+
+const RUNNING: OptionGroup = {
+  title: "Command",
+  options: [
+    { long: "command", short: "c", argument: "LINE", help: "run LINE with /bin/sh, or cmd.exe on Windows" },
+    { long: "foreground", help: "stay in the terminal's process group (default if standard input is a terminal)" },
+    { long: "quiet", short: "q", help: "suppress messages about waiting and skipping" },
+    { long: "verbose", short: "v", help: "report each step and the outcome" },
     ...GENERAL,
   ],
 };
 
+const RUN_NOTES = `
+TIME is a duration such as 500ms, 30s, 10min, 1h30m or 1d.
+COMMAND receives HOLDFAST_NAME, HOLDFAST_TOKEN and HOLDFAST_HELD.
+HOLDFAST_LABEL replaces the host name in listings.
+
+The exit code is that of COMMAND, 128+N after signal N, or one of these:
+  64 usage error        75 busy                 126 not executable
+  69 store unavailable  78 configuration error  127 not found
+  70 lock lost          124 --max-hold reached
+`;
+
 const RUN: CommandSpec = {
   name: "run",
-  usage: ["run NAME [options] -- COMMAND [ARG...]", "run NAME [options] -c 'SHELL LINE'"],
-  summary: "run COMMAND while holding NAME",
+  usage: ["run NAME [options] -- COMMAND [ARG...]", "run NAME [options] -c LINE"],
+  summary: "run COMMAND while holding the lock NAME",
   runs: true,
+  notes: RUN_NOTES,
   groups: [
     {
-      title: "Wait (default: for ever)",
+      title: "Waiting (default: no timeout)",
       options: [
-        { long: "no-wait", short: "n", help: "do not wait" },
-        { long: "wait", short: "w", argument: "TIME", help: "wait at most TIME" },
-        { long: "busy-code", short: "E", argument: "N", help: "exit code when busy (75)" },
-        { long: "once", argument: "TIME", help: "cron on many machines: -n --at-least TIME -E 0" },
-        { long: "store-wait", argument: "TIME", help: "keep trying while the store cannot be used (0)" },
+        {
+          long: "no-wait",
+          short: "n",
+          aliases: ["--nonblock", "--nonblocking", "--nb"],
+          help: "exit if the lock is busy",
+        },
+        { long: "wait", short: "w", aliases: ["--timeout"], argument: "TIME", help: "wait at most TIME" },
+        {
+          long: "busy-code",
+          short: "E",
+          aliases: ["--conflict-exit-code"],
+          argument: "N",
+          help: "exit with N instead of 75 if the lock is busy",
+        },
+        { long: "store-wait", argument: "TIME", help: "retry an unavailable store for TIME (default: 0)" },
       ],
     },
     {
-      title: "Hold",
+      title: "Scheduled jobs (by default, hosts that do not run the job exit with 0)",
       options: [
-        TTL,
-        { long: "at-least", argument: "TIME", help: "NAME stays taken this long from the grant, even after exit (0)" },
-        { long: "max-hold", argument: "TIME", help: "stop COMMAND after TIME, exit 124" },
-        KILL_AFTER,
+        ...SCHEDULE,
+        { long: "retry-failed", help: "use up the period only if COMMAND succeeds (default: as soon as it starts)" },
+        {
+          long: "once",
+          argument: "TIME",
+          help:
+            "same as -n -q -E 0 --at-least TIME. TIME counts from the last run's start, so --once 1m skips runs of " +
+            "an every-minute job. Use --once-per instead.",
+        },
       ],
     },
     {
-      title: "Which lock",
+      title: "Lock",
       options: [
-        { long: "shared", short: "s", help: "share with other --shared" },
-        { long: "permits", argument: "N", help: "at most N at once (not with --shared)" },
-        { long: "also", argument: "NAME", repeatable: true, help: "one more name, all or none; repeatable" },
-        ...STORE,
+        ...LEASE,
+        {
+          long: "at-least",
+          argument: "TIME",
+          help: "keep the lock for TIME after acquiring it, even if COMMAND exits sooner",
+        },
+        { long: "max-hold", argument: "TIME", help: "stop COMMAND after TIME and exit with 124" },
+        { long: "exclusive", short: "x", aliases: ["-e"], help: "acquire an exclusive lock, the default" },
+        { long: "shared", short: "s", help: "acquire a shared lock" },
+        { long: "permits", argument: "N", help: "allow N concurrent holders" },
+        { long: "also", argument: "NAME", repeatable: true, help: "also acquire NAME (all locks or none); repeatable" },
+        { long: "close", short: "o", help: "ignored, for compatibility with flock" },
       ],
     },
+    STORE,
     RUNNING,
   ],
 };
 
-const LEAD: CommandSpec = {
-  name: "lead",
-  usage: ["lead NAME [options] -- COMMAND [ARG...]", "lead NAME [options] -c 'SHELL LINE'"],
-  summary: "run COMMAND while leader; again in each term",
-  runs: true,
-  groups: [{ title: "Hold", options: [TTL, KILL_AFTER] }, { title: "Which election", options: STORE }, RUNNING],
-};
+/** The option groups of a command that reports on a store. */
+function reporting(...own: OptionSpec[]): OptionGroup[] {
+  return [STORE, { title: "Options", options: [...own, { long: "json", help: "print one JSON array" }, ...GENERAL] }];
+}
 
 export const COMMANDS: readonly CommandSpec[] = [
   RUN,
-  LEAD,
-  { name: "ls", usage: ["ls [PREFIX]"], summary: "list the locks whose name starts with PREFIX", groups: LISTING },
-  { name: "show", usage: ["show NAME"], summary: "show who holds NAME and who waits for it", groups: LOOKING },
-  { name: "evict", usage: ["evict NAME TOKEN"], summary: "stop the holder of NAME that has TOKEN", groups: EVICTING },
-  { name: "doctor", usage: ["doctor"], summary: "examine the store: is it safe for locks?", groups: LOOKING },
+  {
+    name: "lead",
+    usage: ["lead NAME [options] -- COMMAND [ARG...]", "lead NAME [options] -c LINE"],
+    summary: "run COMMAND whenever this process is the elected leader",
+    runs: true,
+    notes: RUN_NOTES,
+    groups: [{ title: "Lease", options: LEASE }, STORE, RUNNING],
+  },
+  {
+    name: "ls",
+    usage: ["ls [PREFIX]"],
+    summary: "list the locks whose names start with PREFIX",
+    groups: reporting({ long: "watch", help: "refresh the list until q or Ctrl-C is pressed" }),
+  },
+  {
+    name: "show",
+    usage: ["show NAME"],
+    summary: "show the holders, waiters and current period of NAME",
+    groups: [PERIOD, ...reporting()],
+  },
+  {
+    name: "clear",
+    usage: ["clear NAME"],
+    summary: "allow the job NAME to run again in the current period",
+    groups: [PERIOD, ...reporting()],
+  },
+  {
+    name: "evict",
+    usage: ["evict NAME TOKEN"],
+    summary: "revoke the lock NAME from the holder with TOKEN",
+    groups: reporting({ long: "force", help: "admit the next holder without waiting for the evicted one to stop" }),
+  },
+  { name: "doctor", usage: ["doctor"], summary: "check whether the store is configured safely", groups: reporting() },
   {
     name: "sql",
     usage: ["sql mysql|postgres"],
-    summary: "print the tables and the least privileges",
-    words: ["mysql"],
+    summary: "print the schema and the required privileges",
+    words: ["mysql", "postgres"],
     groups: [{ title: "Options", options: GENERAL }],
   },
   {
     name: "completion",
     usage: ["completion bash|zsh|fish"],
-    summary: "print a completion script",
+    summary: "print a shell completion script",
     words: ["bash", "zsh", "fish"],
     groups: [{ title: "Options", options: GENERAL }],
   },

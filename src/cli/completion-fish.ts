@@ -18,7 +18,7 @@ function __holdfast_in -d 'Whether the command is $argv[1] and COMMAND has not b
     contains -- -- $words; and return 1
     test "$words[2]" = "$argv[1]"
 end
-function __holdfast_command -d 'Completes COMMAND as it would be without us'
+function __holdfast_command -d 'Use the normal completion of COMMAND'
     set -l words (commandline -opc)
     set -l at (contains -i -- -- $words); or return
     set -e words[1..$at]

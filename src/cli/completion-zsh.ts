@@ -21,7 +21,7 @@ ${names.join("\n")}
     _describe command commands
     return
   fi
-  # Behind the -- COMMAND is completed as it would be without us.
+  # After --, use the normal completion of COMMAND.
   local dashes=$words[(i)--]
   if (( dashes < CURRENT )); then
     shift $dashes words
@@ -43,8 +43,7 @@ function specs(command: CommandSpec): string {
 }
 
 function spec({ short, long, argument, help }: OptionSpec): string {
-  const what =
-    argument === undefined ? "" : `:${quoted(argument.replaceAll("'", ""))}:${argument === "FILE" ? "_files" : ""}`;
+  const what = argument === undefined ? "" : `:${argument}:${argument === "FILE" ? "_files" : ""}`;
   const text = `[${described(help)}]`;
   if (short === undefined) return `'--${long}${argument === undefined ? "" : "="}${text}${what}'`;
   const forms = `{-${short}${argument === undefined ? "" : "+"},--${long}${argument === undefined ? "" : "="}}`;

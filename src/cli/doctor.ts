@@ -1,6 +1,6 @@
-/** `holdfast doctor`: whether the place where the locks live is fit for them, and what to do about it. */
+/** `holdfast doctor`: checks whether the store is configured safely, and prints advice. */
 import { diagnose, type Finding } from "../index.ts";
-import { type Arguments, UsageError } from "./arguments.ts";
+import type { Arguments } from "./arguments.ts";
 import { EXIT } from "./exit-codes.ts";
 import { lookOf, print, printJson } from "./output.ts";
 import { withoutSecrets } from "./secrets.ts";
@@ -12,12 +12,10 @@ const COLOURS = { good: "\x1b[32m", unknown: "\x1b[36m", unsafe: "\x1b[33m", bro
 const PLAIN = "\x1b[0m";
 
 export async function doctor(given: Arguments): Promise<number> {
-  const [word] = given.positionals;
-  if (word !== undefined) throw new UsageError("write --url before the URL", ["doctor", "--url", word]);
   const store = chooseStore(given, process.env);
   const findings = (await diagnose(await engineOf(store))).map(withoutPasswords);
   if (given.has("json")) await printJson(findings);
-  else await print(`${store.shown}\n${findings.map(linesOf).join("")}${summaryOf(findings)}\n`);
+  else await print(`${printable(store.shown)}\n${findings.map(linesOf).join("")}${summaryOf(findings)}\n`);
   if (findings.some(({ verdict }) => verdict === "broken")) return EXIT.unreachable;
   return findings.some(({ verdict }) => verdict === "unsafe") ? EXIT.failure : EXIT.ok;
 }

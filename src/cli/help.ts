@@ -4,6 +4,9 @@ import { COMMANDS, type CommandSpec, type OptionSpec } from "./commands.ts";
 import { EXIT } from "./exit-codes.ts";
 import { print } from "./output.ts";
 
+const WIDTH = 80;
+const INDENT = 27;
+
 export async function printVersion(): Promise<number> {
   const text = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
   const { version } = JSON.parse(text) as { version: string };
@@ -12,11 +15,11 @@ export async function printVersion(): Promise<number> {
 }
 
 export async function printOverview(exitCode: number): Promise<number> {
-  const width = Math.max(...COMMANDS.flatMap(({ usage }) => usage.map((line) => line.length)));
-  const lines = COMMANDS.flatMap(({ usage, summary }) =>
-    usage.map((line, at) => (at === 0 ? `  holdfast ${line.padEnd(width)}  ${summary}` : `  holdfast ${line}`)),
+  const lines = COMMANDS.map(({ name, summary }) => `  ${name.padEnd(12)}${summary}\n`).join("");
+  const usage = "Usage: holdfast run NAME [options] -- COMMAND [ARG...]";
+  await print(
+    `Run commands under a distributed lock.\n\n${usage}\n\nCommands\n${lines}\nRun 'holdfast help COMMAND' for details.\n`,
   );
-  await print(`Runs commands under a lock.\n\n${lines.join("\n")}\n\nholdfast COMMAND --help tells more.\n`);
   return exitCode;
 }
 
@@ -24,18 +27,13 @@ export async function printHelp(command: CommandSpec): Promise<number> {
   const usage = command.usage.map((line, at) => `${at === 0 ? "Usage:" : "      "} holdfast ${line}\n`).join("");
   const groups = command.groups.map(({ title, options }) => `\n${title}\n${options.map(optionLine).join("")}`);
   const summary = `${command.summary.charAt(0).toUpperCase()}${command.summary.slice(1)}.`;
-  await print(`${usage}\n${summary}\n${groups.join("")}${command.runs ? RUN_NOTES : ""}`);
+  await print(`${usage}\n${summary}\n${groups.join("")}${command.notes ?? ""}`);
   return EXIT.ok;
 }
 
-function optionLine({ short, long, argument, help }: OptionSpec): string {
-  const name = `${short === undefined ? "   " : `-${short},`} --${long}${argument === undefined ? "" : ` ${argument}`}`;
-  return `  ${name.padEnd(28)} ${help}\n`;
+function optionLine({ short, long, aliases, argument, help }: OptionSpec): string {
+  const name = `  ${short === undefined ? "   " : `-${short},`} --${long}${argument === undefined ? "" : ` ${argument}`}`;
+  const text = aliases === undefined ? help : `${help} (also ${aliases.join(", ")})`;
+  const lines = text.match(new RegExp(`\\S.{0,${WIDTH - INDENT - 1}}(?= |$)`, "g")) ?? [];
+  return lines.map((line, at) => `${(at === 0 ? name : "").padEnd(INDENT)}${line}\n`).join("");
 }
-
-const RUN_NOTES = `
-TIME has a unit: 500ms 30s 10m 1h. COMMAND gets HOLDFAST_NAME, HOLDFAST_TOKEN and HOLDFAST_HELD.
-HOLDFAST_LABEL, if set, is shown to others in place of your host's name.
-Exit code: COMMAND's own; 128+n when a signal ended it or the wait; 64 usage, 69 store not usable, 70 lock lost and
-COMMAND stopped, 75 busy, 78 configuration, 124 --max-hold reached, 126 cannot execute, 127 not found.
-`;

@@ -1,12 +1,10 @@
-/**
- * How runs of COMMAND have ended: a file in the user's state directory, a line for each run. A store forgets a lock once it
- * is released, and an operator wants to know whether last night's job went well.
- */
+/** The outcomes of local runs, one JSON line each, in the state directory. A store keeps nothing about a released lock. */
 import { appendFileSync, readFileSync, renameSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { stateDirectory } from "../platform/state-directory.ts";
 import { describeMs } from "./duration.ts";
 import { isoTime } from "./lock-table.ts";
-import { makeDirectories, stateDirectory, type Store } from "./store.ts";
+import { makeDirectories, type Store } from "./store.ts";
 
 /** Then a new file is begun, and the old one is kept beside it. */
 const LARGEST_BYTES = 1_000_000;
@@ -21,11 +19,11 @@ export interface FinishedRun {
   readonly exitCode: number;
 }
 
-/** Never throws: a run does not fail because nobody can be told of it later. */
+/** Never throws: the record is informational. */
 export function recordRun(store: Store, run: FinishedRun): void {
   try {
     const path = fileOfRuns();
-    const line = `${JSON.stringify({ store: idOf(store), ...run })}\n`;
+    const line = `${JSON.stringify({ store: idsOf(store)[0], ...run })}\n`;
     try {
       appendFileSync(path, line, { mode: 0o600 });
     } catch {
@@ -47,19 +45,25 @@ export function describeLastRun(store: Store, name: string): string | undefined 
 }
 
 function lastRun(store: Store, name: string): FinishedRun | undefined {
+  const ids = idsOf(store);
   for (const suffix of ["", OLD]) {
     const found = linesOf(suffix).findLast((line) => {
       const run = parse(line);
-      return run?.name === name && run.store === idOf(store);
+      return run?.name === name && ids.includes(run.store);
     });
     if (found !== undefined) return parse(found);
   }
   return undefined;
 }
 
-/** A relative path means another file in each directory. */
-function idOf({ shown, isEmbedded }: Store): string {
-  return isEmbedded ? resolve(shown.replace(/^sqlite:(\/\/(?=\/))?/i, "")) : shown;
+/**
+ * The values of `store` that identify this store; the first is written. The id is the URL without its query and login. For an
+ * ambiguous URL that can include part of a password, so a digest is written, and the plain id is only read from older records.
+ */
+function idsOf({ url, shown, isDefault, isEmbedded }: Store): string[] {
+  const id = isDefault ? shown : url.replace(/[?#].*$/s, "").replace(/^([a-z][a-z0-9+.-]*:(?:\/\/)?)?.*@/is, "$1***@");
+  if (isEmbedded) return [resolve(id.replace(/^sqlite:(\/\/(?=\/))?/i, ""))];
+  return id === shown ? [id] : [process.getBuiltinModule("node:crypto").hash("sha256", id), id];
 }
 
 function linesOf(suffix: string): string[] {

@@ -1,4 +1,4 @@
-/** `holdfast lead`: COMMAND runs while we lead, and again in each further term. */
+/** `holdfast lead`: runs the command whenever this process is the leader. */
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { EngineUnavailableError } from "../runtime/errors.ts";
@@ -6,15 +6,14 @@ import type { Arguments } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { say } from "./report.ts";
 import { prepareRun, runOnce } from "./run.ts";
-import { printable } from "./shell-words.ts";
 import { Signals } from "./run/signals.ts";
 
 const FIRST_RETRY_MS = 200;
 const LONGEST_RETRY_MS = 10_000;
 
 /**
- * Resolves to COMMAND's exit code when it ends by itself: we resign. When the term ends first, COMMAND is stopped and we
- * stand again; so too while the store cannot be reached.
+ * Resigns when the command exits, and resolves to its exit code. If leadership is lost first or the store is unavailable, it
+ * campaigns again.
  */
 export async function lead(given: Arguments): Promise<number> {
   const prepared = prepareRun(given);
@@ -29,11 +28,11 @@ export async function lead(given: Arguments): Promise<number> {
     } catch (error) {
       const lost = error instanceof Failure && error.exitCode === EXIT.lost;
       if (!lost && !(error instanceof EngineUnavailableError)) throw error;
+      signals.waitAgain();
       if (!quiet)
-        say(`${lost ? "term over" : "no election"} (${error.message}); standing again for ${printable(name)}`);
+        say(`${lost ? "leadership lost" : "store unavailable"} (${error.message}); campaigning again for ${name}`);
     }
     if (systemClock.monotonicMs() - startedMs > LONGEST_RETRY_MS) backoff = newBackoff();
-    signals.waitAgain();
     await signals.pause(backoff.next());
   }
 }

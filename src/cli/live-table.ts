@@ -1,5 +1,8 @@
-/** `holdfast ls --watch`: the locks as they are held and waited for, until Ctrl-C. */
+/** `holdfast ls --watch`: a full-screen table that refreshes until the user quits. */
 import type { LockInfo, LockManager } from "../index.ts";
+import { isInForeground } from "../platform/process-list.ts";
+import { systemClock } from "../runtime/clock.ts";
+import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { ageOf, cut, holderOf, inOrder, tableOf } from "./lock-table.ts";
 import { type Look, lookOf } from "./output.ts";
@@ -8,69 +11,91 @@ import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import type { Store } from "./store.ts";
 
-const REFRESH_MS = 1_000;
-const MOST = 1_000;
+const MIN_REFRESH_MS = 1_000;
+/** Listing can be expensive: Redis scans every key. Pausing this many times as long bounds the store's load to about 3 %. */
+const PAUSE_FACTOR = 30;
+const MAX_ROWS = 1_000;
 
-/** Terminal commands, see console_codes(4): another screen without a cursor, so that the old lines are there again afterwards. */
+/** See console_codes(4). The alternate screen preserves the terminal's contents. */
 const ENTER_SCREEN = "\x1b[?1049h\x1b[?25l";
 const LEAVE_SCREEN = "\x1b[?25h\x1b[?1049l";
 const TO_TOP = "\x1b[H";
 const CLEAR_LINE = "\x1b[K";
 const CLEAR_BELOW = "\x1b[J";
+/** In raw mode, Ctrl-C and Ctrl-D arrive as characters. */
+const QUIT_KEYS = ["q", "Q", "\x03", "\x04"];
 
-/** Never resolves: a signal ends the process. Errors: `Failure` 64 where standard output is no terminal. */
+interface Snapshot {
+  readonly infos: readonly LockInfo[];
+  readonly atMs: number;
+  readonly pauseMs: number;
+  readonly problem?: string;
+}
+
+/** Never resolves: a key or a signal ends the process. Rejects with `Failure` 64 if standard output is not a terminal. */
 export async function watchLocks(locks: LockManager, store: Store, prefix: string | undefined): Promise<never> {
-  const { TERM: terminal = "dumb" } = process.env;
-  if (!process.stdout.isTTY || terminal === "dumb") {
-    throw new Failure(
-      EXIT.usage,
-      "--watch needs a terminal; elsewhere call holdfast ls --json as often as you need it",
-    );
+  if (!process.stdout.isTTY || process.env["TERM"] === "dumb") {
+    throw new Failure(EXIT.usage, "--watch requires a terminal. In a script, poll 'holdfast ls --json'.");
   }
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) {
-    process.once(signal, () => {
-      process.stdout.write(LEAVE_SCREEN);
-      process.exit(signal === "SIGINT" ? EXIT.ok : EXIT.signal + signalNumber(signal));
-    });
-  }
-  process.stdout.write(ENTER_SCREEN);
-  let infos: readonly LockInfo[] = [];
+  let snapshot: Snapshot = { infos: [], atMs: Date.now(), pauseMs: MIN_REFRESH_MS };
+  let refresh = Promise.withResolvers<void>();
+  enterScreen(() => refresh.resolve());
+  process.stdout.on("resize", () => draw(snapshot, store));
   for (;;) {
-    let problem: string | undefined;
+    const startMs = systemClock.monotonicMs();
     try {
-      infos = inOrder(await locks.query({ prefix, limit: MOST }));
+      const infos = inOrder(await locks.query({ prefix, limit: MAX_ROWS }));
+      const pauseMs = Math.max(MIN_REFRESH_MS, PAUSE_FACTOR * (systemClock.monotonicMs() - startMs));
+      snapshot = { infos, atMs: Date.now(), pauseMs };
     } catch (error) {
-      problem = error instanceof Error ? error.message : String(error);
+      snapshot = { ...snapshot, problem: error instanceof Error ? error.message : String(error) };
     }
-    const lines = linesOf(infos, store, problem, Date.now(), lookOf(process.env));
-    // A terminal that does not know its size says 0.
-    const room = process.stdout.rows > 1 ? process.stdout.rows - 1 : Infinity;
-    const shown = lines.length > room ? [...lines.slice(0, room - 1), `and ${lines.length - room + 1} more`] : lines;
-    process.stdout.write(TO_TOP + shown.map((line) => `${line}${CLEAR_LINE}\n`).join("") + CLEAR_BELOW);
-    await new Promise((done) => setTimeout(done, REFRESH_MS));
+    draw(snapshot, store);
+    const timer = setTimeout(refresh.resolve, snapshot.pauseMs);
+    await refresh.promise;
+    clearTimeout(timer);
+    refresh = Promise.withResolvers();
   }
 }
 
-/** What the screen shows: the store, who has held and waited longest, and the table. */
-function linesOf(
-  infos: readonly LockInfo[],
-  store: Store,
-  problem: string | undefined,
-  nowMs: number,
-  look: Look,
-): string[] {
+function enterScreen(refresh: () => void): void {
+  // Node restores the terminal's mode at exit.
+  process.once("exit", () => process.stdout.write(LEAVE_SCREEN));
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) {
+    process.once(signal, () => process.exit(signal === "SIGINT" ? EXIT.ok : EXIT.signal + signalNumber(signal)));
+  }
+  // Reading the terminal would suspend a background process, such as one started by timeout(1).
+  if (process.stdin.isTTY && isInForeground()) {
+    process.stdin.setRawMode(true).on("data", (keys: Buffer) => {
+      if (QUIT_KEYS.some((key) => keys.includes(key))) process.exit(EXIT.ok);
+      if (keys.includes("r")) refresh();
+    });
+  }
+  process.stdout.write(ENTER_SCREEN);
+}
+
+function draw(snapshot: Snapshot, store: Store): void {
+  const lines = linesOf(snapshot, store, lookOf(process.env));
+  // A terminal of unknown size reports 0.
+  const room = process.stdout.rows > 1 ? process.stdout.rows - 1 : Infinity;
+  const shown = lines.length > room ? [...lines.slice(0, room - 1), `and ${lines.length - room + 1} more`] : lines;
+  process.stdout.write(TO_TOP + shown.map((line) => `${line}${CLEAR_LINE}\n`).join("") + CLEAR_BELOW);
+}
+
+function linesOf({ infos, atMs, pauseMs, problem }: Snapshot, store: Store, look: Look): string[] {
   const held = infos.filter(({ token }) => token !== null);
   const pending = infos.filter(({ token }) => token === null);
   const longest = (title: string, group: readonly LockInfo[]): string[] => {
     const [first] = group.toSorted((left, right) => left.sinceMs - right.sinceMs);
-    return first === undefined ? [] : [`${title} ${first.name}, ${ageOf(first, nowMs)}, ${holderOf(first)}`];
+    return first === undefined ? [] : [`${title} ${first.name}, ${ageOf(first, atMs)}, ${holderOf(first)}`];
   };
   const summary = [
-    `${new Date(nowMs).toTimeString().slice(0, 8)}  ${store.shown}  ${held.length} held, ${pending.length} pending`,
-    ...(problem === undefined ? [] : [`not up to date: ${problem}`]),
-    ...longest("held longest: ", held),
-    ...longest("waits longest:", pending),
+    `${new Date(atMs).toTimeString().slice(0, 8)}  ${held.length} held, ${pending.length} pending  ${store.shown}`,
+    `refreshing every ${describeMs(pauseMs)}; press r to refresh, q to quit`,
+    ...(problem === undefined ? [] : [`refresh failed: ${problem}`]),
+    ...longest("longest hold:", held),
+    ...longest("longest wait:", pending),
     "",
   ].map((line) => cut(printable(withoutSecrets(line)), look.columns));
-  return [...summary, ...tableOf(infos, nowMs, look)];
+  return [...summary, ...tableOf(infos, atMs, look)];
 }

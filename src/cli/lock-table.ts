@@ -40,28 +40,49 @@ const GAP = "  ";
 type Row = readonly string[];
 
 const HEADER: Row = ["NAME", "STATE", "FOR", "MODE", "TOKEN", "WHO", "LEASE"];
+/** How a table is narrowed: a column and its minimum width, where 0 hides it. TOKEN and LEASE are never shortened. */
+const SHRINK_ORDER = [
+  ["NAME", 24],
+  ["WHO", 10],
+  ["NAME", 12],
+  ["MODE", 0],
+  ["FOR", 0],
+  ["WHO", 0],
+  ["NAME", 4],
+] as const;
 
 /** The lines of the table; none without locks. */
 export function tableOf(infos: readonly LockInfo[], nowMs: number, look: Look): string[] {
   return infos.length === 0 ? [] : alignedLines([HEADER, ...infos.map((info) => cells(info, nowMs))], look);
 }
 
-/**
- * Columns of equal width; the first row is the header. Where the lines do not fit, long names are cut first: who wants to evict a
- * holder needs its token.
- */
 function alignedLines(rows: readonly Row[], { colour, columns = Infinity }: Look): string[] {
-  const [header = []] = rows;
-  const [longest = 0, ...others] = header.map((_, column) =>
-    rows.reduce((most, row) => Math.max(most, widthOf(row[column] ?? "")), 0),
-  );
-  const room = columns - others.reduce((sum, width) => sum + GAP.length + width, 0);
-  const widths = [Math.min(longest, Math.max(room, Math.floor(columns / 3))), ...others];
-  return rows.map(([name = "", ...rest], at) => {
-    const line = [cut(name, widths[0]), ...rest].map((cell, column) => padded(cell, widths[column] ?? 0)).join(GAP);
-    const text = cut(line.trimEnd(), columns);
+  const widths = fittedWidths(rows, columns);
+  return rows.map((row, at) => {
+    const fitted = [...widths].map(([title, width]) => padded(cut(row[HEADER.indexOf(title)] ?? "", width), width));
+    const text = cut(fitted.join(GAP).trimEnd(), columns);
     return colour && at === 0 ? BOLD + text + PLAIN : text;
   });
+}
+
+/** The width of each visible column, by title. */
+function fittedWidths(rows: readonly Row[], columns: number): Map<string, number> {
+  const natural = (title: string): number =>
+    rows.reduce((max, row) => Math.max(max, widthOf(row[HEADER.indexOf(title)] ?? "")), 0);
+  const widths = new Map(HEADER.map((title) => [title, natural(title)]));
+  const excess = (): number => [...widths.values()].reduce((sum, width) => sum + GAP.length + width) - columns;
+  const resize = (title: string, min: number): void => {
+    const width = widths.get(title);
+    if (width !== undefined) widths.set(title, Math.min(natural(title), Math.max(min, width - excess())));
+  };
+  for (const [title, min] of SHRINK_ORDER) {
+    if (excess() <= 0) break;
+    if (min === 0) widths.delete(title);
+    else resize(title, min);
+  }
+  // A hidden column may have freed more space than was needed.
+  if (excess() < 0) for (const title of ["NAME", "WHO"]) resize(title, 1);
+  return widths;
 }
 
 function cells(info: LockInfo, nowMs: number): Row {

@@ -1,5 +1,7 @@
 /** Standard output of the commands that show something. */
 import { isatty } from "node:tty";
+import { withoutSecrets } from "./secrets.ts";
+import { printable, UNPRINTABLE } from "./shell-words.ts";
 
 const STDOUT = 1;
 
@@ -15,8 +17,19 @@ export async function print(text: string): Promise<void> {
   });
 }
 
+/** Prints one line that may quote the user's input. */
+export async function printMessage(line: string): Promise<void> {
+  await print(`${printable(withoutSecrets(line))}\n`);
+}
+
+/** Also escapes what `JSON.stringify` leaves raw although terminals act on it: DEL, C1 controls and bidirectional overrides. */
 export async function printJson(value: readonly unknown[]): Promise<void> {
-  await print(`${JSON.stringify(value, null, 2)}\n`);
+  const escape = (unit: string): string =>
+    unit === "\n" ? unit : `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`;
+  const text = JSON.stringify(value, null, 2).replaceAll(UNPRINTABLE, (character) =>
+    character.replaceAll(/[^]/g, escape),
+  );
+  await print(`${text}\n`);
 }
 
 export interface Look {

@@ -19,7 +19,7 @@ let channel: number | undefined;
 
 function open(): number {
   try {
-    if (fstatSync(STDERR).isFile()) return STDERR;
+    if (process.platform !== "linux" || fstatSync(STDERR).isFile()) return STDERR;
     return openSync("/proc/self/fd/2", constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch {
     return STDERR; // a socket, or no /proc
@@ -49,7 +49,7 @@ export function leaveStderrAlone(): void {
   const stderr = new Writable({
     decodeStrings: false,
     write(chunk: unknown, _encoding, done) {
-      writeRaw(String(chunk));
+      writeRaw(withoutSecrets(String(chunk)));
       done();
     },
   });

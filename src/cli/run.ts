@@ -1,6 +1,7 @@
 /** `holdfast run`: COMMAND runs while NAME is held. */
 import { hostname } from "node:os";
 import { isatty } from "node:tty";
+import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { EngineUnavailableError, LockLostError } from "../runtime/errors.ts";
@@ -11,17 +12,17 @@ import { Failure } from "./exit-codes.ts";
 import { recordRun } from "./last-runs.ts";
 import { leaveStderrAlone, say } from "./report.ts";
 import { EndedEarly, endOf, lostFailure } from "./run/command-end.ts";
-import { checkExecutable } from "./run/executable.ts";
-import { Watchdog } from "./run/posix/watchdog.ts";
+import { type ResolvedCommand, resolveCommand } from "./run/executable.ts";
 import { checkNotHeld, HELD_VARIABLE, type HeldNames, readHeldNames, writeHeldNames } from "./run/held-names.ts";
 import { type Holding, holdWhile } from "./run/holding.ts";
-import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
-import { launch, type Launched } from "./run/posix/launch.ts";
+import { runJob } from "./run/job.ts";
+import type { Launched } from "./run/launched.ts";
 import { readRunOptions, type RunOptions } from "./run/options.ts";
+import { launchPosix } from "./run/posix/launch.ts";
 import { Signals } from "./run/signals.ts";
 import { Supervisor } from "./run/supervisor.ts";
 import { busyOr, explainWait } from "./run/waiting.ts";
-import { printable } from "./shell-words.ts";
+import { launchWindows } from "./run/windows/launch.ts";
 import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
 /** Between two tries while the store cannot be used. */
@@ -34,10 +35,11 @@ const STDIN = 0;
 /** What is known before anything is started. */
 export interface Prepared {
   readonly options: RunOptions;
+  readonly resolved: ResolvedCommand;
   readonly store: Store;
   /** What the runs around this one hold. */
   readonly outer: HeldNames;
-  /** Open files of whoever started holdfast, for COMMAND. */
+  /** File descriptors that the command inherits. */
   readonly descriptors: readonly number[];
   /** This process ends with this run. */
   readonly isLast: boolean;
@@ -46,23 +48,21 @@ export interface Prepared {
 interface Run extends Prepared {
   readonly signals: Signals;
   readonly launched: Launched;
-  readonly watchdog: Watchdog;
 }
 
-/** Resolves to the exit code. Errors: `Failure` and those of the library. */
+/** Resolves to the exit code. Rejects with `Failure` or a library error. */
 export async function run(given: Arguments): Promise<number> {
   const prepared = prepareRun(given);
   return await runOnce(prepared, new Signals(prepared.options.foreground));
 }
 
-/** Errors: `Failure`. */
+/** Throws `Failure`. */
 export function prepareRun(given: Arguments): Prepared {
   const options = readRunOptions(given, isatty(STDIN));
   const outer = readHeldNames(process.env[HELD_VARIABLE]);
-  for (const name of [options.name, ...options.also]) checkNotHeld(outer, name);
-  checkExecutable(options.command[0] ?? "", process.env["PATH"]);
   return {
     options,
+    resolved: resolveCommand(options.command),
     store: chooseStore(given, process.env),
     outer,
     descriptors: inheritedDescriptors(),
@@ -73,15 +73,14 @@ export function prepareRun(given: Arguments): Prepared {
 /** Waits for the lock and runs COMMAND. Resolves to the exit code. */
 export async function runOnce(prepared: Prepared, signals: Signals): Promise<number> {
   leaveStderrAlone();
-  const { options, descriptors } = prepared;
-  const launched = await launch({ ...options, descriptors });
-  let watchdog: Watchdog | undefined;
+  const { options, resolved, descriptors } = prepared;
+  const launch = process.platform === "win32" ? launchWindows : launchPosix;
+  const launched = await launch({ ...options, ...resolved, descriptors });
   try {
-    watchdog = await Watchdog.start({ ...options, pid: launched.pid });
-    return await tryUntilStoreWorks({ ...prepared, signals, launched, watchdog });
+    return await tryUntilStoreWorks({ ...prepared, signals, launched });
   } finally {
     launched.cancel();
-    watchdog?.dismiss();
+    launched.watchdog.dismiss();
   }
 }
 
@@ -97,7 +96,7 @@ async function tryUntilStoreWorks(run: Run): Promise<number> {
       const leftMs = untilMs - systemClock.monotonicMs();
       if (!(error instanceof EngineUnavailableError) || launched.hasBegun || leftMs <= 0) throw error;
       if (tries === 1 && !options.quiet) {
-        say(`${error.message}; trying again for ${describeMs(options.storeWaitMs)} (--store-wait)`);
+        say(`${error.message}; retrying for ${describeMs(options.storeWaitMs)} (--store-wait)`);
       }
       await signals.pause(Math.min(backoff.next(), leftMs));
     }
@@ -105,37 +104,48 @@ async function tryUntilStoreWorks(run: Run): Promise<number> {
 }
 
 async function runLocked(run: Run): Promise<number> {
-  const { options, store, launched } = run;
-  // What --at-least keeps taken must be on the disk before this process ends.
-  const endsWithProcess = run.isLast && options.atLeastMs === 0;
-  const embedded = { guardedPid: launched.pid, endsWithProcess };
+  const { store, launched } = run;
+  const embedded = { guardedPid: launched.pid, endsWithProcess: leavesNothing(run) };
   return await withLocks(store, async (locks) => await runHolding(locks, run), embedded);
 }
 
+/** Whether this process exits after the run and leaves no minimum hold or job record that must reach the disk first. */
+function leavesNothing({ isLast, options }: Run): boolean {
+  return isLast && options.atLeastMs === 0 && options.schedule === undefined;
+}
+
 async function runHolding(locks: LockManager, run: Run): Promise<number> {
-  const { options, store, signals } = run;
+  const { options, store, signals, launched } = run;
+  const { schedule, retryFailed, shared, atLeastMs } = options;
+  const stopExplaining = explainWait(locks, options, store);
+  const work = (holding: Holding): Promise<number | Failure> => {
+    stopExplaining();
+    return runCommand(holding, run);
+  };
   try {
-    const stopExplaining = explainWait(locks, options, store);
-    const end = await holdWhile(locks, options, requestOptions(run), async (holding) => {
-      stopExplaining();
-      return await runCommand(holding, run);
-    });
-    if (options.verbose) say(`released ${printable(options.name)}`);
+    for (const name of [options.name, ...options.also]) await checkNotHeld(locks, run.outer, name);
+    const request = requestOptions(run);
+    if (schedule !== undefined) return await runJob(locks, options, { ...request, ...schedule, retryFailed }, work);
+    const mode = shared ? "shared" : "exclusive";
+    const end = await holdWhile(locks, options, { ...request, mode, minHoldMs: atLeastMs }, work);
+    if (options.verbose) say(`released ${options.name}`);
     if (end instanceof Failure) throw end;
     return end;
   } catch (error) {
     signals.throwIfEnded();
     if (error instanceof EndedEarly) return error.exitCode();
-    if (error instanceof LockLostError) throw lostFailure(error);
+    if (error instanceof LockLostError) throw lostFailure(error, launched.hasBegun);
     throw await busyOr(error, locks, options, store);
+  } finally {
+    stopExplaining();
   }
 }
 
 /** Resolves to the exit code, or to why COMMAND was stopped. */
 async function runCommand(holding: Holding, run: Run): Promise<number | Failure> {
-  const { options, store, signals, launched, watchdog } = run;
-  if (options.verbose) say(`holds ${printable(options.name)}, token ${holding.token}${scopeOf(store)}`);
-  const supervisor = new Supervisor(holding, launched, watchdog, options);
+  const { options, store, signals, launched } = run;
+  if (options.verbose) say(`acquired ${options.name}, token ${holding.token}${scopeOf(store)}`);
+  const supervisor = new Supervisor(holding, launched, options);
   signals.passTo(launched, supervisor);
   const beganMs = Date.now();
   const outcome = await supervisor.run(writeHeldNames(run.outer, holding.tokens));
@@ -143,27 +153,27 @@ async function runCommand(holding: Holding, run: Run): Promise<number | Failure>
   const end = loss instanceof LockLostError ? lostFailure(loss) : endOf(outcome, options);
   const exitCode = end instanceof Failure ? end.exitCode : end;
   recordRun(store, { name: options.name, token: String(holding.token), beganMs, endedMs: Date.now(), exitCode });
-  const exitNow = (): never => {
+  // A shutdown signal must not discard the record of a successful run. A second signal does.
+  let signalsToIgnore = options.retryFailed && end === 0 ? 1 : 0;
+  const exitNow = (): void => {
+    if (signalsToIgnore-- > 0) return;
     if (end instanceof Failure) say(end.message);
     process.exit(exitCode);
   };
-  // Only the release is left. A signal ends the wait for it. With SQLite the end of this process releases the lock as well, so
-  // holdfast does not wait long for a file that cannot be written (a full disk).
-  signals.exitWith(exitNow, store.isEmbedded ? RELEASE_MS : undefined);
+  // On SQLite, exiting also releases the lock, so there is no need to wait for a file that cannot be written.
+  signals.exitWith(exitNow, store.isEmbedded && leavesNothing(run) ? RELEASE_MS : undefined);
   return end;
 }
 
-function requestOptions({ options, signals, launched }: Run): AcquireOptions {
-  const { shared, waitMs, ttlMs, atLeastMs, killAfterMs, slackMs } = options;
+function requestOptions({ options, signals, launched }: Run): Omit<AcquireOptions, "mode" | "minHoldMs"> {
+  const { waitMs, ttlMs, killAfterMs, slackMs } = options;
   const endedEarly = new AbortController();
   void launched.ended.then((ended) => endedEarly.abort(new EndedEarly(ended)));
   return {
-    mode: shared ? "shared" : "exclusive",
     waitMs,
     ttlMs,
     // COMMAND's process id rather than that of holdfast: COMMAND is what people look for, and may outlive holdfast.
     label: `${process.env["HOLDFAST_LABEL"] || hostname()}:${launched.pid}`,
-    minHoldMs: atLeastMs,
     // Time for TERM and KILL before the lease ends. It begins a little before the watchdog would act.
     graceMs: killAfterMs + 2 * slackMs,
     signal: AbortSignal.any([signals.waiting, endedEarly.signal]),

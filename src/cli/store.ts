@@ -1,87 +1,90 @@
-/** Where the locks live, and the connection to it. */
-import { existsSync, mkdirSync, readFileSync, statSync } from "node:fs";
-import { homedir } from "node:os";
-import { dirname, isAbsolute, join } from "node:path";
+/** Selects the store and connects to it. */
+import { closeSync, existsSync, mkdirSync, openSync, readSync, statSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { urlText } from "../config/url.ts";
 import type { SqliteOptions } from "../engines/sqlite/index.ts";
+import { stateDirectory } from "../platform/state-directory.ts";
 import { EngineUnavailableError } from "../runtime/errors.ts";
 import { connect, type Engine, type LockManager } from "../index.ts";
-import { type Arguments, UsageError } from "./arguments.ts";
+import { type Arguments, quoted } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
-import { keepSecret, redactUrl } from "./secrets.ts";
+import { importModule, useProjectDrivers } from "./modules.ts";
+import { hideUrl, redactUrl } from "./secrets.ts";
 
 export interface Store {
   readonly url: string;
-  /** May be shown. */
+  /** Without credentials. */
   readonly shown: string;
   /** No URL was given: the locks are this user's, on this machine. */
   readonly isDefault: boolean;
-  /** SQLite: no server; the end of a process gives back what it holds. */
+  /** SQLite, where a process releases its locks by exiting. */
   readonly isEmbedded: boolean;
+  /** Modules to load before connecting. */
+  readonly imports: readonly string[];
 }
 
-const ELSEWHERE = "set XDG_STATE_HOME, or say with --url where the locks live";
+const ELSEWHERE = "Set XDG_STATE_HOME, or select a store with --url.";
+const MAX_URL_FILE_BYTES = 65_536;
 
-type Environment = Readonly<Record<string, string | undefined>>;
-
-/** `--url`, else `--url-file`, else HOLDFAST_URL, else SQLite in the user's state directory. Errors: `Failure` 64, 78. */
-export function chooseStore(given: Arguments, environment: Environment): Store {
-  const url = given.text("url");
+/** `--url` or `--url-file`, otherwise HOLDFAST_URL, otherwise SQLite in the state directory. Throws `Failure` or `ConfigError`. */
+export function chooseStore(given: Arguments, environment: NodeJS.ProcessEnv): Store {
   const file = given.text("url-file");
-  if (url !== undefined && file !== undefined) throw new UsageError("--url and --url-file exclude each other");
-  const chosen = url ?? (file === undefined ? environment["HOLDFAST_URL"] : readUrlFile(file));
-  // An unset variable in a crontab or a compose file: each machine would have locks of its own.
-  if (chosen === "") throw new Failure(EXIT.config, "HOLDFAST_URL is empty: write the URL there, or unset it");
-  if (chosen !== undefined) {
-    keepSecret(chosen);
-    // Everybody can see the words of a process (ps). From now on they show no password.
-    if (url !== undefined && redactUrl(url) !== url) process.title = `holdfast ${given.command.name}`;
-    return { url: chosen, shown: redactUrl(chosen), isDefault: false, isEmbedded: /^sqlite:/i.test(chosen) };
+  const text = given.text("url") ?? (file === undefined ? environment["HOLDFAST_URL"] : readUrlFile(file));
+  const imports = [environment["HOLDFAST_IMPORT"] || [], given.texts("import")].flat();
+  if (text === undefined) {
+    const path = defaultPath(environment);
+    const url = `sqlite:${encodeURI(path).replaceAll(/[?#]/g, encodeURIComponent)}`;
+    return { url, shown: path, isDefault: true, isEmbedded: true, imports };
   }
-  const path = join(stateDirectory(environment), "holdfast", "locks.db");
-  const embedded = `sqlite:${encodeURI(path).replaceAll(/[?#]/g, encodeURIComponent)}`;
-  return { url: embedded, shown: path, isDefault: true, isEmbedded: true };
+  const url = urlText(text);
+  // Falling back to the default would silently give each host its own locks.
+  if (url === "") {
+    throw new Failure(
+      EXIT.config,
+      `${given.has("url") ? "--url" : "HOLDFAST_URL"} is empty. Set it to a URL or remove it.`,
+    );
+  }
+  hideUrl(url);
+  const shown = redactUrl(url);
+  // Other users can read a process's arguments with ps.
+  if (given.has("url") && shown !== url) process.title = `holdfast ${given.command.name}`;
+  return { url, shown, isDefault: false, isEmbedded: /^sqlite:/i.test(url), imports };
 }
 
 function readUrlFile(file: string): string {
-  let text: string;
+  const bytes = Buffer.alloc(MAX_URL_FILE_BYTES);
+  let length = 0;
   try {
-    text = readFileSync(file, "utf8").trim();
+    // The file may be a pipe, whose size is unknown.
+    const descriptor = openSync(file, "r");
+    for (let count = 1; count > 0; length += count)
+      count = readSync(descriptor, bytes, length, bytes.length - length, null);
+    closeSync(descriptor);
   } catch (cause) {
-    throw new Failure(EXIT.config, `cannot read --url-file: ${cause instanceof Error ? cause.message : String(cause)}`);
+    const advice = file.includes("://") ? ". Use --url to pass a URL." : "";
+    throw new Failure(EXIT.config, `cannot read --url-file ${quoted(file)} (${codeOf(cause)})${advice}`);
   }
-  if (text === "" || /\s/.test(text))
-    throw new Failure(EXIT.config, `--url-file ${file} must hold one URL and nothing else`);
-  return text;
+  const text = bytes.toString("utf8", 0, length).trim();
+  if (/^\S+$/.test(text) && length < bytes.length) return text;
+  throw new Failure(EXIT.config, `--url-file ${quoted(file)} must contain one URL and nothing else`);
 }
 
-/** Where programs keep what should survive a restart: the XDG base directories, and the customs of macOS and Windows. Errors: `Failure` 78. */
-export function stateDirectory(environment: Environment): string {
-  const { XDG_STATE_HOME: xdg, LOCALAPPDATA: local } = environment;
-  // The specification: a relative path is invalid and is ignored.
-  if (xdg !== undefined && isAbsolute(xdg)) return xdg;
-  if (process.platform === "win32") return local ?? join(home(), "AppData", "Local");
-  if (process.platform === "darwin") return join(home(), "Library", "Application Support");
-  return join(home(), ".local", "state");
-}
-
-function home(): string {
+function defaultPath(environment: NodeJS.ProcessEnv): string {
   try {
-    return homedir();
+    return join(stateDirectory(environment), "holdfast", "locks.db");
   } catch (cause) {
-    const problem =
-      "this user has no home directory for the default store (HOME is not set, and there is no such user)";
-    throw new Failure(EXIT.config, `${problem}: ${ELSEWHERE}`, { cause });
+    throw new Failure(EXIT.config, `this user has no home directory for the default store. ${ELSEWHERE}`, { cause });
   }
 }
 
-/** In parentheses, after what concerns a store that others may not share. */
+/** A suffix for messages, as a reminder that the default store is not shared. */
 export function scopeOf(store: Store): string {
-  return store.isDefault ? ` (locks of this user on this machine only: ${store.shown})` : "";
+  return store.isDefault ? ` (default store, local to this user and host: ${store.shown})` : "";
 }
 
 /**
  * Connects, runs `work` and closes. `embedded` is for SQLite alone: the process that keeps the locks taken while it runs, and
- * whether this process ends when the locks are closed. Errors: those of `connect` and of `work`.
+ * whether this process ends when the locks are closed.
  */
 export async function withLocks<T>(
   store: Store,
@@ -104,13 +107,15 @@ export async function withLocks<T>(
 
 /** What `connect` and `diagnose` take. Makes the directory of the default store. */
 export async function engineOf(store: Store, embedded: Omit<SqliteOptions, "path"> = {}): Promise<string | Engine> {
+  useProjectDrivers();
+  for (const specifier of store.imports) await importModule(specifier);
   if (!store.isEmbedded) return store.url;
   if (store.isDefault) makeStateDirectory(dirname(store.shown));
   const { fromUrl } = await withoutExperimentWarning(() => import("../engines/sqlite/index.ts"));
   return fromUrl(store.url, embedded);
 }
 
-/** Older versions of Node warn that SQLite is experimental when it is loaded. That does not help whoever runs a command. */
+/** Older versions of Node warn that SQLite is experimental when it is loaded. Cron would mail that warning after every run. */
 async function withoutExperimentWarning<T>(load: () => Promise<T>): Promise<T> {
   const node = process as unknown as { emitWarning: (...given: readonly unknown[]) => void };
   const before = node.emitWarning;
@@ -129,8 +134,8 @@ function makeStateDirectory(path: string): void {
   try {
     makeDirectories(path);
   } catch (cause) {
-    const problem = `the directory of the default store, ${path}, cannot be made (${codeOf(cause)})`;
-    throw new Failure(EXIT.config, `${problem}: ${ELSEWHERE}`, { cause });
+    const problem = `cannot create ${path} for the default store (${codeOf(cause)})`;
+    throw new Failure(EXIT.config, `${problem}. ${ELSEWHERE}`, { cause });
   }
 }
 

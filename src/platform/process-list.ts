@@ -6,7 +6,9 @@ export interface ProcessEntry {
   readonly pid: number;
   readonly parent: number;
   readonly group: number;
-  /** When it was started, in whatever form: with it, an id that is used again is not taken for the old process. */
+  /** The foreground process group of its terminal; 0 or -1 without a terminal. */
+  readonly terminalGroup: number;
+  /** The start time in a system-specific form. It distinguishes processes that had the same id. */
   readonly start: string;
   /** R, S, D: runs or sleeps; T: stopped; Z: dead and not yet collected by its parent. */
   readonly state: string;
@@ -35,6 +37,12 @@ export function isStopped(pid: number): boolean {
   return allProcesses().some((entry) => entry.parent === pid && entry.state === "T");
 }
 
+/** False if job control would suspend this process for reading its terminal. */
+export function isInForeground(): boolean {
+  const own = process.platform === "win32" ? undefined : processEntry(process.pid);
+  return own === undefined || own.terminalGroup <= 0 || own.terminalGroup === own.group;
+}
+
 function entriesOfProc(): string[] | undefined {
   if (process.platform !== "linux") return undefined;
   try {
@@ -50,18 +58,36 @@ function fromProc(pid: number): ProcessEntry | undefined {
     // After the command in parentheses, which may hold anything: state, parent, group, … and the start as the 20th field.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
     const [state = "", parent, group] = fields;
-    return { pid, state, parent: Number(parent), group: Number(group), start: fields[19] ?? "" };
+    return {
+      pid,
+      state,
+      parent: Number(parent),
+      group: Number(group),
+      terminalGroup: Number(fields[5]),
+      start: fields[19] ?? "",
+    };
   } catch {
     return undefined; // it ended meanwhile
   }
 }
 
 function fromPs(): ProcessEntry[] {
-  const columns = ["pid=", "ppid=", "pgid=", "stat=", "lstart="].flatMap((column) => ["-o", column]);
-  const lines = execFileSync("ps", ["-A", ...columns], { encoding: "utf8" }).split("\n");
+  const columns = ["pid=", "ppid=", "pgid=", "tpgid=", "stat=", "lstart="].flatMap((column) => ["-o", column]);
+  // A fixed environment: the user's PATH may lack ps, and COLUMNS would truncate its output.
+  const lines = execFileSync("ps", ["-A", ...columns], { encoding: "utf8", env: { PATH: "/bin:/usr/bin" } }).split(
+    "\n",
+  );
   return lines.flatMap((line) => {
-    const [, pid, parent, group, state, start] = /^\s*(\d+)\s+(\d+)\s+(\d+)\s+(\S)\S*\s+(.*)$/.exec(line) ?? [];
+    const [, pid, parent, group, terminalGroup, state, start] =
+      /^\s*(\d+)\s+(\d+)\s+(\d+)\s+(-?\d+)\s+(\S)\S*\s+(.*)$/.exec(line) ?? [];
     if (pid === undefined || state === undefined || start === undefined) return [];
-    return { pid: Number(pid), parent: Number(parent), group: Number(group), state, start };
+    return {
+      pid: Number(pid),
+      parent: Number(parent),
+      group: Number(group),
+      terminalGroup: Number(terminalGroup),
+      state,
+      start,
+    };
   });
 }

@@ -1,7 +1,7 @@
-/** npm only warns of a Node that is too old; without this, a missing module or function would say it less clearly. */
+/** npm only warns about an unsupported Node version, which would otherwise surface as a missing module or function. */
 export function nodeProblem(): string | undefined {
   const { bun, node } = process.versions;
   const [major = 0, minor = 0] = node.split(".").map(Number);
   if (bun !== undefined || major > 22 || (major === 22 && minor >= 13)) return undefined;
-  return `needs Node 22.13 or later, this is ${node} (${process.execPath})`;
+  return `requires Node 22.13 or later; found ${node} (${process.execPath})`;
 }

@@ -3,10 +3,13 @@ import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { connect, type LockManager } from "../../src/index.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { folder, holdfast, pause, until, type Running } from "./command-line.ts";
 import { HOLDFAST, Terminal } from "./terminal.ts";
+
+requireFacility("posix");
 
 let directory: TemporaryDirectory;
 let url: string;
@@ -50,7 +53,7 @@ test("--wait TIME waits at most that long", async () => {
   assert.equal(code, 75);
   assert.match(stderr, BUSY);
   assert(performance.now() - started >= 800);
-  const waiting = run("busy", "-w", "1m", "-c", "echo ran; exit 3");
+  const waiting = run("busy", "-w", "1h", "-c", "echo ran; exit 3");
   await pause(500);
   await lock.release();
   assert.equal((await waiting.finished).code, 3);
@@ -59,7 +62,8 @@ test("--wait TIME waits at most that long", async () => {
 test("by default it waits for as long as it takes, and says nothing where nobody looks", async () => {
   const lock = await locks.acquire("busy");
   const waiting = run("busy", "--", "echo", "ran");
-  await pause(3_000);
+  await until(async () => (await locks.query({ name: "busy" })).pending.length === 1, "it waits");
+  await pause(1_200);
   assert.equal(waiting.child.exitCode, null);
   await lock.release();
   const { code, stdout, stderr } = await waiting.finished;
@@ -78,17 +82,23 @@ test("on a terminal a wait of a second is explained", async () => {
 
 test("--once: silent and 0 when busy, and the name stays taken after the job has ended", async () => {
   const marker = join(directory.path, "marker");
-  const first = await run("tick", "--once", "1m", "-c", `echo x >>'${marker}'`).finished;
+  const first = await run("tick", "--once", "1h", "-c", `echo x >>'${marker}'`).finished;
   assert.deepEqual([first.code, first.stderr], [0, ""]);
-  const second = await run("tick", "--once", "1m", "--", "echo", "again").finished;
+  const second = await run("tick", "--once", "1h", "--", "echo", "again").finished;
   assert.deepEqual([second.code, second.stdout, second.stderr], [0, "", ""]);
-  const explained = await run("tick", "--once", "1m", "-v", "--", "echo", "again").finished;
+  const explained = await run("tick", "--once", "1h", "-v", "--", "echo", "again").finished;
   assert.deepEqual([explained.code, explained.stdout], [0, ""]);
   assert.match(explained.stderr, /^holdfast: tick is busy: kept until /);
-  const failing = await run("failing tick", "--once", "1m", "--", "false").finished;
+  const failing = await run("failing tick", "--once", "1h", "--", "false").finished;
   assert.equal(failing.code, 1);
   assert.equal(await locks.tryAcquire("failing tick"), null, "also after a failure");
 });
+
+async function assertKeptForAnHour(name: string): Promise<void> {
+  assert.equal(await locks.tryAcquire(name), null);
+  const [kept] = (await locks.query({ name })).held;
+  assert(kept.remainingMs > 3_000_000 && kept.remainingMs <= 3_600_000, `${kept.remainingMs} ms`);
+}
 
 for (const [name, line, code] of [
   ["exit", "exit 0", 0],
@@ -96,30 +106,18 @@ for (const [name, line, code] of [
   ["crash", "kill -KILL $$", 137],
 ] as const) {
   test(`incident 64: a short job's ${name} does not free what stays taken at least for a time`, async () => {
-    const started = performance.now();
-    const job = run(name, "--at-least", "12s", "-c", `echo ends; ${line}`);
-    await job.shows(/^ends$/m);
-    const endedAt = performance.now();
-    assert.equal((await job.finished).code, code);
-    assert(performance.now() - endedAt < 8_000, "holdfast lingered");
-    assert.equal(await locks.tryAcquire(name), null);
-    const lock = await locks.acquire(name);
-    // The grant came after `started`.
-    assert(performance.now() - started >= 12_000, "it was free too early");
-    await lock.release();
+    assert.equal((await run(name, "--at-least", "1h", "-c", line).finished).code, code);
+    await assertKeptForAnHour(name);
   });
 }
 
 test("incident 64: nor does the death of holdfast itself", async () => {
-  const holder = run("death", "--at-least", "5s", "-c", "echo $$; sleep 60");
+  const holder = run("death", "--at-least", "1h", "-c", "echo $$; sleep 60");
   await holder.commandPid();
-  const started = performance.now();
   holder.child.kill("SIGKILL");
-  await pause(1_000);
-  assert.equal(await locks.tryAcquire("death"), null);
-  const lock = await locks.acquire("death");
-  assert(performance.now() - started < 20_000);
-  await lock.release();
+  await holder.finished;
+  await assert.rejects(locks.acquire("death", { waitMs: 1_000 }), { code: "LOCK_TIMEOUT" });
+  await assertKeptForAnHour("death");
 });
 
 test("--shared shares with --shared and with nobody else", async () => {

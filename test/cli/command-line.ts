@@ -66,7 +66,7 @@ export class Running {
   }
 
   /** Resolves to the match when standard output (or error) shows it. */
-  async shows(pattern: RegExp, where: "stdout" | "stderr" = "stdout", withinMs = 20_000): Promise<RegExpExecArray> {
+  async shows(pattern: RegExp, where: "stdout" | "stderr" = "stdout", withinMs = 90_000): Promise<RegExpExecArray> {
     let match: RegExpExecArray | null = null;
     await until(
       () => (match = pattern.exec(this[where])) !== null,
@@ -100,13 +100,17 @@ export function cleanEnvironment(added: Readonly<Record<string, string | undefin
   // NODE_OPTIONS: Node 22 runs TypeScript only when told to.
   const names = ["PATH", "USER", "TMPDIR", "LANG", "NODE_OPTIONS", "NODE_COMPILE_CACHE"];
   const kept = Object.fromEntries(names.map((name) => [name, process.env[name]]));
-  const merged = { ...kept, HOME: home, HOLDFAST_URL: "memory:", ...added };
+  const merged = { ...kept, HOME: home, LOCALAPPDATA: home, HOLDFAST_URL: "memory:", ...added };
   return Object.fromEntries(Object.entries(merged).filter(([, value]) => value !== undefined));
 }
 
-export async function until(condition: () => boolean, what: string | (() => string), withinMs = 20_000): Promise<void> {
+export async function until(
+  condition: () => boolean | Promise<boolean>,
+  what: string | (() => string),
+  withinMs = 90_000,
+): Promise<void> {
   const end = performance.now() + withinMs;
-  while (!condition()) {
+  while (!(await condition())) {
     if (performance.now() > end) {
       throw new Error(`not within ${withinMs} ms: ${typeof what === "string" ? what : what()}`);
     }

@@ -1,8 +1,11 @@
 /** Who belongs to COMMAND, as the system lists them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { ProcessGroup } from "../../src/platform/process-tree.ts";
 import { start, stateOf, until } from "./command-line.ts";
+
+requireFacility("linux");
 
 test("a group of which only zombies are left is gone: not everybody's parent collects them", async () => {
   // `sleep` collects nobody. Its child leads a group of its own, and ends.

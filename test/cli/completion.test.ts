@@ -1,12 +1,16 @@
 /** The completion scripts, each in its own shell. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { ensureDebianPackage } from "../../servers/debian-packages.ts";
+import { requireFacility } from "../../servers/facilities.ts";
+import { requireProgram } from "../../servers/programs.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { cleanEnvironment, folder, holdfast, Running, start } from "./command-line.ts";
+import { requireScript } from "./terminal.ts";
+
+requireFacility("posix");
 
 let directory: TemporaryDirectory;
 
@@ -27,9 +31,7 @@ async function script(shell: string): Promise<string> {
 }
 
 async function installed(shell: string): Promise<void> {
-  const present = (): boolean =>
-    ["/bin", "/usr/bin", "/usr/local/bin"].some((folder) => existsSync(join(folder, shell)));
-  await ensureDebianPackage({ what: shell, packages: [shell], present });
+  await requireProgram(shell, { debian: [shell], brew: shell });
 }
 
 test("bash", async () => {
@@ -40,7 +42,7 @@ test("bash", async () => {
     assert.equal(stderr, "");
     return stdout.split("\n").filter((each) => each !== "");
   };
-  assert.deepEqual(await complete(""), ["run", "lead", "ls", "show", "evict", "doctor", "sql", "completion"]);
+  assert.deepEqual(await complete(""), ["run", "lead", "ls", "show", "clear", "evict", "doctor", "sql", "completion"]);
   assert.deepEqual(await complete("run", "x", "--ma"), ["--max-hold"]);
   assert.deepEqual(await complete("evict", "x", "--js"), ["--json"]);
   assert.deepEqual(await complete("completion", "z"), ["zsh"]);
@@ -62,6 +64,7 @@ test("fish", async () => {
     return stdout.split("\n").flatMap((each) => (each === "" ? [] : (each.split("\t")[0] ?? "")));
   };
   assert.deepEqual((await complete("holdfast ")).toSorted(), [
+    "clear",
     "completion",
     "doctor",
     "evict",
@@ -79,6 +82,7 @@ test("fish", async () => {
 });
 
 test("zsh", async () => {
+  requireScript();
   await installed("zsh");
   const path = await script("zsh");
   // Completion in zsh works only at a prompt, so one is made: the keys go in, the line that zsh makes of them comes out.
@@ -111,6 +115,6 @@ test("other shells are refused", async () => {
   const { code, stderr } = await holdfast(["completion", "tcsh"]).finished;
   assert.deepEqual(
     [code, stderr],
-    [64, "holdfast: say for which shell: bash, zsh, fish; write: holdfast completion bash\n"],
+    [64, "holdfast: the shell must be bash, zsh or fish. Usage: holdfast completion bash|zsh|fish\n"],
   );
 });

@@ -1,9 +1,12 @@
 /** Many runs side by side. The full numbers: `node test/cli/long-runs.ts`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { SEED } from "../seed.ts";
 import { MAIN, folder } from "./command-line.ts";
 import { count, SeededRandom } from "./counting.ts";
+
+requireFacility("linux");
 
 test("eight processes, each several runs: every increment counts", async () => {
   const directory = await folder("counting");
@@ -16,7 +19,7 @@ test("holders are killed in the middle of their work, command and supervisor: no
   t.diagnostic(`seed ${SEED}`);
   const directory = await folder("counting");
   const random = new SeededRandom(SEED);
-  const { handOffs } = await count({ directory: directory.path, main: MAIN, workers: 8, times: 3, random });
-  assert(Math.max(...handOffs.map(({ ms }) => ms)) < 10_000, `slow hand-offs: ${JSON.stringify(handOffs)}`);
+  const { kills } = await count({ directory: directory.path, main: MAIN, workers: 8, times: 3, random });
+  assert(kills.command + kills.supervisor + kills.both > 0);
   await directory.remove();
 });

@@ -86,9 +86,9 @@ class Tally {
   #killed: { readonly victim: Victim; readonly atMs: number; readonly token: bigint } | undefined;
 
   began(token: bigint): void {
-    if (this.#killed !== undefined) {
+    // Output of different processes arrives in any order. The counter file has the true order of the tokens.
+    if (this.#killed !== undefined && token > this.#killed.token) {
       this.handOffs.push({ victim: this.#killed.victim, ms: performance.now() - this.#killed.atMs });
-      assert(token > this.#killed.token, `token ${token} after a killed holder with ${this.#killed.token}`);
     }
     this.#killed = undefined;
     this.begun.push(token);

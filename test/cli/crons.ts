@@ -1,8 +1,8 @@
 /** As many crons as there are machines, each with a wall clock of its own (libfaketime), start the same job with `--once`. */
 import assert from "node:assert/strict";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { ensureDebianPackage } from "../../servers/debian-packages.ts";
+import { requireFile } from "../../servers/programs.ts";
 import { pause, start } from "./command-line.ts";
 
 export interface Crons {
@@ -19,7 +19,10 @@ const JOB = 'echo "$HOLDFAST_TOKEN" >>"$1"; sleep 1';
 
 /** Resolves to how often the job ran in each tick. */
 export async function runCrons({ directory, main, crons, apartMs, everyMs, ticks }: Crons): Promise<number[]> {
-  const library = await fakeTime();
+  const library = await requireFile("libfaketime.so.1", {
+    directories: ["/usr/lib*/faketime", "/usr/lib/*/faketime"],
+    debian: ["libfaketime"],
+  });
   const startMs = performance.now() + apartMs;
   // Longer than the clocks are apart, shorter than the pause between two ticks.
   const onceSeconds = Math.round((apartMs + everyMs) / 2 / 1_000);
@@ -46,14 +49,4 @@ export async function runCrons({ directory, main, crons, apartMs, everyMs, ticks
     const file = join(directory, `tick-${tick}`);
     return existsSync(file) ? readFileSync(file, "utf8").trim().split("\n").length : 0;
   });
-}
-
-async function fakeTime(): Promise<string> {
-  const find = (): string | undefined => {
-    const folders = readdirSync("/usr/lib", { withFileTypes: true }).filter((each) => each.isDirectory());
-    const paths = folders.map(({ name }) => `/usr/lib/${name}/faketime/libfaketime.so.1`);
-    return paths.find((path) => existsSync(path));
-  };
-  await ensureDebianPackage({ what: "libfaketime", packages: ["libfaketime"], present: () => find() !== undefined });
-  return find() ?? assert.fail();
 }

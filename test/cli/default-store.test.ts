@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { folder, holdfast } from "./command-line.ts";
+
+requireFacility("posix");
 
 function run(stateHome: string) {
   const env = { XDG_STATE_HOME: stateHome, HOLDFAST_URL: undefined };
@@ -37,7 +40,7 @@ test("a default store that cannot be made: exit 78, and what to do about it", as
     assert.equal(code, 78, stderr);
     assert.match(
       stderr,
-      /^holdfast: the directory of the default store, .* cannot be made \(E[A-Z]+\): set XDG_STATE_HOME, or say with --url/,
+      /^holdfast: cannot create .* for the default store \(E[A-Z]+\)\. Set XDG_STATE_HOME, or select a store with --url/,
     );
   }
 });

@@ -3,8 +3,11 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { type Finished, folder, MAIN, start } from "./command-line.ts";
+
+requireFacility("linux");
 
 const SELF = `'${process.execPath}' '${MAIN}'`;
 

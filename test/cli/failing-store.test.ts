@@ -3,35 +3,34 @@ import assert from "node:assert/strict";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { freePort } from "../../servers/free-port.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { type Finished, folder, holdfast, MAIN, start } from "./command-line.ts";
+
+requireFacility("posix");
 
 const SELF = `'${process.execPath}' '${MAIN}'`;
 const asRoot = process.getuid?.() === 0 ? [] : ["--map-root-user"];
 
 /** Runs a script with a disk of its own, of 300 kB, at /mnt. `fill` leaves no room on it. */
 async function withSmallDisk(script: string): Promise<Finished> {
+  requireFacility("linux", "namespaces");
   const prepare = "mount -t tmpfs -o size=300k none /mnt; fill() { cat /dev/zero >/mnt/fill; } 2>/dev/null";
   const env = { HOLDFAST_URL: "sqlite:/mnt/locks.db" };
   return await start("unshare", [...asRoot, "--mount", "bash", "-c", `${prepare}\n${script}`], { env }).finished;
 }
 
-test("incident 99: the disk fills while COMMAND runs: it is not disturbed, and its exit code comes without delay", async () => {
+test("incident 99: the disk fills while COMMAND runs: it is not disturbed, and its exit code does not wait for the lease", async () => {
   // How much of the last page of the log is free decides which write fails: so from several states.
   const { stdout } = await withSmallDisk(`
     for before in 1 2 3 4; do
       rm -rf /mnt/*
       for each in $(seq $before); do ${SELF} run x -- true; done
-      ${SELF} run x -c 'echo $(date +%s); cat /dev/zero >/mnt/fill 2>/dev/null; sleep 0.5; exit 4'
-      echo "$? $(date +%s)"
+      ${SELF} run x --ttl 1h -c 'cat /dev/zero >/mnt/fill 2>/dev/null; sleep 0.5; exit 4'
+      echo $?
     done`);
-  const rows = [...stdout.matchAll(/^(\d+)\n(\d+) (\d+)$/gm)].map(([, from, code, to]) => [
-    code,
-    Number(to) - Number(from),
-  ]);
-  assert.equal(rows.length, 4, stdout);
-  for (const [code, seconds = 0] of rows) assert(code === "4" && Number(seconds) < 10, JSON.stringify(rows));
+  assert.equal(stdout, "4\n4\n4\n4\n");
 });
 
 test("incident 99: on a full disk a run says so at once, whichever way it would wait", async () => {
@@ -40,21 +39,20 @@ test("incident 99: on a full disk a run says so at once, whichever way it would 
       rm -rf /mnt/*
       for each in $(seq $before); do ${SELF} run x -- true; done
       fill
-      for options in -n '--once 1s' '-w 3s' ''; do
-        from=$(date +%s)
-        line=$(timeout 20 ${SELF} run x $options -- true 2>&1)
-        echo "$? $(($(date +%s) - from)) $line"
+      for options in -n '--once 1ms' '-w 1h' ''; do
+        line=$(timeout 90 ${SELF} run x $options -- true 2>&1)
+        echo "$? $line"
       done
     done`);
   const rows = stdout.trim().split("\n");
   assert.equal(rows.length, 16);
-  for (const row of rows) assert.match(row, /^(0 \d |69 \d holdfast: [^\n]*full)/, stdout);
+  for (const row of rows) assert.match(row, /^(0 ?$|69 holdfast: [^\n]*full)/, stdout);
   assert(rows.some((row) => row.startsWith("69")));
 });
 
 test("a lease that cannot be renewed: COMMAND is stopped, and the reason is the full disk", async () => {
   const { stderr, stdout } = await withSmallDisk(`
-    ${SELF} run x --ttl 2s -c 'cat /dev/zero >/mnt/fill 2>/dev/null; sleep 30'
+    ${SELF} run x --ttl 6s -k 100ms -c 'cat /dev/zero >/mnt/fill 2>/dev/null; sleep 90'
     echo "code $?"`);
   assert.equal(stdout, "code 70\n");
   assert.match(stderr, /^holdfast: lock "x" was lost: [^\n]*full\)?; COMMAND was stopped\n$/);
@@ -67,7 +65,7 @@ test("incident 101: --store-wait TIME: a store that comes back in time loses no 
   const never = await holdfast(["run", "x", "--store-wait", "300ms", "--", "echo", "ran"], { env }).finished;
   assert.deepEqual([never.code, never.stdout], [69, ""]);
   const patient = holdfast(["run", "x", "--store-wait", "1m", "-c", "echo ran; exit 3"], { env });
-  await patient.shows(/trying again for 60 s \(--store-wait\)\n/, "stderr");
+  await patient.shows(/retrying for 60 s \(--store-wait\)\n/, "stderr");
   await server.restart();
   const { code, stdout } = await patient.finished;
   assert.deepEqual([code, stdout], [3, "ran\n"]);
@@ -77,12 +75,13 @@ test("incident 101: --store-wait TIME: a store that comes back in time loses no 
 test("--store-wait ends with a signal, too", async () => {
   const env = { HOLDFAST_URL: `redis://127.0.0.1:${await freePort()}` };
   const waiting = holdfast(["run", "x", "--store-wait", "1m", "--", "true"], { env });
-  await waiting.shows(/trying again/, "stderr");
+  await waiting.shows(/retrying/, "stderr");
   waiting.child.kill("SIGTERM");
   assert.equal((await waiting.finished).code, 143);
 });
 
 test("no home directory, or no more open files: one line that says so, 78", async () => {
+  requireFacility("linux", "namespaces");
   const bare = `env -i PATH="$PATH" ${SELF} run x -- true`;
   const home = await start("unshare", ["--map-user=4242", "sh", "-c", bare]).finished;
   assert.match(home.stderr, /^holdfast: this user has no home directory [^\n]*XDG_STATE_HOME[^\n]*\n$/);

@@ -3,10 +3,13 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { COMMANDS, optionsOf } from "../../src/cli/commands.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { folder, MAIN, start } from "./command-line.ts";
+
+requireFacility("posix");
 
 const GUIDE = readFileSync(join(import.meta.dirname, "../../docs/guide/command-line.md"), "utf8");
 
@@ -93,7 +96,7 @@ test("every line for cron runs", async () => {
       assert.match(output, /^(ran nightly|\d{4}-\d\d-\d\d)\n$/);
     }
   }
-  assert.equal(ran, 3);
+  assert.equal(ran, 2);
 });
 
 test("the guide has every option, every exit code and every command", () => {

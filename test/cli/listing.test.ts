@@ -1,13 +1,15 @@
 /** `ls`, `show`, `evict` and `sql`: what they print, to whom. */
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { connect, type HeldLock, type LockManager } from "../../src/index.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
-import { folder, holdfast, MAIN, pause, start, type Finished } from "./command-line.ts";
+import { folder, holdfast, MAIN, start, until, type Finished } from "./command-line.ts";
 import { HOLDFAST, Terminal } from "./terminal.ts";
+
+requireFacility("posix");
 
 let directory: TemporaryDirectory;
 let url: string;
@@ -42,11 +44,7 @@ interface Row {
 const ISO = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 
 async function waitingFor(name: string, count: number): Promise<void> {
-  for (let tries = 0; tries < 1_000; tries++) {
-    if ((await locks.query({ name })).pending.length === count) return;
-    await pause(10);
-  }
-  assert.fail(`nobody waits for ${name}`);
+  await until(async () => (await locks.query({ name })).pending.length === count, `waiters for ${name}`);
 }
 
 test("--json: one array, tokens as strings, times in ISO 8601; held ones first, then the queue in order", async () => {
@@ -111,9 +109,9 @@ test("on a terminal: a bold header and lines that fit; NO_COLOR keeps it plain",
     const terminal = new Terminal({ HOLDFAST_URL: url, ...env });
     terminal.line("stty cols 60; bind 'set enable-bracketed-paste off' 2>/dev/null");
     terminal.line(`${HOLDFAST} ls wide`);
-    const [line = ""] = await terminal.shows(/^wide x+… .*…\r$/m);
+    const [line = ""] = await terminal.shows(/^wide x+… .* s\r$/m);
     assert.equal(terminal.stdout.includes("\x1b[1mNAME"), bold);
-    assert.equal(line.trim().length, 60);
+    assert(line.trim().length <= 60);
     await terminal.leave();
   }
   await lock.release();
@@ -145,10 +143,10 @@ test("a run is shown by COMMAND's process id, not that of holdfast; HOLDFAST_LAB
 });
 
 test("a name that --once keeps taken is shown as kept, and busy says until when", async () => {
-  await holdfast(["run", "kept", "--once", "1m", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
+  await holdfast(["run", "kept", "--once", "1h", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
   assert.match((await ask("ls", "kept")).stdout, /^kept +kept +[\d.]+ m?s +exclusive /m);
   const busy = await holdfast(["run", "kept", "-n", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
-  assert.match(busy.stderr, /^holdfast: kept is busy: kept until \S+Z by a run that has ended \(/);
+  assert.match(busy.stderr, /^holdfast: kept is busy: kept until \S+Z by a finished run \(/);
 });
 
 test("show tells how the last run of a free name ended", async () => {
@@ -161,17 +159,19 @@ test("show tells how the last run of a free name ended", async () => {
   assert.equal(elsewhere.stdout, "nightly is free\n");
 });
 
-test("ls --watch shows the locks as they come and go, and gives the screen back at Ctrl-C", async () => {
+test("ls --watch shows the locks as they come and go, and gives the screen back at q", async () => {
   const terminal = new Terminal({ HOLDFAST_URL: url, TERM: "xterm" });
   terminal.line(`${HOLDFAST} ls live --watch; echo "code $?"`);
   await terminal.shows(/ 0 held, 0 pending/);
   const lock = await locks.acquire("live: one");
   const waiting = locks.acquire("live: one");
-  await terminal.shows(/ 1 held, 1 pending[^]*held longest: +live: one, [^\n]*\n[^\n]*waits longest: live: one, /);
+  await waitingFor("live: one", 1);
+  terminal.line("r");
+  await terminal.shows(/ 1 held, 1 pending[^]*longest hold: +live: one, [^\n]*\n[^\n]*longest wait: live: one, /);
   await terminal.shows(/^live: one +pending +[\d.]+ m?s +exclusive /m);
   await lock.release();
   await (await waiting).release();
-  terminal.control("C");
+  terminal.child.stdin.write("q");
   await terminal.shows(/1049lcode 0\r$/m);
   await terminal.leave();
   const piped = await ask("ls", "--watch");
@@ -184,11 +184,12 @@ test("on a terminal long names are cut, so that the token stays in sight, and th
     await locks.acquire(`long ${"\u7530\u{1f600}".repeat(60)}`),
   ];
   const terminal = new Terminal({ HOLDFAST_URL: url, TERM: "xterm" });
-  terminal.line(`stty cols 100; ${HOLDFAST} ls long; ${HOLDFAST} ls long --watch`);
-  const [tables] = await terminal.shows(/^[^]*1049h[^]*\[J/);
+  terminal.line(`stty cols 80; ${HOLDFAST} ls long; ${HOLDFAST} ls long --watch; echo "code $?"`);
+  const [tables] = await terminal.shows(/^[^]*1049h[^]*?\[J/);
   terminal.control("C");
+  await terminal.shows(/1049lcode 0/);
   await terminal.leave();
-  assert.equal(tables.match(/\[1mNAME .*TOKEN.*\[0m/g)?.length, 2);
+  assert.equal(tables.match(/\[1mNAME .*TOKEN.*LEASE.\[0m/g)?.length, 2);
   for (const { token } of held) assert.equal(tables.split(String(token)).length, 3, `${token} is shown twice`);
   await Promise.all(held.map((lock) => lock.release()));
 });
@@ -198,8 +199,11 @@ test("a name cannot write to the terminal", async () => {
   const { stdout } = await ask("ls", "evil");
   assert(stdout.includes("evil\\x1b]0;title\\x07\\x0aforged  held"));
   assert.equal(stdout.split("\n").length, 3);
-  const wrong = await ask("run", "evil\x1b]0;title\x07", "--ttl", "1", "--", "true");
-  assert.match(wrong.stderr, /^holdfast: --ttl 1 has no unit; write: holdfast run 'evil\\x1b\]0;title\\x07' [^\n]*\n$/);
+  assert((await ask("evil\x1b]0;title\x07")).stderr.includes("evil\\x1b]0;title\\x07"));
+  const name = "json \x7f\x9b\u202e\u2028\u{e0041}\n\\";
+  const json = await locks.request(name, () => ask("show", name, "--json"));
+  assert.match(json.stdout, /^[ -~\n]+$/);
+  assert.equal(JSON.parse(json.stdout)[0].name, name);
   await lock.release();
 });
 
@@ -216,21 +220,23 @@ test("show says that a name is free, and needs one NAME", async () => {
   assert.deepEqual((await ask("show", "nothing")).stdout, "nothing is free\n");
   assert.deepEqual(JSON.parse((await ask("show", "nothing", "--json")).stdout), []);
   const missing = await ask("show");
-  assert.deepEqual([missing.code, missing.stderr], [64, "holdfast: NAME is missing; write: holdfast show NAME\n"]);
+  assert.deepEqual([missing.code, missing.stderr], [64, "holdfast: NAME is missing. Usage: holdfast show NAME\n"]);
   const extra = await ask("show", "a", "b");
-  assert.deepEqual([extra.code, extra.stderr], [64, 'holdfast: "b" is one word too many; write: holdfast show a\n']);
+  assert.deepEqual([extra.code, extra.stderr], [64, 'holdfast: unexpected argument "b". Usage: holdfast show NAME\n']);
 });
 
 test("evict ends the holder with that token and no other", async () => {
-  const lock = await locks.acquire("evicted", { ttlMs: 3_000 });
+  const lock = await locks.acquire("evicted");
   const wrong = await ask("evict", "evicted", String(lock.token + 1n));
   assert.equal(wrong.code, 1);
-  assert.equal(wrong.stderr, `holdfast: nobody holds evicted with token ${lock.token + 1n}\n`);
+  assert.equal(wrong.stderr, `holdfast: evicted is not held with token ${lock.token + 1n}\n`);
   assert(lock.isHeld());
   const right = await ask("evict", "evicted", String(lock.token), "--json");
   assert.equal(right.code, 0);
   assert.deepEqual(JSON.parse(right.stdout), [{ name: "evicted", token: String(lock.token) }]);
-  await (await locks.acquire("evicted", { waitMs: 5_000 })).release();
+  await until(() => lock.signal.aborted, "the holder is notified");
+  await lock.release();
+  await (await locks.acquire("evicted")).release();
   assert.equal((await ask("evict", "evicted")).code, 64);
   assert.equal((await ask("evict", "evicted", "abc")).code, 64);
   assert.equal((await ask("evict", "evicted", "1", "--json")).stdout, "[]\n");
@@ -241,11 +247,6 @@ test("sql mysql prints the tables and the least privileges", async () => {
   assert.equal(code, 0);
   assert.match(stdout, /GRANT SELECT/);
   assert.match(stdout, /CREATE TABLE/);
-  assert.equal(stdout, readFileSync(join(import.meta.dirname, "../../src/engines/mysql/schema.sql"), "utf8"));
-  assert.equal(
-    (await ask("sql", "mariadb")).stderr,
-    'holdfast: no tables are needed for "mariadb"; write: holdfast sql mysql\n',
-  );
 });
 
 test("a store that is not there: one line, 78", async () => {

@@ -3,8 +3,11 @@ import assert from "node:assert/strict";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { folder, holdfast } from "./command-line.ts";
+
+requireFacility("posix");
 
 let directory: TemporaryDirectory;
 before(async () => {

@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { folder, holdfast, MAIN } from "./command-line.ts";
+
+requireFacility("posix");
 
 async function codeOf(words: readonly string[], env: Record<string, string> = {}): Promise<[number | null, string]> {
   const { code, stderr } = await holdfast(words, { env }).finished;
@@ -55,7 +58,7 @@ test("78: bad configuration", async () => {
 });
 
 test("124: --max-hold reached", async () => {
-  const [code, stderr] = await codeOf(["run", "x", "--max-hold", "300ms", "--", "sleep", "30"]);
+  const [code, stderr] = await codeOf(["run", "x", "--max-hold", "300ms", "--", "sleep", "90"]);
   assert.equal(code, 124);
   assert.equal(stderr, "holdfast: COMMAND was stopped: --max-hold 300 ms reached\n");
 });

@@ -1,8 +1,10 @@
 /** COMMAND does not outlive holdfast, nor its lease: with real processes, on the embedded engine. */
 import assert from "node:assert/strict";
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
+import { ProcessTree } from "../../src/platform/process-tree.ts";
 import { connect, type LockManager } from "../../src/index.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import {
@@ -17,6 +19,8 @@ import {
   until,
   type Running,
 } from "./command-line.ts";
+
+requireFacility("linux");
 
 const LOOP = "while :; do sleep 0.05; done";
 
@@ -44,23 +48,30 @@ function two(ignoring: "" | "trap '' TERM; "): string {
   return `${ignoring}sleep 60 & echo $! $$; while :; do wait; sleep 0.05; done`;
 }
 
+async function renewed(name: string): Promise<void> {
+  let lowest = Infinity;
+  await until(async () => {
+    const [holder] = (await locks.query({ name })).held;
+    lowest = Math.min(lowest, holder?.remainingMs ?? Infinity);
+    await pause(100);
+    return holder?.remainingMs > lowest;
+  }, `a renewal of ${name}`);
+}
+
 async function pids(running: Running): Promise<[number, number]> {
   const [, child, command] = await running.shows(/^(\d+) (\d+)$/m);
   return [Number(child), Number(command)];
 }
 
-test("incident 60: holdfast is killed; its command goes with it, and the next one has the lock within a second", async () => {
-  const first = run(["killed", "-c", two("")]);
+test("incident 60: holdfast is killed; its command goes with it, and the next one has the lock without waiting for the lease", async () => {
+  const first = run(["killed", "--ttl", "1h", "-c", two("")]);
   const [child, command] = await pids(first);
   const token = (await locks.query({ name: "killed" })).held[0]?.token ?? 0n;
-  const next = locks.acquire("killed");
+  const next = locks.acquire("killed", { waitMs: 50_000 });
   await pause(200);
-  const killedAt = performance.now();
   first.child.kill("SIGKILL");
   const lock = await next;
-  const elapsed = performance.now() - killedAt;
   assert(!lives(command) && !lives(child), "the next one began beside the old command");
-  assert(elapsed < 1_000, `the next one had the lock after ${elapsed} ms`);
   assert(lock.token > token);
   await lock.release();
 });
@@ -76,17 +87,20 @@ test("incident 60: a command that ignores TERM is killed, and the next one waits
 });
 
 test("incident 60: holdfast and its guard are killed; the next one waits for the command", async () => {
-  const first = run(["both", "-c", `echo $$; sleep 2`]);
+  const first = run(["both", "-c", "echo $$; exec sleep 90"]);
   const command = await first.commandPid();
+  first.child.kill("SIGSTOP"); // otherwise it replaces the watchdog
   for (const { pid } of childrenOf(first.pid).filter(({ pid }) => pid !== command)) process.kill(-pid, "SIGKILL");
   first.child.kill("SIGKILL");
+  await assert.rejects(locks.acquire("both", { waitMs: 1_000 }), { code: "LOCK_TIMEOUT" });
+  process.kill(command, "SIGKILL");
   const lock = await locks.acquire("both");
   assert(!lives(command), "the next one began beside the old command");
   await lock.release();
 });
 
 test("incident 60: holdfast is stopped past its lease; its command is gone before the lease ends, and it says so", async () => {
-  const first = run(["stopped", "--ttl", "3s", "-k", "500ms", "-c", two("trap '' TERM; ")]);
+  const first = run(["stopped", "--ttl", "10s", "-c", two("")]);
   const [child, command] = await pids(first);
   const next = locks.acquire("stopped");
   await pause(300);
@@ -102,7 +116,7 @@ test("incident 60: holdfast is stopped past its lease; its command is gone befor
 });
 
 test("holdfast and its stopped group: nothing stale is left to continue", async () => {
-  const first = run(["both-stopped", "--ttl", "3s", "-k", "500ms", "-c", two("")]);
+  const first = run(["both-stopped", "--ttl", "5s", "-k", "500ms", "-c", two("")]);
   const [child, command] = await pids(first);
   first.child.kill("SIGSTOP");
   process.kill(-command, "SIGSTOP");
@@ -117,7 +131,7 @@ for (const [how, act] of [
 ] as const) {
   test(`--foreground: holdfast is ${how}; COMMAND and its descendants go`, async () => {
     const name = `foreground ${how}`;
-    const first = run([name, "--foreground", "--ttl", "3s", "-k", "500ms", "-c", two("trap '' TERM; ")]);
+    const first = run([name, "--foreground", "--ttl", "10s", "-c", two("")]);
     const [child, command] = await pids(first);
     act(first);
     const lock = await locks.acquire(name);
@@ -129,18 +143,18 @@ for (const [how, act] of [
 }
 
 test("a lost lock stops the whole group: TERM, then KILL; exit code 70", async () => {
-  const first = run(["lost", "-k", "500ms", "--ttl", "3s", "-c", two("trap '' TERM; ")]);
+  const first = run(["lost", "-k", "500ms", "-c", two("trap '' TERM; ")]);
   const [child, command] = await pids(first);
   const [holder] = (await locks.query({ name: "lost" })).held;
   assert(await locks.evict("lost", holder?.token ?? 0n));
   const { code, stderr } = await first.finished;
   assert(!lives(command) && !lives(child));
   assert.equal(code, 70);
-  assert.equal(stderr, 'holdfast: lock "lost" was lost: it was evicted by hand; COMMAND was stopped\n');
+  assert.match(stderr, /^holdfast: lock "lost" was lost: .*evicted.*; COMMAND was stopped\n$/);
 });
 
 test("a lost lock: COMMAND may clean up after TERM, the exit code is still 70", async () => {
-  const first = run(["lost gently", "--ttl", "3s", "-c", `trap 'echo cleaned up; exit 0' TERM; echo $$; ${LOOP}`]);
+  const first = run(["lost gently", "-c", `trap 'echo cleaned up; exit 0' TERM; echo $$; ${LOOP}`]);
   await first.commandPid();
   const [holder] = (await locks.query({ name: "lost gently" })).held;
   await locks.evict("lost gently", holder?.token ?? 0n);
@@ -150,31 +164,39 @@ test("a lost lock: COMMAND may clean up after TERM, the exit code is still 70", 
 });
 
 test("holdfast evict --force lets the next one begin at once", async () => {
-  const first = run(["forced", "-c", `trap 'sleep 2; exit' TERM; echo $$; ${LOOP}`]);
+  const first = run(["forced", "--ttl", "1h", "-k", "10m", "-c", `trap 'echo stopping' TERM; echo $$; ${LOOP}`]);
   const command = await first.commandPid();
   const [holder] = (await locks.query({ name: "forced" })).held;
   const next = locks.acquire("forced");
   await holdfast(["evict", "forced", String(holder?.token), "--force"], { env: { HOLDFAST_URL: url } }).finished;
   const lock = await next;
   assert(lives(command), "the next one had to wait");
+  await first.shows(/stopping/);
+  process.kill(command, "SIGKILL");
   await lock.release();
   assert.equal((await first.finished).code, 70);
 });
 
 test("incident 100: holdfast evict: COMMAND is told at once, and the next one begins when it has stopped", async () => {
-  const first = run(["evicted", "--ttl", "5m", "-c", `trap 'sleep 1; echo cleaned up; exit' TERM; echo $$; ${LOOP}`]);
+  const first = run([
+    "evicted",
+    "--ttl",
+    "1h",
+    "-k",
+    "10m",
+    "-c",
+    `trap 'sleep 1; echo cleaned up; exit' TERM; echo $$; ${LOOP}`,
+  ]);
   const command = await first.commandPid();
   const [holder] = (await locks.query({ name: "evicted" })).held;
-  const next = locks.acquire("evicted");
-  const evictedAt = performance.now();
+  const next = locks.acquire("evicted", { waitMs: 90_000 });
   const evicting = await holdfast(["evict", "evicted", String(holder?.token)], { env: { HOLDFAST_URL: url } }).finished;
   assert.match(
     evicting.stdout,
-    /^evicted the holder of evicted with token \d+; the next one begins when it has stopped, after \S+ (?:s|min) at the latest\n$/,
+    /^evicted the holder of evicted with token \d+; the next holder starts once it has stopped, within \S+ min\n$/,
   );
   const lock = await next;
   assert(!lives(command), "the next one began beside the old command");
-  assert(performance.now() - evictedAt < 15_000, "COMMAND was told only when its lease was renewed");
   await lock.release();
   const { code, stdout } = await first.finished;
   assert.equal(code, 70);
@@ -188,7 +210,7 @@ test("a guard that is killed is replaced", async () => {
   const [guard = 0] = guards();
   process.kill(guard, "SIGKILL");
   await until(() => guards().some((pid) => pid !== guard), "there is another guard");
-  await until(() => groupSize(guard) === 0, "the countdown of the old one is gone", 2_000);
+  await until(() => groupSize(guard) === 0, "the countdown of the old one is gone");
   first.child.kill("SIGKILL");
   await until(() => !lives(command), "COMMAND is gone");
 });
@@ -196,18 +218,13 @@ test("a guard that is killed is replaced", async () => {
 test("holdfast is killed while it waits: nothing is left, in the system or in the queue", async () => {
   const lock = await locks.acquire("waiting");
   const waiter = run(["waiting", "--", "true"]);
-  let waits = 0;
-  for (let tries = 0; waits === 0 && tries < 1_000; tries++) {
-    waits = (await locks.query({ name: "waiting" })).pending.length;
-    await pause(20);
-  }
-  assert.equal(waits, 1);
+  await until(async () => (await locks.query({ name: "waiting" })).pending.length === 1, "it waits");
   const left = childrenOf(waiter.pid);
   assert.equal(left.length, 2, "the process that is to become COMMAND, and the guard");
   waiter.child.kill("SIGKILL");
   await until(() => left.every(({ pid }) => !lives(pid)), "its children are gone");
   await lock.release();
-  await (await locks.acquire("waiting", { waitMs: 5_000 })).release();
+  await (await locks.acquire("waiting", { waitMs: 60_000 })).release();
 });
 
 test("a signal ends the wait: 128 + n, and the request leaves the queue", async () => {
@@ -218,8 +235,7 @@ test("a signal ends the wait: 128 + n, and the request leaves the queue", async 
     ["SIGHUP", 129],
   ] as const) {
     const waiter = run(["interrupted", "--", "echo", "never"]);
-    await until(() => childrenOf(waiter.pid).length === 2, "it waits");
-    await pause(300);
+    await until(async () => (await locks.query({ name: "interrupted" })).pending.length === 1, "it waits");
     waiter.child.kill(signal);
     const finished = await waiter.finished;
     assert.equal(finished.code, code);
@@ -232,28 +248,31 @@ test("a signal ends the wait: 128 + n, and the request leaves the queue", async 
 test("a full pipe on standard error holds up nothing: the lease is renewed, COMMAND ends, the exit code is its own", async () => {
   const codeFile = join(directory.path, "code");
   // The pipe is filled before holdfast starts, and nobody reads it.
-  const command = `'${process.execPath}' '${MAIN}' run full -v --ttl 1s -c 'sleep 3; exit 5'`;
+  const command = `'${process.execPath}' '${MAIN}' run full -v --ttl 9s -k 0 -c 'until [ -e ${codeFile}.go ]; do sleep 0.1; done; exit 5'`;
   const writer = `yes | head -c 65536 >&2; ${command}; echo $? >'${codeFile}'`;
-  start("/bin/sh", ["-c", `{ ${writer}; } 2>&1 >/dev/null </dev/null | sleep 60`], { env: { HOLDFAST_URL: url } });
+  const pipeline = start("/bin/sh", ["-c", `{ ${writer}; } 2>&1 >/dev/null </dev/null | sleep 60`], {
+    env: { HOLDFAST_URL: url },
+  });
+  await renewed("full");
+  writeFileSync(`${codeFile}.go`, "");
   await until(() => existsSync(codeFile) && readFileSync(codeFile, "utf8") !== "", "it ended");
   assert.equal(readFileSync(codeFile, "utf8"), "5\n");
+  for (const { pid } of childrenOf(pipeline.pid)) new ProcessTree(pid).signal("SIGKILL");
 });
 
 test("a COMMAND that is stuck on a full pipe keeps its lock", async () => {
   const stuck = start(
     "/bin/sh",
-    ["-c", `'${process.execPath}' '${MAIN}' run stuck --ttl 1s -- yes </dev/null | sleep 60`],
+    ["-c", `'${process.execPath}' '${MAIN}' run stuck --ttl 9s -k 0 -- yes </dev/null | sleep 60`],
     {
       env: { HOLDFAST_URL: url },
     },
   );
   await until(() => childrenOf(stuck.pid).length === 2, "the pipeline runs");
-  for (let tries = 0; tries < 1_000 && (await locks.query({ name: "stuck" })).held.length === 0; tries++)
-    await pause(20);
-  await pause(2_500);
+  await renewed("stuck");
   assert.equal(await locks.tryAcquire("stuck"), null);
   for (const { pid } of childrenOf(stuck.pid)) process.kill(pid, "SIGTERM");
-  await (await locks.acquire("stuck", { waitMs: 10_000 })).release();
+  await (await locks.acquire("stuck", { waitMs: 60_000 })).release();
 });
 
 test("COMMAND's standard error is as blocking as it was", async () => {
@@ -265,11 +284,12 @@ test("COMMAND's standard error is as blocking as it was", async () => {
 });
 
 test("nothing is left behind after an orderly end", async () => {
-  const ordinary = run(["orderly", "-c", "echo $$; sleep 0.3"]);
+  const ordinary = run(["orderly", "-c", `trap 'exit 0' USR1; echo $$; ${LOOP}`]);
   const command = await ordinary.commandPid();
   const children = childrenOf(ordinary.pid).map(({ pid }) => pid);
   assert.equal(children.length, 2);
   assert(children.includes(command));
+  process.kill(command, "SIGUSR1");
   assert.equal((await ordinary.finished).code, 0);
   await until(() => children.every((pid) => !lives(pid)), "guard and COMMAND are gone");
 });

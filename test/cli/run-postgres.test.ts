@@ -1,8 +1,11 @@
 /** `holdfast run` on PostgreSQL. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { type PostgresServer, startPostgres } from "../../servers/postgres.ts";
 import { holdfast, lives, type Running, until } from "./command-line.ts";
+
+requireFacility("linux");
 
 let server: PostgresServer;
 
@@ -27,8 +30,8 @@ test("runs take turns, tokens grow, and --once lets a job run once", async () =>
   );
   assert.equal(new Set(outputs.map(({ stdout }) => stdout)).size, 2);
   const nightly = [
-    run("nightly", "--once", "1m", "--", "echo", "ran"),
-    run("nightly", "--once", "1m", "--", "echo", "ran"),
+    run("nightly", "--once", "1h", "--", "echo", "ran"),
+    run("nightly", "--once", "1h", "--", "echo", "ran"),
   ];
   const once = await Promise.all(nightly.map(({ finished }) => finished));
   assert.deepEqual(once.map(({ stdout }) => stdout).toSorted(), ["", "ran\n"]);
@@ -39,21 +42,13 @@ test("runs take turns, tokens grow, and --once lets a job run once", async () =>
 });
 
 test("incident 37: the server is frozen; COMMAND is stopped before the lease ends, exit code 70", async () => {
-  const holder = run(
-    "frozen",
-    "--ttl",
-    "3s",
-    "-k",
-    "500ms",
-    "-c",
-    "trap '' TERM; echo $$; while :; do sleep 0.05; done",
-  );
+  const holder = run("frozen", "--ttl", "10s", "-c", "echo $$; exec sleep 90");
   const command = await holder.commandPid();
   const frozenAt = performance.now();
   server.freeze();
-  await until(() => !lives(command), "COMMAND is gone", 10_000);
+  await until(() => !lives(command), "COMMAND is gone");
   // The last renewal was acknowledged before the server froze.
-  assert(performance.now() - frozenAt < 3_000, "COMMAND outlived its lease");
+  assert(performance.now() - frozenAt < 10_000, "COMMAND outlived its lease");
   server.thaw();
   const { code, stderr } = await holder.finished;
   assert.equal(code, 70);

@@ -1,8 +1,11 @@
 /** `holdfast run` on a store with a server, where the lease alone protects: the server is frozen, holdfast is killed. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { type RedisServer, startRedis } from "../../servers/redis.ts";
 import { type Finished, holdfast, lives, until, type Running } from "./command-line.ts";
+
+requireFacility("linux");
 
 let server: RedisServer;
 
@@ -22,6 +25,8 @@ async function ask(...words: readonly string[]): Promise<Finished> {
   return await holdfast(words, { env: { HOLDFAST_URL: server.url } }).finished;
 }
 
+/** SIGTERM comes half a lease before expiry. run-deadline-long.test.ts covers the much narrower margin of SIGKILL. */
+const OBEDIENT = "echo $$; exec sleep 90";
 const STUBBORN = "trap '' TERM; echo $$; while :; do sleep 0.05; done";
 
 /** Says whether the process still runs; a zombie, which a stopped holdfast cannot collect, does not. */
@@ -30,13 +35,13 @@ function besideOrAlone(pid: number): string {
 }
 
 test("incident 37: the server is frozen; COMMAND is stopped before the lease ends, exit code 70", async () => {
-  const holder = run("frozen", "--ttl", "4s", "-k", "500ms", "-c", STUBBORN);
+  const holder = run("frozen", "--ttl", "10s", "-c", OBEDIENT);
   const command = await holder.commandPid();
   const frozenAt = performance.now();
   server.freeze();
-  await until(() => !lives(command), "COMMAND is gone", 10_000);
+  await until(() => !lives(command), "COMMAND is gone");
   // The last renewal was acknowledged before the server froze.
-  assert(performance.now() - frozenAt < 4_000, "COMMAND outlived its lease");
+  assert(performance.now() - frozenAt < 10_000, "COMMAND outlived its lease");
   server.thaw();
   const { code, stderr } = await holder.finished;
   assert.equal(code, 70);
@@ -44,16 +49,16 @@ test("incident 37: the server is frozen; COMMAND is stopped before the lease end
 });
 
 test("incident 60: holdfast is killed; its command is gone long before the lease lets the next one in", async () => {
-  const holder = run("killed", "--ttl", "6s", "-k", "500ms", "-c", STUBBORN);
+  const holder = run("killed", "--ttl", "10s", "-k", "100ms", "-c", STUBBORN);
   const command = await holder.commandPid();
   holder.child.kill("SIGKILL");
-  const next = run("killed", "--ttl", "6s", "-c", besideOrAlone(command));
+  const next = run("killed", "-c", besideOrAlone(command));
   assert.equal((await next.finished).stdout, "alone\n");
   assert(!lives(command));
 });
 
 test("incident 60: holdfast is stopped past its lease; the next one runs alone, the stopped one ends with 70", async () => {
-  const holder = run("stopped", "--ttl", "4s", "-k", "500ms", "-c", STUBBORN);
+  const holder = run("stopped", "--ttl", "10s", "-c", OBEDIENT);
   const command = await holder.commandPid();
   holder.child.kill("SIGSTOP");
   const next = run("stopped", "-c", besideOrAlone(command));

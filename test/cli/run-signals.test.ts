@@ -1,7 +1,11 @@
 /** Signals that come to `holdfast run`, without a terminal. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
+import { assumeTiming, timingSensitive } from "../support/timing.ts";
 import { holdfast, lives, pause, until } from "./command-line.ts";
+
+requireFacility("linux");
 
 const FORWARDED = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
 
@@ -59,7 +63,7 @@ test("after a forwarded TERM the rest of the group that ignores it is killed", a
     "-k",
     "500ms",
     "-c",
-    "(trap '' TERM; sleep 60 & echo $!; wait; sleep 60) & trap 'exit 0' TERM; wait",
+    "trap 'exit 0' TERM; (trap '' TERM; sleep 60 & echo $!; wait; sleep 60) & wait",
   ]);
   const child = await run.commandPid();
   run.child.kill("SIGTERM");
@@ -87,8 +91,13 @@ test("a second INT kills", async () => {
   await until(() => !lives(pid), "COMMAND is gone");
 });
 
-test("a COMMAND that ignores TERM goes on, and so does its lock", async () => {
-  const run = holdfast(["run", "x", "-c", "trap '' TERM; echo $$; sleep 1; echo done; exit 4"]);
+test("a COMMAND may finish its work after a forwarded TERM", async () => {
+  const run = holdfast([
+    "run",
+    "x",
+    "-c",
+    "trap 'sleep 0.5; echo done; exit 4' TERM; echo $$; while :; do sleep 0.05; done",
+  ]);
   await run.commandPid();
   run.child.kill("SIGTERM");
   const { code, stdout } = await run.finished;
@@ -96,23 +105,20 @@ test("a COMMAND that ignores TERM goes on, and so does its lock", async () => {
   assert.equal(code, 4);
 });
 
-test("--kill-after: a COMMAND that ignores TERM is killed", async () => {
-  const run = holdfast([
-    "run",
-    "x",
-    "--max-hold",
-    "500ms",
-    "-k",
-    "700ms",
-    "-c",
-    "trap '' TERM; echo $$; sleep 60 & wait; wait",
-  ]);
-  const pid = await run.commandPid();
-  const started = performance.now();
-  assert.equal((await run.finished).code, 124);
-  assert(!lives(pid));
-  assert(performance.now() - started > 1_000, "it had 0.5 s to work and 0.7 s to stop");
-});
+test(
+  "--kill-after: a COMMAND that ignores TERM is killed",
+  timingSensitive("the shell must start within --max-hold", async (_t, scale) => {
+    const started = performance.now();
+    const line = "trap '' TERM; echo $$; sleep 60; echo survived";
+    const { code, stdout } = await holdfast(["run", "x", "--max-hold", `${500 * scale}ms`, "-k", "2s", "-c", line])
+      .finished;
+    assumeTiming(stdout !== "", "the trap was set before SIGTERM");
+    assert.equal(code, 124);
+    assert.match(stdout, /^\d+\n$/);
+    assert(!lives(Number(stdout)));
+    assert(performance.now() - started >= 2_500, "SIGKILL came early");
+  }),
+);
 
 test("COMMAND gets standard input, output and error as they are", async () => {
   const { stdout, stderr, code } = await holdfast(["run", "x", "-c", "cat; echo problem >&2"], { input: "a\0b\n" })

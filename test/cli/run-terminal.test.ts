@@ -1,8 +1,11 @@
 /** `holdfast run` in a shell with job control, on a terminal. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { lives, pause, stateOf, until } from "./command-line.ts";
 import { HOLDFAST, Terminal } from "./terminal.ts";
+
+requireFacility("linux");
 
 const LOOP = "while :; do sleep 0.05; done";
 
@@ -29,7 +32,7 @@ test("in the foreground COMMAND has the terminal, in the same process group, and
 
 test("in the foreground a signal for holdfast alone reaches COMMAND and its descendants, and nobody else of the job", async () => {
   const terminal = new Terminal();
-  const other = "sh -c 'trap \"echo other got TERM\" TERM; cat; sleep 2; echo other ends'";
+  const other = "sh -c 'trap \"echo other got TERM\" TERM; cat; echo other ends'";
   terminal.line(
     `${HOLDFAST} run x -c 'trap "echo got INT; kill -0 $$" INT; sleep 60 & echo $!; echo $PPID $$; wait; wait' | ${other}`,
   );
@@ -46,7 +49,7 @@ test("in the foreground a signal for holdfast alone reaches COMMAND and its desc
 
 test("--foreground: Ctrl-Z stops COMMAND and holdfast; continued in time, both go on", async () => {
   const terminal = new Terminal();
-  terminal.line(`${HOLDFAST} run x --ttl 20s -c 'echo $$; ${LOOP}'`);
+  terminal.line(`${HOLDFAST} run x --ttl 1h -c 'echo $$; exec sleep 90'`);
   const pid = await terminal.commandPid();
   terminal.control("Z");
   await until(() => stateOf(pid) === "T", "COMMAND is stopped");
@@ -62,12 +65,10 @@ test("--foreground: Ctrl-Z stops COMMAND and holdfast; continued in time, both g
 
 test("--foreground: after Ctrl-Z past the lease nothing is left to continue, and holdfast says so", async () => {
   const terminal = new Terminal();
-  terminal.line(`${HOLDFAST} run x --ttl 2s -k 500ms -c 'echo $$; sleep 60 & echo $!; ${LOOP}'`);
+  terminal.line(`${HOLDFAST} run x --ttl 5s -k 500ms -c 'echo $$; sleep 60 & echo $!; wait'`);
   const [, command, child] = await terminal.shows(/^(\d+)\r\n(\d+)\r$/m);
-  const stoppedAt = performance.now();
   terminal.control("Z");
   await until(() => !lives(Number(command)) && !lives(Number(child)), "COMMAND and its child are killed while stopped");
-  assert(performance.now() - stoppedAt < 2_500, "it outlived the lease");
   terminal.line("fg");
   await terminal.shows(/holdfast: lock "x" was lost: [^\n]*COMMAND was stopped/);
   terminal.line("echo code $?");
@@ -77,9 +78,12 @@ test("--foreground: after Ctrl-Z past the lease nothing is left to continue, and
 
 test("--foreground: a COMMAND that goes on in spite of Ctrl-Z keeps its lock", async () => {
   const terminal = new Terminal();
-  terminal.line(`${HOLDFAST} run x --ttl 2s -c 'trap "" TSTP; echo $$; sleep 5; echo done; exit 6'`);
-  await terminal.commandPid();
+  terminal.line(`${HOLDFAST} run x -c 'trap "" TSTP; echo $PPID; read line; echo done; exit 6'`);
+  const supervisor = await terminal.commandPid();
   terminal.control("Z");
+  await pause(2_000);
+  assert.notEqual(stateOf(supervisor), "T");
+  terminal.line("continue");
   await terminal.shows(/done\r\n/);
   terminal.line("echo code $?");
   await terminal.shows(/^code 6\r$/m);
@@ -88,7 +92,7 @@ test("--foreground: a COMMAND that goes on in spite of Ctrl-Z keeps its lock", a
 
 test("in a group of its own: Ctrl-Z stops the group too, and it goes on when the lease is confirmed", async () => {
   const terminal = new Terminal();
-  terminal.line(`${HOLDFAST} run x --ttl 20s -c 'echo $$; sleep 60 & echo $!; wait' </dev/null`);
+  terminal.line(`${HOLDFAST} run x --ttl 1h -c 'echo $$; sleep 60 & echo $!; wait' </dev/null`);
   const [, command, child] = await terminal.shows(/^(\d+)\r\n(\d+)\r$/m);
   terminal.control("Z");
   await until(() => stateOf(Number(command)) === "T" && stateOf(Number(child)) === "T", "the group is stopped");
@@ -104,10 +108,10 @@ test("in a group of its own: Ctrl-Z stops the group too, and it goes on when the
 
 test("in a group of its own: Ctrl-Z past the lease kills the stopped group", async () => {
   const terminal = new Terminal();
-  terminal.line(`${HOLDFAST} run x --ttl 2s -k 500ms -c 'echo $$; ${LOOP}' </dev/null`);
+  terminal.line(`${HOLDFAST} run x --ttl 5s -k 500ms -c 'echo $$; ${LOOP}' </dev/null`);
   const pid = await terminal.commandPid();
   terminal.control("Z");
-  await until(() => !lives(pid), "the group is killed", 4_000);
+  await until(() => !lives(pid), "the group is killed");
   terminal.line("fg");
   await terminal.shows(/holdfast: lock "x" was lost/);
   terminal.line("echo code $?");

@@ -4,7 +4,11 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
+import { countdownLine } from "../../src/cli/run/posix/watchdog.ts";
 import { groupSize, lives, pause, Running, until } from "./command-line.ts";
+
+requireFacility("linux");
 
 const SHELLS = [
   ["/bin/sh"],
@@ -13,7 +17,8 @@ const SHELLS = [
   ["/bin/busybox", "sh"],
   ["/bin/zsh", "--emulate", "sh"],
 ].filter(([path]) => existsSync(path ?? ""));
-const script = (name: string): string => readFileSync(join(import.meta.dirname, "../../src/cli/run/posix", name), "utf8");
+const script = (name: string): string =>
+  readFileSync(join(import.meta.dirname, "../../src/cli/run/posix", name), "utf8");
 
 interface Guarded {
   readonly command: Running;
@@ -33,7 +38,14 @@ function input(child: ChildProcess): NonNullable<ChildProcess["stdin"]> {
   return child.stdin ?? assert.fail();
 }
 
-const TWO_THAT_IGNORE_TERM = "trap '' TERM; sleep 30 & echo $!; echo $$; wait; wait";
+const TWO_THAT_IGNORE_TERM = "trap '' TERM; sleep 90 & echo $!; echo $$; wait; wait";
+
+test("the countdown sends SIGKILL before the lease expires, shortening --kill-after if necessary", () => {
+  const lines = [30_000, 3_000, 100].map((remainingMs) =>
+    countdownLine(remainingMs, { killAfterMs: 5_000, slackMs: 250 }),
+  );
+  assert.deepEqual(lines, ["24.750 5.000\n", "0.000 2.750\n", "0.000 0.000\n"]);
+});
 
 for (const shell of SHELLS) {
   const name = shell.join(" ");
@@ -49,7 +61,7 @@ for (const shell of SHELLS) {
   });
 
   test(`guard under ${name}: the end of its input ends a tree and nobody else of its group`, async () => {
-    const { command, guard } = guarded(shell, "tree", "sleep 30 & echo $!; sh -c 'sleep 30 & echo $!; wait'", "3");
+    const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "3");
     const [, first, second] = await command.shows(/^(\d+)\n(\d+)\n/);
     input(guard.child).end();
     await command.finished;
@@ -58,16 +70,13 @@ for (const shell of SHELLS) {
   });
 
   test(`guard under ${name}: the countdown ends the group, a new line restarts it`, async () => {
-    const { command, guard } = guarded(shell, "group", "sleep 30");
-    const started = performance.now();
-    for (let at = 0; at < 5; at++) {
-      input(guard.child).write("1.5 0.5\n");
-      await pause(300);
-    }
-    const { signal } = await command.finished;
-    const elapsed = performance.now() - started;
-    assert.equal(signal, "SIGTERM");
-    assert(elapsed > 2_600, `ended after ${elapsed} ms, although the last line gave it 1.5 s from 1.2 s on`);
+    const { command, guard } = guarded(shell, "group", "sleep 90");
+    // Both lines arrive together. The first countdown must not survive the second line.
+    input(guard.child).write("3 0\n3600 1\n");
+    await pause(3_500);
+    assert(lives(command.pid));
+    input(guard.child).write("0.1 3600\n");
+    assert.equal((await command.finished).signal, "SIGTERM");
     assert.equal(guard.child.exitCode, null, "the guard stays until its input ends");
     input(guard.child).end();
     assert.equal((await guard.finished).stderr, "");
@@ -84,10 +93,10 @@ for (const shell of SHELLS) {
   });
 
   test(`guard under ${name}: a countdown leaves no sleep behind`, async () => {
-    const { command, guard } = guarded(shell, "group", "sleep 30");
-    for (let at = 0; at < 10; at++) input(guard.child).write("20 5\n");
+    const { command, guard } = guarded(shell, "group", "sleep 90");
+    for (let at = 0; at < 10; at++) input(guard.child).write("200 5\n");
     // 10 lines, 1 countdown: the guard, its countdown and that one's sleep.
-    await until(() => groupSize(guard.pid) === 3, "one countdown is left", 10_000);
+    await until(() => groupSize(guard.pid) === 3, "one countdown is left");
     process.kill(-guard.pid, "SIGKILL");
     await guard.finished;
     process.kill(-command.pid, "SIGKILL");

@@ -1,12 +1,22 @@
 /** An interactive shell with job control on a terminal of its own, made by script(1) of util-linux. */
 import { spawn } from "node:child_process";
-import { cleanEnvironment, MAIN, pause, Running } from "./command-line.ts";
+import { setTimeout } from "node:timers/promises";
+import { requireFacility } from "../../servers/facilities.ts";
+import { findProgram } from "../../servers/programs.ts";
+import { UnavailableError } from "../../servers/unavailable.ts";
+import { cleanEnvironment, MAIN, Running } from "./command-line.ts";
 
 /** The words that start the command line in a shell. */
 export const HOLDFAST = `'${process.execPath}' '${MAIN}'`;
 
+export function requireScript(): void {
+  requireFacility("linux");
+  if (findProgram("script") === undefined) throw new UnavailableError("script(1)", "Install util-linux.");
+}
+
 export class Terminal extends Running {
   constructor(env: Record<string, string> = {}) {
+    requireScript();
     const shell = "bash --norc --noprofile -i";
     super(
       spawn("script", ["-q", "-e", "-c", shell, "/dev/null"], {
@@ -29,7 +39,7 @@ export class Terminal extends Running {
 
   async leave(): Promise<void> {
     this.line("exit");
-    await Promise.race([this.finished, pause(5_000)]);
+    await Promise.race([this.finished, setTimeout(5_000, undefined, { ref: false })]);
     this.child.kill("SIGKILL");
   }
 }

@@ -2,36 +2,38 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
-import { parseArguments } from "../../src/cli/arguments.ts";
-import { commandNamed, COMMANDS, optionsOf } from "../../src/cli/commands.ts";
-import { describeMs, parseDuration } from "../../src/cli/duration.ts";
-import { EXIT, exitCodeOf, Failure } from "../../src/cli/exit-codes.ts";
+import * as fc from "fast-check";
+import { UsageError } from "../../src/cli/arguments.ts";
+import { correctionOf, explain, parseCommandLine } from "../../src/cli/usage.ts";
+import { COMMANDS, optionsOf } from "../../src/cli/commands.ts";
+import { describeMs } from "../../src/cli/duration.ts";
+import { exitCodeOf } from "../../src/cli/exit-codes.ts";
 import { nearest } from "../../src/config/nearest.ts";
 import { readRunOptions, type RunOptions } from "../../src/cli/run/options.ts";
 import { printable, shellQuote } from "../../src/cli/shell-words.ts";
+import { SEED } from "../seed.ts";
 import { holdfast } from "./command-line.ts";
 
 function options(words: readonly string[], terminal = false): RunOptions {
-  const command = commandNamed("run") ?? assert.fail();
-  return readRunOptions(parseArguments(command, words), terminal);
+  return readRunOptions(parseCommandLine(["run", ...words]), terminal);
 }
 
-function refuses(words: readonly string[], message: string): void {
-  assert.throws(
-    () => options(words),
-    (error: unknown) => {
-      assert(error instanceof Failure);
-      assert.equal(error.message, message);
-      assert.equal(error.exitCode, EXIT.usage);
-      return true;
-    },
-  );
+function mistakeIn(words: readonly string[]): UsageError | undefined {
+  try {
+    parseCommandLine(words);
+    return undefined;
+  } catch (error) {
+    assert(error instanceof UsageError, error);
+    return error;
+  }
 }
 
 test("the defaults of the design", () => {
   assert.deepEqual(options(["nightly", "--", "cmd", "-n", "--", "x"]), {
     name: "nightly",
     command: ["cmd", "-n", "--", "x"],
+    schedule: undefined,
+    retryFailed: false,
     shared: false,
     permits: undefined,
     also: [],
@@ -77,7 +79,7 @@ test("every option, long and short, before and after NAME", () => {
   assert.equal(short.killAfterMs, 1_000);
   assert.equal(short.maxHoldMs, 600_000);
   assert.equal(options(["x", "-n", "--", "c"]).waitMs, 0);
-  assert.deepEqual(options(["x", "-c", "a | b"]).command, ["/bin/sh", "-c", "a | b"]);
+  assert.deepEqual(options(["x", "-c", "a | b"]).command, "a | b");
   assert.equal(options(["x", "--", "c"], true).foreground, true, "a terminal on standard input means --foreground");
 });
 
@@ -93,68 +95,108 @@ test("--once TIME is -n --at-least TIME -E 0, and says nothing when busy", () =>
 test("-k is at most half of --ttl, less the time that the guard needs", () => {
   assert.equal(options(["x", "--ttl", "4s", "--", "c"]).killAfterMs, 1_840);
   assert.equal(options(["x", "--ttl", "4s", "-k", "2s", "--", "c"]).killAfterMs, 1_840);
-  refuses(
-    ["x", "--ttl", "4s", "-k", "3s", "--", "c"],
-    "--kill-after is at most half of --ttl (2 s): the other half is for renewing the lease",
+});
+
+test("durations and flock's options are accepted as people type them", () => {
+  for (const [line, waitMs] of Object.entries({
+    "--wait 1h30m": 5_400_000,
+    "--wait 1d": 86_400_000,
+    "--wait=10min": 600_000,
+    "--wait 1.5m": 90_000,
+    "--wait 0": 0,
+    "-xn": 0,
+    "-eon": 0,
+    "--nonblock": 0,
+    "--exclusive --nb": 0,
+    "-xw 10": 10_000,
+    "-xw.5": 500,
+    "--timeout 2": 2_000,
+    "--timeout=2m": 120_000,
+  })) {
+    assert.equal(options([...line.split(" "), "x", "--", "c"]).waitMs, waitMs, line);
+  }
+  const combined = options(["x", "-nE3", "-qc", "a b"]);
+  assert.deepEqual([combined.busyCode, combined.quiet, combined.command], [3, true, "a b"]);
+});
+
+test("a mistake is named, and the suggestion fixes every mistake in the line", () => {
+  for (const [line, problem, suggestion] of [
+    ["run x make -j 4", /^put -- before COMMAND$/, "run x -- make -j 4"],
+    ["run x -xw 5 -qk 1 make", /^put --/, "run x -xw 5 -qk 1s -- make"],
+    ["run x --ttl=30 -- c", /^--ttl must be a duration.*; received "30"$/, "run x --ttl=30s -- c"],
+    ["rum x --tll 60 -qk5 c", /^unknown command "rum"/, "run x --ttl 60s -qk5s -- c"],
+    ["run x --once 7d -- c", /^--once must be at most 24h/, "run x --once-per 7d -- c"],
+    ["nightly -- true", /^unknown command/, "run nightly -- true"],
+    ["--url memory: ls a", /^options must follow/, "ls --url memory: a"],
+    ["doctor sqlite:a.db", /^put --url/, "doctor --url sqlite:a.db"],
+    ["doctor please", /^unexpected argument/],
+    ["run x --ttl 100000 -- c", /^--ttl must be a duration/],
+    ["run x --once 60d -- c", /^--once must be at most/],
+    ["run x --url redis://me:secret@host make", /^put --/],
+    ["run my job -- c", /^unexpected argument "job"/],
+    ["run x", /^COMMAND is missing\. Usage/],
+    ["run -- c", /^NAME is missing\. Usage/],
+    ["run x --ttl 4s -k 3s -- c", /^--kill-after must be at most half of --ttl \(2 s\)/],
+    ["run x --nb -w 1s -- c", /^--no-wait cannot be combined with --wait$/],
+    ["run x -xs -- c", /^--exclusive cannot be combined/],
+    ["run x --once 1m --at-least 1s -- c", /^--once cannot be combined/],
+    ["run x --once-per 1m --also y -- c", /^--once-per cannot be combined/],
+    ["run x --once-per 32d -- c", /period must be/],
+    ["run x --once-per 1d --time-zone Mars -- c", /time zone must be/],
+    ["run x --retry-failed -- c", /requires --once-per/],
+    ["ls --url a --url-file b", /^--url cannot be combined/],
+    ["run x -c a -- c", /^--command cannot be combined/],
+    ["run x -E 256 -- c", /between 0 and 255/],
+    ["run x --ttl 50ms -- c", /between 100ms and 24h/],
+    ["run x --max-hold 0 -- c", /greater than 0/],
+    ["run x -z -- c", /^unknown option -z\./],
+    ["run x --shared=no -- c", /does not take a value/],
+    ["run x --wait -- c", /^--wait requires TIME$/],
+    ["run  -- c", /empty/],
+  ]) {
+    const [message, suggested] = explain(mistakeIn(line.split(" "))).split("; write: holdfast ");
+    assert.match(message, problem);
+    assert.equal(suggested, suggestion, line);
+  }
+});
+
+test("any arguments are either accepted or a usage error, and every suggestion is accepted", () => {
+  const flags = COMMANDS.flatMap(optionsOf).flatMap(({ long }) => [`--${long}`, `--${long.slice(1)}`]);
+  const value = fc.constantFrom(
+    "5",
+    "0",
+    "7d",
+    "99d",
+    "100000",
+    "1m",
+    "",
+    "-",
+    "-nk",
+    "-n-",
+    "--__proto__",
+    "constructor",
   );
-});
-
-test("-- is mandatory; the error prints the corrected line", () => {
-  refuses(["x", "make", "-j", "4"], "put -- before COMMAND; write: holdfast run x -- make -j 4");
-  refuses(["x", "-n", "sh", "-c", "it's"], "put -- before COMMAND; write: holdfast run x -n -- sh -c 'it'\\''s'");
-  refuses(["x", "a", "--", "b"], "put -- before COMMAND; write: holdfast run x -- a -- b");
-  refuses(["x"], "COMMAND is missing; write: holdfast run x -- COMMAND");
-  refuses(["x", "-n", "--"], "COMMAND is missing; write: holdfast run x -n -- COMMAND");
-  refuses(["--", "true"], "NAME is missing; write: holdfast run NAME -- true");
-});
-
-test("TIME has a unit; the error prints the corrected line", () => {
-  refuses(["x", "--ttl", "30", "--", "c"], "--ttl 30 has no unit; write: holdfast run x --ttl 30s -- c");
-  refuses(["x", "-w5", "--", "c"], "--wait 5 has no unit; write: holdfast run x -w5s -- c");
-  refuses(["x", "--wait=5", "--", "c"], "--wait 5 has no unit; write: holdfast run x --wait=5s -- c");
-  refuses(["x", "--once", "1d", "--", "c"], "--once 1d has an unknown unit; write: holdfast run x --once 24h -- c");
-  refuses(["x", "-w", "soon", "--", "c"], '--wait "soon" is not a time such as 500ms, 30s, 10m or 1h');
-  assert.equal(options(["x", "-w", "0", "--", "c"]).waitMs, 0);
-});
-
-test("what excludes each other, what is out of range, what is unknown", () => {
-  refuses(["x", "-n", "-w", "1s", "--", "c"], "--no-wait and --wait exclude each other");
-  refuses(["x", "--once", "1m", "-w", "1s", "--", "c"], "--once does not wait: leave out --wait");
-  refuses(["x", "--once", "1m", "--at-least", "1s", "--", "c"], "--once TIME stands for --at-least TIME too");
-  refuses(["x", "-c", "a", "--", "c"], "give either -c 'SHELL LINE' or -- COMMAND, not both");
-  refuses(["x", "-E", "256", "--", "c"], "--busy-code 256 is no exit code: those go from 0 to 255");
-  refuses(["x", "--ttl", "50ms", "--", "c"], "--ttl goes from 100ms to 24h");
-  refuses(["x", "--max-hold", "0", "--", "c"], "--max-hold must be more than 0");
-  refuses(["x", "--tll", "5s", "--", "c"], "there is no option --tll; write: holdfast run x --ttl 5s -- c");
-  refuses(["x", "-z", "--", "c"], "there is no option -z; holdfast run --help lists them");
-  refuses(["x", "--shared=yes", "--", "c"], "--shared takes no value; write: holdfast run x --shared -- c");
-  refuses(["x", "--wait", "--", "c"], "--wait needs TIME");
-  refuses(["", "--", "c"], "a lock name must not be empty");
-});
-
-test("a corrected line shows no secret", () => {
-  refuses(
-    ["x", "--url", "redis://me:secret@host/", "make"],
-    "put -- before COMMAND; write: holdfast run x --url 'redis://***@host/' -- make",
+  const middle = fc.array(fc.tuple(fc.constantFrom(...flags), value), { maxLength: 2 });
+  let suggestions = 0;
+  fc.assert(
+    fc.property(
+      fc.constantFrom("run", "rum", "lead", "shov", "-n"),
+      middle,
+      fc.subarray(["--", "c"]),
+      (command, pairs, end) => {
+        const mistake = mistakeIn([command, "x", ...pairs.flat(), ...end]);
+        const corrected = mistake && correctionOf(mistake);
+        if (corrected === undefined) return;
+        suggestions++;
+        assert.equal(mistakeIn(corrected), undefined);
+      },
+    ),
+    { seed: SEED, numRuns: 1_000 },
   );
+  assert(suggestions > 50);
 });
 
-test("an unknown command is answered with a known one", async () => {
-  const { code, stderr } = await holdfast(["rum", "x", "--", "true"]).finished;
-  assert.equal(code, 64);
-  assert.equal(stderr, "holdfast: there is no command rum; write: holdfast run x -- true\n");
-  assert.match((await holdfast(["nightly", "--", "true"]).finished).stderr, /; write: holdfast run nightly -- true\n$/);
-});
-
-test("times", () => {
-  assert.deepEqual(parseDuration("1.5m"), { ms: 90_000 });
-  assert.deepEqual(parseDuration("1h"), { ms: 3_600_000 });
-  assert.deepEqual(parseDuration("0"), { ms: 0 });
-  assert.deepEqual(parseDuration("0s"), { ms: 0 });
-  assert.deepEqual(parseDuration("7 days"), { problem: '"7 days" is not a time such as 500ms, 30s, 10m or 1h' });
-  assert.deepEqual(parseDuration("10min"), { problem: "10min has an unknown unit", fixed: "10m" });
-  assert.deepEqual(parseDuration("5S"), { problem: "5S has an unknown unit", fixed: "5s" });
-  assert.deepEqual(parseDuration("9999999999999h"), { problem: "9999999999999h is too long" });
+test("durations in messages", () => {
   assert.equal(describeMs(300), "300 ms");
   assert.equal(describeMs(90_000), "90 s");
   assert.equal(describeMs(600_000), "10 min");
@@ -183,7 +225,8 @@ test("every code of the library's errors has an exit code", () => {
 
 test("--help lists every option, --version tells the version", async () => {
   for (const command of COMMANDS) {
-    const { stdout, code } = await holdfast([command.name, "--help"]).finished;
+    const { stdout, code } = await holdfast(["help", command.name]).finished;
+    assert.doesNotMatch(stdout, /.{81}/);
     assert.equal(code, 0);
     for (const option of optionsOf(command))
       assert(stdout.includes(`--${option.long}`), `${command.name} ${option.long}`);
@@ -200,12 +243,12 @@ test("a Node that is too old: exit 78, and which one is needed", async () => {
   const env = { NODE_OPTIONS: `${given} --import=data:text/javascript,${encodeURIComponent(older)}` };
   const { code, stderr } = await holdfast(["ls"], { env }).finished;
   assert.equal(code, 78);
-  assert.match(stderr, /^holdfast: needs Node 22\.13 or later, this is 22\.12\.0 \(/);
+  assert.match(stderr, /^holdfast: requires Node 22\.13 or later; found 22\.12\.0 \(/);
 
   const program = `import { connect } from "${import.meta.resolve("../../src/index.ts")}"; await connect("memory:");`;
   const inCode = spawnSync(process.execPath, ["--input-type=module", "-e", program], {
     env: { ...process.env, ...env },
     encoding: "utf8",
   });
-  assert.match(inCode.stderr, /^ConfigError: Holdfast needs Node 22\.13 or later, this is 22\.12\.0 \(/m);
+  assert.match(inCode.stderr, /^ConfigError: Holdfast requires Node 22\.13 or later; found 22\.12\.0 \(/m);
 });

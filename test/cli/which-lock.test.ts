@@ -2,16 +2,12 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { connect } from "../../src/index.ts";
-import { folder, holdfast } from "./command-line.ts";
+import { folder, holdfast, until } from "./command-line.ts";
 
-async function eventually(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  for (const until = performance.now() + 20_000; !(await condition()); await sleep(25)) {
-    assert.ok(performance.now() < until, `${what}: not after 20 s`);
-  }
-}
+requireFacility("posix");
 
 /** The path of a directory of its own; removed when this program ends. */
 async function newFolder(): Promise<string> {
@@ -20,7 +16,7 @@ async function newFolder(): Promise<string> {
 
 function linesOf(file: string): string[] {
   try {
-    return readFileSync(file, "utf8").trim().split("\n");
+    return readFileSync(file, "utf8").split("\n").slice(0, -1);
   } catch {
     return [];
   }
@@ -93,15 +89,15 @@ test("lead: a lost term stops COMMAND, and the next term starts it again", async
   const url = `sqlite:${join(directory, "locks.db")}`;
   const file = join(directory, "terms");
   const leading = holdfast(["lead", "e", "--url", url, "-c", `echo $HOLDFAST_TOKEN >>'${file}'; exec sleep 60`]);
-  await eventually("the first term", () => linesOf(file).length === 1);
+  await until(() => linesOf(file).length === 1, "the first term");
   const locks = await connect(url);
   assert.equal(await locks.evict("e", BigInt(linesOf(file)[0] ?? "0")), true);
-  await eventually("the second term", () => linesOf(file).length === 2);
+  await until(() => linesOf(file).length === 2, "the second term");
   assert.ok(BigInt(linesOf(file)[1] ?? "0") > BigInt(linesOf(file)[0] ?? "0"));
   leading.child.kill("SIGTERM");
   const { code, stderr } = await leading.finished;
   assert.equal(code, 143);
-  assert.match(stderr, /^holdfast: term over \(.*\); standing again for e\n$/);
+  assert.match(stderr, /^holdfast: leadership lost \(.*\); campaigning again for e\n$/);
   assert.equal(await locks.election("e").leader(), null, "resigned");
   await locks.close();
 });
@@ -111,9 +107,37 @@ test("lead: a signal ends a candidacy", async () => {
   const locks = await connect(url);
   const term = await locks.election("e").campaign();
   const standing = holdfast(["lead", "e", "--url", url, "--", "true"]);
-  await eventually("the candidacy", async () => (await locks.query()).pending.length === 1);
+  await until(async () => (await locks.query()).pending.length === 1, "the candidacy");
   standing.child.kill("SIGINT");
   assert.equal((await standing.finished).code, 130);
   await term.release();
   await locks.close();
+});
+
+test("lead: a shutdown request is honored even if leadership is lost while COMMAND finishes", async (t) => {
+  const url = `sqlite:${join(await newFolder(), "locks.db")}`;
+  const locks = await connect(url);
+  t.after(() => locks.close());
+  const line = "trap 'echo draining' TERM; echo $HOLDFAST_TOKEN; while :; do sleep 0.05; done";
+  const leading = holdfast(["lead", "e", "--url", url, "-k", "100ms", "-c", line]);
+  const [token] = await leading.shows(/^\d+\n/);
+  leading.child.kill("SIGTERM");
+  await leading.shows(/draining/);
+  await locks.evict("e", BigInt(token));
+  await until(() => leading.child.exitCode !== null || leading.stderr.includes("campaigning"), "its decision");
+  assert.equal(leading.child.exitCode, 143);
+});
+
+test("HOLDFAST_HELD refuses a nested run only while the outer run holds the lock in the same store", async (t) => {
+  const url = `sqlite:${join(await newFolder(), "locks.db")}`;
+  const locks = await connect(url);
+  t.after(() => locks.close());
+  const outer = await locks.acquire("a");
+  const env = { HOLDFAST_HELD: JSON.stringify({ a: String(outer.token) }) };
+  const nested = async (store) =>
+    (await holdfast(["run", "a", "-n", "--url", store, "--", "true"], { env }).finished).code;
+  assert.equal(await nested(url), 64);
+  assert.equal(await nested(`${url}-other`), 0);
+  await outer.release();
+  assert.equal(await nested(url), 0);
 });

@@ -1,8 +1,8 @@
-/** What the end of COMMAND means for ours: an exit code, or a reason why COMMAND was stopped. */
+/** Maps the way the command ended to the exit code of holdfast. */
 import { EngineUnavailableError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
-import type { Ended } from "./posix/launch.ts";
+import type { Ended } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import { signalNumber } from "./signals.ts";
 import type { Outcome } from "./supervisor.ts";
@@ -10,16 +10,16 @@ import type { Outcome } from "./supervisor.ts";
 /** COMMAND's own exit code, or why we have stopped it. */
 export function endOf(outcome: Outcome, { name, maxHoldMs }: RunOptions): number | Failure {
   if (outcome.stoppedByWatchdog) {
-    const problem = "holdfast was stopped until its lease was nearly over";
+    const problem = "holdfast was suspended or blocked until its lease had almost expired";
     return new Failure(EXIT.lost, `lock ${JSON.stringify(name)} was lost: ${problem}; COMMAND was stopped`);
   }
   if (!outcome.maxHoldReached) return exitCodeOfCommand(outcome);
   return new Failure(EXIT.maxHold, `COMMAND was stopped: --max-hold ${describeMs(maxHoldMs ?? 0)} reached`);
 }
 
-export function lostFailure({ message, cause }: LockLostError): Failure {
+export function lostFailure({ message, cause }: LockLostError, hasBegun = true): Failure {
   const why = cause instanceof EngineUnavailableError ? ` (${cause.message})` : "";
-  return new Failure(EXIT.lost, `${message}${why}; COMMAND was stopped`);
+  return new Failure(EXIT.lost, `${message}${why}; COMMAND was ${hasBegun ? "stopped" : "not started"}`);
 }
 
 /** The process that waits to become COMMAND has ended before it could. */
@@ -27,11 +27,11 @@ export class EndedEarly extends Error {
   readonly #ended: Ended;
 
   constructor(ended: Ended) {
-    super("the process that was to become COMMAND ended while it waited for the lock");
+    super("the launcher process exited before the lock was acquired");
     this.#ended = ended;
   }
 
-  /** Errors: `Failure` when it was not ended by a signal. */
+  /** Throws `Failure` unless a signal ended it. */
   exitCode(): number {
     if (this.#ended.signal === null) throw new Failure(EXIT.cannotExecute, this.message);
     return exitCodeOfCommand(this.#ended);

@@ -1,38 +1,60 @@
-/** Finds COMMAND before the lock is asked for: a typing mistake is reported at once. */
-import { accessSync, constants, statSync } from "node:fs";
-import { delimiter, join } from "node:path";
+/** Resolves the command before the lock is requested, so that a typo neither waits nor uses up a period. */
+import { existsSync } from "node:fs";
+import { DEFAULT_PATH, findExecutable, interpreterOf, isPath } from "../../platform/executable.ts";
+import { isIntactArgument } from "../../platform/raw-input.ts";
+import { batchProblem, cmdCommand, cmdLine, isBatchFile } from "../../platform/windows-command.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
-import { printable } from "../shell-words.ts";
+import { redactArgument } from "../secrets.ts";
+import type { LaunchOptions } from "./launched.ts";
 
-/** What `execvp` uses when PATH is not set. */
-const DEFAULT_PATH = "/usr/bin:/bin";
+export type ResolvedCommand = Pick<LaunchOptions, "command" | "isVerbatim">;
 
-/** Errors: `Failure` 127 when there is no such file, 126 when it is there and cannot be executed. */
-export function checkExecutable(command: string, path: string | undefined): void {
-  const shown = printable(command);
-  if (command === "") throw new Failure(EXIT.notFound, "COMMAND is an empty word");
-  const inPath = !command.includes("/");
-  const paths = inPath
-    ? (path ?? DEFAULT_PATH).split(delimiter).map((folder) => join(folder || ".", command))
-    : [command];
-  let blocked: string | undefined;
-  for (const file of paths) {
-    const kind = look(file);
-    if (kind === "executable") return;
-    if (kind !== "absent") blocked ??= kind;
+/** A string is a shell line. Throws `Failure`: 127 if not found, 126 if not executable, 64 if an argument would be changed. */
+export function resolveCommand(given: readonly string[] | string): ResolvedCommand {
+  if (![given].flat().every(isIntactArgument)) {
+    const advice = "Pass other bytes through a file or standard input.";
+    throw new Failure(EXIT.usage, `COMMAND and its arguments must be valid UTF-8. ${advice}`);
   }
-  if (blocked !== undefined) throw new Failure(EXIT.cannotExecute, `cannot execute ${shown}: ${blocked}`);
-  const where = inPath ? `not found in PATH (${path ?? DEFAULT_PATH})` : "no such file";
-  throw new Failure(EXIT.notFound, `${shown}: ${where}`);
+  if (process.platform === "win32") return windowsCommand(given);
+  return { command: typeof given === "string" ? ["/bin/sh", "-c", given] : posixCommand(given), isVerbatim: false };
 }
 
-function look(file: string): "executable" | "absent" | "it is a directory" | "permission denied" {
-  try {
-    if (!statSync(file).isFile()) return "it is a directory";
-    accessSync(file, constants.X_OK);
-    return "executable";
-  } catch (error) {
-    const code = error instanceof Error && "code" in error ? error.code : undefined;
-    return code === "EACCES" ? "permission denied" : "absent";
+function posixCommand([name = "", ...rest]: readonly string[]): string[] {
+  const path = locate(name);
+  const interpreter = interpreterOf(path);
+  // The execvp of musl does not fall back to sh.
+  if (interpreter === "") return ["/bin/sh", "--", path, ...rest];
+  if (interpreter !== undefined && !existsSync(interpreter)) {
+    throw new Failure(EXIT.notFound, `${name}: interpreter ${JSON.stringify(interpreter)} not found`);
   }
+  // The launcher runs env(1), which would take this name for an assignment. `nice -n 0` only executes it.
+  const prefix = name.includes("=") ? [locate("nice", {}), "-n", "0", "--"] : [];
+  return [...prefix, name, ...rest];
+}
+
+function windowsCommand(given: readonly string[] | string): ResolvedCommand {
+  if (typeof given === "string") {
+    if (/[\r\n]/.test(given)) throw new Failure(EXIT.usage, "--command must be a single line on Windows");
+    return { command: cmdCommand(given), isVerbatim: true };
+  }
+  // Unlike on POSIX systems, echo exists only inside the shell, and it is the first command that users try.
+  const isEcho = given[0] === "echo" && findExecutable("echo", process.env) === undefined;
+  const path = isEcho ? "echo" : locate(given[0] ?? "");
+  const command = given.with(0, path);
+  if (!isEcho && !isBatchFile(path)) return { command, isVerbatim: false };
+  const problem = batchProblem(command);
+  if (problem === undefined) return { command: cmdCommand(cmdLine(command)), isVerbatim: true };
+  const advice = "Run the underlying program directly, or pass the value in an environment variable.";
+  throw new Failure(EXIT.usage, `a command that runs in cmd.exe, such as a batch file, ${problem}. ${advice}`);
+}
+
+function locate(name: string, environment: NodeJS.ProcessEnv = process.env): string {
+  if (name === "") throw new Failure(EXIT.notFound, "COMMAND must not be empty");
+  const shown = redactArgument(name);
+  const found = findExecutable(name, environment);
+  if (found?.problem !== undefined) throw new Failure(EXIT.cannotExecute, `cannot execute ${shown}: ${found.problem}`);
+  if (found !== undefined) return found.path;
+  if (isPath(name)) throw new Failure(EXIT.notFound, `${shown}: no such file`);
+  const where = `not found in PATH (${environment["PATH"] ?? DEFAULT_PATH})`;
+  throw new Failure(EXIT.notFound, `${shown}: ${where}. Use -c for a shell line or built-in.`);
 }

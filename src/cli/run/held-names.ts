@@ -1,13 +1,13 @@
 /** HOLDFAST_HELD: the names that this run and the runs around it hold. It keeps a run inside a run from waiting for itself. */
+import type { LockManager } from "../../index.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
-import { printable } from "../shell-words.ts";
 
 export const HELD_VARIABLE = "HOLDFAST_HELD";
 
 /** Name to token, the outermost run first. */
 export type HeldNames = ReadonlyMap<string, string>;
 
-/** Reads HOLDFAST_HELD. Errors: `Failure` 78 when no run has written it. */
+/** Reads HOLDFAST_HELD. Throws `Failure` 78 if it is malformed. */
 export function readHeldNames(text: string | undefined): HeldNames {
   if (text === undefined || text === "") return new Map();
   try {
@@ -16,9 +16,9 @@ export function readHeldNames(text: string | undefined): HeldNames {
       return new Map(Object.entries(value).map(([name, token]) => [name, String(token)]));
     }
   } catch {
-    // said below
+    // reported below
   }
-  throw new Failure(EXIT.config, `${HELD_VARIABLE} is not what an outer holdfast run writes: unset it`);
+  throw new Failure(EXIT.config, `${HELD_VARIABLE} must be the JSON object that holdfast run sets. Unset it.`);
 }
 
 /** The JSON for COMMAND. One line: JSON escapes line ends. */
@@ -27,13 +27,19 @@ export function writeHeldNames(outer: HeldNames, tokens: ReadonlyMap<string, big
   return JSON.stringify(Object.fromEntries([...outer, ...own]));
 }
 
-/** Errors: `Failure` 64 when a run around this one holds `name`. */
-export function checkNotHeld(outer: HeldNames, name: string): void {
+/**
+ * Rejects with `Failure` 64 if an outer run still holds `name`. The variable alone does not prove that: a daemon inherits it from a
+ * run that has finished, and the outer run may use another store.
+ */
+export async function checkNotHeld(locks: LockManager, outer: HeldNames, name: string): Promise<void> {
   const token = outer.get(name);
   if (token === undefined) return;
-  const shown = printable(name);
+  if (locks.traits.scope !== "process") {
+    const { held } = await locks.query({ name });
+    if (!held.some((holder) => String(holder.token) === token && !holder.isReleased)) return;
+  }
   throw new Failure(
     EXIT.usage,
-    `${shown} is already held by an outer run (token ${token} in ${HELD_VARIABLE}): this one would wait for itself`,
+    `${name} is already held by an outer run (token ${token} in ${HELD_VARIABLE}), so waiting for it would deadlock`,
   );
 }

@@ -48,7 +48,7 @@ export async function holdWhile<T>(
   }
 }
 
-function holdingOne(lock: HeldLock): Holding {
+export function holdingOne(lock: HeldLock): Holding {
   return {
     signal: lock.signal,
     token: lock.token,

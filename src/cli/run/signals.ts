@@ -3,11 +3,11 @@ import { constants } from "node:os";
 import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
 import { EXIT, QuietExit } from "../exit-codes.ts";
 import { Keyboard } from "./posix/keyboard.ts";
-import type { Launched } from "./posix/launch.ts";
+import type { Launched } from "./launched.ts";
 import { isStopped } from "../../platform/process-list.ts";
 
-/** Those that ask a program to end. */
-const ENDING = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
+/** Signals that request an exit. Node ignores a listener for a signal that the system lacks. */
+const ENDING = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGBREAK"] as const;
 /** Those that mean something to COMMAND only. */
 const OTHERS = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH"] as const;
 /** After Ctrl-Z: when to look whether COMMAND has stopped. Most stop at once, editors restore the terminal first. */
@@ -38,11 +38,12 @@ export class Signals {
   #exit: (() => void) | undefined;
   #exitTimer: Timer | undefined;
   #interrupts = 0;
+  #shutdown: NodeJS.Signals | undefined;
   #endedWait: NodeJS.Signals | undefined;
 
   constructor(foreground: boolean) {
     this.#foreground = foreground;
-    this.#keyboard = foreground ? new Keyboard() : undefined;
+    this.#watchKeyboard();
     for (const signal of [...ENDING, ...OTHERS]) process.on(signal, () => void this.#received(signal));
     process.on("SIGTSTP", () => void this.#stop());
     process.on("SIGCONT", () => this.#running?.listener.continued());
@@ -53,12 +54,12 @@ export class Signals {
     return this.#waiting.signal;
   }
 
-  /** Errors: `QuietExit` when a signal has ended the wait. */
+  /** Throws `QuietExit` when a signal has ended the wait. */
   throwIfEnded(): void {
     if (this.#endedWait !== undefined) throw new QuietExit(EXIT.signal + signalNumber(this.#endedWait));
   }
 
-  /** Waits. Errors: `QuietExit` when a signal ends the wait. */
+  /** Waits. Throws `QuietExit` when a signal ends the wait. */
   async pause(ms: number): Promise<void> {
     const alive = systemClock.stayAlive();
     await sleep(systemClock, ms, this.waiting).catch(() => {});
@@ -66,7 +67,7 @@ export class Signals {
     this.throwIfEnded();
   }
 
-  /** COMMAND begins: from now on signals are for COMMAND. Errors: `QuietExit` when one came before. */
+  /** COMMAND begins: from now on signals are for COMMAND. Throws `QuietExit` when one came before. */
   passTo(launched: Launched, listener: SignalListener): void {
     this.throwIfEnded();
     this.#running = { launched, listener };
@@ -80,19 +81,27 @@ export class Signals {
     this.#keyboard?.close();
   }
 
-  /** COMMAND has ended, and will begin again later. Until then signals end the wait. */
+  /** Prepares for the next term. Throws `QuietExit` if a shutdown was requested during this one. */
   waitAgain(): void {
+    this.#endedWait ??= this.#shutdown;
+    this.throwIfEnded();
     this.#running = undefined;
     this.#exit = undefined;
     this.#exitTimer?.cancel();
     this.#interrupts = 0;
+    this.#watchKeyboard();
+  }
+
+  #watchKeyboard(): void {
     this.#keyboard?.close();
-    this.#keyboard = this.#foreground ? new Keyboard() : undefined;
+    if (this.#foreground && process.platform !== "win32") this.#keyboard = new Keyboard();
   }
 
   async #received(signal: NodeJS.Signals): Promise<void> {
     const ends = (ENDING as readonly string[]).includes(signal);
     if (this.#running !== undefined) {
+      // Not SIGHUP, which asks many daemons to reload.
+      if (ends && signal !== "SIGHUP") this.#shutdown ??= signal;
       await this.#pass(signal, ends, this.#running);
     } else if (ends && this.#exit !== undefined) {
       this.#exit();
@@ -103,6 +112,8 @@ export class Signals {
   }
 
   async #pass(signal: NodeJS.Signals, ends: boolean, { launched, listener }: Running): Promise<void> {
+    // On Windows, every signal comes from the console, which sends it to the command too.
+    if (process.platform === "win32") return;
     // In the foreground the terminal has sent these to COMMAND as well.
     const byKeyboard = signal === "SIGINT" || signal === "SIGQUIT";
     if (byKeyboard && (await this.#keyboard?.sent(signal))) return;

@@ -1,20 +1,19 @@
 /** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
-import type { Watchdog } from "./posix/watchdog.ts";
 import type { Holding } from "./holding.ts";
-import type { Ended, Launched } from "./posix/launch.ts";
+import type { Ended, Launched, Watchdog } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import type { SignalListener } from "./signals.ts";
 
 /** While COMMAND is being stopped: how often to look whether it has ended. */
-const LOOK_MS = 20;
+const POLL_MS = 20;
 /** How long to wait after KILL. What is listed longer than that is a zombie that nobody collects. */
 const AFTER_KILL_MS = 1_000;
 /** Node's longest timer. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
 /** How often the watchdog is told of the lease: so many times while a lease lasts. */
-const TOLD_PER_LEASE = 12;
+const UPDATES_PER_LEASE = 12;
 const SHORTEST_INTERVAL_MS = 10;
 
 export type Outcome = Ended & {
@@ -34,27 +33,28 @@ export class Supervisor implements SignalListener {
   #endRequested = false;
   #watchdogKnowsUntilMs = 0;
 
-  constructor(lock: Holding, launched: Launched, watchdog: Watchdog, options: RunOptions) {
+  constructor(lock: Holding, launched: Launched, options: RunOptions) {
     this.#lock = lock;
     this.#launched = launched;
-    this.#watchdog = watchdog;
+    this.#watchdog = launched.watchdog;
     this.#options = options;
   }
 
   /** Lets COMMAND begin. Resolves when it has ended; after a stop or a violent end, when all of its processes have. */
   async run(held: string): Promise<Outcome> {
     const { signal, token } = this.#lock;
+    signal.throwIfAborted();
     const onLoss = (): void => void this.#stop();
     signal.addEventListener("abort", onLoss);
     this.#watchLease();
     this.#watchMaxHold();
     this.#launched.begin(token, held);
-    if (signal.aborted) onLoss();
     const ended = await this.#launched.ended;
     const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
     // After an orderly end, what COMMAND has left running is left alone: daemons are started that way.
-    if (this.#stopping !== undefined || this.#endRequested || ended.signal !== null) await this.#stop();
+    if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || ended.signal !== null)
+      await this.#stop();
     for (const timer of this.#timers) clearTimeout(timer);
     this.#watchdog.dismiss();
     return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByWatchdog };
@@ -81,7 +81,7 @@ export class Supervisor implements SignalListener {
 
   #watchLease(): void {
     this.#tellWatchdog();
-    const everyMs = Math.max(SHORTEST_INTERVAL_MS, this.#options.ttlMs / TOLD_PER_LEASE);
+    const everyMs = Math.max(SHORTEST_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
     this.#timers.add(setInterval(() => this.#tellWatchdog(), everyMs));
   }
 
@@ -123,10 +123,10 @@ export class Supervisor implements SignalListener {
       processes.signal("SIGTERM");
       processes.signal("SIGCONT"); // a stopped process acts on TERM only when it goes on
     }
-    while (this.#untilKillMs(killAtMs) > 0 && !processes.areGone()) await pause(LOOK_MS);
+    while (this.#untilKillMs(killAtMs) > 0 && !processes.areGone()) await pause(POLL_MS);
     processes.signal("SIGKILL");
     const untilMs = systemClock.monotonicMs() + AFTER_KILL_MS;
-    while (systemClock.monotonicMs() < untilMs && !processes.areGone()) await pause(LOOK_MS);
+    while (systemClock.monotonicMs() < untilMs && !processes.areGone()) await pause(POLL_MS);
   }
 
   /** --kill-after, but never past the end of the lease. */

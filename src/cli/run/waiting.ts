@@ -44,12 +44,12 @@ async function describeHolder(locks: LockManager, name: string): Promise<string 
   const [first] = held;
   if (first?.isReleased === true) {
     const until = isoTime(Date.now() + (first.remainingMs ?? 0));
-    return `kept until ${until} by a run that has ended (${holderOf(first)})`;
+    return `kept until ${until} by a finished run (${holderOf(first)})`;
   }
   if (first !== undefined) {
     const others = held.length > 1 ? ` and ${held.length - 1} more` : "";
     return `held by ${holderOf(first)} since ${isoTime(first.sinceMs)}${others}`;
   }
   const [ahead] = pending;
-  return ahead === undefined ? undefined : `waited for by ${holderOf(ahead)} since ${isoTime(ahead.sinceMs)}`;
+  return ahead === undefined ? undefined : `${holderOf(ahead)} has been waiting since ${isoTime(ahead.sinceMs)}`;
 }

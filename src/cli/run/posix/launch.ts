@@ -1,86 +1,56 @@
-/** COMMAND's process. It is started before the lock is asked for, waits as a shell, and becomes COMMAND once the lock is held. */
-import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
+/** The POSIX launcher: a shell that waits for the lock and then becomes the command. */
+import { spawn, type StdioOptions } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { EXIT, Failure } from "../../exit-codes.ts";
-import { type CommandProcesses, ProcessGroup, ProcessTree } from "../../../platform/process-tree.ts";
+import { ProcessGroup, ProcessTree } from "../../../platform/process-tree.ts";
+import { type Ended, type Launched, type LaunchOptions, notStarted } from "../launched.ts";
+import { launcherEnvironment } from "./environment.ts";
+import { ShellWatchdog } from "./watchdog.ts";
 
-const SHELL = "/bin/sh";
 const FIRST_FREE_DESCRIPTOR = 3;
-/** Most shells know descriptors of one digit only. */
-const LAST_OF_SHELL = 9;
+/** Most shells can only redirect single-digit descriptors. */
+const MAX_SH_DESCRIPTOR = 9;
 
-const LIMITS: Partial<Record<string, string>> = {
-  EMFILE: "too many open files; raise the limit (ulimit -n)",
-  ENFILE: "too many open files on this machine",
-  EAGAIN: "too many processes; raise the limit (ulimit -u)",
-};
-
-export interface LaunchOptions {
-  readonly command: readonly string[];
-  /** HOLDFAST_NAME. */
-  readonly name: string;
-  /** Stay in our process group. */
-  readonly foreground: boolean;
-  /** Open files that COMMAND gets besides standard input, output and error, by their numbers. */
-  readonly descriptors: readonly number[];
-}
-
-/** How a process has ended. */
-export interface Ended {
-  readonly code: number | null;
-  readonly signal: NodeJS.Signals | null;
-}
-
-export class Launched {
-  /** Of the waiting shell, and then of COMMAND. */
-  readonly pid: number;
-  readonly processes: CommandProcesses;
-  readonly ended: Promise<Ended>;
-  readonly #toShell: Writable;
-  #hasBegun = false;
-
-  constructor(child: ChildProcess, pid: number, toShell: Writable, foreground: boolean) {
-    this.pid = pid;
-    this.processes = foreground ? new ProcessTree(pid) : new ProcessGroup(pid);
-    this.ended = new Promise((resolve) => child.once("exit", (code, signal) => resolve({ code, signal })));
-    this.#toShell = toShell;
-    toShell.on("error", () => {}); // EPIPE: the shell has ended, and `ended` says so
-  }
-
-  /** Whether COMMAND has begun. */
-  get hasBegun(): boolean {
-    return this.#hasBegun;
-  }
-
-  /** Lets COMMAND begin, with HOLDFAST_TOKEN and HOLDFAST_HELD in its environment. */
-  begin(token: bigint, held: string): void {
-    this.#hasBegun = true;
-    this.#toShell.end(`${token}\n${held}\n`);
-  }
-
-  /** Ends the waiting shell. Does nothing once COMMAND has begun. */
-  cancel(): void {
-    if (this.#hasBegun) return;
-    this.#toShell.destroy();
-    this.processes.signal("SIGKILL");
-  }
-}
-
-/** Starts the shell that waits. It has our standard input, output and error. Errors: `Failure` 78 or 126. */
-export async function launch({ command, name, foreground, descriptors }: LaunchOptions): Promise<Launched> {
+/** Rejects with `Failure`. */
+export async function launchPosix(options: LaunchOptions): Promise<Launched> {
+  const { command, name, foreground, descriptors } = options;
   const script = readFileSync(new URL("./wait-for-lock.sh", import.meta.url), "utf8");
   let channel = FIRST_FREE_DESCRIPTOR;
   while (descriptors.includes(channel)) channel++;
-  const shell = channel > LAST_OF_SHELL ? "bash" : SHELL;
-  const child = spawn(shell, ["-c", script, "holdfast", String(channel), ...withOddVariables(command)], {
+  const shell = channel > MAX_SH_DESCRIPTOR ? "bash" : "/bin/sh";
+  const child = spawn(shell, ["-c", script, "holdfast", String(channel), ...command], {
+    argv0: "sh", // under its own name, bash reads ~/.bashrc when standard input is a socket
     stdio: stdioOf(channel, descriptors),
-    detached: !foreground, // a session, and with it a process group, of its own
-    env: { ...process.env, HOLDFAST_NAME: name },
+    detached: !foreground, // a new session and process group
+    env: { ...launcherEnvironment(process.env), HOLDFAST_NAME: name },
   });
-  if (child.pid === undefined) return await notStarted(child, shell);
-  // It was asked for as a pipe.
-  return new Launched(child, child.pid, child.stdio[channel] as Writable, foreground);
+  const { pid } = child;
+  if (pid === undefined) return await notStarted(child, shell);
+  const toShell = child.stdio[channel] as Writable;
+  toShell.on("error", () => {}); // EPIPE: the shell has exited, which `ended` reports
+  let hasBegun = false;
+  const cancel = (): void => {
+    if (hasBegun) return;
+    toShell.destroy();
+    child.kill("SIGKILL");
+  };
+  return {
+    pid,
+    processes: foreground ? new ProcessTree(pid) : new ProcessGroup(pid),
+    ended: new Promise<Ended>((resolve) => child.once("exit", (code, signal) => resolve({ code, signal }))),
+    watchdog: await ShellWatchdog.start({ ...options, pid }).catch((error: unknown) => {
+      cancel();
+      throw error;
+    }),
+    get hasBegun() {
+      return hasBegun;
+    },
+    begin(token, held) {
+      hasBegun = true;
+      toShell.end(`${token}\n${held}\n`);
+    },
+    cancel,
+  };
 }
 
 function stdioOf(channel: number, descriptors: readonly number[]): StdioOptions {
@@ -90,22 +60,4 @@ function stdioOf(channel: number, descriptors: readonly number[]): StdioOptions 
     if (number < FIRST_FREE_DESCRIPTOR) return "inherit";
     return descriptors.includes(number) ? number : "ignore";
   });
-}
-
-/** Why a process has no id. Rejects with `Failure`: 78 at a limit of this user or machine, else 126. */
-export function notStarted(child: ChildProcess, program: string): Promise<never> {
-  return new Promise((_resolve, reject) => {
-    child.once("error", (cause: NodeJS.ErrnoException) => {
-      const limit = LIMITS[cause.code ?? ""];
-      const exitCode = limit === undefined ? EXIT.cannotExecute : EXIT.config;
-      reject(new Failure(exitCode, `cannot start ${program}: ${limit ?? cause.message}`, { cause }));
-    });
-  });
-}
-
-/** Some shells drop variables whose names they could not use, such as `spring.port`. env(1) gives them back to COMMAND. */
-function withOddVariables(command: readonly string[]): readonly string[] {
-  const odd = Object.entries(process.env).filter(([variable]) => !/^[A-Za-z_]\w*$/.test(variable));
-  if (odd.length === 0 || command[0]?.includes("=")) return command;
-  return ["env", "--", ...odd.map(([variable, value]) => `${variable}=${value}`), ...command];
 }

@@ -7,7 +7,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { systemClock } from "../../../runtime/clock.ts";
-import { notStarted } from "./launch.ts";
+import { notStarted, type Watchdog } from "../launched.ts";
 
 const SHELL = "/bin/sh";
 /** A watchdog that was killed is replaced at once; if the next one ends too, after pauses that double up to this. */
@@ -21,7 +21,7 @@ export interface WatchdogOptions {
   readonly slackMs: number;
 }
 
-export class Watchdog {
+export class ShellWatchdog implements Watchdog {
   readonly #options: WatchdogOptions;
   readonly #script = readFileSync(new URL("./watchdog.sh", import.meta.url), "utf8");
   #child: ChildProcess | undefined;
@@ -34,28 +34,26 @@ export class Watchdog {
     this.#options = options;
   }
 
-  /** Errors: `Failure`. */
+  /** Rejects with `Failure`. */
   static async start(options: WatchdogOptions): Promise<Watchdog> {
-    const watchdog = new Watchdog(options);
+    const watchdog = new ShellWatchdog(options);
     const child = watchdog.#start();
     if (child.pid !== undefined) return watchdog;
     watchdog.#dismissed = true;
     return await notStarted(child, SHELL);
   }
 
-  /** The lease was renewed, and ends in `remainingMs`. */
   leaseEndsIn(remainingMs: number): void {
     this.#leaseEndsMs = systemClock.monotonicMs() + remainingMs;
     this.#tell();
   }
 
-  /** Whether its countdown ran out, so that it stopped COMMAND. Known before the end of COMMAND is. */
   get hasActed(): boolean {
     return this.#hasActed;
   }
 
-  /** Ends the watchdog. It does nothing to COMMAND's processes any more. */
   dismiss(): void {
+    if (this.#dismissed) return;
     this.#dismissed = true;
     this.#kill();
   }
@@ -96,10 +94,7 @@ export class Watchdog {
     const pipe: Writable | null | undefined = this.#child?.stdin;
     // A stopped watchdog does not read. Lines for it must not fill our memory; it gets the next one when it reads again.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
-    const { killAfterMs, slackMs } = this.#options;
-    const untilKill = Math.max(0, this.#leaseEndsMs - systemClock.monotonicMs() - slackMs);
-    const untilTerm = Math.max(0, untilKill - killAfterMs);
-    pipe.write(`${seconds(untilTerm)} ${seconds(untilKill - untilTerm)}\n`);
+    pipe.write(countdownLine(this.#leaseEndsMs - systemClock.monotonicMs(), this.#options));
   }
 
   /** The watchdog and its countdown are a process group of their own. */
@@ -112,6 +107,13 @@ export class Watchdog {
       // gone already
     }
   }
+}
+
+/** The script's input: the seconds until SIGTERM, and from then until SIGKILL. */
+export function countdownLine(remainingMs: number, { killAfterMs, slackMs }: WatchdogOptions): string {
+  const untilKill = Math.max(0, remainingMs - slackMs);
+  const untilTerm = Math.max(0, untilKill - killAfterMs);
+  return `${seconds(untilTerm)} ${seconds(untilKill - untilTerm)}\n`;
 }
 
 function seconds(ms: number): string {

@@ -1,8 +1,11 @@
 /** `--once` with many crons. With the full distances: `node test/cli/long-runs.ts crons`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { folder, MAIN } from "./command-line.ts";
 import { runCrons } from "./crons.ts";
+
+requireFacility("linux");
 
 test("eight crons whose clocks are 4 s apart run a job once per tick", async () => {
   const directory = await folder("crons");

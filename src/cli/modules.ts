@@ -1,0 +1,48 @@
+/** Loads drivers and third-party engines from the current directory's project, which a global installation cannot see. */
+import { existsSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join, resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import { setDriverFallback } from "../runtime/driver.ts";
+import { quoted } from "./arguments.ts";
+import { EXIT, Failure } from "./exit-codes.ts";
+import { redactArgument } from "./secrets.ts";
+
+function projectRequire(): NodeJS.Require {
+  return createRequire(join(process.cwd(), "package.json"));
+}
+
+export function useProjectDrivers(): void {
+  setDriverFallback({
+    load(name) {
+      const module = projectRequire()(name) as object;
+      return { default: module, ...module };
+    },
+    installAdvice: (name) =>
+      `Run 'npm install ${name}' in the current project, or 'npm install -g ${name}' if holdfast is installed globally.`,
+  });
+}
+
+/** `--import`: a file, a package of the current project, or a package installed next to holdfast. Rejects with `Failure` 78. */
+export async function importModule(specifier: string): Promise<void> {
+  try {
+    // The bundler turns a literal import() into require(), which cannot load a module that uses top-level await.
+    // oxlint-disable-next-line typescript/no-implied-eval
+    const load = new Function("url", "return import(url)") as (url: string) => Promise<unknown>;
+    await load(locate(specifier));
+  } catch (error) {
+    const [reason] = (error instanceof Error ? error.message : String(error)).split("\n");
+    const shown = redactArgument(specifier) === specifier ? reason : "it must be a file or a package";
+    throw new Failure(EXIT.config, `cannot import ${quoted(specifier)}: ${shown}`);
+  }
+}
+
+function locate(specifier: string): string {
+  const isFile = specifier.startsWith(".") || (/\.[cm]?[jt]s$/.test(specifier) && existsSync(specifier));
+  try {
+    return pathToFileURL(projectRequire().resolve(isFile ? resolve(specifier) : specifier)).href;
+  } catch (error) {
+    if (isFile) throw error;
+    return specifier;
+  }
+}

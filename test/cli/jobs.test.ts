@@ -1,0 +1,66 @@
+/** `--once-per`, `show` and `clear`. Every call has its own state directory, as if it ran on another host. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
+import { folder, holdfast } from "./command-line.ts";
+
+requireFacility("posix");
+
+const { path } = await folder("jobs");
+let hosts = 0;
+
+function start(line, script) {
+  const env = { HOLDFAST_URL: `sqlite:${join(path, "locks.db")}`, XDG_STATE_HOME: join(path, `host-${hosts++}`) };
+  return holdfast([...line.split(" "), ...(script === undefined ? [] : ["-c", script])], { env });
+}
+
+/** "EXITCODE STDOUT STDERR" */
+async function call(line, script) {
+  const { code, stdout, stderr } = await start(line, script).finished;
+  return `${code} ${stdout}${stderr}`.trim();
+}
+
+test("a period runs once; any host can show and clear it", async () => {
+  // A zone in which it is about noon, so that the day cannot end during the test.
+  const hours = new Date().getUTCHours() - 12;
+  const day = `period ${new Date(Date.now() - hours * 3_600_000).toISOString().slice(0, 10)}T00:00:00`;
+  const run = `run daily --once-per 1d --time-zone Etc/GMT${hours < 0 ? "" : "+"}${hours}`;
+  assert.deepEqual((await Promise.all([1, 2, 3].map(() => call(run, "echo ran")))).sort(), ["0", "0", "0 ran"]);
+  assert.match(await call(`${run} -v -E 9`, "echo ran"), new RegExp(`^9 holdfast: daily: ${day} is already done`));
+  const [json] = JSON.parse((await start("show daily --json").finished).stdout);
+  assert.deepEqual([json.state, new Date(json.periodStarts).getUTCHours()], ["done", (hours + 24) % 24]);
+  assert.equal(await call("clear daily"), `0 cleared ${day} of daily; the next attempt will run`);
+  assert.equal(await call("show daily"), `0 daily is free\n${day} has not run`);
+  assert.match(await call(`${run} -v`, "echo ran"), new RegExp(`^0 ran\n[^]*daily: ${day} ran$`));
+});
+
+test("a failed or crashed run uses up its period unless --retry-failed is given", async () => {
+  assert.equal(await call("run strict --run-key 1", "exit 3"), "3");
+  assert.equal(await call("run strict --run-key 1", "echo ran"), "0");
+  const run = "run retried --run-key 1 --retry-failed --wait 1m";
+  assert.match(await call(`${run} -v`, "exit 3"), /^3 [^]*failed with exit code 3; the next attempt will retry it$/);
+  assert.match(await call(`${run} --max-hold 100ms`, "trap 'exit 0' TERM; sleep 90 & wait"), /^124 /);
+  assert.equal(await call(run, "kill -KILL $PPID"), "null");
+  assert.equal(await call(run, "echo ran"), "0 ran");
+  assert.equal(await call(run, "echo ran"), "0");
+});
+
+test("runs do not overlap, and a skipped period is reported without -v", async () => {
+  const first = start("run long --run-key 1", "echo $$; exec sleep 300");
+  await first.commandPid();
+  assert.match(await call("run long --run-key 1 -v", "echo ran"), /^0 holdfast: long: run key 1 is running elsewhere/);
+  assert.match(await call("run long --run-key 2", "echo ran"), /^0 holdfast: long: run key 2 is skipped/);
+  assert.match(await call("clear long"), /^75 holdfast: cannot clear long while it is held/);
+  first.child.kill("SIGTERM");
+  await first.finished;
+  assert.equal(await call("run long --run-key 2", "echo ran"), "0 ran");
+  assert.match(await call("clear long --run-key 1"), /^0 cleared run key 1 /);
+});
+
+test("clear also ends the minimum hold of --once", async () => {
+  assert.equal(await call("clear old --json"), "0 []");
+  assert.equal(await call("run old --once 1h", "echo ran"), "0 ran");
+  assert.match(await call("clear old"), /^0 cleared the minimum hold of old/);
+  assert.equal(await call("run old --once 1h", "echo ran"), "0 ran");
+});
