@@ -1,0 +1,69 @@
+/** Every released command, flag, exit code and JSON field still exists. write-cli-fixtures.ts recorded them. */
+import assert from "node:assert/strict";
+import { cpSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { EXIT } from "../../src/cli/exit-codes.ts";
+import { describeLastRun } from "../../src/cli/last-runs.ts";
+import { chooseStore } from "../../src/cli/store.ts";
+import { parseCommandLine } from "../../src/cli/usage.ts";
+import { MAIN } from "../built.ts";
+import { cliAt, jsonFields } from "./cli-interface.ts";
+
+const OPERANDS = {
+  run: ["a", "-c", "true"],
+  lead: ["a", "-c", "true"],
+  show: ["a"],
+  evict: ["a", "1"],
+  sql: ["mysql"],
+  completion: ["zsh"],
+};
+const fixture = (name) => join(import.meta.dirname, "fixtures", name);
+const { path } = await temporaryDirectory("cli-upgrade");
+const cli = cliAt(MAIN, path);
+const fields = jsonFields(cli, ["doctor"]);
+
+for (const commit of ["c7df3b7", "a60aa81"]) {
+  const { flags, exitCodes, json } = JSON.parse(readFileSync(fixture(`cli-${commit}.json`), "utf8"));
+
+  test(`cli ${commit}: commands and flags are accepted`, () => {
+    for (const [command, spellings] of Object.entries(flags)) {
+      let long;
+      for (const [flag, argument] of spellings.map((spelling) => spelling.split(" "))) {
+        // A short flag follows its long form.
+        if (flag.startsWith("--")) long = flag.slice(2);
+        const values = argument === undefined ? [] : [argument === "N" ? "2" : "1.5s"];
+        const given = parseCommandLine([command, ...(OPERANDS[command] ?? []), flag, ...values]);
+        assert.deepEqual([given.has(long), given.text(long)], [true, values[0]], `${command} ${flag}`);
+      }
+    }
+  });
+
+  test(`cli ${commit}: exit codes and JSON fields are unchanged`, () => {
+    assert.deepEqual({ ...EXIT, ...exitCodes }, EXIT);
+    assert.deepEqual(
+      json.filter((field) => !fields.includes(field)),
+      [],
+    );
+  });
+}
+
+test("cli a60aa81: last-run records are read and appended to", () => {
+  const runs = join(path, "holdfast/runs.jsonl");
+  cpSync(fixture("cli-a60aa81-runs.jsonl"), runs);
+  cli("run", "other", "--url", "memory:", "-c", "exit 0");
+  assert.match(cli("show", "nightly", "--url", "memory:"), /with exit code 3,/);
+  const [old, onRedis, appended] = readFileSync(runs, "utf8")
+    .trim()
+    .split("\n")
+    .map((line) => JSON.parse(line));
+  assert.deepEqual([Object.keys(appended), appended.store], [Object.keys(old), old.store]);
+  process.env.XDG_STATE_HOME = path;
+  for (const query of ["", "?prefix=a@b:"]) {
+    const store = chooseStore(parseCommandLine(["ls"]), {
+      HOLDFAST_URL: onRedis.store.replace("***", "app:secret") + query,
+    });
+    assert.match(describeLastRun(store, "nightly"), /with exit code 4,/);
+  }
+});
