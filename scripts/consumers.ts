@@ -3,16 +3,13 @@
  * `npm run consumers`. Downloads what the consumers need; takes some ten minutes. `npm run consumers -- Bun Deno` runs only those
  * whose names have one of the words, and leaves the other rows as they are.
  */
-import { execFileSync } from "node:child_process";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CLIENTS, type Consumer, ENGINES, InstalledConsumer, LONG, QUICK } from "../test/consumers/consumers.ts";
 import { install, pack } from "../test/consumers/packed.ts";
 import { Servers } from "../test/consumers/servers.ts";
-
-const PAGE = "docs/guide/where-it-runs.md";
-const TABLE = /(<!-- table: npm run consumers -->\n)[\s\S]*?(?=\n<!-- end -->)/;
+import { PAGE, writeTable } from "./platform-page.ts";
 
 const words = process.argv.slice(2);
 const consumers = [...QUICK, ...LONG];
@@ -27,18 +24,21 @@ async function rowFor(consumer: Consumer): Promise<string> {
   try {
     const installed = await InstalledConsumer.make(consumer, folder, template, packed.holdfast);
     for (const engine of consumer.engines) {
-      results.set(engine, "runs");
+      results.set(engine, engine);
       await installed.use(await servers.urlFor(engine)).catch((error: unknown) => {
-        results.set(engine, "**fails**");
+        results.set(engine, `**${engine} fails**`);
+        process.exitCode = 1;
         console.error(consumer.name, engine, error);
       });
     }
     installed.remove();
   } catch (error) {
-    for (const engine of consumer.engines) results.set(engine, "**cannot be built**");
+    for (const engine of consumer.engines) results.set(engine, `**${engine} cannot be built**`);
+    process.exitCode = 1;
     console.error(consumer.name, error);
   }
-  const row = `| ${[consumer.name, ...ENGINES.map((engine) => results.get(engine) ?? "")].join(" | ")} |`;
+  const tested = [...results.values()].join(", ");
+  const row = `| ${consumer.name} | ${tested === ENGINES.join(", ") ? "all six" : tested} |`;
   console.log(row);
   return row;
 }
@@ -48,13 +48,11 @@ try {
   const page = readFileSync(PAGE, "utf8");
   const rows = new Map([...page.matchAll(/^\| (.*?) +\|.*$/gm)].map(([row, name = ""]) => [name, row]));
   for (const consumer of chosen) rows.set(consumer.name, await rowFor(consumer));
-  const head = [`| consumer | ${ENGINES.join(" | ")} |`, `| --- |${" --- |".repeat(ENGINES.length)}`];
-  const table = [...head, ...consumers.map(({ name }) => rows.get(name) ?? `| ${name} |`)].join("\n");
-  writeFileSync(
-    PAGE,
-    page.replace(TABLE, (_, mark: string) => `${mark}\n${table}\n`),
+  await writeTable(
+    "consumers",
+    ["Consumer", "Engines tested"],
+    consumers.map(({ name }) => rows.get(name) ?? `| ${name} |`),
   );
-  execFileSync("node_modules/.bin/prettier", ["--write", PAGE]);
 } finally {
   await servers.stop();
   packed.remove();

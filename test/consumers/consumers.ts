@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { requireFacility } from "../../servers/facilities.ts";
 import { install, ROOT } from "./packed.ts";
 
 const run = promisify(execFile);
@@ -15,7 +16,7 @@ const EMBEDDED = ["memory", "sqlite"] as const;
 const SERVED = ENGINES.filter((engine) => engine !== "memory");
 
 /** Clients of the servers, and the versions that are installed where they cannot be linked. */
-export const CLIENTS: Readonly<Record<string, string>> = { ioredis: "6.0.0", mysql2: "3.24.6", pg: "8.23.1" };
+export const CLIENTS: Readonly<Record<string, string>> = { ioredis: "6.0.0", mysql2: "3.27.0", pg: "8.23.1" };
 
 type Command = readonly [program: string, ...parameters: string[]];
 
@@ -97,9 +98,9 @@ const compiled = (version: string): Consumer => ({
 const jest = (version: string): Consumer => ({
   name: `Jest ${version}`,
   program: "runners",
-  packages: [`jest@${version}`],
-  run: ["node_modules/.bin/jest", "jest.test.js"],
-  engines: EMBEDDED,
+  packages: [`jest@${version}`, ...clients],
+  run: ["node_modules/.bin/jest", "--testTimeout=60000", "jest.test.js"],
+  engines: ENGINES,
 });
 
 /** Part of `npm run test:all`: each brings tools of its own from npm. */
@@ -179,6 +180,7 @@ export class InstalledConsumer {
 
   /** `template` has the packages of this repository installed, for those who need no others. */
   static async make(consumer: Consumer, parent: string, template: string, tarball: string): Promise<InstalledConsumer> {
+    if (consumer.build !== undefined || consumer.run[0] !== NODE) requireFacility("posix");
     const folder = join(parent, consumer.name.replaceAll(/\W+/g, "-"), "app");
     mkdirSync(folder, { recursive: true });
     const programs = join(import.meta.dirname, "programs");

@@ -2,8 +2,9 @@
 import { execFile } from "node:child_process";
 import { cpSync, existsSync, globSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { promisify } from "node:util";
+import { npmCommand } from "../../servers/npm.ts";
 import { BUILT } from "../built.ts";
 
 const run = promisify(execFile);
@@ -31,7 +32,7 @@ export async function pack(): Promise<Packed> {
   if (!BUILT) copySource(source);
   const options = ["--json", "--loglevel=error", "--pack-destination", folder, ...(BUILT ? ["--ignore-scripts"] : [])];
   const packIn = async (cwd: string): Promise<string> => {
-    const { stdout } = await run("npm", ["pack", ...options], { cwd, maxBuffer: 2 ** 24 });
+    const { stdout } = await run(...npmCommand(["pack", ...options]), { cwd, maxBuffer: 2 ** 24 });
     const name = /"filename": "([^"]+)"/.exec(stdout)?.[1];
     if (name === undefined) throw new Error(`npm pack named no file: ${stdout}`);
     return join(folder, name);
@@ -45,10 +46,10 @@ export async function pack(): Promise<Packed> {
 
 function copySource(folder: string): void {
   for (const part of PARTS) {
-    const filter = (path: string): boolean => !path.endsWith("/dist");
+    const filter = (path: string): boolean => basename(path) !== "dist";
     cpSync(join(ROOT, part), join(folder, part), { recursive: true, filter });
   }
-  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"));
+  symlinkSync(join(ROOT, "node_modules"), join(folder, "node_modules"), "junction");
 }
 
 /**
@@ -63,9 +64,9 @@ export async function install(
   mkdirSync(folder, { recursive: true });
   if (!existsSync(join(folder, "package.json"))) writeFileSync(join(folder, "package.json"), `{ "private": true }\n`);
   const options = ["--no-audit", "--no-fund", "--no-package-lock", "--prefer-offline", "--loglevel=error"];
-  await run("npm", ["install", ...options, ...packages], { cwd: folder, maxBuffer: 2 ** 26 });
+  await run(...npmCommand(["install", ...options, ...packages]), { cwd: folder, maxBuffer: 2 ** 26 });
   for (const name of linked) {
     mkdirSync(join(folder, "node_modules", name, ".."), { recursive: true });
-    symlinkSync(join(ROOT, "node_modules", name), join(folder, "node_modules", name));
+    symlinkSync(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
   }
 }

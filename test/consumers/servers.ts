@@ -30,7 +30,9 @@ export class Servers {
   }
 
   async stop(): Promise<void> {
-    await Promise.all([...this.#started.values()].map(async (server) => await (await server).stop()));
+    await Promise.all(
+      [...this.#started.values()].map(async (server) => await (await server.catch(() => undefined))?.stop()),
+    );
   }
 }
 
@@ -38,8 +40,5 @@ const STARTERS: Readonly<Record<Exclude<EngineName, "memory" | "sqlite">, () => 
   redis: startRedis,
   mysql: startMariadb,
   postgres: startPostgres,
-  zookeeper: async () => {
-    const server = await startZooKeeper();
-    return { url: `zookeeper://127.0.0.1:${server.port}/locks`, stop: () => server.stop() };
-  },
+  zookeeper: startZooKeeper,
 };

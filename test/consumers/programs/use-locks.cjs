@@ -2,7 +2,7 @@
 const assert = require("node:assert/strict");
 
 module.exports = async function useLocks({ connect, LockTimeoutError }, url) {
-  const locks = await connect(url, { ttlMs: 10_000 });
+  const locks = await connect(url, { ttlMs: 30_000 });
   const lock = await locks.acquire("a");
   assert.equal(lock.isHeld(), true);
   await assert.rejects(locks.acquire("a", { waitMs: 30 }), LockTimeoutError);

@@ -9,7 +9,9 @@ test("locks live in real time, whatever is faked", async () => {
   const lock = await locks.acquire("faked");
   jest.advanceTimersByTime(3_600_000);
   expect(lock.isHeld()).toBe(true);
+  const next = locks.request("faked", ({ token }) => token > lock.token);
   await lock.release();
+  expect(await next).toBe(true);
   await locks.close();
   jest.useRealTimers();
 });

@@ -1,0 +1,13 @@
+/** Writes the generated tables of the page on platforms and runtimes. */
+import { readFileSync, writeFileSync } from "node:fs";
+import { format } from "prettier";
+
+export const PAGE = "docs/guide/where-it-runs.md";
+
+/** Replaces the table that `npm run SCRIPT` generates. `rows` are lines of Markdown. */
+export async function writeTable(script: string, header: readonly string[], rows: readonly string[]): Promise<void> {
+  const table = [`| ${header.join(" | ")} |`, `|${" --- |".repeat(header.length)}`, ...rows].join("\n");
+  const place = new RegExp(`(?<=<!-- table: npm run ${script} -->)[^]*?(?=<!-- end -->)`);
+  const page = readFileSync(PAGE, "utf8").replace(place, () => `\n\n${table}\n\n`);
+  writeFileSync(PAGE, await format(page, { parser: "markdown" }));
+}

@@ -1,0 +1,24 @@
+import assert from "node:assert/strict";
+import { execFileSync, execSync } from "node:child_process";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+test("npm installs the tarball and links the CLI", () => {
+  writeFileSync("package.json", "{}");
+  execFileSync(process.execPath, [
+    process.env.NPM_CLI,
+    "install",
+    "--offline",
+    "--no-audit",
+    "--legacy-peer-deps",
+    "./holdfast.tgz",
+  ]);
+  assert.match(String(execSync(`${join("node_modules", ".bin", "holdfast")} --version`)), /^holdfast \d/);
+});
+
+test("the prepare script starts the build, even if the path of Node contains a space", () => {
+  mkdirSync("source/node_modules/typescript", { recursive: true });
+  writeFileSync("source/scripts/build.ts", 'console.log("started" as string);');
+  assert.match(String(execFileSync(process.execPath, ["scripts/prepare.mjs"], { cwd: "source" })), /^started/);
+});
