@@ -31,8 +31,8 @@ test("incident 105: the thread dies: nobody gets the lock before it is lost, a w
     await next.release();
     return wasHeld;
   });
-  const warned = new Promise<any>((resolve) =>
-    process.on("warning", (each: any) => each.code === "HOLDFAST_THREAD" && resolve(each)),
+  const warned = new Promise((resolve) =>
+    process.on("warning", (each) => each.code === "HOLDFAST_THREAD" && resolve(each)),
   );
   await rejectsWith("ENGINE_UNAVAILABLE", locks.query({ name: "a" }));
   const warning = await warned;

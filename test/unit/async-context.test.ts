@@ -32,7 +32,7 @@ test("neither another lock's listener nor detached work enters a reentrant mutex
   const enters = () => mutex.request({ ifAvailable: true }, (lock) => lock !== null);
   const other = await locks.acquire("other");
   let listener;
-  other.signal.addEventListener("abort", () => (listener = enters()));
+  other.signal.addEventListener("abort", () => void (listener = enters()));
   await mutex.request(async () => {
     await Promise.all([once(other.signal, "abort"), locks.evict("other", other.token)]);
     assert.equal(await listener, false);

@@ -30,7 +30,7 @@ const scoped = (recipe) => ({
 const request = (locks, options, work) => locks.request("a", options, (lock) => work(lock.signal));
 
 /** `lacks` lists the situations that an entry point has no option for. */
-const ENTRY_POINTS: Record<string, any> = {
+const ENTRY_POINTS = {
   request: { run: request },
   acquire: { run: (locks, options, work) => withHandle(locks.acquire("a", options), work) },
   acquireAll: { run: (locks, options, work) => withHandle(locks.acquireAll(["0", "a", "z"], options), work) },
@@ -58,7 +58,7 @@ const ENTRY_POINTS: Record<string, any> = {
           return work();
         }
       }
-      const descriptor = Object.getOwnPropertyDescriptor(Jobs.prototype, "run")!;
+      const descriptor = Object.getOwnPropertyDescriptor(Jobs.prototype, "run");
       Lock("a", options)(Jobs.prototype, "run", descriptor);
       Object.defineProperty(Jobs.prototype, "run", descriptor);
       const module = { module: HoldfastModule, providers: [Jobs, { provide: LOCKS, useValue: locks }] };

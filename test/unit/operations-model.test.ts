@@ -1,7 +1,7 @@
 /** Random sequences of public operations by three clients, checked against the guarantees after every step. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { HoldfastError } from "../../src/index.ts";
 import { SEED } from "../seed.ts";
 import { createWorld } from "./unreliable-store.ts";
@@ -12,11 +12,11 @@ const TTLS = [2_000, 30_000, 120_000];
 /** What the callers have been given, and what they may conclude from it. */
 class Model {
   readonly world = createWorld();
-  readonly clients: any[] = [];
+  readonly clients = [];
   readonly errors: unknown[] = [];
   /** `isRevoked`: evicted or stolen, so it may overlap its successor until it is told. */
-  holds: any[] = [];
-  transfers: any[] = [];
+  holds = [];
+  transfers = [];
   lastToken = 0n;
   unsettled = 0;
   observer;

@@ -13,7 +13,7 @@ export function createWorld() {
   const space = new MemorySpace();
   async function join(defaults = {}) {
     const store = new MemoryStore(space, clock);
-    const link = { isDown: false, isDeaf: false, latencyMs: 0, calls: [] as any[], reconnect: () => {} };
+    const link = { isDown: false, isDeaf: false, latencyMs: 0, calls: [], reconnect: () => {} };
     const open = store.open.bind(store);
     store.open = (events) => {
       link.reconnect = () => events.checkAll();
@@ -42,7 +42,7 @@ export function createWorld() {
 
 /** Makes the state of a promise readable. */
 export function track(promise) {
-  const state = { status: "pending", value: undefined as any };
+  const state = { status: "pending", value: undefined };
   promise.then(
     (value) => Object.assign(state, { status: "resolved", value }),
     (error) => Object.assign(state, { status: error.code ?? error.name, value: error }),

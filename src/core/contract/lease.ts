@@ -22,7 +22,7 @@ export function marginMs(ttlMs: number): number {
  * The lease of a waiting request. Up to the default TTL it is the full lease, so a wake-up needs no further round trip. With a
  * longer TTL a crashed waiter would block the queue for too long: it waits on a short lease and renews when it is granted.
  */
-export function pendingTtlMs(ttlMs: number, _graceMs?: number): number {
+export function pendingTtlMs(ttlMs: number): number {
   return ttlMs <= MAX_PENDING_TTL_MS ? ttlMs : SHORT_PENDING_TTL_MS;
 }
 

@@ -22,17 +22,17 @@ test("request, acquire and tryAcquire lock the same name as the manager does", a
 });
 
 test("defaults fill in, the call decides, and the connection's come last", async () => {
-  const locks = await connect("memory:", { ttlMs: 1_000 });
-  const mutex = locks.mutex("m", { ttlMs: 5_000, waitMs: 20 });
+  const locks = await connect("memory:", { ttlMs: 100_000 });
+  const mutex = locks.mutex("m", { ttlMs: 500_000, waitMs: 20 });
   const held = await mutex.acquire();
-  assert.ok(held.remainingMs() > 1_000 && held.remainingMs() <= 5_000);
+  assert.ok(held.remainingMs() > 100_000 && held.remainingMs() <= 500_000);
   await assert.rejects(mutex.acquire(), { code: "LOCK_TIMEOUT" });
   await held.release();
-  const longer = await mutex.acquire({ ttlMs: 60_000 });
-  assert.ok(longer.remainingMs() > 5_000);
+  const longer = await mutex.acquire({ ttlMs: 6_000_000 });
+  assert.ok(longer.remainingMs() > 500_000);
   await longer.release();
   const plain = await locks.mutex("m").acquire();
-  assert.ok(plain.remainingMs() <= 1_000);
+  assert.ok(plain.remainingMs() <= 100_000);
   await locks.close();
 });
 
