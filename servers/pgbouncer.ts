@@ -1,12 +1,11 @@
 /** A private PgBouncer in transaction mode in front of a PostgreSQL server: each transaction may run in another session. */
-import { existsSync } from "node:fs";
 import { chmod, chown, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Client } from "pg";
 import { POSTGRES_PASSWORD, POSTGRES_USER } from "./postgres.ts";
-import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
+import { requireProgram } from "./programs.ts";
+import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 
-const PROGRAM = "/usr/sbin/pgbouncer";
 /** "nobody": PgBouncer refuses to run as root. */
 const NOBODY = 65_534;
 
@@ -16,8 +15,12 @@ export interface PgbouncerServer {
   stop(): Promise<void>;
 }
 
-export async function startPgbouncer(server: { readonly port: number }, poolSize = 10): Promise<PgbouncerServer> {
-  await ensureDebianPackage({ what: "PgBouncer", packages: ["pgbouncer"], present: () => existsSync(PROGRAM) });
+export async function startPgbouncer(
+  server: { readonly port: number },
+  poolSize = 10,
+  mode = "transaction",
+): Promise<PgbouncerServer> {
+  const program = await requireProgram("pgbouncer", { what: "PgBouncer", debian: ["pgbouncer"], brew: "pgbouncer" });
   const directory = await temporaryDirectory("pgbouncer");
   const port = await freePort();
   const url = `postgres://${POSTGRES_USER}:${POSTGRES_PASSWORD}@127.0.0.1:${port}/postgres`;
@@ -30,7 +33,7 @@ export async function startPgbouncer(server: { readonly port: number }, poolSize
     "unix_socket_dir =",
     "auth_type = scram-sha-256",
     "auth_file = users.txt",
-    "pool_mode = transaction",
+    `pool_mode = ${mode}`,
     `default_pool_size = ${poolSize}`,
     "max_client_conn = 500",
     "ignore_startup_parameters = extra_float_digits",
@@ -44,7 +47,7 @@ export async function startPgbouncer(server: { readonly port: number }, poolSize
     await chmod(file, 0o644);
   }
   const asNobody = ["setpriv", `--reuid=${NOBODY}`, `--regid=${NOBODY}`, "--clear-groups", "--"];
-  const [command, ...args] = [...(isRoot ? asNobody : []), PROGRAM, file];
+  const [command, ...args] = [...(isRoot ? asNobody : []), program, file];
   const started = await startProcess({
     name: "pgbouncer",
     command,

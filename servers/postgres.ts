@@ -1,15 +1,17 @@
 /** One private PostgreSQL server on 127.0.0.1, for tests, faults and benchmarks. Ready in about two seconds; never a service of the system. */
-import { execFile } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { execFile, spawnSync } from "node:child_process";
+import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { chmod, chown, copyFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Client } from "pg";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
 import { makeOrCopyData } from "./data-copy.ts";
-import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
+import { requireFacility } from "./facilities.ts";
+import { requireProgram } from "./programs.ts";
+import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
 const run = promisify(execFile);
@@ -66,15 +68,14 @@ export interface PostgresServer {
 }
 
 export async function startPostgres(options: PostgresServerOptions = {}): Promise<PostgresServer> {
-  if (options.programs === undefined) {
-    await ensureDebianPackage({ what: "PostgreSQL", packages: ["postgresql"], present: () => find() !== undefined });
-  }
+  requireFacility("posix");
+  const programs = options.programs ?? (await postgresPrograms());
   const memory = options.disk !== true && existsSync(SHARED_MEMORY);
   const directory = await temporaryDirectory("postgres", memory ? SHARED_MEMORY : undefined);
   try {
     const shim = options.clock === true ? await createClockShim(directory.path) : undefined;
     const certificate = options.tls === true ? await createCertificate(directory.path) : undefined;
-    const server = new PrivatePostgres(await freePort(), directory, options, shim, certificate);
+    const server = new PrivatePostgres(await freePort(), directory, { ...options, programs }, shim, certificate);
     await server.start();
     return server;
   } catch (error) {
@@ -84,18 +85,16 @@ export async function startPostgres(options: PostgresServerOptions = {}): Promis
 }
 
 const SHARED_MEMORY = "/dev/shm";
-const DEBIAN_VERSIONS = "/usr/lib/postgresql";
 
-function find(): string | undefined {
-  const chosen = process.env["HOLDFAST_POSTGRES"];
-  if (chosen !== undefined) return chosen;
-  const versions = existsSync(DEBIAN_VERSIONS) ? readdirSync(DEBIAN_VERSIONS) : [];
-  const newest = versions.sort((left, right) => Number(right) - Number(left));
-  const directories = [
-    ...newest.map((version) => join(DEBIAN_VERSIONS, version, "bin")),
-    ...(process.env["PATH"] ?? "").split(":"),
-  ];
-  return directories.find((path) => existsSync(join(path, "initdb")) && existsSync(join(path, "postgres")));
+/** The directory of `initdb`, `postgres`, `pg_dump` and `pg_restore`. */
+export async function postgresPrograms(): Promise<string> {
+  const source = {
+    what: "PostgreSQL",
+    directories: ["/usr/lib/postgresql/*/bin", "/usr/pgsql-*/bin"],
+    debian: ["postgresql"],
+    brew: "postgresql@17",
+  };
+  return process.env["HOLDFAST_POSTGRES"] ?? dirname(realpathSync(await requireProgram("postgres", source)));
 }
 
 /** PostgreSQL refuses to run as root: then it runs as the user that Debian's package has made. */
@@ -139,7 +138,7 @@ class PrivatePostgres implements PostgresServer {
     this.#directory = directory;
     this.#options = options;
     this.#shim = shim;
-    this.#programs = options.programs ?? find() ?? "";
+    this.#programs = options.programs ?? "";
   }
 
   async start(): Promise<void> {
@@ -152,7 +151,7 @@ class PrivatePostgres implements PostgresServer {
     const [first = "", ...others] = [...prefix, ...this.#makeData()];
     const make = (): Promise<unknown> => run(first, others, { cwd: this.#directory.path });
     if (this.#options.replicaOf !== undefined) await make();
-    else await makeOrCopyData(this.#data, join(this.#programs, "postgres"), make);
+    else await makeOrCopyData(this.#data, join(this.#programs, "initdb"), make, "scram");
     const server = [...prefix, join(this.#programs, "postgres"), "-D", this.#data, "-p", String(this.port)];
     for (const [name, value] of Object.entries(await this.#settings(ids))) server.push("-c", `${name}=${value}`);
     const [command = "postgres", ...args] = server;
@@ -198,7 +197,7 @@ class PrivatePostgres implements PostgresServer {
     const sessions = childrenOf(this.#running.pid);
     await this.#running.kill();
     for (const pid of sessions) signal(pid, "SIGKILL");
-    while (sessions.some((pid) => existsSync(`/proc/${pid}`))) await sleep(5);
+    while (sessions.some((pid) => signal(pid, 0))) await sleep(5);
   }
 
   freeze(): void {
@@ -295,6 +294,12 @@ class PrivatePostgres implements PostgresServer {
 
 /** Every session of PostgreSQL is a process of its own. */
 function childrenOf(pid: number): number[] {
+  if (!existsSync("/proc/self")) {
+    return spawnSync("pgrep", ["-P", String(pid)], { encoding: "utf8" })
+      .stdout.split("\n")
+      .filter(Boolean)
+      .map(Number);
+  }
   return readdirSync("/proc")
     .filter((entry) => /^\d+$/.test(entry))
     .map(Number)
@@ -310,10 +315,10 @@ function parentOf(pid: number): number | undefined {
   }
 }
 
-function signal(pid: number, name: NodeJS.Signals): void {
+function signal(pid: number, name: NodeJS.Signals | 0): boolean {
   try {
-    process.kill(pid, name);
+    return process.kill(pid, name);
   } catch {
-    // It has ended.
+    return false; // It has ended.
   }
 }

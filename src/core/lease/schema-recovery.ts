@@ -39,10 +39,10 @@ export class SchemaRecovery {
     this.#settings = settings;
   }
 
-  /** Starts the delay. The store calls this only for a loss that it finds outside the methods below. */
-  noticeLoss(): void {
+  /** Starts the delay, as of `agoMs` ago. The store calls this only for a loss that it finds outside the methods below. */
+  noticeLoss(agoMs: number = 0): void {
     if (this.#missingSinceMs !== undefined) return;
-    this.#missingSinceMs = this.#settings.clock.monotonicMs();
+    this.#missingSinceMs = this.#settings.clock.monotonicMs() - agoMs;
     warn("HOLDFAST_TABLES_MISSING", this.#message());
     this.#settings.checkAll();
   }

@@ -6,7 +6,7 @@ import { heed } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
 import { asHoldfastError, classify, codeOf } from "./failure.ts";
-import { checkFormat, migrateSchema, type SchemaState, schemaState } from "./migration.ts";
+import { checkFormat, migrateSchema, recordDamage, type SchemaState, schemaState } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-info.ts";
 import { arrayOf, type Statement, statementsFor, type Verb } from "./statements.ts";
@@ -41,6 +41,7 @@ export class Database {
   readonly #direct = new WeakSet<Connection>();
   #listener: WakeupListener | undefined;
   #schema: SchemaState | undefined;
+  #damagedForMs = 0;
   #isClosed = false;
 
   constructor(options: ResolvedOptions, events: DatabaseEvents) {
@@ -79,6 +80,11 @@ export class Database {
     return this.#schema;
   }
 
+  /** How long the tables had been missing when the first connection opened. */
+  get damagedForMs(): number {
+    return this.#damagedForMs;
+  }
+
   open(): Promise<void> {
     return this.#pool.open();
   }
@@ -87,11 +93,19 @@ export class Database {
     return this.#pool.send({ statement: this.#statements[verb], values }, options) as Promise<T>;
   }
 
+  /** Tells later clients that the tables are missing now. Never rejects. */
+  async recordDamage(): Promise<void> {
+    const record = async (connection: Connection): Promise<void> =>
+      await recordDamage(connection, (await readServer(connection, this.#options.schema)).catalog, this.#options);
+    await this.#pool.send(record).catch(() => {});
+  }
+
   /** Recreates what is missing. Rejects with `EngineUnavailableError` while a restore is in progress. */
   async repair(): Promise<void> {
     await this.#pool.send(async (connection) => {
       const { catalog } = await readServer(connection, this.#options.schema);
       checkFormat(catalog, this.#options);
+      await recordDamage(connection, catalog, this.#options);
       this.#schema = await this.#migrate(connection, catalog);
     });
     if (this.#schema === "damaged") throw new EngineUnavailableError("Holdfast's tables are being restored");
@@ -163,6 +177,9 @@ export class Database {
       judgeServer(server).filter(({ verdict }) => verdict === "broken" || !driver.singleSession),
       "HOLDFAST_UNSAFE_SERVER",
     );
+    const { nowMs, damagedSinceMs } = server.catalog;
+    this.#damagedForMs = Math.max(0, nowMs - (damagedSinceMs ?? nowMs));
+    await recordDamage(connection, server.catalog, this.#options);
     const schema =
       schemaState(server.catalog) === "damaged" ? "damaged" : await this.#migrate(connection, server.catalog);
     if (await receivesNotifications(connection, server, this.#options, signal)) {
@@ -210,7 +227,7 @@ export async function receivesNotifications(
   }).catch(() => {});
   if (!sender) return false;
   try {
-    return await probeNotifications(clock, connection, sender);
+    return await probeNotifications(clock, connection, sender, connectTimeoutMs / 5);
   } finally {
     endConnection(sender);
   }

@@ -124,7 +124,7 @@ function judgeAccess(catalog: Catalog, missingPrivileges: readonly string[], opt
   if (finding.verdict === "broken") return finding;
   if (schemaState(catalog) === "damaged") {
     const advice =
-      "unless a restore is running, apply the output of `holdfast sql postgres`, and exclude the tables from schema tools";
+      "finish the restore or apply the output of `holdfast sql postgres`, and exclude the tables from schema tools";
     return unsafe("tables", `tables or constraints were dropped from the schema ${options.schema}`, advice);
   }
   if (missingPrivileges.length === 0) return finding;

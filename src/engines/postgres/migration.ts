@@ -4,7 +4,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import type { Connection } from "./connection.ts";
 import { PRIVILEGES_ADVICE } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { FORMAT, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
+import { FORMAT, inSchema, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
 import { type Catalog, readServer } from "./server-info.ts";
 
 const TABLES = 3;
@@ -68,6 +68,24 @@ export function judgeTables(catalog: Catalog, { schema, migrate }: ResolvedOptio
   );
 }
 
+/**
+ * Records when the tables were first found missing, and clears the record once they are back. Without it, clients that exit
+ * within one lease would each start a new delay and never recover. A comment is the one place that cannot obstruct a restore.
+ */
+export async function recordDamage(
+  connection: Connection,
+  catalog: Catalog,
+  { schema, migrate }: ResolvedOptions,
+): Promise<void> {
+  const isDamaged = schemaState(catalog) === "damaged";
+  if (!migrate || !catalog.mayMigrate || isDamaged === (catalog.damagedSinceMs !== null)) return;
+  const comment = isDamaged ? `'tables missing since ${catalog.nowMs}'` : "NULL";
+  // The procedure may be gone as well.
+  await connection
+    .runScript(inSchema(`COMMENT ON PROCEDURE holdfast.request_v1 IS ${comment}`, schema))
+    .catch(() => {});
+}
+
 /** Throws `ConfigError` for a newer format. */
 export function checkFormat(catalog: Catalog, options: ResolvedOptions): void {
   heed([judgeFormat(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
@@ -87,6 +105,7 @@ export async function migrateSchema(
     const after = (await readServer(connection, options.schema)).catalog;
     checkFormat(after, options);
     state = schemaState(after);
+    await recordDamage(connection, after, options);
     if (outcome.status === "rejected" && (state === "absent" || state === "damaged")) throw outcome.reason;
   }
   if (state === "outdated") {

@@ -101,6 +101,7 @@ class PostgresJsConnection extends EndNotifier implements Connection {
   serverProcess: number | undefined;
   readonly #instance: Instance;
   readonly #listeners = new Map<string, (payload: string) => void>();
+  #ending: Promise<void> | undefined;
   /** Version 3 only. */
   #socket: Socket | undefined;
 
@@ -148,7 +149,7 @@ class PostgresJsConnection extends EndNotifier implements Connection {
   }
 
   destroy(): void {
-    this.#instance.end({ timeout: 0 }).catch(() => {});
+    this.#ending ??= this.#instance.end({ timeout: 0 }).catch(() => {});
     this.ended();
   }
 
@@ -166,7 +167,8 @@ class PostgresJsConnection extends EndNotifier implements Connection {
       const socket = (await custom?.(options)) ?? Object.assign(new Socket().setNoDelay(), { host, port });
       this.#socket = socket.on("error", fail).on("close", () => this.destroy());
       if (custom === undefined) socket.connect(path ? { path } : { host, port });
-      this.onEnd(() => socket.destroy());
+      // The library writes a last message, which would raise an uncaught error on a destroyed TLS socket.
+      this.onEnd(() => void this.#ending?.then(() => socket.destroy()));
       if (custom === undefined) await once(socket, "connect");
       return socket;
     };

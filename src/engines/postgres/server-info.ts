@@ -19,6 +19,9 @@ export interface Catalog {
   readonly keys: number;
   readonly routines: readonly string[];
   readonly comment: string | null;
+  /** Both by the server's clock. See `recordDamage`. */
+  readonly nowMs: number;
+  readonly damagedSinceMs: number | null;
   readonly mayUse: boolean;
   readonly mayMigrate: boolean;
 }

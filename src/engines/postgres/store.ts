@@ -41,7 +41,10 @@ export class PostgresStore implements LeaseStore {
       engine: "postgres",
       isMissing: (error) => error instanceof MissingSchemaError,
       repair: () => this.#database.repair(),
-      checkAll: () => this.#events?.checkAll(),
+      checkAll: () => {
+        this.#events?.checkAll();
+        if (this.#database.schema !== "damaged") void this.#database.recordDamage();
+      },
     });
   }
 
@@ -77,13 +80,15 @@ export class PostgresStore implements LeaseStore {
       alive.cancel();
     }
     this.#events = events;
-    if (database.schema === "damaged") this.#recovery.noticeLoss();
+    if (database.schema === "damaged") this.#recovery.noticeLoss(database.damagedForMs);
     if (database.listener === undefined) {
       this.#active.startPolling((waiters, holders) =>
         this.#recovery.run(() => database.send("poll", [arrayOf(waiters), arrayOf(holders)], { priority: "release" })),
       );
     }
-    await this.#sweeper.start(() => this.#sweep(this.#isFormat1 ? bytes("") : null));
+    await this.#sweeper.start(
+      async () => database.schema !== "damaged" && this.#sweep(this.#isFormat1 ? bytes("") : null),
+    );
   }
 
   async diagnose(): Promise<readonly Finding[]> {

@@ -8,7 +8,6 @@ const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 2_000;
 /** A listening connection that was unused for this long is tested, because a dropped one is merely silent. */
 const VERIFY_AFTER_MS = 4_000;
-const PROBE_TIMEOUT_MS = 500;
 
 export interface ListenerSettings {
   readonly clock: Clock;
@@ -83,7 +82,12 @@ function newChannel(clock: Clock): string {
 }
 
 /** Whether notifications pass through a pooler. They do in session mode, but not in transaction mode. */
-export async function probeNotifications(clock: Clock, listener: Connection, sender: Connection): Promise<boolean> {
+export async function probeNotifications(
+  clock: Clock,
+  listener: Connection,
+  sender: Connection,
+  timeoutMs: number,
+): Promise<boolean> {
   // A LISTEN would stay behind in a shared session, so sharing is ruled out first, as far as it can be observed.
   const backends: (string | null)[] = [];
   for (const each of [listener, sender, sender, listener])
@@ -94,7 +98,7 @@ export async function probeNotifications(clock: Clock, listener: Connection, sen
   const arrival = Promise.withResolvers<boolean>();
   await listener.listen(channel, () => arrival.resolve(true));
   await sender.runScript(`NOTIFY ${channel}`);
-  const timer = startTimeout(clock, PROBE_TIMEOUT_MS, () => arrival.resolve(false));
+  const timer = startTimeout(clock, timeoutMs, () => arrival.resolve(false));
   const hasArrived = await arrival.promise;
   timer.cancel();
   await listener.runScript(`UNLISTEN ${channel}`);

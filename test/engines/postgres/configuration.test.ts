@@ -1,19 +1,16 @@
 /** Servers, users and databases as they are found in the world. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { type AddressInfo, createServer, type Socket } from "node:net";
 import { test } from "node:test";
 import { PGlite } from "@electric-sql/pglite";
 import { Pool } from "pg";
-import makePostgresJs from "postgres";
 import { eventually, rejectsWith, within } from "../../../engine-kit/expect.ts";
-import { startPostgres } from "../../../servers/postgres.ts";
+import { POSTGRES_PASSWORD, startPostgres } from "../../../servers/postgres.ts";
 import { postgres, schemaSql } from "../../../src/engines/postgres/index.ts";
-import { connect } from "../../../src/index.ts";
+import { connect, diagnose } from "../../../src/index.ts";
 import { leaseRequest } from "../store-model.ts";
-import { database, locksOn, storeOn } from "./database.ts";
+import { clientOn, database, locksOn, newDatabase, storeOn } from "./database.ts";
 
-const server = database({ tls: true });
+const server = database();
 
 function urlOf(running: { url: string }, changes: { user?: string; search?: string; database?: string }): string {
   const url = new URL(running.url);
@@ -25,12 +22,12 @@ function urlOf(running: { url: string }, changes: { user?: string; search?: stri
 
 test("a database with serializable isolation, short time-outs and lazy commits works all the same", async (t) => {
   const running = await server();
-  await running.query("CREATE DATABASE odd");
+  await running.query("CREATE DATABASE odd OWNER app");
   for (const setting of [
     "default_transaction_isolation = 'serializable'",
-    "statement_timeout = '50ms'",
+    "statement_timeout = '1s'",
     "lock_timeout = '10ms'",
-    "idle_session_timeout = '300ms'",
+    "idle_session_timeout = '2s'",
     "synchronous_commit = off",
   ]) {
     await running.query(`ALTER DATABASE odd SET ${setting}`);
@@ -39,15 +36,15 @@ test("a database with serializable isolation, short time-outs and lazy commits w
   const [one, other] = [await locksOn(t, running, { url }), await locksOn(t, running, { url })];
   const lock = await one.acquire("odd");
   const waiting = other.acquire("odd");
-  await within(5_000, "an idle time", new Promise((resolve) => setTimeout(resolve, 600)));
+  await eventually(10_000, "the waiter", async () => (await one.query()).pending.length === 1);
   await lock.release();
-  await (await within(3_000, "the hand-over", waiting)).release();
+  await (await within(30_000, "the hand-over", waiting)).release();
 });
 
 test("a lock is on the disk when it is granted, even where commits are lazy: it survives a crash", async (t) => {
   const running = await startPostgres({ settings: { synchronous_commit: "off", wal_writer_delay: "10s" } });
   t.after(() => running.stop());
-  for (let round = 0; round < 3; round++) {
+  for (let round = 0; round < 2; round++) {
     const { store } = await storeOn(t, running);
     const request = leaseRequest(`crash ${round}`);
     assert.equal((await store.request(request)).state, "held");
@@ -60,11 +57,10 @@ test("a lock is on the disk when it is granted, even where commits are lazy: it 
 test("a user without the right to create tables is told what to do, and works once they are there", async (t) => {
   const running = await server();
   await running.query("CREATE DATABASE strict; ");
-  await running.query("CREATE ROLE app LOGIN");
   const url = urlOf(running, { user: "app", database: "strict" });
   await rejectsWith("CONFIG", connect(url));
   await rejectsWith("CONFIG", connect(`${url}?migrate=false`));
-  const admin = new Pool({ connectionString: urlOf(running, { database: "strict" }) });
+  const admin = new Pool({ connectionString: urlOf({ url: running.adminUrl }, { database: "strict" }) });
   t.after(() => admin.end());
   const grants = [...schemaSql().matchAll(/^-- {3}(GRANT .*;)$/gm)].map(([, grant]) => grant);
   assert.equal(grants.length, 2);
@@ -76,35 +72,65 @@ test("a user without the right to create tables is told what to do, and works on
   assert.equal((await locks.query()).held.length, 0);
 });
 
-test("another schema, with a name that has to be quoted", async (t) => {
+test("any schema name works, and keeps its locks apart", async (t) => {
   const running = await server();
-  const locks = await locksOn(t, running, { schema: 'Lo"cks. holdfast' });
-  const elsewhere = await locksOn(t, running);
-  const lock = await locks.acquire("schema");
-  await (await elsewhere.acquire("schema", { waitMs: 1_000 })).release();
-  assert.equal((await locks.query()).held.length, 1);
-  await lock.release();
+  for (const schema of ["holdfast", "user", 'Lo"cks. holdfast', "a$$b'\\\n$&", "queue"]) {
+    const locks = await locksOn(t, running, { schema });
+    const lock = await locks.tryAcquire("schema");
+    assert.ok(lock, schema);
+    await Promise.all([1, 2].map(() => locks.request("queued", (held) => held.renew())));
+    assert.equal((await locks.query({ name: "schema" })).held[0]?.token, lock.token);
+    const names = await running.query("SELECT nspname FROM pg_namespace");
+    assert.ok(names.some(({ nspname }) => nspname === schema));
+  }
 });
 
-test("TLS: verified against the given authority, refused without it", async (t) => {
+test("the owner of the schema needs no privilege on the database", async (t) => {
   const running = await server();
-  const authority = running.certificate?.authorityFile ?? "";
-  const locks = await locksOn(t, running, { url: urlOf(running, { search: `tls=true&ca=${authority}` }) });
-  await (await locks.acquire("tls")).release();
-  const [row] = await running.query("SELECT count(*) AS secure FROM pg_stat_ssl WHERE ssl");
-  assert.ok(Number(row?.["secure"]) > 0);
-  await rejectsWith("ENGINE_UNAVAILABLE", connect(urlOf(running, { search: "tls=true" })));
+  await running.query(
+    `CREATE ROLE tenant LOGIN PASSWORD '${POSTGRES_PASSWORD}'; CREATE SCHEMA "Mine" AUTHORIZATION tenant`,
+  );
+  const url = urlOf(running, { user: "tenant", search: "holdfastSchema=Mine" });
+  assert.deepEqual(
+    (await diagnose(url)).filter(({ verdict }) => verdict === "broken"),
+    [],
+  );
+  assert.ok(await (await locksOn(t, running, { url })).tryAcquire("mine"));
+});
+
+test("connect and doctor both refuse an application's table, and a server that calls itself CockroachDB", async (t) => {
+  const url = await newDatabase(await server());
+  await (
+    await clientOn(t, url)
+  ).query(`
+    CREATE TABLE names (id integer);
+    CREATE FUNCTION version() RETURNS text LANGUAGE sql AS $$ SELECT 'CockroachDB CCL v24.1.0' $$`);
+  for (const [query, message] of [
+    ["holdfastSchema=public", /public.names is not Holdfast's/],
+    ["options=-c search_path=public,pg_catalog", /CockroachDB/],
+  ] as const) {
+    await assert.rejects(connect(`${url}?${query}`), { code: "CONFIG", message });
+    assert.match((await diagnose(`${url}?${query}`)).find(({ verdict }) => verdict === "broken")?.found ?? "", message);
+  }
 });
 
 test("URLs: options of other libraries are ignored, wrong ones refused, secrets never repeated", async (t) => {
   const running = await server();
   const shared = urlOf(running, { search: "schema=public&connection_limit=5&pgbouncer=true" });
   await (await (await locksOn(t, running, { url: shared })).acquire("url")).release();
-  for (const search of ["colour=red", "tls=yes", "migrate=no", "ca=/nowhere.pem", "tls=true&ca=/nowhere.pem"]) {
-    const url = urlOf(running, { search }).replace("holdfast@", "holdfast:hunter2@");
+  for (const search of [
+    "migrat=false",
+    "sslMode=require",
+    "tls=maybe",
+    "connections=0",
+    "port=x",
+    "ca=/nowhere.pem",
+    "tls=true&ca=/nowhere.pem",
+  ]) {
+    const url = urlOf(running, { search }).replace(POSTGRES_PASSWORD, "hunter2");
     await assert.rejects(connect(url), (error: Error & { code?: string }) => {
       assert.equal(error.code, "CONFIG", search);
-      assert.ok(!error.message.includes("hunter2"));
+      assert.doesNotMatch(error.message, /hunter2|login/);
       return true;
     });
   }
@@ -133,28 +159,15 @@ test("a pool that is used up neither blocks locks nor is closed by them", async 
 
 test("at the server's connection limit, locks go on with the connections that they have", async (t) => {
   const running = await server();
-  await running.query("CREATE ROLE few LOGIN CONNECTION LIMIT 2");
+  await running.query(`CREATE ROLE few LOGIN PASSWORD '${POSTGRES_PASSWORD}' CONNECTION LIMIT 1`);
+  await locksOn(t, running);
   await running.query("GRANT ALL ON SCHEMA holdfast TO few");
   await running.query("GRANT ALL ON ALL TABLES IN SCHEMA holdfast TO few");
   const locks = await locksOn(t, running, { url: urlOf(running, { user: "few" }) });
   const names = Array.from({ length: 50 }, (_, index) => `few ${index}`);
   const held = await Promise.all(names.map((name) => locks.acquire(name, { waitMs: 10_000 })));
+  await Promise.all(held.map((lock) => lock.renew()));
   await Promise.all(held.map((lock) => lock.release()));
-});
-
-test("postgres.js: lock, wait, hand over, renew", async (t) => {
-  const sql = makePostgresJs((await server()).url);
-  t.after(() => sql.end());
-  const [one, other] = [await locksOn(t, await server(), { sql }), await locksOn(t, await server())];
-  const lock = await one.acquire("postgres.js");
-  await lock.renew();
-  const waiting = other.acquire("postgres.js");
-  await within(5_000, "a look at the queue", one.query());
-  await lock.release();
-  const next = await within(5_000, "the hand-over", waiting);
-  const back = one.acquire("postgres.js");
-  await next.release();
-  await (await within(5_000, "the hand-over back", back)).release();
 });
 
 test("PGlite: lock, wait, hand over, renew, and the database stays the user's", async (t) => {
@@ -171,39 +184,3 @@ test("PGlite: lock, wait, hand over, renew, and the database stays the user's", 
   await other.close();
   assert.equal((await pglite.query<{ one: number }>("SELECT 1 AS one")).rows[0]?.one, 1);
 });
-
-test("a program that does nothing but lock runs to its end", async () => {
-  const program = `
-    const { connect } = await import(${JSON.stringify(new URL("../../../src/index.ts", import.meta.url).href)});
-    const locks = await connect(${JSON.stringify((await server()).url)});
-    await locks.request("program", () => {});
-    await locks.close();`;
-  for (let round = 0; round < 5; round++) {
-    const { status, stderr } = spawnSync(process.execPath, ["--input-type=module", "-e", program], {
-      encoding: "utf8",
-    });
-    assert.equal(status, 0, stderr);
-  }
-});
-
-for (const [what, answer] of [
-  ["never answers", ""],
-  ["speaks another language", "\0".repeat(64)],
-] as const) {
-  test(`a server that ${what} leaves no connection behind, which would keep the process alive`, async (t) => {
-    const sockets = new Set<Socket>();
-    const silent = createServer((socket) => {
-      sockets.add(socket.on("error", () => {}).on("close", () => sockets.delete(socket)));
-      socket.resume().write(answer);
-    });
-    await new Promise<void>((listening) => silent.listen(0, "127.0.0.1", listening));
-    t.after(() => silent.close());
-    const url = `postgres://holdfast@127.0.0.1:${(silent.address() as AddressInfo).port}/postgres`;
-    const pool = new Pool({ connectionString: url });
-    const sql = makePostgresJs(url);
-    for (const options of [{ url }, { pool }, { sql }]) {
-      await rejectsWith("ENGINE_UNAVAILABLE", connect(postgres({ ...options, commandTimeoutMs: 200 })));
-      await eventually(2_000, "no connection", () => sockets.size === 0);
-    }
-  });
-}

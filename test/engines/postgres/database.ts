@@ -1,5 +1,6 @@
 /** A private PostgreSQL for the tests of one file, and connections that are closed after each test. */
 import { after, type TestContext } from "node:test";
+import { Client } from "pg";
 import { startPostgres, type PostgresServer, type PostgresServerOptions } from "../../../servers/postgres.ts";
 import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { postgres, postgresStore, type PostgresOptions } from "../../../src/engines/postgres/index.ts";
@@ -47,4 +48,29 @@ export async function storeOn(
   });
   t.after(() => store.close());
   return { store, granted, checked };
+}
+
+/** A plain connection, closed after the test. */
+export async function clientOn(t: TestContext, url: string): Promise<Client> {
+  const client = new Client({ connectionString: url });
+  client.on("error", () => {});
+  await client.connect();
+  t.after(() => client.end());
+  return client;
+}
+
+let databases = 0;
+
+/** Creates an empty database that the ordinary role owns, and returns its URL. */
+export async function newDatabase(server: PostgresServer): Promise<string> {
+  const name = `db${++databases}`;
+  await server.query(`CREATE DATABASE ${name} OWNER app`);
+  return server.url.replace(/postgres$/, name);
+}
+
+/** The codes of the process warnings emitted during the test. */
+export function warningsOf(t: TestContext): string[] {
+  const codes: string[] = [];
+  t.mock.method(process, "emitWarning", (_: string, options?: { code: string }) => codes.push(options?.code ?? ""));
+  return codes;
 }

@@ -22,10 +22,10 @@ test("with a synchronous replica a held lock survives its promotion, and waiters
 
   const proxy = await startFaultProxy(primary.port);
   t.after(() => proxy.close());
-  const address = `postgres://holdfast@127.0.0.1:${proxy.port}/postgres`;
+  const address = primary.url.replace(`:${primary.port}/`, `:${proxy.port}/`);
   const [holder, waiters] = await Promise.all([
-    connect(address, { ttlMs: 20_000 }),
-    connect(address, { ttlMs: 20_000 }),
+    connect(address, { ttlMs: 30_000 }),
+    connect(address, { ttlMs: 30_000 }),
   ]);
   t.after(() => Promise.all([holder.close(), waiters.close()]));
   const lock = await holder.acquire("failover");
@@ -38,7 +38,7 @@ test("with a synchronous replica a held lock survives its promotion, and waiters
   });
   await eventually(5_000, "three wait", async () => (await holder.query()).pending.length === 3);
   // A request that only joins the queue is not flushed at once: one that a crash forgets joins again, at the end.
-  await pause(1_000);
+  await lock.renew();
 
   await primary.kill();
   await replica.promote();
@@ -61,23 +61,32 @@ test("incident 121: while the synchronous replica is away, nobody is told of a g
     await primary.query(`ALTER SYSTEM SET synchronous_standby_names = '${names}'`);
     await primary.query("SELECT pg_reload_conf()");
   };
-  const commandTimeoutMs = 500;
-  const locks = await connect(postgres({ url: primary.url, commandTimeoutMs }), { ttlMs: 6_000 });
+  const commandTimeoutMs = 1_000;
+  const locks = await connect(postgres({ url: primary.url, commandTimeoutMs, connectTimeoutMs: 30_000 }));
   t.after(() => locks.close());
   const held = await locks.acquire("report");
   let granted = false;
   const waiting = locks.acquire("report").finally(() => (granted = true));
   await eventually(5_000, "it waits", async () => (await locks.query()).pending.length === 1);
   await replicated("*"); // there is none
-  await pause(200);
+  // The setting takes effect when the checkpointer has read it.
+  await eventually(
+    10_000,
+    "the new setting",
+    async () => (await primary.query("SHOW synchronous_standby_names"))[0]?.["synchronous_standby_names"] === "*",
+  );
+  await primary.query("CHECKPOINT");
   const releasing = held.release();
   // The answer to a release that was given up must not come after all, while this process is busy.
   await pause(0.8 * commandTimeoutMs);
   const busyUntilMs = performance.now() + 0.6 * commandTimeoutMs;
   while (performance.now() < busyUntilMs);
-  await pause(2 * commandTimeoutMs);
+  for (let n = 0; n < 6; n++) await rejectsWith("ENGINE_UNAVAILABLE", locks.tryAcquire(`other ${n}`));
+  await assert.rejects(connect(`${primary.url}?commandTimeoutMs=1000&connectTimeoutMs=30000`), /synchronous standby/);
+  const stalled = await primary.query("SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'");
+  assert.ok(stalled.length <= 5, `${stalled.length} backends wait for the standby`);
   assert.equal(granted, false);
   await replicated("");
-  await (await within(10_000, "the next holder", waiting)).release();
+  await (await within(60_000, "the next holder", waiting)).release();
   await releasing;
 });

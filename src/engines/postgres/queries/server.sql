@@ -25,6 +25,9 @@ SELECT json_build_object(
     'keys', (SELECT count(*) FROM pg_index WHERE indrelid = ANY (ARRAY(SELECT oid FROM tables)) AND indisunique),
     'routines', ARRAY(SELECT proname FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = ANY ($3::text::name[])),
     'comment', (SELECT obj_description(oid, 'pg_class') FROM tables WHERE relname = 'names'),
+    'nowMs', floor(date_part('epoch', clock_timestamp()) * 1000),
+    'damagedSinceMs', (SELECT substring(obj_description(oid, 'pg_proc') FROM '^tables missing since ([0-9]+)$')::numeric
+      FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = 'request_v1' LIMIT 1),
     'mayUse', coalesce(has_schema_privilege((TABLE namespace), 'USAGE'), true),
     'mayMigrate', coalesce(has_schema_privilege((TABLE namespace), 'CREATE'), has_database_privilege(current_database(), 'CREATE'))
       AND NOT EXISTS (SELECT FROM tables WHERE NOT pg_has_role(relowner, 'USAGE')))

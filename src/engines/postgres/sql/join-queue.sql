@@ -13,6 +13,7 @@ DECLARE
   entry        record;
   victim       record;
   request      record;
+  ahead        record;
 BEGIN
   wakeups := '{}';
   flush := true;
@@ -60,9 +61,16 @@ BEGIN
     coalesce((SELECT position + 1 FROM holdfast.requests WHERE name = p_name AND position >= new_position AND NOT p_steal
       ORDER BY position DESC LIMIT 1), new_position),
     p_request_id, p_shared, p_max_holders, clock_timestamp() + p_pending_ttl, p_min_hold, now, p_channel, p_details)
-  ON CONFLICT (request_id) DO NOTHING;
+  ON CONFLICT (request_id) DO NOTHING RETURNING position INTO new_position;
   -- If a crash loses a waiter that has just joined, its next keep-alive notices. A longer lease, however, must be durable.
   flush := NOT FOUND;
+
+  -- The common case: a new exclusive waiter behind a live holder changes nothing else.
+  IF NOT flush AND p_max_holders = 1 AND p_wait AND NOT p_steal THEN
+    ahead := holdfast.look_ahead_v2(p_name, new_position);
+    answer := ahead.answer;
+    IF NOT ahead.is_overdue THEN RETURN; END IF;
+  END IF;
 
   wakeups := wakeups || holdfast.advance_queue_v2(p_name);
   SELECT position, token INTO request FROM holdfast.requests WHERE request_id = p_request_id;

@@ -14,6 +14,8 @@ DECLARE
   its_token    bigint;
   its_position bigint;
   ahead        record;
+  ahead_name   bytea;
+  same_after   bigint;
   answers      text[] := '{}';
   overdue      bytea[] := '{}';
   overdue_name bytea;
@@ -50,8 +52,12 @@ BEGIN
           coalesce((SELECT reason FROM holdfast.losses WHERE request_id = p_request_ids[i]), 'expired')) END;
     ELSIF its_token IS NOT NULL THEN
       answers[i] := format('{"state":"held","token":"%s"}', its_token);
+    ELSIF p_names[i] = ahead_name AND its_position > same_after THEN
+      answers[i] := ahead.answer;
     ELSE
       ahead := holdfast.look_ahead_v2(p_names[i], its_position);
+      ahead_name := p_names[i];
+      same_after := ahead.same_after;
       answers[i] := ahead.answer;
       IF ahead.is_overdue AND p_names[i] <> ALL (overdue) THEN overdue := overdue || p_names[i]; END IF;
     END IF;

@@ -1,0 +1,2 @@
+/** The installed, newest drivers. */
+await import("./driver-cases.ts");

@@ -1,0 +1,143 @@
+/** Opens and migrates a database that a60aa81 wrote. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test, type TestContext } from "node:test";
+import { eventually } from "../../engine-kit/expect.ts";
+import { schemaSql } from "../../src/engines/postgres/index.ts";
+import { connect, diagnose } from "../../src/index.ts";
+import { clientOn, database, locksOn, storeOn, warningsOf } from "../engines/postgres/database.ts";
+import { checkLargeQueue } from "../engines/postgres/large-queue.ts";
+
+const server = database();
+const FIXTURE = readFileSync(new URL("fixtures/postgres-a60aa81.sql", import.meta.url), "utf8");
+
+async function restore(t: TestContext) {
+  const running = await server();
+  const owner = await clientOn(t, running.url);
+  await owner.query(`DROP SCHEMA IF EXISTS holdfast CASCADE; ${FIXTURE}`);
+  const format = async () => (await diagnose(running.url)).find(({ subject }) => subject === "format")?.found;
+  return { running, owner, format, open: (options = {}) => locksOn(t, running, options) };
+}
+
+test("postgres a60aa81: opens", async (t) => {
+  const { open, format } = await restore(t);
+  assert.equal(await format(), "format version 1");
+  const { held, pending } = await (await open()).query();
+  assert.deepEqual(
+    [...held, ...pending].map(({ name }) => name),
+    ["held", "kept", "queued", "queued", "queued"],
+  );
+  assert.equal(await format(), "format version 2");
+});
+
+test("postgres a60aa81: held lock kept", async (t) => {
+  const { open, owner } = await restore(t);
+  const locks = await open();
+  assert.equal(await locks.tryAcquire("held"), null);
+  assert.equal(await locks.tryAcquire("queued", { mode: "shared" }), null);
+  // The calls of an old client.
+  await owner.query("CALL holdfast.release_v1('{queued,queued}', '{reader-1,reader-2}', '{t,t}', NULL, NULL)");
+  const { rows } = await owner.query(
+    "CALL holdfast.renew_v1('{held,queued}', '{holder,writer}', '{1,1}', '{1,1}', NULL, NULL)",
+  );
+  const [holder, writer] = JSON.parse(rows[0].answer).answers;
+  assert.deepEqual([holder.state, writer.state], ["held", "held"]);
+  await owner.query(`CALL holdfast.evict_v1('held', ${holder.token}, 0, NULL, NULL)`);
+  assert.ok(await locks.tryAcquire("held"));
+});
+
+test("postgres a60aa81: minimum hold kept", async (t) => {
+  const { open, owner } = await restore(t);
+  // The release is in the fixture's future too, and would keep the name by itself.
+  await owner.query("UPDATE holdfast.names SET lease_ends = now() - interval '1 day' WHERE name = 'kept'");
+  assert.equal(await (await open()).tryAcquire("kept"), null);
+});
+
+test("postgres a60aa81: tokens increase", async (t) => {
+  const { open, owner } = await restore(t);
+  const { rows } = await owner.query("SELECT last_token FROM holdfast.names WHERE name = 'free'");
+  assert.equal((await (await open()).acquire("free")).token, BigInt(rows[0].last_token) + 1n);
+});
+
+test("concurrent starts all succeed", async (t) => {
+  const { open, format } = await restore(t);
+  const locks = await Promise.all(Array.from({ length: 6 }, async () => (await open()).tryAcquire("free")));
+  assert.equal(locks.filter(Boolean).length, 1);
+  assert.equal(await format(), "format version 2");
+});
+
+test("a migration killed after each step leaves working locks, and the next client completes it", async (t) => {
+  const steps = schemaSql().split(/(?<=\$\$;)/);
+  assert.ok(steps.length > 10);
+  // Each step is committed, as by psql. A client's own migration is one transaction.
+  for (let done = 1; done < steps.length; done++) {
+    const { open, owner } = await restore(t);
+    await owner.query(steps.slice(0, done).join(""));
+    for (const migrate of [false, true]) {
+      const locks = await open({ migrate });
+      assert.equal(await locks.tryAcquire("held"), null);
+      await Promise.all([1, 2].map(() => locks.request("free", (lock) => lock.renew())));
+      await locks.close();
+    }
+    assert.match(
+      (await owner.query("SELECT obj_description('holdfast.names'::regclass) AS text")).rows[0].text,
+      /format 2/,
+    );
+  }
+});
+
+test("a client killed inside its migration changes nothing", async (t) => {
+  const { running, open, format } = await restore(t);
+  await running.query(`
+    CREATE FUNCTION stall() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(60); END $$;
+    CREATE EVENT TRIGGER stall ON ddl_command_end WHEN TAG IN ('COMMENT') EXECUTE FUNCTION stall()`);
+  const killed = assert.rejects(open({ connectTimeoutMs: 60_000 }), { code: "ENGINE_UNAVAILABLE" });
+  const kill = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+  await eventually(30_000, "the last step", async () => (await running.query(kill)).length > 0);
+  await killed;
+  await running.query("DROP FUNCTION stall CASCADE");
+  assert.equal(await format(), "format version 1");
+  assert.equal(await (await open()).tryAcquire("held"), null);
+  assert.equal(await format(), "format version 2");
+});
+
+test("a client that cannot migrate warns and uses format 1, also while it is upgraded", async (t) => {
+  const { running, open, owner } = await restore(t);
+  const warnings = warningsOf(t);
+  // A backup's table lock. The schema is separate because the warning is emitted once per schema.
+  await owner.query(FIXTURE.replaceAll(/\bholdfast\b/g, "dumped"));
+  await owner.query("BEGIN; TABLE dumped.names");
+  const locks = await open({ schema: "dumped" });
+  await owner.query("COMMIT");
+  assert.deepEqual(warnings, ["HOLDFAST_SCHEMA_OUTDATED"]);
+  const lock = await locks.takeOver(await (await locks.acquire("free")).handOver());
+  await running.query(schemaSql("dumped"));
+  await lock.renew();
+  assert.equal(await locks.evict("free", lock.token), true);
+});
+
+test("the procedures of both formats can take turns on one queue", async (t) => {
+  const { running, owner } = await restore(t);
+  const { store } = await storeOn(t, running);
+  const scripts = [FIXTURE.replaceAll("CREATE PROCEDURE", "CREATE OR REPLACE PROCEDURE"), schemaSql()].map((script) =>
+    script.match(/CREATE OR REPLACE PROCEDURE holdfast.re(?:quest|lease)_v1.*?\$\$;/gs)?.join(""),
+  );
+  for (const period of [2, 3]) {
+    await checkLargeQueue(
+      store,
+      period,
+      async (step) => step % period === 0 && owner.query(scripts[(step / period) % 2] ?? assert.fail()),
+    );
+  }
+});
+
+test("a newer format is refused unless it declares itself compatible", async (t) => {
+  const { running, open, owner, format } = await restore(t);
+  await open();
+  await owner.query("COMMENT ON TABLE holdfast.names IS 'holdfast format 3, compatible with 2'");
+  assert.equal(await (await open()).tryAcquire("held"), null);
+  assert.equal(await format(), "format version 3");
+  await owner.query("COMMENT ON TABLE holdfast.names IS 'holdfast format 3, compatible with 3'");
+  await assert.rejects(connect(running.url), { code: "CONFIG", message: /format version 3.*upgrade Holdfast/ });
+  await assert.rejects(owner.query(schemaSql()), /newer release/);
+});
