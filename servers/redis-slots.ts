@@ -2,7 +2,8 @@
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { REDIS_ADMIN_PASSWORD, type RedisServer } from "./redis.ts";
+import { requireProgram } from "./programs.ts";
+import { REDIS_ADMIN_PASSWORD, REDIS_PACKAGE, type RedisServer } from "./redis.ts";
 
 const MIGRATE_TIMEOUT_MS = 5_000;
 const KEYS_AT_ONCE = 100;
@@ -42,7 +43,7 @@ export async function reshard(from: RedisServer, to: RedisServer, count: number)
   const address = `127.0.0.1:${from.port}`;
   const options = ["--cluster-from", fromId, "--cluster-to", toId, "--cluster-slots", count, "--cluster-yes"];
   const words = ["-a", REDIS_ADMIN_PASSWORD, "--cluster", "reshard", address, ...options].map(String);
-  const { stdout } = await promisify(execFile)("redis-cli", words);
+  const { stdout } = await promisify(execFile)(await requireProgram("redis-cli", REDIS_PACKAGE), words);
   if (/\[ERR\]|Target key name already exists|BUSYKEY/.test(stdout))
     throw new Error(`redis-cli gave up:\n${stdout.slice(-2_000)}`);
 }

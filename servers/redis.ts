@@ -1,11 +1,11 @@
 /** One private Redis server on 127.0.0.1, for tests, faults and benchmarks. Starts in about 50 ms. */
-import { existsSync } from "node:fs";
 import { chmod, cp, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
-import { ensureDebianPackage, freePort, startProcess, temporaryDirectory } from "./server-process.ts";
+import { requireProgram, type Source } from "./programs.ts";
+import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
 /** The least-privilege account that `url` logs in to. */
@@ -14,6 +14,8 @@ export const REDIS_LOGIN = { username: "holdfast", password: "lock-s3cret" } as 
 export const REDIS_ADMIN_PASSWORD = "admin-s3cret";
 /** For a URL with another address or scheme: `redis://${REDIS_AUTH}${proxy.address}`. */
 export const REDIS_AUTH: string = `${REDIS_LOGIN.username}:${REDIS_LOGIN.password}@`;
+
+export const REDIS_PACKAGE: Source = { what: "Redis", debian: ["redis-server"], brew: "redis" };
 
 /** What the Redis and Redlock engines need. */
 const PRIVILEGES = [
@@ -82,24 +84,19 @@ export interface RedisServer {
 }
 
 export async function startRedis(options: RedisServerOptions = {}): Promise<RedisServer> {
-  await ensureDebianPackage({ what: "Redis", packages: ["redis-server"], present: () => find() !== undefined });
+  const program = options.program ?? (await requireProgram("redis-server", REDIS_PACKAGE));
   const directory = await temporaryDirectory("redis");
   try {
     const port = await freePort();
     const shim = options.clock === true ? await createClockShim(directory.path) : undefined;
     const certificate = options.tls === true ? await createCertificate(directory.path) : undefined;
-    const server = new PrivateRedis(port, directory, options, shim, certificate);
+    const server = new PrivateRedis(port, directory, { ...options, program }, shim, certificate);
     await server.start();
     return server;
   } catch (error) {
     await directory.remove();
     throw error;
   }
-}
-
-function find(): string | undefined {
-  const directories = (process.env["PATH"] ?? "").split(":").concat("/usr/bin", "/usr/local/bin");
-  return directories.map((directory) => join(directory, "redis-server")).find((path) => existsSync(path));
 }
 
 export function adminPassword({ open, password }: RedisServerOptions): string | undefined {
@@ -144,7 +141,7 @@ class PrivateRedis implements RedisServer {
     await chmod(file, 0o600);
     this.#process = await startProcess({
       name: this.#options.sentinel === true ? "redis-sentinel" : "redis-server",
-      command: this.#options.program ?? find() ?? "redis-server",
+      command: this.#options.program ?? "redis-server",
       args: this.#options.sentinel === true ? [file, "--sentinel"] : [file],
       cwd: this.#directory.path,
       env: this.#shim?.env,
@@ -231,7 +228,7 @@ class PrivateRedis implements RedisServer {
   #settings(): string[] {
     const { durable, privileges = "", users = {}, settings = [], sentinel } = this.#options;
     const password = adminPassword(this.#options);
-    const lines = ["bind 127.0.0.1", "protected-mode no", `dir ${this.#data}`, "daemonize no"];
+    const lines = ["bind 127.0.0.1", "protected-mode no", `dir ${JSON.stringify(this.#data)}`, "daemonize no"];
     if (this.certificate === undefined) lines.push(`port ${this.port}`);
     else {
       lines.push("port 0", `tls-port ${this.port}`, "tls-auth-clients no", "tls-replication yes");

@@ -35,6 +35,11 @@ export class Batcher<Item, Result> {
     });
   }
 
+  /** Whether the current batch has an item that `matches`. */
+  some(matches: (item: Item) => boolean): boolean {
+    return this.#calls.some((call) => matches(call.item));
+  }
+
   /** Sends the current batch. Call it before a command that must not overtake earlier items. */
   readonly flush = (): void => {
     const calls = this.#calls;

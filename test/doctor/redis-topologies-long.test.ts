@@ -5,7 +5,7 @@ import { startRedisCluster, startSentinelRedis } from "../../servers/redis-topol
 import { expectFaults, expectGood } from "./expect.ts";
 
 test("a Sentinel group: good with minReplicas, unsafe without", async (t) => {
-  const group = await startSentinelRedis({ durable: true });
+  const group = await startSentinelRedis({ durable: true, privileges: "+config|get" });
   t.after(() => group.stop());
   const url = `redis+sentinel://${REDIS_AUTH}127.0.0.1:${group.sentinels[0]?.port}/${group.masterName}`;
   await expectGood(`${url}?minReplicas=1`);
@@ -13,11 +13,11 @@ test("a Sentinel group: good with minReplicas, unsafe without", async (t) => {
 });
 
 test("a Cluster: the master with the fault is named", async (t) => {
-  const cluster = await startRedisCluster({ durable: true });
+  const cluster = await startRedisCluster({ durable: true, privileges: "+config|get" });
   t.after(() => cluster.stop());
   const [first, second] = cluster.nodes;
   const url = `redis+cluster://${REDIS_AUTH}127.0.0.1:${first?.port}`;
   await expectGood(url);
   await second?.command("CONFIG", "SET", "appendonly", "no");
-  await expectFaults(url, { persistence: ["unsafe", new RegExp(`port ${second?.port}: .*append-only file`)] });
+  await expectFaults(url, { persistence: ["unsafe", new RegExp(`:${second?.port}: .*append-only file`)] });
 });

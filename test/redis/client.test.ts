@@ -11,7 +11,7 @@ import {
   RedisReplyError,
 } from "../../src/clients/redis/index.ts";
 import type { RedisClient } from "../../src/clients/redis/index.ts";
-import { LIBRARIES, type UserClient } from "./clients.ts";
+import { LIBRARIES, REDIS_4, type UserClient } from "./clients.ts";
 
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 5_000, connectTimeoutMs: 2_000 };
 const echo = createScript("redis.call('SET', KEYS[1], ARGV[1]) return redis.call('GET', KEYS[1])");
@@ -28,7 +28,7 @@ interface Way {
 }
 
 const ways: Way[] = [
-  ...LIBRARIES.map((library): Way => ({
+  ...[...LIBRARIES, REDIS_4].map((library): Way => ({
     name: `a client of ${library.name}`,
     open: async (commandTimeoutMs = 5_000) => {
       const user = await library.single(server.adminUrl);
@@ -157,7 +157,7 @@ for (const { name, open } of ways) {
 }
 
 describe("a client that the user hands over", () => {
-  for (const library of LIBRARIES) {
+  for (const library of [...LIBRARIES, REDIS_4]) {
     test(`${library.name}: stays open, its options and listeners as they were`, async () => {
       const user = await library.single(server.adminUrl);
       try {

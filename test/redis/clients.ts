@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Cluster as Cluster6, Redis as Redis6 } from "ioredis";
 import { Cluster as Cluster5, Redis as Redis5 } from "ioredis5";
 import * as nodeRedis6 from "redis";
+import * as nodeRedis4 from "redis4";
 import * as nodeRedis5 from "redis5";
 import { REDIS_LOGIN } from "../../servers/redis.ts";
 import type { AnyRedisClient } from "../../src/clients/redis/index.ts";
@@ -24,7 +25,9 @@ export interface Library {
 const host = "127.0.0.1";
 const quiet = () => {};
 
-const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6): Library => {
+const end = (client) => (client.destroy ? client.destroy() : client.disconnect());
+
+export const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6): Library => {
   const use = (client: InstanceType<typeof Redis6> | InstanceType<typeof Cluster6>): UserClient => {
     client.on("error", quiet);
     return {
@@ -51,13 +54,13 @@ const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6): 
   };
 };
 
-const nodeRedis = (name: string, library: typeof nodeRedis6): Library => ({
+export const nodeRedis = (name: string, library: typeof nodeRedis6): Library => ({
   name,
   single: async (url) => {
     const client = library.createClient({ url });
     client.on("error", quiet);
     await client.connect();
-    return { client, ping: () => client.ping(), close: async () => client.destroy() };
+    return { client, ping: () => client.ping(), close: async () => end(client) };
   },
   cluster: async (ports) => {
     const cluster = library.createCluster({
@@ -66,7 +69,7 @@ const nodeRedis = (name: string, library: typeof nodeRedis6): Library => ({
     });
     cluster.on("error", quiet);
     await cluster.connect();
-    return { client: cluster, ping: () => cluster.exists("holdfast:ping"), close: async () => cluster.destroy() };
+    return { client: cluster, ping: () => cluster.exists("holdfast:ping"), close: async () => end(cluster) };
   },
   sentinel: async (ports, name) => {
     const sentinelRootNodes = ports.map((port) => ({ host, port }));
@@ -88,6 +91,9 @@ export const LIBRARIES: readonly Library[] = [
   nodeRedis("redis 6", nodeRedis6),
   nodeRedis("redis 5", nodeRedis5 as unknown as typeof nodeRedis6),
 ];
+
+/** It has no Sentinel client. */
+export const REDIS_4 = nodeRedis("redis 4", nodeRedis4 as unknown as typeof nodeRedis6);
 
 // The types of every version fit the structural ones: checked by the compiler, never run.
 export const typesFit = (

@@ -4,8 +4,10 @@ import { after, before, test } from "node:test";
 import { startRedisCluster } from "../../servers/redis-topologies.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../servers/redis.ts";
 
+const OPEN = { privileges: "allkeys allchannels +@all" };
+
 let server: RedisServer;
-before(async () => void (server = await startRedis()));
+before(async () => void (server = await startRedis(OPEN)));
 after(() => server.stop());
 
 const INDEX = new URL("../../src/clients/redis/index.ts", import.meta.url).href;
@@ -55,7 +57,7 @@ for (const library of ["ioredis", "redis"]) {
   });
 
   test(`${library}: reconnecting to a dead server does not keep the process alive`, async () => {
-    const mortal = await startRedis();
+    const mortal = await startRedis(OPEN);
     const ended = run(
       program(
         `${mortal.url}?client=${library}`,
@@ -73,7 +75,7 @@ for (const library of ["ioredis", "redis"]) {
   });
 
   test(`${library}: a Cluster client of our own does not keep the process alive`, async () => {
-    const cluster = await startRedisCluster();
+    const cluster = await startRedisCluster(OPEN);
     const hosts = cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",");
     const { code, output } = await run(
       program(
@@ -93,7 +95,7 @@ for (const library of ["ioredis", "redis"]) {
 
 for (const library of ["ioredis", "redis", "ioredis5", "redis5"]) {
   test(`${library}: errors of a user's client without a listener are warnings, not a crash`, async () => {
-    const mortal = await startRedis();
+    const mortal = await startRedis(OPEN);
     const make = library.startsWith("ioredis")
       ? `const { Redis } = await import(${JSON.stringify(library)}); const client = new Redis(url);`
       : `const { createClient } = await import(${JSON.stringify(library)}); const client = createClient({ url }); await client.connect();`;

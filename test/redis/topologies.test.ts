@@ -12,11 +12,12 @@ import {
   RedisOutcomeUnknownError,
   type RedisClient,
 } from "../../src/clients/redis/index.ts";
+import { hashSlot } from "../../src/clients/redis/slot.ts";
 import { LIBRARIES, type UserClient } from "./clients.ts";
 
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 2_000, connectTimeoutMs: 1_000 };
 const set = createScript("redis.call('SET', KEYS[1], ARGV[1]) return 'done'");
-const ANY_KEY = { privileges: "allkeys allchannels +dbsize" };
+const ANY_KEY = { privileges: "allkeys allchannels" };
 const NAMES = ["a", "b", "c", "d", "e", "f"];
 
 interface Way {
@@ -70,7 +71,7 @@ describe("a Cluster", () => {
       try {
         assert.equal(redis.cluster, true);
         for (const each of NAMES) assert.equal(await redis.run(set, [`{${each}}`, `{${each}}:q`], [each]), "done");
-        const used = new Set(NAMES.map((each) => Math.floor(redis.slotOf(each) / 5461)));
+        const used = new Set(NAMES.map((each) => Math.floor(hashSlot(each) / 5461)));
         assert.ok(used.size > 1, "the names fall on several nodes");
         const found = new Set<string>();
         for await (const page of redis.scan("{*}")) for (const key of page) found.add(key);
@@ -86,7 +87,7 @@ describe("a Cluster", () => {
 
         const waited = await redis.runReplicated(set, ["{a}"], ["x"], { replicas: 0, waitMs: 100 });
         assert.equal(waited.reply, "done");
-        assert.equal((await redis.onMasters(["dbsize"])).length, 3);
+        assert.equal(redis.masters().length, 3);
       } finally {
         await close();
       }

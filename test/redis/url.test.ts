@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseRedisUrl, RedisConfigError } from "../../src/clients/redis/index.ts";
+import { parseRedisUrl } from "../../src/clients/redis/index.ts";
+import { ConfigError } from "../../src/runtime/errors.ts";
 
 test("one server", () => {
   const url = parseRedisUrl("redis://host");
@@ -12,13 +13,13 @@ test("one server", () => {
 });
 
 test("login, database and parameters", () => {
-  const url = parseRedisUrl("rediss://us%40er:p%2Fw:d@[::1]:6380/7?client=redis&ca=/tmp/ca.pem&minReplicas=2");
+  const url = parseRedisUrl("rediss://us%40er:p%2Fw:d@[::1]:6380/7?client=redis&minReplicas=2");
   assert.deepEqual(url.hosts, [{ host: "::1", port: 6380 }]);
   assert.equal(url.username, "us@er");
   assert.equal(url.password, "p/w:d");
   assert.equal(url.database, 7);
   assert.equal(url.library, "redis");
-  assert.deepEqual(url.tls, { ca: "/tmp/ca.pem", verify: true });
+  assert.deepEqual(url.tls, { rejectUnauthorized: true });
   assert.deepEqual([...url.rest], [["minReplicas", "2"]]);
 });
 
@@ -26,12 +27,12 @@ test("a password without a user, and TLS that trusts anybody", () => {
   const url = parseRedisUrl("rediss://:secret@host?insecureTls=true");
   assert.equal(url.username, undefined);
   assert.equal(url.password, "secret");
-  assert.equal(url.tls?.verify, false);
+  assert.equal(url.tls?.rejectUnauthorized, false);
 });
 
 test("tls=true is the same as rediss", () => {
-  assert.deepEqual(parseRedisUrl("redis://a?tls=true&ca=/x").tls, { ca: "/x", verify: true });
-  assert.deepEqual(parseRedisUrl("redis+cluster://a?tls=true").tls, { ca: undefined, verify: true });
+  assert.deepEqual(parseRedisUrl("redis://a?tls=true").tls, { rejectUnauthorized: true });
+  assert.deepEqual(parseRedisUrl("redis+cluster://a?tls=true").tls, { rejectUnauthorized: true });
   assert.equal(parseRedisUrl("redis://a?tls=false").tls, undefined);
 });
 
@@ -46,39 +47,68 @@ test("Sentinels and Clusters have several hosts", () => {
   assert.equal(sentinel.sentinelPassword, "other");
   const cluster = parseRedisUrl("rediss+cluster://a:7000,b:7001");
   assert.equal(cluster.topology, "cluster");
-  assert.equal(cluster.tls?.verify, true);
+  assert.equal(cluster.tls?.rejectUnauthorized, true);
 });
 
 for (const [url, complaint] of [
-  ["http://host", /not a Redis URL/],
-  ["redis://", /not a Redis URL/],
+  ["http://host", /scheme/],
+  ["redis://", /must name a host/],
   ["redis://a,b", /several hosts/],
-  ["redis://a:0", /a host/],
-  ["redis://a:70000", /a host/],
-  ["redis://a/x", /not a number/],
-  ["redis://a/1/2", /not a number/],
+  ["redis://a:0", /each host/],
+  ["redis://a:70000", /each host/],
+  ["redis://a/x", /must be a number/],
+  ["redis://a/1/2", /must be a number/],
   ["redis+sentinel://a:1", /name of the master/],
   ["redis+cluster://a:1/4", /database 0/],
-  ["redis://a?client=other", /client=/],
+  ["redis://a?client=other", /ioredis or redis/],
   ["redis://a?ca=/x", /tls=true/],
   ["redis://a?insecureTls=true", /tls=true/],
-  ["redis://a?tls=yes", /true or false/],
+  ["redis://a?tls=maybe", /true or false/],
   ["rediss://a?tls=false", /contradicts/],
-  ["redis://u:%zz@a", /percent-encoded/],
+  ["rediss://a?ssl=false", /contradicts/],
+  ["rediss://a?ssl_cert_reqs=required&insecureTls=true", /contradicts/],
+  ["redis://a?family=5", /0, 4 or 6/],
 ] as const) {
   test(`refused: ${url}`, () => {
     assert.throws(
       () => parseRedisUrl(url),
-      (error) => error instanceof RedisConfigError && complaint.test(error.message),
+      (error) => error instanceof ConfigError && complaint.test(error.message),
     );
   });
 }
 
 test("a complaint never repeats the URL", () => {
-  for (const url of ["redis:/user:topsecret@host", "redis://u:topsecret@host:0", "redis://u:topsecret%zz@host"]) {
+  for (const url of ["redis:/user:topsecret@host", "redis://u:topsecret@host:0", "redis://u:topsecret%zz@host/x"]) {
     assert.throws(
       () => parseRedisUrl(url),
       (error: Error) => !error.message.includes("topsecret"),
     );
   }
+});
+
+test("every spelling that asks for TLS gets verified TLS", () => {
+  const forms = [
+    "valkeys://a",
+    "valkeys+cluster://a",
+    "redis://a?ssl=true",
+    "redis://a?sslmode=require",
+    "redis://a?tls=1",
+  ];
+  for (const url of [
+    ...forms,
+    "rediss://a?insecureTls=0",
+    "rediss://a?insecureTls=",
+    "rediss://a?ssl_cert_reqs=none",
+  ]) {
+    assert.deepEqual(parseRedisUrl(url).tls, { rejectUnauthorized: true }, url);
+  }
+  assert.equal(parseRedisUrl(new URL("valkey://a")).tls, undefined);
+});
+
+test("ioredis parameters apply where the rest of the URL is silent", () => {
+  const url = parseRedisUrl("redis://a/?db=2&family=6&username=u&password=p&port=7\n");
+  assert.deepEqual([url.database, url.family, url.username, url.password, url.hosts[0].port], [2, 6, "u", "p", 7]);
+  assert.equal(parseRedisUrl("redis://a/1?db=2").database, 1);
+  assert.equal(parseRedisUrl("redis://:50%off@a").password, "50%off");
+  assert.equal(parseRedisUrl("unix:///run/redis.sock?db=1").path, "/run/redis.sock");
 });

@@ -1,63 +1,68 @@
-/** Sends commands and scripts, with time-outs, and keeps subscriptions: on any deployment, through either library. */
-import type { Clock } from "../../runtime/clock.ts";
-import type { Command, Connection, Source } from "./connection.ts";
-import { redact, RedisOutcomeUnknownError, RedisReplyError, sendAgain, translate } from "./errors.ts";
-import { Timeouts } from "../../runtime/timeouts.ts";
-import { Link } from "./link.ts";
-import { Replicator, type Replicated } from "./replicator.ts";
-import type { Script } from "./script.ts";
-import { hashSlot } from "./slot.ts";
+/** Routes commands and scripts to the right master, on any deployment and through either driver. */
+import { type Clock, sleep } from "../../runtime/clock.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
+import { PRIORITY, type Priority } from "./call-queue.ts";
+import { type Command, type Connection, SharedClient, type Source, untilServing } from "./connection.ts";
+import { type Call, Endpoint } from "./endpoint.ts";
+import { RedisConnectionLostError, RedisOutcomeUnknownError, sendAgain, translate } from "./errors.ts";
+import { type Replicated, Replicator, type Wait } from "./replicator.ts";
+import { evalAfterNoScript, type Script } from "./script.ts";
+import { type Subscriber, Subscription } from "./subscription.ts";
 
 export interface ClientOptions {
   readonly clock: Clock;
-  /** A command without an answer after this long has an unknown outcome. */
+  /** A command without a reply after this long has an unknown outcome. */
   readonly commandTimeoutMs: number;
-  /** A connection that is not ready after this long has failed. */
   readonly connectTimeoutMs: number;
-  /** Never to appear in an error. */
+  /** Strings that must not appear in an error. */
   readonly secrets: readonly string[];
 }
 
 export interface SendOptions {
-  /** Finds the node in a Cluster. */
-  readonly key?: string;
-  /** Default: the client's. */
-  readonly timeoutMs?: number;
-  /** True: the wait for its answer does not keep the process alive. */
+  /** Whether the process may exit before the reply. Default: false. */
   readonly background?: boolean;
+  readonly priority?: Priority;
+  /** Called if the server executes the command after the call was rejected. */
+  readonly late?: () => void;
 }
 
-export interface Subscriber {
-  message(text: string): void;
-  /** The channel is subscribed to, for the first time or again after a lost connection. Messages in between are lost. */
-  subscribed(): void;
+/** A command on its way through redirections and retries. */
+interface Operation {
+  readonly command: Command;
+  /** The first key, without the prefix. */
+  readonly key: string | undefined;
+  readonly weight: number;
+  readonly options: SendOptions;
+  readonly script?: Script;
+  readonly wait?: Wait | undefined;
+  readonly retries?: number;
+  /** The target node is still importing the slot. */
+  readonly isAsking?: boolean;
 }
 
-export interface Subscription {
-  close(): void;
-}
-
-const FOREGROUND: SendOptions = {};
-const MOST_REDIRECTIONS = 5;
+const MAX_RETRIES = 16;
+const CLUSTER_RETRY_MS = 100;
+const MIN_DISCOVERY_INTERVAL_MS = 200;
+/** One page occupies the server for a few milliseconds. */
+const SCAN_COUNT = 5_000;
+const DEFAULTS: SendOptions = {};
 
 export class RedisClient {
   readonly #source: Source;
   readonly #options: ClientOptions;
-  readonly #main: Link;
-  readonly #subscriptions = new Set<Link>();
-  readonly #inFlight: Timeouts;
-  readonly #replicators = new Map<string, Replicator>();
-  readonly #reloads = new Map<string, Promise<unknown>>();
   readonly #release: () => void;
-  #foreground = 0;
+  readonly #endpoints = new Map<string, Endpoint>();
+  readonly #replicators = new Map<string, Replicator>();
+  readonly #subscriptions = new Set<Subscription>();
+  /** The scripts that are being sent in full, by address and SHA-1. */
+  readonly #loading = new Set<string>();
+  #nextDiscoveryMs = -Infinity;
   #closed = false;
 
-  /** `release` is called at `close()`. */
+  /** `release` is called by `close()`. */
   constructor(source: Source, options: ClientOptions, release: () => void = () => {}) {
     this.#source = source;
     this.#options = options;
-    this.#inFlight = new Timeouts(options.clock);
-    this.#main = this.#link(() => source.open());
     this.#release = release;
   }
 
@@ -69,271 +74,225 @@ export class RedisClient {
     return this.#source.cluster;
   }
 
-  /** What stands before every key on the server, besides what the caller puts there. */
+  /** The driver's prefix, which precedes every key on the server. */
   get keyPrefix(): string {
     return this.#source.keyPrefix;
   }
 
-  /** The hash slot of a key, its prefix included. */
-  slotOf(key: string): number {
-    return hashSlot(this.#source.keyPrefix + key);
+  /** Must be called first. Rejects after one failed attempt. */
+  connect(): Promise<void> {
+    return this.#connecting(async () => {
+      if (this.cluster) await this.#source.discover?.();
+      const connection = await this.#endpoint(this.masters()[0] ?? "").open();
+      if (connection instanceof SharedClient) await untilServing(connection, this.#options.clock);
+      if (!this.cluster) await this.#source.discover?.();
+    });
   }
 
-  /** Connects. Rejects after one failed attempt. Needed before anything else. */
-  async connect(): Promise<void> {
-    const alive = this.#options.clock.stayAlive();
-    try {
-      await this.#main.open();
-      await this.command(["ping"], { timeoutMs: this.#options.connectTimeoutMs });
-    } catch (error) {
-      throw translate(error, this.#options.secrets);
-    } finally {
-      alive.cancel();
-    }
+  /** The addresses of all masters, for `command`. */
+  masters(): readonly string[] {
+    return this.cluster ? this.#source.masters() : [""];
   }
 
-  /** One command; rejects with `RedisReplyError` or `RedisOutcomeUnknownError`. Keys in it are the caller's to prefix. */
-  command(command: Command, options: SendOptions = FOREGROUND): Promise<unknown> {
-    return this.#send(command, options);
+  /** Sends a command that needs no routing. Rejects with `RedisReplyError` or `RedisOutcomeUnknownError`. */
+  command(command: Command, address: string = this.masters()[0] ?? ""): Promise<unknown> {
+    return this.#send({ command, key: undefined, weight: 1, options: DEFAULTS }, address);
   }
 
-  /**
-   * Runs a script by its SHA-1; when the server does not know it (a restart, a failover, SCRIPT FLUSH) it is sent once
-   * in full. All keys must share a slot. One round trip.
-   */
-  run(script: Script, keys: readonly [string, ...string[]], args: Command, options?: SendOptions): Promise<unknown> {
-    const first = this.#source.written(keys[0]);
-    const command: [string, ...string[]] = ["evalsha", script.sha, String(keys.length), first];
-    for (let n = 1; n < keys.length; n++) command.push(this.#source.written(keys[n] ?? ""));
-    command.push(...args);
-    const sent = { ...options, key: first };
-    return this.#send(command, sent, () => this.#reload(script, command.slice(2), sent));
+  /** Runs a script in one round trip, or two if the server lacks it. In a Cluster, all keys must share a slot. */
+  run(script: Script, keys: Command, args: readonly string[], options: SendOptions = DEFAULTS): Promise<unknown> {
+    return this.#run(script, keys, args, options, undefined);
   }
 
-  /**
-   * Runs a script and then asks how many replicas have its effects, both on one connection of our own, so that the
-   * count means something. Many at once share one WAIT. Waits at most `waitMs` for the replicas.
-   */
-  async runReplicated(
+  /** Runs a script and waits up to `waitMs` for replicas to acknowledge its writes. */
+  runReplicated(
     script: Script,
-    keys: readonly [string, ...string[]],
-    args: Command,
-    wait: { readonly replicas: number; readonly waitMs: number },
+    keys: Command,
+    args: readonly string[],
+    wait: Wait,
+    options: SendOptions = DEFAULTS,
   ): Promise<Replicated> {
-    const written = keys.map((key) => this.#source.written(key));
-    const command: Command = ["evalsha", script.sha, String(keys.length), ...written, ...args];
-    let address = this.#source.masterOf(keys[0]);
-    for (let redirections = 0; ; redirections++) {
-      try {
-        return await this.#replicator(address).run({ script, command, wait, redirected: redirections > 0 });
-      } catch (error) {
-        const redirection = redirectionOf(error);
-        if (redirection === undefined || redirections === MOST_REDIRECTIONS) throw error;
-        address = redirection;
-        // The library follows the redirection as well, and learns where the slot is now.
-        const key = this.#source.written(keys[0]);
-        this.command(["exists", key], { key, background: true }).catch(() => {});
-      }
-    }
+    return this.#run(script, keys, args, options, wait) as Promise<Replicated>;
   }
 
-  /** Sends a keyless command to every master. */
-  async onMasters(command: Command): Promise<unknown[]> {
-    if (!this.#source.cluster) return [await this.#send(command, FOREGROUND)];
-    return Promise.all(this.#source.masters().map((node) => this.#awaitReply(FOREGROUND, () => node.send(command))));
-  }
-
-  /** The keys on all masters that match a glob pattern (prefix included, as SCAN gives them), page by page. */
-  async *scan(pattern: string, count = 500): AsyncIterable<readonly string[]> {
-    const senders = this.#source.cluster ? this.#source.masters() : [undefined];
-    for (const sender of senders) {
-      let cursor = "0";
-      do {
+  /** Yields the keys on all masters that match a glob pattern, page by page. The pattern and the keys include the prefix. */
+  async *scan(pattern: string, count: number = SCAN_COUNT): AsyncIterable<readonly string[]> {
+    // Nothing redirects a SCAN to a master that has joined since.
+    if (this.cluster) await this.#connecting(async () => await this.#source.discover?.());
+    const cursors = new Map(this.masters().map((address) => [address, "0"]));
+    while (cursors.size > 0) {
+      const pages = [...cursors].map(async ([address, cursor]) => {
         const command: Command = ["scan", cursor, "match", pattern, "count", String(count)];
-        const reply = await sendAgain(() =>
-          sender === undefined
-            ? this.#send(command, FOREGROUND)
-            : this.#awaitReply(FOREGROUND, () => sender.send(command)),
-        );
-        const [next, keys] = reply as [unknown, readonly unknown[]];
-        cursor = String(next);
-        yield keys.map(String);
-      } while (cursor !== "0");
+        const [next, keys] = (await sendAgain(() => this.command(command, address))) as [unknown, unknown[]];
+        if (String(next) === "0") cursors.delete(address);
+        else cursors.set(address, String(next));
+        return keys.map(String);
+      });
+      yield (await Promise.all(pages)).flat();
     }
   }
 
-  /**
-   * Listens to one channel on a connection of its own, which is opened again whenever it breaks. Resolves when the
-   * subscription stands; rejects when the first attempt fails.
-   */
+  /** Resolves when the server has confirmed the subscription. Rejects if the first attempt fails. */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
-    const link = this.#link(
-      () => this.#source.openSubscriber(),
-      async (connection) => {
-        await connection.subscribe(channel, (text) => subscriber.message(text));
-        subscriber.subscribed();
-      },
-    );
-    const alive = this.#options.clock.stayAlive();
+    const subscription = new Subscription(this.#source, this.#options, channel, subscriber);
+    this.#subscriptions.add(subscription);
     try {
-      await link.open();
+      await this.#connecting(() => subscription.open());
+      return subscription;
     } catch (error) {
-      link.close();
-      throw translate(error, this.#options.secrets);
-    } finally {
-      alive.cancel();
+      subscription.close();
+      this.#subscriptions.delete(subscription);
+      throw error;
     }
-    this.#subscriptions.add(link);
-    return {
-      close: () => {
-        this.#subscriptions.delete(link);
-        link.close();
-      },
-    };
   }
 
-  /** Closes our connections and opens new ones. What was sent may still be carried out. The user's own client is left alone. */
-  reset(reason: string): void {
-    const error = new RedisOutcomeUnknownError(reason);
-    for (const link of [this.#main, ...this.#subscriptions]) link.drop(link.current, error);
-  }
-
-  /** Closes the connections of ours; commands without an answer are rejected. The user's client stays as it is. */
+  /** Closes Holdfast's connections and rejects outstanding commands. The user's client stays open. */
   async close(): Promise<void> {
     this.#closed = true;
-    this.#main.close();
-    for (const link of this.#subscriptions) link.close();
-    for (const replicator of this.#replicators.values()) replicator.close();
-    this.#inFlight.clear();
+    const error = new RedisOutcomeUnknownError("the connection is closed");
+    for (const each of [...this.#endpoints.values(), ...this.#replicators.values()]) each.close(error);
+    for (const subscription of this.#subscriptions) subscription.close();
     this.#release();
     await this.#source.close();
   }
 
-  #link(open: () => Connection, prepare?: (connection: Connection) => Promise<void>): Link {
-    const { clock, connectTimeoutMs } = this.#options;
-    return new Link({ clock, openTimeoutMs: connectTimeoutMs, open, ...(prepare === undefined ? {} : { prepare }) });
+  async #connecting(connect: () => Promise<void>): Promise<void> {
+    const { clock, connectTimeoutMs, secrets } = this.#options;
+    if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
+    const alive = clock.stayAlive();
+    try {
+      await withTimeout(
+        clock,
+        connectTimeoutMs,
+        connect(),
+        () => new RedisOutcomeUnknownError(`no connection within ${connectTimeoutMs} ms`),
+      );
+    } catch (error) {
+      throw translate(error, secrets);
+    } finally {
+      alive.cancel();
+    }
+  }
+
+  #run(
+    script: Script,
+    keys: Command,
+    args: readonly string[],
+    options: SendOptions,
+    wait: Wait | undefined,
+  ): Promise<unknown> {
+    const command: [string, ...string[]] = ["evalsha", script.sha, String(keys.length)];
+    for (const key of keys) command.push(this.#source.written(key));
+    for (const arg of args) command.push(arg);
+    return this.#send(
+      { command, key: keys[0], weight: keys.length, options, script, wait },
+      this.#source.masterOf(keys[0]),
+    );
+  }
+
+  #send(operation: Operation, address: string): Promise<unknown> {
+    return new Promise((resolve) => {
+      if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
+      const { options, wait } = operation;
+      const call: Call = {
+        priority: options.priority ?? PRIORITY.normal,
+        weight: operation.weight,
+        background: options.background === true,
+        blocksMs: 0,
+        late: options.late,
+        sinceMs: 0,
+        send: (connection) => this.#write(connection, operation),
+        resolve,
+        reject: (error) => resolve(this.#recover(error, operation, address)),
+      };
+      if (wait === undefined) this.#endpoint(address).submit(call);
+      else this.#replicator(address).submit(call, wait);
+    });
+  }
+
+  #write(connection: Connection, { command, key, isAsking }: Operation): Promise<unknown> {
+    // ASKING applies to the next command on the socket, so nothing may come between them. The user's client sends its own.
+    if (isAsking === true && !(connection instanceof SharedClient)) connection.send(["asking"]).catch(() => {});
+    return connection.send(command, key && this.#source.written(key));
+  }
+
+  /** Sends the operation again if the server has refused it for a reason that a retry resolves. */
+  async #recover(error: Error, failed: Operation, address: string): Promise<unknown> {
+    const { script, command, key, retries = 0 } = failed;
+    if (script === undefined || key === undefined || retries === MAX_RETRIES) throw error;
+    const operation = { ...failed, retries: retries + 1 };
+    const inFull = evalAfterNoScript(error, script, command);
+    if (inFull !== undefined) return await this.#load(operation, inFull, address);
+    if (!this.cluster) throw error;
+    const [code, , target = ""] = error.message.split(" ");
+    if (code === "MOVED") this.#rediscover(address);
+    if (code === "MOVED" || code === "ASK") {
+      // An empty host stands for that of the redirecting node.
+      const next = target.startsWith(":") ? address.replace(/:\d+$/, target) : target;
+      return await this.#send({ ...operation, isAsking: code === "ASK" }, next);
+    }
+    if (code !== "CLUSTERDOWN" && code !== "TRYAGAIN") throw error;
+    this.#rediscover(address);
+    const alive = operation.options.background === true ? undefined : this.#options.clock.stayAlive();
+    await sleep(this.#options.clock, CLUSTER_RETRY_MS);
+    alive?.cancel();
+    return await this.#send({ ...operation, isAsking: false }, this.#source.masterOf(key));
+  }
+
+  /** Only the first of many concurrent calls sends the script in full. The others follow it on the same connection. */
+  #load(operation: Operation, inFull: Command, address: string): Promise<unknown> {
+    const id = `${address} ${operation.script?.sha}`;
+    if (this.#loading.has(id) && operation.retries === 1) return this.#send(operation, address);
+    this.#loading.add(id);
+    return this.#send({ ...operation, command: inFull }, address).finally(() => this.#loading.delete(id));
+  }
+
+  /** Rereads the slots in the background. If `address` is no longer a master, its calls fail so that they can be retried. */
+  #rediscover(address: string): void {
+    const { clock } = this.#options;
+    if (!this.cluster || clock.monotonicMs() < this.#nextDiscoveryMs) return;
+    this.#nextDiscoveryMs = Infinity;
+    const retire = (): void => {
+      if (address === "" || this.masters().length === 0 || this.masters().includes(address)) return;
+      for (const byAddress of [this.#endpoints, this.#replicators]) {
+        const retired = byAddress.get(address);
+        byAddress.delete(address);
+        retired?.close(new RedisConnectionLostError(`${address} is no longer a master of the Cluster`));
+      }
+    };
+    void Promise.resolve(this.#source.discover?.())
+      .then(retire, () => {})
+      .finally(() => (this.#nextDiscoveryMs = clock.monotonicMs() + MIN_DISCOVERY_INTERVAL_MS));
+  }
+
+  #endpoint(address: string): Endpoint {
+    let endpoint = this.#endpoints.get(address);
+    if (endpoint === undefined) {
+      endpoint = this.#newEndpoint(address, false);
+      this.#endpoints.set(address, endpoint);
+    }
+    return endpoint;
   }
 
   #replicator(address: string): Replicator {
     let replicator = this.#replicators.get(address);
     if (replicator === undefined) {
-      const { commandTimeoutMs, secrets } = this.#options;
-      const link = this.#link(() => this.#source.openDedicated(address));
-      replicator = new Replicator({ link, inFlight: this.#inFlight, commandTimeoutMs, secrets });
+      replicator = new Replicator(this.#newEndpoint(address, true), this.#options.secrets);
       this.#replicators.set(address, replicator);
     }
     return replicator;
   }
 
-  /** Sends on the main connection. Waits for one if there is none, but no longer than the time-out. */
-  #send(command: Command, options: SendOptions, onNoScript?: () => Promise<unknown>): Promise<unknown> {
-    const connection = this.#main.current;
-    if (connection !== undefined)
-      return this.#awaitReply(options, () => connection.send(command, options.key), onNoScript);
-    if (this.#closed) return Promise.reject(new RedisOutcomeUnknownError("the connection is closed"));
-    const { timeoutMs = this.#options.commandTimeoutMs } = options;
-    const untilMs = this.#options.clock.monotonicMs() + timeoutMs;
-    return new Promise((resolve, reject) => {
-      const alive = options.background === true ? undefined : this.#options.clock.stayAlive();
-      const awaited = this.#inFlight.add(timeoutMs, () => {
-        stopWaiting();
-        alive?.cancel();
-        reject(this.#noConnection(timeoutMs));
-      });
-      const stopWaiting = this.#main.whenOpen(() => {
-        this.#inFlight.remove(awaited);
-        alive?.cancel();
-        const leftMs = Math.max(untilMs - this.#options.clock.monotonicMs(), 1);
-        resolve(this.#send(command, { ...options, timeoutMs: leftMs }, onNoScript));
-      });
+  #newEndpoint(address: string, isDedicated: boolean): Endpoint {
+    const source = this.#source;
+    const openDedicated = () => source.openDedicated(address);
+    return new Endpoint({
+      ...this.#options,
+      open: isDedicated ? openDedicated : () => source.open(address),
+      openReplacement: openDedicated,
+      canReplace: () => isDedicated || source.canDuplicate?.() !== false,
+      stalled: () => this.#rediscover(address),
+      abandoned: () => this.#subscriptions.forEach((subscription) => subscription.reconnect()),
     });
   }
-
-  /** Waits for the answer to what `send` sends, no longer than the time-out. Rejects with errors of this folder. */
-  #awaitReply(
-    options: SendOptions,
-    send: () => Promise<unknown>,
-    onNoScript?: () => Promise<unknown>,
-  ): Promise<unknown> {
-    const { timeoutMs = this.#options.commandTimeoutMs } = options;
-    const connection = this.#main.current;
-    const foreground = options.background !== true;
-    return new Promise((resolve, reject) => {
-      const sent = send(); // first, so that the server works while we do the rest
-      const awaited = this.#inFlight.add(timeoutMs, () => {
-        if (foreground) this.#foregroundEnded();
-        reject(new RedisOutcomeUnknownError(`Redis did not answer within ${timeoutMs} ms`));
-        this.#giveUp(connection);
-      });
-      if (foreground) this.#foregroundStarted();
-      const inTime = (): boolean => {
-        if (!this.#inFlight.remove(awaited)) return false;
-        if (foreground) this.#foregroundEnded();
-        return true;
-      };
-      sent.then(
-        (reply) => {
-          if (inTime()) resolve(reply);
-        },
-        (error: unknown) => {
-          if (!inTime()) return;
-          const translated = translate(error, this.#options.secrets);
-          if (onNoScript !== undefined && isNoScript(translated)) resolve(onNoScript());
-          else reject(translated);
-        },
-      );
-    });
-  }
-
-  /** Sends the script in full. Calls that find it missing at the same time wait for the first of them. */
-  async #reload(script: Script, rest: readonly string[], options: SendOptions): Promise<unknown> {
-    const underWay = this.#reloads.get(script.sha);
-    if (underWay !== undefined) {
-      await underWay.catch(() => {});
-      try {
-        return await this.#send(["evalsha", script.sha, ...rest], options);
-      } catch (error) {
-        // It was loaded into another node of the Cluster, or not at all.
-        if (!isNoScript(error)) throw error;
-      }
-    }
-    const loading = this.#send(["eval", script.source, ...rest], options);
-    this.#reloads.set(script.sha, loading);
-    try {
-      return await loading;
-    } finally {
-      if (this.#reloads.get(script.sha) === loading) this.#reloads.delete(script.sha);
-    }
-  }
-
-  /** Opens a new connection after a time-out, and new subscriptions too, because they lead to the same server. */
-  #giveUp(connection: Connection | undefined): void {
-    const error = new RedisOutcomeUnknownError("a command was not answered in time");
-    this.#main.drop(connection, error);
-    for (const link of this.#subscriptions) link.drop(link.current, error);
-  }
-
-  /** The socket keeps the process alive only while a foreground command waits for its answer. */
-  #foregroundStarted(): void {
-    if (this.#foreground++ === 0) this.#main.current?.keepAlive(true);
-  }
-
-  #foregroundEnded(): void {
-    if (--this.#foreground === 0) this.#main.current?.keepAlive(false);
-  }
-
-  #noConnection(timeoutMs: number): RedisOutcomeUnknownError {
-    const last = this.#main.lastError?.message;
-    const why = last === undefined ? "" : `: ${redact(last, this.#options.secrets)}`;
-    return new RedisOutcomeUnknownError(`no connection to Redis for ${timeoutMs} ms${why}`);
-  }
-}
-
-/** Where a node of a Cluster says that a key is: its slot has moved (`MOVED`) or is being moved (`ASK`). */
-function redirectionOf(error: unknown): string | undefined {
-  return error instanceof RedisReplyError ? /^(?:MOVED|ASK) \d+ (\S+)/.exec(error.message)?.[1] : undefined;
-}
-
-function isNoScript(error: unknown): boolean {
-  return error instanceof RedisReplyError && error.code === "NOSCRIPT";
 }

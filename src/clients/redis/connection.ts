@@ -1,89 +1,167 @@
-/** What the rest of this folder needs of a client library. `ioredis.ts` and `node-redis.ts` provide it. */
+/** What this folder needs from a driver. `ioredis.ts` and `node-redis.ts` provide it. */
+import type { ConnectionOptions } from "node:tls";
+import type { HostPort } from "../../config/url.ts";
+import { type Clock, sleep } from "../../runtime/clock.ts";
+import { isUnavailableCommand, replyCode } from "./errors.ts";
 
 export type Command = readonly [string, ...string[]];
 
-/** A connection to the server: one socket, or a client with several (for a Cluster, or the user's own). */
+/** One socket that Holdfast owns, or the user's client. */
 export interface Connection {
-  /** Resolves when it can be used; rejects with the reason when it cannot. */
+  /** Resolves when the server accepts commands. */
   ready(): Promise<void>;
-  /** Sends one command, rejects with what the library rejects with. `key`, as written, finds the node in a Cluster. */
+  /** Rejects with the driver's error. The user's Cluster client routes by `key`. */
   send(command: Command, key?: string): Promise<unknown>;
-  /** Turns it into a connection for one channel. Resolves when the server has confirmed it. */
+  /** Resolves when the server has confirmed the subscription. Afterwards only PING may be sent. */
   subscribe(channel: string, onMessage: (message: string) => void): Promise<void>;
-  /** Whether its socket keeps the process alive; at first it does not. Does nothing to a client that is not ours. */
+  /** Sets whether the socket keeps the process alive. Initially it does not. */
   keepAlive(on: boolean): void;
-  /** Called at most once, when it is gone and will not come back by itself. */
+  /** The listener is called at most once, when the connection has ended. */
   onEnd(listener: (error: Error) => void): void;
-  /** Ends it at once. Does nothing to a client that is not ours. */
   close(): void;
 }
 
-/** Makes connections to one deployment through one library. Does no I/O itself. */
+/** Creates connections to one deployment. An address is the `host:port` of a master in a Cluster, and empty otherwise. */
 export interface Source {
   readonly library: "ioredis" | "redis";
   readonly cluster: boolean;
-  /** What stands before every key on the server (the user's option): patterns of SCAN need it. */
+  /** The driver's `keyPrefix` option. */
   readonly keyPrefix: string;
-  /** The key as it has to be written in a command: with the prefix, unless the library adds it. */
+  /** The key as a command must contain it: with the prefix, unless the driver adds that. */
   written(key: string): string;
-  /** For ordinary commands: the user's own client, or a new connection of ours. */
-  open(): Connection;
-  /** A new connection of our own for pub/sub. In a Cluster any node will do. */
+  /** The user's client if there is one, otherwise a new connection. */
+  open(address?: string): Connection;
+  /** A new connection for pub/sub. In a Cluster, any node will do. */
   openSubscriber(): Connection;
-  /**
-   * A new connection of our own to the master at `address`: what is sent on it goes through one socket in order. `atOnce`: for a
-   * caller that gathers its commands itself, so that none of them waits for the end of the turn.
-   */
+  /** A new connection to a master. `atOnce` turns write coalescing off, for a caller that batches its own commands. */
   openDedicated(address: string, atOnce?: boolean): Connection;
-  /** The address (`host:port`) of the master that has `key`, as far as is known. Outside of a Cluster always empty. */
+  /** False if `openDedicated` is not known to reach the same database as the user's client. Default: true. */
+  canDuplicate?(): boolean;
+  /** Reads what connections depend on: the slots of a Cluster, or the database that the user's client has selected. */
+  discover?(): Promise<void>;
+  /** The last known address for `key`, which is given without the prefix. */
   masterOf(key: string): string;
-  /** Cluster only: the masters as they are known now, for keyless commands. */
-  masters(): readonly Sender[];
-  /** Lets go of everything that is ours, once the connections are closed. */
+  /** Empty outside a Cluster. */
+  masters(): readonly string[];
   close(): Promise<void>;
 }
 
-export type Sender = Pick<Connection, "send">;
-
 export interface SourceSettings {
+  readonly clock: Clock;
   readonly connectTimeoutMs: number;
-  /** True: the client was made by us (it is not connected yet), and is closed by us. */
-  readonly ours: boolean;
-  /** A number in [0, 1). */
-  readonly random: () => number;
 }
 
-/** The user's client as it is, or a client of ours that manages several sockets and reconnects by itself. */
+/** One server and how to log in to it. */
+export interface Target {
+  readonly socket: (HostPort & { readonly family: number }) | { readonly path: string };
+  readonly tls: ConnectionOptions | undefined;
+  readonly username: string | undefined;
+  readonly password: string | undefined;
+  readonly database: number;
+  readonly connectionName: string | undefined;
+}
+
+export type Dial = (target: Target, atOnce?: boolean) => Connection;
+
+const READY_POLL_MS = 25;
+
+/** The user's client, which Holdfast never closes or reconfigures. */
 export class SharedClient implements Connection {
   readonly send: Connection["send"];
-  readonly ready: () => Promise<void>;
-  readonly keepAlive: (on: boolean) => void;
+  readonly #clock: Clock;
+  readonly #isConnecting: () => boolean;
+  #closed = false;
 
-  constructor(
-    send: Connection["send"],
-    ready: () => Promise<void> = () => Promise.resolve(),
-    keepAlive: (on: boolean) => void = () => {},
-  ) {
+  constructor(send: Connection["send"], clock: Clock, isConnecting: () => boolean = () => false) {
     this.send = send;
-    this.ready = ready;
-    this.keepAlive = keepAlive;
+    this.#clock = clock;
+    this.#isConnecting = isConnecting;
+  }
+
+  /** Commands wait in Holdfast's bounded queue meanwhile, not in the driver's offline queue. */
+  async ready(): Promise<void> {
+    while (!this.#closed && this.#isConnecting()) await sleep(this.#clock, READY_POLL_MS);
   }
 
   subscribe(): Promise<void> {
-    return Promise.reject(new Error("a shared client is not used for pub/sub"));
+    return Promise.reject(new Error("the user's client is not used for pub/sub"));
   }
 
+  keepAlive(): void {}
   onEnd(): void {}
-  close(): void {}
+
+  close(): void {
+    this.#closed = true;
+  }
 }
 
-export function pick<T>(list: readonly T[], random: () => number): T | undefined {
-  return list[Math.floor(random() * list.length)];
+/** A connection whose server must be looked up first. */
+export class DeferredConnection implements Connection {
+  readonly #find: () => Promise<Connection>;
+  readonly #verify: ((connection: Connection) => Promise<void>) | undefined;
+  #found: Connection | undefined;
+  #closed = false;
+
+  constructor(find: () => Promise<Connection>, verify?: (connection: Connection) => Promise<void>) {
+    this.#find = find;
+    this.#verify = verify;
+  }
+
+  async ready(): Promise<void> {
+    this.#found = await this.#find();
+    if (this.#closed) throw new Error("the connection was closed");
+    await this.#found.ready();
+    await this.#verify?.(this.#found);
+  }
+
+  send(command: Command): Promise<unknown> {
+    return this.#connection.send(command);
+  }
+
+  subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
+    return this.#connection.subscribe(channel, onMessage);
+  }
+
+  keepAlive(on: boolean): void {
+    this.#found?.keepAlive(on);
+  }
+
+  onEnd(listener: (error: Error) => void): void {
+    this.#connection.onEnd(listener);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#found?.close();
+  }
+
+  get #connection(): Connection {
+    if (this.#found === undefined) throw new Error("the connection is not open yet");
+    return this.#found;
+  }
 }
 
-/** From `host:port`, where the host may be an IPv6 address. */
-export function parseAddress(address: string): { readonly host: string; readonly port: number } {
+/** Waits until the server has loaded its data. The ready check of ioredis needs INFO, which some services remove. */
+export async function untilServing(connection: Connection, clock: Clock): Promise<void> {
+  for (;;) {
+    try {
+      await connection.send(["ping"]);
+      return;
+    } catch (error) {
+      if (isUnavailableCommand(error)) return;
+      if (replyCode(error) !== "LOADING") throw error;
+    }
+    await sleep(clock, READY_POLL_MS);
+  }
+}
+
+export function pick<T>(list: readonly T[], clock: Clock): T | undefined {
+  return list[Math.floor(clock.random() * list.length)];
+}
+
+/** Parses `host:port`, where the host may be an IPv6 address. */
+export function parseAddress(address: string): HostPort {
   const colon = address.lastIndexOf(":");
-  if (colon <= 0) throw new Error(`the address of a node of the Cluster is not known: ${JSON.stringify(address)}`);
+  if (colon <= 0) throw new Error("the address of the Cluster node is unknown");
   return { host: address.slice(0, colon).replace(/^\[|\]$/g, ""), port: Number(address.slice(colon + 1)) };
 }

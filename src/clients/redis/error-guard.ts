@@ -2,6 +2,8 @@
  * Listens to the `error` events of the user's client. Without any listener, a broken connection would crash the process
  * (redis) or print an error (ioredis). If the user listens, our listener does nothing; otherwise it emits a process warning.
  */
+import { warn } from "../../runtime/warning.ts";
+
 export interface ErrorEmitter {
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
@@ -31,7 +33,7 @@ function install(client: ErrorEmitter): { users: number; remove: () => void } {
     const message = error instanceof Error ? error.message : String(error);
     if (message === lastMessage) return; // a client that cannot reconnect reports the same error again and again
     lastMessage = message;
-    process.emitWarning(`the Redis client reports: ${message}`, { code: "HOLDFAST_REDIS_CLIENT_ERROR" });
+    warn("HOLDFAST_REDIS_CLIENT_ERROR", `the Redis client has no error listener and reported: ${message}`);
   };
   const onReady = (): void => void (lastMessage = "");
   client.on("error", onError);

@@ -36,7 +36,7 @@ export async function sendAgain<T>(send: () => Promise<T>): Promise<T> {
   try {
     return await send();
   } catch (error) {
-    if (error instanceof RedisConnectionLostError) return await send();
+    if (error instanceof RedisConnectionLostError || isFromReplica(error)) return await send();
     throw error;
   }
 }
@@ -46,7 +46,21 @@ export { ConfigError as RedisConfigError };
 /** Whether the server refuses the command itself: an ACL denies it, or a managed service has removed it. */
 export function isUnavailableCommand(error: unknown): boolean {
   const reply = translate(error, []);
-  return reply instanceof RedisReplyError && (reply.code === "NOPERM" || UNAVAILABLE.test(reply.message));
+  return (
+    reply instanceof RedisReplyError &&
+    (reply.code === "NOPERM" || (reply.code === "ERR" && UNAVAILABLE.test(reply.message)))
+  );
+}
+
+/** The code of an error reply, or undefined if the server did not reply. */
+export function replyCode(error: unknown): string | undefined {
+  const reply = translate(error, []);
+  return reply instanceof RedisReplyError ? reply.code : undefined;
+}
+
+/** Whether the reply comes from a server that is not the master, typically after a failover. */
+export function isFromReplica(error: unknown): boolean {
+  return error instanceof RedisReplyError && ["READONLY", "UNBLOCKED", "MASTERDOWN"].includes(error.code);
 }
 
 const UNAVAILABLE = /unknown (\w+ )?(sub)?command|not (allowed|available|supported)|unsupported|disabled/i;
@@ -63,7 +77,8 @@ function codeOf(message: string): string | undefined {
 export function translate(error: unknown, secrets: readonly string[]): Error {
   if (error instanceof RedisReplyError || error instanceof RedisOutcomeUnknownError) return error;
   if (error instanceof ConfigError) return error;
-  const message = redact(messageOf(error), secrets);
+  // Redis quotes the arguments of a command that it does not know, and truncates them, which would defeat redaction.
+  const message = redact(messageOf(error).replace(/, with args beginning with.*/s, ""), secrets);
   return codeOf(message) === undefined ? new RedisConnectionLostError(message) : new RedisReplyError(message);
 }
 

@@ -1,9 +1,9 @@
-/** Redis as the engines see it. Knows nothing of locks. */
-export { RedisClient, type ClientOptions, type SendOptions, type Subscriber, type Subscription } from "./client.ts";
-export { RedisConfigError, RedisOutcomeUnknownError, RedisReplyError, sendAgain } from "./errors.ts";
-export { fromUrl, overClient, type AnyRedisClient, type OpenOptions } from "./open.ts";
+/** The Redis client layer of the engines. It knows nothing about locks. */
+export { PRIORITY } from "./call-queue.ts";
+export { RedisClient, type SendOptions } from "./client.ts";
+export { isUnavailableCommand, RedisOutcomeUnknownError, RedisReplyError, replyCode, sendAgain } from "./errors.ts";
 export { parseInfo, type ServerInfo } from "./info.ts";
-export { type Replicated } from "./replicator.ts";
-export { missingRights } from "./rights.ts";
+export { type AnyRedisClient, fromUrl, overClient } from "./open.ts";
 export { createScript, type Script } from "./script.ts";
-export { parseRedisUrl, type RedisUrl } from "./url.ts";
+export type { Subscription } from "./subscription.ts";
+export { checkRedisParameters, parseRedisUrl } from "./url.ts";

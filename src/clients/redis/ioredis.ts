@@ -1,16 +1,19 @@
-/** Connections through `ioredis`, versions 5 and 6. Typed by what is used of it; the library is never imported here. */
+/** Connections through `ioredis`. The types are structural, because the package is optional. */
+import { nextTick } from "../../runtime/clock.ts";
 import {
+  type Command,
+  type Connection,
+  type Dial,
   parseAddress,
   pick,
   SharedClient,
-  type Command,
-  type Connection,
   type Source,
   type SourceSettings,
+  untilServing,
 } from "./connection.ts";
+import { SERVERS_PER_LOOKUP } from "./lookup.ts";
 import { hashSlot } from "./slot.ts";
 
-/** What a client for one server, a Sentinel client and a Cluster have in common. */
 interface IoredisCommon {
   readonly isCluster: boolean;
   readonly options: object;
@@ -24,155 +27,196 @@ interface IoredisCommon {
   disconnect(): void;
 }
 
-/** An ioredis `Redis`: one server, or the master that Sentinels name. */
+/** An ioredis `Redis` client, for one server or a Sentinel group. */
 export interface IoredisClient extends IoredisCommon {
   duplicate(override?: object): IoredisClient;
 }
 
-/** An ioredis `Cluster`. */
+/** An ioredis `Cluster` client. */
 export interface IoredisCluster extends IoredisCommon {
   readonly slots: readonly (readonly string[])[];
   nodes(role: "master"): IoredisClient[];
 }
 
-/** Our own connections end when they break, and say so at once. `Link` then opens the next. */
-const OWN_OPTIONS = {
-  lazyConnect: true,
-  retryStrategy: null,
-  sentinelRetryStrategy: null,
-  reconnectOnError: null,
-  enableOfflineQueue: true,
-  autoResubscribe: false,
-  autoResendUnfulfilledCommands: false,
-  enableAutoPipelining: false,
-  maxRetriesPerRequest: null,
-  readOnly: false,
-  monitor: false,
-  stringNumbers: false,
-  commandTimeout: undefined,
-  socketTimeout: undefined,
-  keepAlive: 10_000,
-  disconnectTimeout: 50,
-} as const;
+export interface IoredisModule {
+  readonly default: { new (options: object): IoredisClient; readonly prototype: object };
+}
 
-/**
- * So many Sentinels can be asked, one after the other, in the time for one connection. A frozen one accepts the connection and never
- * answers; the next must have its turn before we give up and begin with the first again.
- */
-export const SENTINELS_ASKED = 4;
-
-/** The source for one server or for a Sentinel client. A client of ours is only the pattern: it never connects itself. */
-export function ioredisSource(client: IoredisClient, { connectTimeoutMs, ours }: SourceSettings): Source {
-  const options = {
-    ...OWN_OPTIONS,
-    connectTimeout: connectTimeoutMs,
-    sentinelCommandTimeout: connectTimeoutMs / SENTINELS_ASKED,
+/** Members that are kept out of the public types, because their declarations differ between versions. */
+interface Details {
+  readonly options: {
+    readonly host?: string;
+    readonly port?: number;
+    readonly db?: number;
+    readonly keyPrefix?: string | Buffer;
+    readonly enableAutoPipelining?: boolean;
+    readonly enableOfflineQueue?: boolean;
   };
-  const openOwn = (atOnce = false) => new OwnConnection(client.duplicate(options), atOnce);
+  readonly stream?: { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
+  readonly condition?: { readonly select?: number };
+  readonly commandQueue?: { readonly length: number };
+  sendCommand?(command: unknown): unknown;
+}
+
+/** Our connections end when they break and never resend a command. `Link` opens the next one. */
+function ownOptions({ connectTimeoutMs }: SourceSettings): object {
   return {
-    library: "ioredis",
-    cluster: false,
-    keyPrefix: keyPrefixOf(client),
-    written: (key) => key,
-    open: ours ? () => openOwn() : () => new SharedClient(inFewWrites(client)),
-    openSubscriber: () => openOwn(),
-    openDedicated: (_address, atOnce) => openOwn(atOnce),
-    masterOf: () => "",
-    masters: () => [],
-    close: () => Promise.resolve(ours ? client.disconnect() : undefined),
+    lazyConnect: true,
+    retryStrategy: null,
+    sentinelRetryStrategy: null,
+    reconnectOnError: null,
+    // Its connections to the Sentinels would keep the process alive.
+    failoverDetector: false,
+    enableOfflineQueue: true,
+    autoResubscribe: false,
+    autoResendUnfulfilledCommands: false,
+    enableAutoPipelining: false,
+    maxRetriesPerRequest: null,
+    readOnly: false,
+    monitor: false,
+    stringNumbers: false,
+    commandTimeout: undefined,
+    socketTimeout: undefined,
+    keepAlive: 10_000,
+    disconnectTimeout: 50,
+    connectTimeout: connectTimeoutMs,
+    sentinelCommandTimeout: connectTimeoutMs / SERVERS_PER_LOOKUP,
   };
 }
 
-/** The source for a Cluster. */
-export function ioredisClusterSource(cluster: IoredisCluster, settings: SourceSettings): Source {
-  const { connectTimeoutMs, ours, random } = settings;
-  const keyPrefix = keyPrefixOf(cluster);
-  const openOn = (node: IoredisClient | undefined, address: object = {}) => {
-    if (node === undefined) throw new Error("no node of the Cluster is known yet");
-    // The node's own options carry what the user set (login, TLS) except the prefix, which the Cluster adds itself.
+export function ioredisDialer({ default: Redis }: IoredisModule, settings: SourceSettings): Dial {
+  // Neither HELLO nor INFO is available everywhere.
+  const common = { ...ownOptions(settings), protocol: 2, enableReadyCheck: false, disableClientInfo: true };
+  return ({ socket, database, ...login }, atOnce) =>
+    new OwnConnection(new Redis({ ...common, ...socket, ...login, db: database }), settings, atOnce);
+}
+
+/** The source for the user's client of one server or a Sentinel group. */
+export function ioredisSource(client: IoredisClient & Details, settings: SourceSettings): Source {
+  let selected: { db?: number } = {};
+  const openOwn = (atOnce?: boolean) =>
+    new OwnConnection(client.duplicate({ ...ownOptions(settings), ...selected }), settings, atOnce);
+  const isConnecting = connectingCheck(client);
+  return {
+    library: "ioredis",
+    cluster: false,
+    keyPrefix: String(client.options.keyPrefix ?? ""),
+    written: (key) => key,
+    open: () => new SharedClient(coalescing(client), settings.clock, isConnecting),
+    openSubscriber: () => openOwn(),
+    openDedicated: (_address, atOnce) => openOwn(atOnce),
+    // duplicate() copies the options, which do not reflect a later select().
+    discover: async () => void (selected = { db: client.condition?.select ?? client.options.db ?? 0 }),
+    masterOf: () => "",
+    masters: () => [],
+    close: async () => {},
+  };
+}
+
+/** The source for the user's Cluster client. */
+export function ioredisClusterSource(cluster: IoredisCluster & Details, settings: SourceSettings): Source {
+  const keyPrefix = String(cluster.options.keyPrefix ?? "");
+  const addressOf = ({ options }: Details): string => `${options.host}:${options.port}`;
+  const masters = () => cluster.nodes("master").map(addressOf);
+  const nodeAt = (address?: string) => cluster.nodes("master").find((node) => addressOf(node) === address);
+  const openOwn = (address = "") => {
+    const node = nodeAt(address) ?? cluster.nodes("master")[0];
+    if (node === undefined) throw new Error("the Cluster client knows no master yet");
+    // A node has the user's login and TLS options, but not the prefix.
     return new OwnConnection(
-      node.duplicate({ ...OWN_OPTIONS, connectTimeout: connectTimeoutMs, keyPrefix, ...address }),
+      node.duplicate({ ...ownOptions(settings), keyPrefix, ...parseAddress(address) }),
+      settings,
     );
   };
-  const connect = async () => {
-    if (ours && cluster.status === "wait") await cluster.connect();
-    else if (cluster.status !== "ready") await cluster.call("ping");
-  };
+  const routed = sender(cluster);
+  const isConnecting = connectingCheck(cluster);
   return {
     library: "ioredis",
     cluster: true,
     keyPrefix,
     written: (key) => key,
-    open: () =>
+    open: (address) =>
       new SharedClient(
-        (command) => cluster.call(...command),
-        connect,
-        (on) => ours && cluster.nodes("master").forEach((node) => keepSocketAlive(node, on)),
+        (command, key) => (key === undefined ? sender(nodeAt(address) ?? cluster) : routed)(command),
+        settings.clock,
+        isConnecting,
       ),
-    openSubscriber: () => openOn(pick(cluster.nodes("master"), random)),
-    openDedicated: (address) => openOn(cluster.nodes("master")[0], parseAddress(address)),
+    openSubscriber: () => openOwn(pick(masters(), settings.clock)),
+    openDedicated: openOwn,
     masterOf: (key) => cluster.slots[hashSlot(keyPrefix + key)]?.[0] ?? "",
-    masters: () => cluster.nodes("master").map((node) => ({ send: (command: Command) => node.call(...command) })),
-    close: () => Promise.resolve(ours ? cluster.disconnect() : undefined),
+    masters,
+    close: async () => {},
   };
 }
 
-interface Corkable {
-  cork(): void;
-  uncork(): void;
+/** The first command goes into the offline queue if there is one, because that is where ioredis reports a refused login. */
+function connectingCheck(client: IoredisCommon & Details): () => boolean {
+  let isFirst = client.options.enableOfflineQueue !== false;
+  return () => {
+    if (isFirst) return (isFirst = false);
+    if (client.status === "wait") client.connect().catch(() => {});
+    return client.status !== "ready" && client.status !== "end";
+  };
 }
 
-/** A command with so many words is sent with a system call of its own. */
+/** Bypasses auto-pipelining, with which `call` crashes ioredis 5.0 and delays each command by a turn of the event loop. */
+function sender(client: IoredisCommon & Details): (command: Command) => Promise<unknown> {
+  if (client.options.enableAutoPipelining !== true) return (command) => client.call(...command);
+  const direct = {
+    options: { ...client.options, enableAutoPipelining: false },
+    sendCommand: (command: unknown) => client.sendCommand?.(command),
+  };
+  return (command) => client.call.apply(direct, [...command]);
+}
+
+/** A command with this many words is written immediately, so that the server works while the client prepares the next one. */
 const LARGE_COMMAND = 32;
 
-/**
- * Sends the first command of a turn of the event loop at once, and the others with one system call at the end of the turn. The
- * library makes a system call for each command, which is most of what a command costs here. A large command does not wait.
- */
-function inFewWrites(client: IoredisClient): (command: Command) => Promise<unknown> {
-  let corked: Corkable | undefined;
+/** ioredis makes one system call per command. Once several commands are in flight, the rest of the turn shares one. */
+function coalescing(client: IoredisClient & Details): (command: Command) => Promise<unknown> {
+  const send = sender(client);
+  let corked: Details["stream"];
   const uncork = (): void => {
-    corked?.uncork();
+    corked?.uncork?.();
     corked = undefined;
   };
   return (command) => {
+    const sent = send(command);
     if (command.length >= LARGE_COMMAND) uncork();
-    const sent = client.call(...command);
-    if (command.length >= LARGE_COMMAND) return sent;
-    const { stream } = client as { stream?: Corkable };
-    if (corked === undefined && typeof stream?.cork === "function") {
-      corked = stream;
-      stream.cork();
-      process.nextTick(uncork);
+    else if (corked === undefined && client.commandQueue?.length !== 1) {
+      corked = client.stream;
+      corked?.cork?.();
+      nextTick(uncork);
     }
     return sent;
   };
 }
 
-/** One socket of ours. */
 class OwnConnection implements Connection {
   readonly send: Connection["send"];
-  readonly #client: IoredisClient;
-  #lastError: Error | undefined;
+  readonly #client: IoredisClient & Details;
+  readonly #settings: SourceSettings;
+  #firstError: Error | undefined;
   #alive = false;
 
-  constructor(client: IoredisClient, atOnce = false) {
+  constructor(client: IoredisClient, settings: SourceSettings, atOnce = false) {
     this.#client = client;
-    this.send = atOnce ? (command) => client.call(...command) : inFewWrites(client);
-    client.on("error", (error) => (this.#lastError = error as Error));
+    this.#settings = settings;
+    this.send = atOnce ? sender(client) : coalescing(client);
+    client.on("error", (error) => (this.#firstError ??= error as Error));
     client.on("connect", () => this.keepAlive(this.#alive));
   }
 
   async ready(): Promise<void> {
     try {
       await this.#client.connect();
+      await untilServing(this, this.#settings.clock);
     } catch (error) {
-      // The library rejects with "Connection is closed". The reason is in the event before it.
-      throw this.#lastError ?? error;
+      // ioredis rejects with "Connection is closed" and reports the reason as an event.
+      throw this.#firstError ?? error;
     }
-    // The library ignores a refused SELECT, and goes on in database 0.
-    const { db } = this.#client.options as { db?: number };
-    if (db) await this.#client.call("select", String(db));
+    // After a refused AUTH or SELECT, ioredis may continue as the default user or in database 0.
+    if (this.#firstError !== undefined) throw this.#firstError;
   }
 
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
@@ -182,29 +226,18 @@ class OwnConnection implements Connection {
 
   keepAlive(on: boolean): void {
     this.#alive = on;
-    keepSocketAlive(this.#client, on);
+    if (on) this.#client.stream?.ref?.();
+    else this.#client.stream?.unref?.();
   }
 
   onEnd(listener: (error: Error) => void): void {
-    const tell = () => listener(this.#lastError ?? new Error("the connection was closed"));
-    if (this.#client.status === "end") tell();
-    else this.#client.on("end", tell);
+    const notify = () => listener(this.#firstError ?? new Error("the connection was closed"));
+    if (this.#client.status === "end") notify();
+    else this.#client.on("end", notify);
   }
 
   close(): void {
-    // On a client that has ended already this would start a timer that keeps the process alive.
+    // On a client that has already ended, disconnect() starts a timer that keeps the process alive.
     if (this.#client.status !== "end") this.#client.disconnect();
   }
-}
-
-/** Whether the present socket of a client of ours keeps the process alive. */
-export function keepSocketAlive(client: IoredisClient, on: boolean): void {
-  const { stream } = client as { stream?: { ref?(): void; unref?(): void } };
-  if (on) stream?.ref?.();
-  else stream?.unref?.();
-}
-
-function keyPrefixOf(client: IoredisCommon): string {
-  const { keyPrefix } = client.options as { keyPrefix?: unknown };
-  return typeof keyPrefix === "string" ? keyPrefix : "";
 }

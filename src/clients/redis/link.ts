@@ -2,6 +2,7 @@
 import { isNativeError } from "node:util/types";
 import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
+import { detached } from "../../runtime/context.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError } from "./errors.ts";
@@ -82,9 +83,14 @@ export class Link {
 
   /**
    * Opens a second connection and switches to it if the current one `isSilent` even then. Unlike a short timeout, this tells a
-   * dead connection from a slow server. Resolves to whether it switched, and never rejects.
+   * dead connection from a slow server. Resolves to whether it switched, and never rejects. `switched` runs before
+   * anything else can use the new connection.
    */
-  async replace(isSilent: () => boolean, open: () => Connection = this.#options.open): Promise<boolean> {
+  async replace(
+    isSilent: () => boolean,
+    open: () => Connection = this.#options.open,
+    switched?: () => void,
+  ): Promise<boolean> {
     const suspect = this.#current;
     if (suspect === undefined || this.#opening.size > 0) return false;
     const fresh = await this.#connect(open).catch(() => undefined);
@@ -94,6 +100,7 @@ export class Link {
     }
     this.#opened(fresh);
     suspect.close();
+    switched?.();
     return true;
   }
 
@@ -118,7 +125,7 @@ export class Link {
     this.#opening.add(connection);
     try {
       // A frozen server accepts the connection and never replies, and the drivers would wait indefinitely.
-      const prepared = connection.ready().then(() => prepare?.(connection));
+      const prepared = detached(() => connection.ready()).then(() => prepare?.(connection));
       await withTimeout(
         clock,
         openTimeoutMs,

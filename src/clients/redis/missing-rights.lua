@@ -6,6 +6,8 @@
 if not redis.acl_check_cmd then return false end
 local missing = {}
 for _, command in ipairs(cjson.decode(ARGV[1])) do
-  if not redis.acl_check_cmd(unpack(command)) then missing[#missing + 1] = command[1] end
+  -- It raises an error for a command that has been renamed or removed.
+  local exists, isAllowed = pcall(redis.acl_check_cmd, unpack(command))
+  if not (exists and isAllowed) then missing[#missing + 1] = command[1] end
 end
 return table.concat(missing, " ")

@@ -1,14 +1,19 @@
-/** Connections through `redis` (node-redis), versions 5 and 6. Typed by what is used of it, never imported here. */
+/** Connections through `redis` (node-redis). The types are structural, because the package is optional. */
+import { setImmediate } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import {
+  type Command,
+  type Connection,
+  DeferredConnection,
+  type Dial,
   parseAddress,
   pick,
   SharedClient,
-  type Command,
-  type Connection,
   type Source,
   type SourceSettings,
+  untilServing,
 } from "./connection.ts";
-import { RedisConfigError } from "./errors.ts";
+import { replyCode } from "./errors.ts";
 import { hashSlot } from "./slot.ts";
 
 type Listener = (message: string, channel: string) => unknown;
@@ -24,7 +29,8 @@ export interface NodeRedisClient extends Emitter {
   readonly isOpen: boolean;
   readonly options?: object | undefined;
   connect(): Promise<unknown>;
-  destroy(): void;
+  /** Version 5 and later. */
+  destroy?(): void;
   ref(): void;
   unref(): void;
   duplicate(overrides?: object): NodeRedisClient;
@@ -38,7 +44,6 @@ export interface NodeRedisCluster extends Emitter {
   readonly slots: readonly { readonly master: NodeOfCluster }[];
   readonly masters: readonly NodeOfCluster[];
   connect(): Promise<unknown>;
-  destroy(): unknown;
   nodeClient(node: never): NodeRedisClient | Promise<NodeRedisClient>;
   sendCommand(
     firstKey: string | undefined,
@@ -60,174 +65,219 @@ export interface NodeRedisSentinel extends Emitter {
   unsubscribe(channel: string, listener: never): Promise<unknown>;
 }
 
-/** The user may have replies mapped to other types, such as Buffers. Ours come as they are by default. */
+export interface NodeRedisModule {
+  createClient(options: object): NodeRedisClient;
+}
+
+/** Members that are kept out of the public types, because they differ between versions. */
+interface Details {
+  readonly options?: { readonly socket?: object; readonly legacyMode?: boolean } | undefined;
+  readonly isReady?: boolean;
+  /** The promise API of version 4 in `legacyMode`. */
+  readonly v4?: Pick<NodeRedisClient, "sendCommand">;
+  disconnect?(): Promise<unknown>;
+}
+
+/** Overrides the user's type mapping, such as Buffers for strings. */
 const PLAIN = { typeMapping: undefined } as const;
 
-/**
- * The source for one server. `pattern` makes or finds the client from which our own connections are duplicated: by
- * default `client` itself.
- */
-export function nodeRedisSource(
-  client: NodeRedisClient,
-  { connectTimeoutMs, ours }: SourceSettings,
-  pattern: () => Promise<NodeRedisClient> = () => Promise.resolve(client),
-): Source {
-  const openOwn = () => new OwnConnection(async () => ownClient(await pattern(), connectTimeoutMs));
-  const keyPrefix = keyPrefixOf(client);
+const templates = new WeakMap<NodeRedisModule, NodeRedisClient>();
+
+/** An unconnected client to duplicate. `createClient` builds a class with hundreds of methods, which duplicates share. */
+export function templateOf(library: NodeRedisModule): NodeRedisClient {
+  const template = templates.get(library) ?? library.createClient({ RESP: 2, disableClientInfo: true });
+  templates.set(library, template);
+  return template;
+}
+
+/** Version 4.6 added the reconnection and Cluster APIs that this file uses, together with sharded pub/sub. */
+export function isSupportedNodeRedis(client: object): boolean {
+  return "sSubscribe" in client;
+}
+
+export function nodeRedisDialer(library: NodeRedisModule, settings: SourceSettings): Dial {
+  return ({ socket, tls, connectionName, ...login }) =>
+    new OwnConnection(
+      templateOf(library),
+      settings,
+      { ...socket, ...(tls && { ...tls, tls: true }) },
+      { ...login, name: connectionName },
+    );
+}
+
+/** The source for the user's client of one server. */
+export function nodeRedisSource(client: NodeRedisClient & Details, settings: SourceSettings): Source {
+  const commands = (client.options?.legacyMode === true && client.v4) || client;
+  const send = (command: Command) => withRealImmediate(() => commands.sendCommand(command, PLAIN));
+  let selected: { database: number } | undefined;
+  const openOwn = () => new OwnConnection(client, settings, {}, selected);
+  return {
+    ...common(client),
+    open: () => new SharedClient(send, settings.clock, () => client.isOpen && client.isReady === false),
+    openSubscriber: openOwn,
+    openDedicated: openOwn,
+    canDuplicate: () => selected !== undefined,
+    // duplicate() copies the options, which do not reflect a later select(). Only the server tells.
+    discover: async () => {
+      const info = await send(["client", "info"]).catch((error: unknown) => {
+        if (replyCode(error) === undefined) throw error;
+      });
+      const database = / db=(\d+) /.exec(String(info))?.[1];
+      if (database !== undefined) selected = { database: Number(database) };
+    },
+  };
+}
+
+/** The source for the user's Cluster client. */
+export function nodeRedisClusterSource(cluster: NodeRedisCluster, settings: SourceSettings): Source {
+  const base = common(cluster);
+  const masters = () => cluster.masters.map(({ address }) => address);
+  const clientAt = async (address?: string): Promise<NodeRedisClient> => {
+    const node = cluster.masters.find((each) => each.address === address) ?? cluster.masters[0];
+    if (node === undefined) throw new Error("the Cluster client knows no master yet");
+    return await cluster.nodeClient(node as never);
+  };
+  // The client of a known master has the address from the user's nodeAddressMap.
+  const openOwn = (address = "") =>
+    new DeferredConnection(
+      async () =>
+        new OwnConnection(await clientAt(address), settings, masters().includes(address) ? {} : parseAddress(address)),
+    );
+  return {
+    ...base,
+    cluster: true,
+    open: (address) =>
+      new SharedClient(
+        (command, key) =>
+          key === undefined
+            ? clientAt(address).then((client) => client.sendCommand(command, PLAIN))
+            : cluster.sendCommand(key, false, [...command], PLAIN),
+        settings.clock,
+      ),
+    openSubscriber: () => openOwn(pick(masters(), settings.clock)),
+    openDedicated: openOwn,
+    masterOf: (key) => cluster.slots[hashSlot(base.written(key))]?.master.address ?? "",
+    masters,
+  };
+}
+
+/** The source for the user's Sentinel client. */
+export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel, { clock }: SourceSettings): Source {
+  return {
+    ...common(sentinel),
+    open: () => new SharedClient((command) => sentinel.sendCommand(false, [...command], PLAIN), clock),
+    openSubscriber: () => new SentinelSubscriber(sentinel),
+    openDedicated: () => {
+      throw new ConfigError(
+        "a dedicated connection is required, which a node-redis Sentinel client cannot provide. Use a redis+sentinel:// URL or an ioredis client.",
+      );
+    },
+    canDuplicate: () => false,
+  };
+}
+
+function common(client: object): Omit<Source, "open" | "openSubscriber" | "openDedicated"> {
+  // Version 6 has this option, and applies it to its typed commands only.
+  const { _keyPrefix: option } = client as { _keyPrefix?: unknown };
+  const keyPrefix = typeof option === "string" ? option : "";
   return {
     library: "redis",
     cluster: false,
     keyPrefix,
     written: (key) => keyPrefix + key,
-    open: ours ? openOwn : () => new SharedClient((command) => client.sendCommand(command, PLAIN)),
-    openSubscriber: openOwn,
-    openDedicated: openOwn,
     masterOf: () => "",
     masters: () => [],
-    close: () => Promise.resolve(),
+    close: async () => {},
   };
 }
 
-/** The source for a Cluster. */
-export function nodeRedisClusterSource(cluster: NodeRedisCluster, settings: SourceSettings): Source {
-  const { connectTimeoutMs, ours, random } = settings;
-  const keyPrefix = keyPrefixOf(cluster);
-  const openOn = (node: NodeOfCluster | undefined, address: object = {}) =>
-    new OwnConnection(async () => {
-      if (node === undefined) throw new Error("no node of the Cluster is known yet");
-      return ownClient(await cluster.nodeClient(node as never), connectTimeoutMs, address);
-    });
-  return {
-    library: "redis",
-    cluster: true,
-    keyPrefix,
-    written: (key) => keyPrefix + key,
-    open: () =>
-      new SharedClient(
-        (command, key) => cluster.sendCommand(key, false, [...command], PLAIN),
-        async () => void (ours && !cluster.isOpen && (await cluster.connect())),
-        (on) => ours && keepNodesAlive(cluster, on),
-      ),
-    openSubscriber: () => openOn(pick(cluster.masters, random)),
-    openDedicated: (address) => openOn(cluster.masters[0], parseAddress(address)),
-    masterOf: (key) => cluster.slots[hashSlot(keyPrefix + key)]?.master.address ?? "",
-    masters: () =>
-      cluster.masters.map((node) => ({
-        send: async (command: Command) => (await cluster.nodeClient(node as never)).sendCommand(command, PLAIN),
-      })),
-    close: async () => void (ours && cluster.isOpen && (await cluster.destroy())),
-  };
-}
-
-/** Whether the sockets of a Cluster client of ours keep the process alive. */
-export function keepNodesAlive(cluster: NodeRedisCluster, on: boolean): void {
-  for (const node of cluster.masters) {
-    const { client } = node as { client?: NodeRedisClient };
-    if (on) client?.ref();
-    else client?.unref();
+/** node-redis schedules its writes with the global `setImmediate`, so under fake timers it would never send the command. */
+function withRealImmediate<T>(send: () => T): T {
+  const installed = globalThis.setImmediate;
+  if (installed === setImmediate) return send();
+  globalThis.setImmediate = setImmediate;
+  try {
+    return send();
+  } finally {
+    globalThis.setImmediate = installed;
   }
 }
 
-/** The source for a Sentinel client of the user's. (From a URL we ask the Sentinels ourselves.) */
-export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel): Source {
-  const keyPrefix = keyPrefixOf(sentinel);
-  return {
-    library: "redis",
-    cluster: false,
-    keyPrefix,
-    written: (key) => keyPrefix + key,
-    open: () => new SharedClient((command) => sentinel.sendCommand(false, [...command], PLAIN)),
-    openSubscriber: () => new SentinelSubscriber(sentinel),
-    openDedicated: () => {
-      throw new RedisConfigError(
-        "a Sentinel client of the redis library does not give a connection of our own: " +
-          "use a redis+sentinel:// URL or an ioredis client",
-      );
-    },
-    masterOf: () => "",
-    masters: () => [],
-    close: () => Promise.resolve(),
-  };
-}
-
-function ownClient(pattern: NodeRedisClient, connectTimeoutMs: number, address: object = {}): NodeRedisClient {
-  const { socket } = (pattern.options ?? {}) as { socket?: object };
-  return pattern.duplicate({
-    // Our own connections end when they break: `Link` opens the next.
-    socket: {
-      ...socket,
-      reconnectStrategy: false,
-      connectTimeout: connectTimeoutMs,
-      socketTimeout: undefined,
-      ...address,
-    },
-    disableOfflineQueue: false,
-    commandOptions: undefined,
-    clientSideCache: undefined,
-    emitInvalidate: undefined,
-    readonly: false,
-  });
-}
-
-/** One socket of ours. */
 class OwnConnection implements Connection {
-  readonly #create: () => Promise<NodeRedisClient>;
-  #client: NodeRedisClient | undefined;
+  readonly #client: NodeRedisClient & Details;
+  readonly #settings: SourceSettings;
+  /** Version 4 has no other way to end a socket that is still connecting. */
+  readonly #abort: AbortController | undefined;
+  readonly #endListeners: ((error: Error) => void)[] = [];
   #lastError: Error | undefined;
-  #ended: ((error: Error) => void) | undefined;
-  #alive = false;
-  #closed = false;
 
-  constructor(create: () => Promise<NodeRedisClient>) {
-    this.#create = create;
+  constructor(template: NodeRedisClient & Details, settings: SourceSettings, socket: object, options?: object) {
+    this.#settings = settings;
+    this.#abort = "destroy" in template ? undefined : new AbortController();
+    this.#client = template.duplicate({
+      socket: {
+        ...template.options?.socket,
+        ...socket,
+        // The connection ends when it breaks. `Link` opens the next one.
+        reconnectStrategy: false,
+        connectTimeout: settings.connectTimeoutMs,
+        socketTimeout: undefined,
+        signal: this.#abort?.signal,
+      },
+      // The driver has already copied the URL into the other options, and would let it override ours.
+      url: undefined,
+      legacyMode: false,
+      pingInterval: undefined,
+      disableOfflineQueue: false,
+      commandsQueueMaxLength: undefined,
+      commandOptions: { timeout: undefined },
+      clientSideCache: undefined,
+      emitInvalidate: undefined,
+      readonly: false,
+      ...options,
+    });
+    this.#client.unref();
+    this.#client.on("error", (error) => {
+      this.#lastError = error as Error;
+      this.#notifyIfEnded();
+    });
   }
 
   async ready(): Promise<void> {
-    const client = await this.#create();
-    if (this.#closed) throw new Error("the connection was closed");
-    this.#client = client;
-    this.keepAlive(this.#alive);
-    client.on("error", (error) => {
-      this.#lastError = error as Error;
-      if (!client.isOpen) this.#tellEnd();
-    });
-    await client.connect();
+    await this.#client.connect();
+    await untilServing(this, this.#settings.clock);
   }
 
   send(command: Command): Promise<unknown> {
-    return this.#opened.sendCommand(command);
+    return withRealImmediate(() => this.#client.sendCommand(command));
   }
 
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
-    await this.#opened.subscribe(channel, onMessage);
+    await withRealImmediate(() => this.#client.subscribe(channel, onMessage));
   }
 
   keepAlive(on: boolean): void {
-    this.#alive = on;
-    if (on) this.#client?.ref();
-    else this.#client?.unref();
+    if (on) this.#client.ref();
+    else this.#client.unref();
   }
 
   onEnd(listener: (error: Error) => void): void {
-    this.#ended = listener;
-    if (this.#client?.isOpen === false) this.#tellEnd();
+    this.#endListeners.push(listener);
+    this.#notifyIfEnded();
   }
 
   close(): void {
-    this.#closed = true;
-    this.#ended = undefined;
-    if (this.#client?.isOpen === true) this.#client.destroy();
+    this.#endListeners.length = 0;
+    if (!this.#client.isOpen) return;
+    if (this.#abort === undefined) this.#client.destroy?.();
+    else this.#client.disconnect?.().catch(() => {});
+    this.#abort?.abort();
   }
 
-  get #opened(): NodeRedisClient {
-    if (this.#client === undefined) throw new Error("the connection is not open yet");
-    return this.#client;
-  }
-
-  #tellEnd(): void {
-    const listener = this.#ended;
-    this.#ended = undefined;
-    listener?.(this.#lastError ?? new Error("the connection was closed"));
+  #notifyIfEnded(): void {
+    if (this.#client.isOpen) return;
+    for (const listener of this.#endListeners.splice(0))
+      listener(this.#lastError ?? new Error("the connection was closed"));
   }
 }
 
@@ -237,7 +287,7 @@ class SentinelSubscriber implements Connection {
   readonly #onChange = (event: unknown): void => {
     if ((event as { readonly type?: unknown }).type !== "MASTER_CHANGE") return;
     this.close();
-    this.#ended?.(new Error("the Sentinels have named another master"));
+    this.#ended?.(new Error("the Sentinels promoted another master"));
   };
   #channel = "";
   #listener: Listener = () => {};
@@ -251,8 +301,9 @@ class SentinelSubscriber implements Connection {
     return Promise.resolve();
   }
 
-  send(): Promise<unknown> {
-    return Promise.reject(new Error("this connection is for pub/sub only"));
+  /** The driver does not expose its pub/sub connection, so a heartbeat goes to the master instead. */
+  send(command: Command): Promise<unknown> {
+    return this.#sentinel.sendCommand(false, [...command]);
   }
 
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
@@ -273,10 +324,4 @@ class SentinelSubscriber implements Connection {
     // Without a server there is nothing to unsubscribe from.
     this.#sentinel.unsubscribe(this.#channel, this.#listener as never).catch(() => {});
   }
-}
-
-/** The option exists in version 6 and is applied to its typed commands only. */
-function keyPrefixOf(client: object): string {
-  const { _keyPrefix: keyPrefix } = client as { _keyPrefix?: unknown };
-  return typeof keyPrefix === "string" ? keyPrefix : "";
 }

@@ -1,95 +1,80 @@
-/** From a URL, or from a client that the user has, to a `RedisClient`. */
-import type { Clock } from "../../runtime/clock.ts";
+/** Creates a `RedisClient` or a `Source` from a URL or from the user's client. Nothing here connects. */
+import { ConfigError } from "../../runtime/errors.ts";
 import { RedisClient } from "./client.ts";
 import type { Source, SourceSettings } from "./connection.ts";
-import { RedisConfigError } from "./errors.ts";
 import { guardErrors } from "./error-guard.ts";
 import { ioredisClusterSource, ioredisSource, type IoredisClient, type IoredisCluster } from "./ioredis.ts";
-import { sourceFromUrl } from "./libraries.ts";
-import { nodeRedisClusterSource, nodeRedisSentinelSource, nodeRedisSource } from "./node-redis.ts";
+import {
+  isSupportedNodeRedis,
+  nodeRedisClusterSource,
+  nodeRedisSentinelSource,
+  nodeRedisSource,
+} from "./node-redis.ts";
 import type { NodeRedisClient, NodeRedisCluster, NodeRedisSentinel } from "./node-redis.ts";
+import { sourceFromUrl } from "./url-source.ts";
 import { parseRedisUrl, type RedisUrl } from "./url.ts";
 
-/** A connected client of `ioredis` (5, 6) or `redis` (5, 6): for one server, a Sentinel group or a Cluster. */
+/** A client of `ioredis` 5 or later, or a connected client of `redis` 4.6 or later, for one server, Sentinel or Cluster. */
 export type AnyRedisClient = IoredisClient | IoredisCluster | NodeRedisClient | NodeRedisCluster | NodeRedisSentinel;
 
-export interface OpenOptions {
-  readonly clock: Clock;
+export interface OpenOptions extends SourceSettings {
   readonly commandTimeoutMs: number;
-  readonly connectTimeoutMs: number;
 }
 
-/**
- * Over a client of the user's: it is used as it is for commands, never closed, its options are left alone; what needs
- * a connection of its own (pub/sub, WAIT) gets a duplicate. Errors: `RedisConfigError` when it is no such client.
- */
+/** Commands use `client`; pub/sub and WAIT use duplicates. Throws `ConfigError` for an unsupported client. */
 export function overClient(client: AnyRedisClient, options: OpenOptions): RedisClient {
-  const source = sourceOf(client, settingsOf(options, false));
-  return new RedisClient(source, { ...options, secrets: [] }, guardErrors(client));
+  return new RedisClient(sourceOf(client, options), { ...options, secrets: [] }, guardErrors(client));
 }
 
-/**
- * From a URL (see url.ts), with connections of our own: made by whichever library is installed, `ioredis` first,
- * unless the URL says. Errors: `RedisConfigError`. Does not connect yet.
- */
+/** Rejects with `ConfigError` if the URL is invalid or no supported driver is installed. */
 export async function fromUrl(url: string | RedisUrl, options: OpenOptions): Promise<RedisClient> {
-  const parsed = typeof url === "string" ? parseRedisUrl(url) : url;
-  const source = await sourceFromUrl(parsed, settingsOf(options, true), options.clock);
-  return new RedisClient(source, { ...options, secrets: secretsOf(parsed) });
+  const { source, secrets } = await openSource(url, options);
+  return new RedisClient(source, { ...options, secrets });
 }
 
-/** A deployment without a client on top, for those who keep their own connections. */
 export interface OpenSource {
   readonly source: Source;
-  /** Never to appear in an error. */
+  /** Strings that must not appear in an error. */
   readonly secrets: readonly string[];
-  /** Takes our listeners off the client; the source is closed by itself. */
+  /** Removes Holdfast's listeners from the user's client. The source is closed separately. */
   readonly release: () => void;
 }
 
-/** Over a client of the user's, or from a URL: the way to connections of our own. Errors: `RedisConfigError`. No I/O. */
+/** For callers that manage their own connections. Rejects with `ConfigError`. */
 export async function openSource(
   target: string | RedisUrl | AnyRedisClient,
-  options: Pick<OpenOptions, "clock" | "connectTimeoutMs">,
+  settings: SourceSettings,
 ): Promise<OpenSource> {
   if (typeof target !== "string" && !isRedisUrl(target)) {
-    return { source: sourceOf(target, settingsOf(options, false)), secrets: [], release: guardErrors(target) };
+    return { source: sourceOf(target, settings), secrets: [], release: guardErrors(target) };
   }
-  const parsed = typeof target === "string" ? parseRedisUrl(target) : target;
-  const source = await sourceFromUrl(parsed, settingsOf(options, true), options.clock);
-  return { source, secrets: secretsOf(parsed), release: () => {} };
+  const url = typeof target === "string" ? parseRedisUrl(target) : target;
+  const secrets = [url.password, url.sentinelPassword].flatMap((secret) =>
+    secret ? [secret, encodeURIComponent(secret.toWellFormed())] : [],
+  );
+  return { source: await sourceFromUrl(url, settings), secrets, release: () => {} };
 }
 
 function isRedisUrl(target: unknown): target is RedisUrl {
   return (target as Partial<RedisUrl> | null)?.rest instanceof Map;
 }
 
-function secretsOf(url: RedisUrl): string[] {
-  const secrets = [url.password, url.sentinelPassword].filter((secret) => secret !== undefined);
-  return secrets.flatMap((secret) => [secret, encodeURIComponent(secret)]);
-}
-
-function settingsOf(
-  { connectTimeoutMs, clock }: Pick<OpenOptions, "clock" | "connectTimeoutMs">,
-  ours: boolean,
-): SourceSettings {
-  return { connectTimeoutMs, ours, random: () => clock.random() };
-}
-
 function sourceOf(client: AnyRedisClient, settings: SourceSettings): Source {
-  const has = (name: string): boolean => typeof (client as unknown as Record<string, unknown>)[name] === "function";
-  if (typeof client !== "object" || client === null) throw new RedisConfigError("this is not a Redis client");
+  const has = (name: string): boolean =>
+    typeof (client as unknown as Record<string, unknown> | null)?.[name] === "function";
   if (has("call") && has("duplicate") && "isCluster" in client) {
     return client.isCluster
       ? ioredisClusterSource(client as IoredisCluster, settings)
       : ioredisSource(client as IoredisClient, settings);
   }
-  if (!has("sendCommand") || !("isOpen" in client)) {
-    throw new RedisConfigError("this is not a client of ioredis (5, 6) or redis (5, 6)");
+  if (has("sendCommand") && has("execute") && !has("subscribe")) {
+    throw new ConfigError("client must not be a node-redis pool, which cannot subscribe. Pass a client or a URL.");
   }
-  if (!client.isOpen) throw new RedisConfigError("the redis client is not connected: await client.connect() first");
+  if (!has("sendCommand") || !("isOpen" in client) || !(has("acquire") || isSupportedNodeRedis(client))) {
+    throw new ConfigError("client must be a client of ioredis 5.0.0 or later, or of redis 4.6.0 or later");
+  }
+  if (!client.isOpen) throw new ConfigError("the redis client must be connected. Call await client.connect() first.");
   if (has("nodeClient")) return nodeRedisClusterSource(client as NodeRedisCluster, settings);
-  if (has("acquire") && has("subscribe")) return nodeRedisSentinelSource(client as NodeRedisSentinel);
-  if (has("duplicate") && has("subscribe")) return nodeRedisSource(client as NodeRedisClient, settings);
-  throw new RedisConfigError("a pool of redis clients cannot subscribe: hand over a client, a cluster or a sentinel");
+  if (has("acquire")) return nodeRedisSentinelSource(client as NodeRedisSentinel, settings);
+  return nodeRedisSource(client as NodeRedisClient, settings);
 }

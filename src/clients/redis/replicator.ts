@@ -1,142 +1,91 @@
 /**
- * Runs scripts and counts the replicas that have their writes. WAIT counts for the writes of its own connection only, so
- * scripts and WAIT go through one connection of ours, in order. Scripts that come while a WAIT is under way are sent together
- * afterwards and share the next WAIT.
+ * Counts the replicas that have a write. WAIT covers only the writes of its own connection and blocks that connection, so writes
+ * and WAIT use a dedicated one. Writes that arrive during a WAIT share the next.
  */
-import type { Command, Connection } from "./connection.ts";
-import { RedisOutcomeUnknownError, RedisReplyError, translate } from "./errors.ts";
-import type { Timeouts } from "../../runtime/timeouts.ts";
-import type { Link } from "./link.ts";
-import type { Script } from "./script.ts";
+import { CallQueue, PRIORITY } from "./call-queue.ts";
+import type { Connection } from "./connection.ts";
+import type { Call, Endpoint } from "./endpoint.ts";
+import { isFromReplica, RedisConnectionLostError, translate } from "./errors.ts";
 
 export interface Replicated {
   readonly reply: unknown;
-  /** How many replicas have confirmed it. */
+  /** The number of replicas that acknowledged the write. */
   readonly replicas: number;
 }
 
-export interface ReplicatorOptions {
-  /** Leads to one master. It is closed with the replicator. */
-  readonly link: Link;
-  readonly inFlight: Timeouts;
-  readonly commandTimeoutMs: number;
-  readonly secrets: readonly string[];
-}
-
-interface Wait {
+export interface Wait {
   readonly replicas: number;
   readonly waitMs: number;
 }
 
-export interface ReplicatedWrite {
-  readonly script: Script;
-  /** The EVALSHA of the script. */
-  readonly command: Command;
-  readonly wait: Wait;
-  /** True: another node of the Cluster has sent us to this one, which may still be receiving the slot. */
-  readonly redirected: boolean;
-}
-
-interface Write extends ReplicatedWrite {
-  readonly resolve: (result: Replicated) => void;
-  readonly reject: (error: Error) => void;
-}
+type Write = Call & Wait;
+type Outcome = readonly [PromiseSettledResult<unknown>[], unknown];
 
 export class Replicator {
-  readonly #options: ReplicatorOptions;
-  #gathering: Write[] = [];
+  readonly #endpoint: Endpoint;
+  readonly #secrets: readonly string[];
+  readonly #queue = new CallQueue<Write>();
   #busy = false;
 
-  constructor(options: ReplicatorOptions) {
-    this.#options = options;
+  constructor(endpoint: Endpoint, secrets: readonly string[]) {
+    this.#endpoint = endpoint;
+    this.#secrets = secrets;
   }
 
-  /** Rejects as the script does. Whether there are enough replicas is the caller's to judge. */
-  run(write: ReplicatedWrite): Promise<Replicated> {
-    return new Promise((resolve, reject) => {
-      this.#gathering.push({ ...write, resolve, reject });
-      if (!this.#busy) void this.#work();
+  /** Resolves the call with a `Replicated`. */
+  submit(call: Call, wait: Wait): void {
+    this.#queue.add({ ...call, ...wait });
+    if (!this.#busy) this.#next();
+  }
+
+  close(error: Error): void {
+    for (const write of this.#queue.take()) write.reject(error);
+    this.#endpoint.close(error);
+  }
+
+  #next(): void {
+    const batch = this.#queue.takeWindow(0);
+    this.#busy = batch.length > 0;
+    if (!this.#busy) return;
+    const most = (field: keyof Wait): number => batch.reduce((max, write) => Math.max(max, Math.ceil(write[field])), 0);
+    const wait = { replicas: most("replicas"), waitMs: most("waitMs") };
+    this.#endpoint.submit({
+      priority: PRIORITY.normal,
+      weight: 1,
+      background: batch.every((write) => write.background),
+      blocksMs: wait.waitMs,
+      late: undefined,
+      sinceMs: 0,
+      send: (connection) => send(connection, batch, wait),
+      resolve: (outcome) => {
+        const [results, replicas] = outcome as Outcome;
+        for (const [index, result] of results.entries()) {
+          if (result.status === "rejected") batch[index]?.reject(translate(result.reason, this.#secrets));
+          else batch[index]?.resolve({ reply: result.value, replicas: Number(replicas) });
+        }
+        this.#next();
+      },
+      reject: (error) => {
+        // Otherwise each queued batch would wait for a timeout of its own.
+        const queued = error instanceof RedisConnectionLostError || isFromReplica(error) ? [] : this.#queue.take();
+        for (const write of [...batch, ...queued]) write.reject(error);
+        this.#next();
+      },
     });
-  }
-
-  close(): void {
-    this.#options.link.close();
-    for (const write of this.#gathering.splice(0))
-      write.reject(new RedisOutcomeUnknownError("the connection is closed"));
-  }
-
-  async #work(): Promise<void> {
-    this.#busy = true;
-    while (this.#gathering.length > 0) {
-      const batch = this.#gathering.splice(0);
-      try {
-        await this.#carryOut(batch);
-      } catch (error) {
-        const translated = translate(error, this.#options.secrets);
-        for (const write of batch) write.reject(translated);
-      }
-    }
-    this.#busy = false;
-  }
-
-  async #carryOut(batch: readonly Write[]): Promise<void> {
-    const { link, commandTimeoutMs } = this.#options;
-    const connection = await link.open();
-    const replicas = Math.max(...batch.map(({ wait }) => wait.replicas));
-    const waitMs = Math.max(...batch.map(({ wait }) => wait.waitMs));
-    let late: RedisOutcomeUnknownError | undefined;
-    const waiting = this.#options.inFlight.add(commandTimeoutMs + waitMs, () => {
-      late = new RedisOutcomeUnknownError(`Redis did not answer within ${commandTimeoutMs + waitMs} ms`);
-      link.drop(connection, late); // which rejects what was sent on it
-    });
-    connection.keepAlive(true);
-    try {
-      const replies = batch.map((write) => this.#write(connection, write));
-      let counted = await countReplicas(connection, replicas, waitMs);
-      const results = await Promise.all(replies);
-      // A script that was unknown went out after that WAIT: it needs one of its own.
-      if (results.some(({ resent }) => resent)) counted = await countReplicas(connection, replicas, waitMs);
-      batch.forEach((write, n) => settle(write, results[n]?.result ?? new Error("no reply"), counted));
-    } catch (error) {
-      throw late ?? error;
-    } finally {
-      this.#options.inFlight.remove(waiting);
-      connection.keepAlive(false);
-    }
-  }
-
-  /** Never rejects: an error is its result, so that one failed write does not fail the others. */
-  async #write(
-    connection: Connection,
-    { script, command, redirected }: Write,
-  ): Promise<{ result: unknown; resent: boolean }> {
-    const send = (words: Command): Promise<unknown> => {
-      if (redirected) connection.send(["asking"]).catch(() => {}); // without it the node refuses a slot that it is receiving
-      return connection.send(words);
-    };
-    try {
-      return { result: { reply: await send(command) }, resent: false };
-    } catch (error) {
-      const translated = translate(error, this.#options.secrets);
-      if (!(translated instanceof RedisReplyError) || translated.code !== "NOSCRIPT") {
-        return { result: translated, resent: false };
-      }
-      const [, , ...rest] = command;
-      const again = await send(["eval", script.source, ...rest]).then(
-        (reply) => ({ reply }),
-        (failure: unknown) => translate(failure, this.#options.secrets),
-      );
-      return { result: again, resent: true };
-    }
   }
 }
 
-/** Covers what was sent on the connection before. */
-async function countReplicas(connection: Connection, replicas: number, waitMs: number): Promise<number> {
-  return Number(await connection.send(["wait", String(replicas), String(Math.ceil(waitMs))]));
-}
-
-function settle(write: Write, result: unknown, replicas: number): void {
-  if (result instanceof Error) write.reject(result);
-  else write.resolve({ reply: (result as { reply: unknown }).reply, replicas });
+async function send(connection: Connection, batch: readonly Write[], { replicas, waitMs }: Wait): Promise<Outcome> {
+  const written = Promise.allSettled(batch.map((write) => write.send(connection)));
+  try {
+    const count = await connection.send(["wait", String(replicas), String(waitMs)]);
+    return [await written, count];
+  } catch (error) {
+    // A replica refuses WAIT with a generic error. The writes say why: READONLY, or MOVED in a Cluster.
+    const results = await written;
+    const errors = results.flatMap((result) => (result.status === "rejected" ? [translate(result.reason, [])] : []));
+    const isRedirected = errors.some(({ message }) => message.startsWith("MOVED"));
+    if (isRedirected) return [results, 0];
+    throw errors.find(isFromReplica) ?? error;
+  }
 }

@@ -1,108 +1,85 @@
-/** What `holdfast doctor` finds on Redis. Writes no key: rights are asked for, and the one message published is to ourselves. */
-import { clockDifference, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
-import { missingRights, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
+/** The checks of `holdfast doctor` for Redis. They write no key. */
+import { isUnavailableCommand, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
+import { readPersistence } from "../../clients/redis/persistence.ts";
+import { missingRights } from "../../clients/redis/rights.ts";
+import {
+  clockDifference,
+  examine,
+  judgeRoundTrips,
+  judgeWakeups,
+  measure,
+  wakeups,
+} from "../../core/diagnostics/examination.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
-import { judgeServer, readInfos } from "./server-check.ts";
-import type { RedisStoreOptions } from "./store.ts";
+import { checkServer, judgeMaster, notReported } from "./server-check.ts";
+import type { RedisStoreOptions } from "./settings.ts";
+import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
-/** `channel`: a wake-up channel of our own. */
-export function diagnose(options: RedisStoreOptions, channel: string): Promise<readonly Finding[]> {
-  return examine(options.clock, look(options, channel), toEngineError);
+export function diagnose(options: RedisStoreOptions): Promise<readonly Finding[]> {
+  return examine(options.clock, check(options), toEngineError);
 }
 
-async function* look(options: RedisStoreOptions, channel: string): AsyncIterable<Finding> {
-  const { clock, minReplicas } = options;
+async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
+  const { clock, minReplicas, prefix } = options;
   const redis = await options.connect();
   try {
     await redis.connect();
-    yield good("connection", `the server answers, through ${redis.library}`);
-    yield* await judgeMasters(redis, minReplicas);
-    yield await judgeRights(redis, options, channel);
-    yield await wakeups(clock, (arrived) => sendToSelf(redis, channel, arrived));
-    yield await clockDifference(clock, () => readClock(redis));
-    yield judgeRoundTrips(await measure(clock, () => redis.command(["ping"])));
+    const { masters, findings, isSharded } = await checkServer(redis, prefix);
+    yield good("connection", `connected through ${redis.library}`);
+    for (const { address, info } of masters) {
+      const found = [
+        ...judgeMaster(info),
+        await judgePersistence(redis, address, info),
+        judgeReplicas(info, minReplicas),
+      ];
+      yield* masters.length === 1
+        ? found
+        : found.map((each) => ({ ...each, found: `master ${address}: ${each.found}` }));
+    }
+    yield* findings;
+    yield await judgeRights(redis, options, isSharded);
+    yield await judgeChannel(redis, options);
+    yield await clockDifference(clock, () => readClock(redis)).catch(unknownIfDenied("clock"));
+    yield await measure(clock, () => redis.command(["ping"])).then(judgeRoundTrips, unknownIfDenied("round trip"));
   } finally {
     await redis.close();
   }
 }
 
-async function judgeMasters(redis: RedisClient, minReplicas: number): Promise<Finding[]> {
-  const infos = await readInfos(redis);
-  if (infos.length === 0) {
-    return [unsafe("settings", "this user may not run INFO, so nobody knows how the server is set", "allow it +info")];
-  }
-  const flushes = await readFlushes(redis);
-  return infos.flatMap((info, master) => {
-    const found = [...judgeServer(info), judgePersistence(info, flushes[master]), judgeReplicas(info, minReplicas)];
-    // In a Cluster: which of them.
-    return infos.length === 1
-      ? found
-      : found.map((each) => ({ ...each, found: `master on port ${info.get("tcp_port")}: ${each.found}` }));
-  });
+function unknownIfDenied(subject: string): (error: Error) => Finding {
+  return (error) => {
+    if (isUnavailableCommand(error)) return unknown(subject, `unknown: ${error.message}`);
+    throw error;
+  };
 }
 
-/** `appendfsync` of each master; empty where the user, or who runs the server for others, does not allow the question. */
-async function readFlushes(redis: RedisClient): Promise<string[]> {
-  try {
-    return (await redis.onMasters(["config", "get", "appendfsync"])).map((reply) =>
-      String(Object.values(reply ?? {}).at(-1)),
-    );
-  } catch {
-    return [];
-  }
-}
-
-function judgePersistence(info: ServerInfo, flushes: string | undefined): Finding {
-  if (info.get("aof_enabled") !== "1") {
-    return unsafe(
-      "persistence",
-      "the server keeps no append-only file: when it restarts, held locks are forgotten and others get them",
-      "set appendonly yes and appendfsync always",
-    );
-  }
-  if (flushes === "always") return good("persistence", "append-only file, flushed before each answer");
-  if (flushes === undefined) {
-    return good(
-      "persistence",
-      "append-only file; this user may not see how often it is flushed",
-      "set appendfsync always",
-    );
-  }
-  return unsafe(
-    "persistence",
-    `append-only file with appendfsync ${flushes}: a crash of its machine forgets the latest locks`,
-    "set appendfsync always",
-  );
+async function judgePersistence(redis: RedisClient, address: string, info: ServerInfo): Promise<Finding> {
+  const { level, found } = await readPersistence(info, (command) => redis.command(command, address));
+  if (level === "durable") return good("persistence", found);
+  return (level === "unknown" ? unknown : unsafe)("persistence", found, "set appendonly yes and appendfsync always");
 }
 
 function judgeReplicas(info: ServerInfo, minReplicas: number): Finding {
-  const replicas = Number(info.get("connected_slaves") ?? 0);
+  if (!info.has("connected_slaves")) return notReported("replicas");
+  const replicas = Number(info.get("connected_slaves"));
   const found = `${replicas} connected, minReplicas is ${minReplicas}`;
-  if (replicas < minReplicas) {
-    return broken("replicas", found, "no lock can be confirmed: start the replicas, or lower minReplicas");
-  }
-  if (replicas > 0 && minReplicas === 0) {
-    return unsafe(
-      "replicas",
-      `${found}: a failover forgets locks that no replica has yet`,
-      "add minReplicas=1 to the URL",
-    );
-  }
-  return good("replicas", found);
+  if (replicas < minReplicas)
+    return broken("replicas", found, "start the replicas or lower minReplicas; no grant can be confirmed until then");
+  if (replicas === 0 || minReplicas > 0) return good("replicas", found);
+  return unsafe("replicas", `${found}, so a failover can lose a granted lock`, "add minReplicas=1 to the URL");
 }
 
 async function judgeRights(
   redis: RedisClient,
   { prefix, minReplicas }: RedisStoreOptions,
-  channel: string,
+  isSharded: boolean,
 ): Promise<Finding> {
   const key = redis.keyPrefix + keyOf(prefix, "doctor");
   const missing = await missingRights(
-    (command) => redis.command(command, { key }),
+    (command) => redis.command(command),
     [
-      ["time"],
       ["exists", key],
       ["mget", key],
       ["set", key, ""],
@@ -113,20 +90,30 @@ async function judgeRights(
       ["hset", key, "", ""],
       ["hdel", key, ""],
       ["hgetall", key],
-      ...(redis.cluster ? [["restore", key, "0", ""] as const] : []),
-      ["publish", channel, ""],
+      ["scan", "0"],
+      ...(isSharded ? [["restore", key, "0", ""] as const] : []),
       ...(minReplicas > 0 ? [["wait", "1", "1"] as const] : []),
     ],
-  );
-  if (missing === undefined) return good("rights", "this server is too old to tell what its users may do");
-  if (missing === "") return good("rights", "this user may run all commands that locks need");
-  const found = `this user may not run ${missing} on ${prefix}*`;
-  return broken("rights", found, "docs/engines/redis.md has the least privileges");
+  ).catch(() => undefined);
+  if (missing === undefined)
+    return unknown("rights", "unknown: the server cannot report permissions, which requires Redis 7");
+  if (missing === "") return good("rights", "the user may run all required commands");
+  const found = `the user may not run ${missing} on ${prefix}*`;
+  if (missing.split(" ").every((command) => command === "scan" || command === "restore")) {
+    return good("rights", found, "listing locks requires SCAN, and queueing during resharding requires RESTORE");
+  }
+  return broken("rights", found, "grant the permissions listed in docs/engines/redis.md");
 }
 
-async function sendToSelf(redis: RedisClient, channel: string, arrived: () => void): Promise<void> {
-  await redis.subscribe(channel, { message: arrived, subscribed: () => {} });
-  await redis.command(["publish", channel, "doctor"]);
+async function judgeChannel(redis: RedisClient, options: RedisStoreOptions): Promise<Finding> {
+  let notify = (): void => {};
+  const listener = new Wakeups(options, { granted: () => {}, check: () => notify(), checkAll: () => {} });
+  await listener.open(redis);
+  if (listener.obstacle !== undefined) return judgeWakeups(false, wakeupAdvice(options.prefix));
+  return await wakeups(options.clock, (arrived) => {
+    notify = arrived;
+    return redis.command(["publish", listener.channel, "c"]);
+  });
 }
 
 async function readClock(redis: RedisClient): Promise<number> {

@@ -1,29 +1,34 @@
-/** Errors of Redis as errors of an engine. */
+/** Converts the errors of the Redis client layer to Holdfast errors. */
+import { isUnavailableCommand, RedisReplyError } from "../../clients/redis/index.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
-import { RedisConfigError, RedisReplyError } from "../../clients/redis/index.ts";
 
-/** Answers that stay the same until the operator changes something. */
-const OPERATOR_ADVICE: Record<string, string> = {
-  NOAUTH: "the Redis server wants a password, as in redis://:PASSWORD@HOST",
-  WRONGPASS: "the Redis server refuses this user and password",
-  NOPERM: "the Redis user may not do what the redis engine needs (docs/engines/redis.md has the least privileges)",
-};
+const PRIVILEGES = "docs/engines/redis.md lists the required commands";
+export const USE_CLUSTER = "use a redis+cluster:// URL or a Cluster client";
+
+/** Replies that a retry does not change. */
+const PERMANENT: readonly (readonly [RegExp, string])[] = [
+  [/^NOAUTH/, "the Redis server requires a password, as in redis://:PASSWORD@HOST"],
+  [/^(WRONGPASS|ERR invalid password|ERR AUTH)/, "the Redis server rejected the user name or password"],
+  [/^ERR (DB index|SELECT is not allowed)/, "the Redis server does not have the requested database"],
+  [/cluster support disabled/, "the server is not a Cluster node, so the URL must not contain +cluster"],
+];
 
 export function toEngineError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
   const message = error instanceof Error ? error.message : String(error);
-  if (error instanceof RedisConfigError) return new ConfigError(message);
+  const cause = { cause: error };
   if (error instanceof RedisReplyError) {
-    const advice = OPERATOR_ADVICE[error.code];
-    if (advice !== undefined) return new ConfigError(`${advice}: ${message}`);
-    if (message.startsWith("ERR DB index")) return new ConfigError(`the Redis server has no such database: ${message}`);
+    if (error.code === "WRONGTYPE" || message.includes("HOLDFAST_UNKNOWN_FORMAT")) {
+      return new ConfigError(
+        "the Redis key of this lock is in an unknown format, written by a newer Holdfast or by another application. Upgrade Holdfast or use another prefix.",
+        cause,
+      );
+    }
+    const explanation = PERMANENT.find(([pattern]) => pattern.test(message))?.[1];
+    if (explanation !== undefined) return new ConfigError(`${explanation}: ${message}`, cause);
+    if (isUnavailableCommand(error))
+      return new ConfigError(`the Redis server denied a command (${PRIVILEGES}): ${message}`, cause);
+    if (error.code === "MOVED") return new EngineUnavailableError(`Redis: ${message}; ${USE_CLUSTER}`, cause);
   }
-  return new EngineUnavailableError(`Redis: ${message}`, { cause: error });
-}
-
-/** Answers of a server that is not the master, or not any more. */
-const REPLICA_CODES = new Set(["READONLY", "UNBLOCKED", "MASTERDOWN"]);
-
-export function isFromReplica(error: unknown): boolean {
-  return error instanceof RedisReplyError && REPLICA_CODES.has(error.code);
+  return new EngineUnavailableError(`Redis: ${message}`, cause);
 }

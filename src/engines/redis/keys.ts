@@ -1,5 +1,4 @@
 /** Lock names and Redis keys. Every name has one key, and no two names have the same. */
-import { hashSlot } from "../../clients/redis/slot.ts";
 
 /** What stands before every key and channel on the server; the least privileges in the docs name it. */
 export const DEFAULT_PREFIX = "holdfast:";
@@ -24,11 +23,6 @@ export function nameOf(prefix: string, key: string): string | undefined {
 /** A SCAN pattern for the keys of the names that start with `start`. */
 export function patternOf(prefix: string, start: string): string {
   return `${escapeGlob(`${prefix}{${encode(start)}`)}*}`;
-}
-
-/** Whether the slot of a name depends on the name alone behind this prefix: a `{` in the prefix may prevent it. */
-export function keepsSlots(prefix: string): boolean {
-  return hashSlot(keyOf(prefix, "name")) === hashSlot("name");
 }
 
 function encode(name: string): string {

@@ -49,9 +49,9 @@ export function passOnWakeup(text: string, events: StoreEvents): void {
   events.granted(text.slice(space + 1), BigInt(text.slice(1, space)));
 }
 
-/** The first `count` entries of a reply, or the reply itself if it is a single one. Passes on the wake-ups behind them. */
+/** The first `count` entries of a reply; a single value answers all. Passes on the wake-ups that follow the answers. */
 export function readAnswers(reply: unknown, count: number, events: StoreEvents): readonly unknown[] {
-  if (!Array.isArray(reply)) return [reply];
+  if (!Array.isArray(reply)) return count === 1 ? [reply] : Array.from({ length: count }, () => reply);
   for (let n = count; n < reply.length; n++) passOnWakeup(String(reply[n]), events);
   return reply.slice(0, count);
 }

@@ -1,65 +1,123 @@
-/** Runs scripts, with the engine's errors. Where the user wants it, also counts the replicas that have their effects. */
+/** Runs a script on one or many names, and splits the reply into answers and wake-ups. */
+import {
+  type RedisClient,
+  RedisReplyError,
+  type Script,
+  sendAgain,
+  type SendOptions,
+} from "../../clients/redis/index.ts";
+import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { type RedisClient, type Script, sendAgain, type SendOptions } from "../../clients/redis/index.ts";
-import { isFromReplica, toEngineError } from "./errors.ts";
+import type { Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
+import { readAnswers } from "./replies.ts";
+import type { RedisStoreOptions } from "./settings.ts";
 
-export interface Replication {
-  /** How many replicas must have a grant or a renewal before it counts. */
-  readonly minReplicas: number;
-  /** How long to wait for them. */
-  readonly replicaTimeoutMs: number;
+/** The part of a script run that concerns one name. */
+export interface Item {
+  readonly key: string;
+  readonly args: readonly string[];
 }
 
-export interface Written {
-  readonly reply: unknown;
-  /** Whether `minReplicas` replicas have it. */
-  readonly replicated: boolean;
+export interface RunOptions extends SendOptions {
+  /** Whether a grant counts only when `minReplicas` replicas have it. */
+  readonly isReplicated?: boolean;
+  /** For `runMany` in a Cluster: how long after the first answer the items that are still unanswered count as failed. */
+  readonly patienceMs?: number;
 }
 
-export type Words = readonly [string, ...string[]];
+/** Replaces the answer "held" if too few replicas acknowledged it. */
+export const UNCONFIRMED: unique symbol = Symbol("unconfirmed");
+
+/** Large enough to save commands, small enough not to delay other clients of the server. */
+const MAX_ITEMS = 100;
 
 export class ScriptRunner {
-  readonly redis: RedisClient;
-  readonly #replication: Replication;
+  /** Whether each run must be confined to one key. Two names of one slot may be on different nodes during resharding. */
+  isSharded: boolean;
+  readonly #redis: RedisClient;
+  readonly #settings: RedisStoreOptions;
+  readonly #events: StoreEvents;
 
-  constructor(redis: RedisClient, replication: Replication) {
-    this.redis = redis;
-    this.#replication = replication;
+  constructor(redis: RedisClient, settings: RedisStoreOptions, events: StoreEvents, isSharded: boolean) {
+    this.#redis = redis;
+    this.#settings = settings;
+    this.#events = events;
+    this.isSharded = isSharded;
   }
 
-  /** Does not wait for replicas. Rejects with `EngineUnavailableError` or `ConfigError`. */
-  run(script: Script, keys: Words, args: Words, options?: SendOptions): Promise<unknown> {
-    return this.redis.run(script, keys, args, options).catch(this.#fail);
+  /** Sends one command and resolves to one answer per item. `head` precedes the items' arguments. */
+  run(
+    script: Script,
+    head: readonly string[],
+    items: readonly Item[],
+    options: RunOptions,
+  ): Promise<readonly unknown[]> {
+    const keys = items.map((item) => item.key) as [string, ...string[]];
+    const args = head.slice();
+    for (const item of items) for (const arg of item.args) args.push(arg);
+    const { minReplicas, replicaTimeoutMs } = this.#settings;
+    const read = (reply: unknown) => readAnswers(reply, items.length, this.#events);
+    if (minReplicas === 0 || options.isReplicated !== true)
+      return this.#redis.run(script, keys, args, options).then(read);
+    return this.#redis
+      .runReplicated(script, keys, args, { replicas: minReplicas, waitMs: replicaTimeoutMs }, options)
+      .then(({ reply, replicas }) =>
+        read(reply).map((answer) => (replicas < minReplicas && Number(answer) > 0 ? UNCONFIRMED : answer)),
+      );
   }
 
-  /** The same for what `sendAgain` may send twice. */
-  runAgain(script: Script, keys: Words, args: Words): Promise<unknown> {
-    return sendAgain(() => this.redis.run(script, keys, args)).catch(this.#fail);
+  /**
+   * Runs any number of idempotent items in concurrent commands, which are resent once after a lost connection. The answer to an
+   * item that failed is its `Error`.
+   */
+  async runMany(
+    script: Script,
+    head: readonly string[],
+    items: readonly Item[],
+    options: RunOptions,
+  ): Promise<unknown[]> {
+    const answers = new Map<Item, unknown>();
+    const impatient = Promise.withResolvers<void>();
+    let timer: Timer | undefined;
+    const runGroup = async (group: readonly Item[]): Promise<void> => {
+      try {
+        const replies = await sendAgain(() => this.run(script, head, group, options));
+        group.forEach((item, index) => answers.set(item, replies[index]));
+        if (this.#redis.cluster && options.patienceMs !== undefined) {
+          timer ??= startTimeout(this.#settings.clock, options.patienceMs, impatient.resolve);
+        }
+      } catch (error) {
+        if (group.length > 1 && this.mayBeOneItem(error)) await Promise.all(group.map((item) => runGroup([item])));
+        else for (const item of group) answers.set(item, error);
+      }
+    };
+    await Promise.race([Promise.all(this.#split(items).map(runGroup)), impatient.promise]);
+    timer?.cancel();
+    return items.map((item) => answers.get(item) ?? new Error("the node has not replied yet"));
   }
 
-  /** For grants and renewals: waits for the replicas, if there are to be any. */
-  runReplicated(script: Script, keys: Words, args: Words, options?: SendOptions): Promise<Written> {
-    const { minReplicas, replicaTimeoutMs } = this.#replication;
-    if (minReplicas === 0) return this.redis.run(script, keys, args, options).then(needsNoReplica, this.#fail);
-    const wait = { replicas: minReplicas, waitMs: replicaTimeoutMs };
-    return this.redis
-      .runReplicated(script, keys, args, wait)
-      .then(({ reply, replicas }) => ({ reply, replicated: replicas >= minReplicas }), this.#fail);
-  }
-
-  tooFewReplicas(): EngineUnavailableError {
-    const { minReplicas, replicaTimeoutMs } = this.#replication;
-    return new EngineUnavailableError(
-      `Redis: fewer than ${minReplicas} replicas confirmed the write within ${replicaTimeoutMs} ms`,
+  /** The groups that may share a command. */
+  #split(items: readonly Item[]): Item[][] {
+    const groups = this.isSharded ? [...Map.groupBy(items, ({ key }) => key).values()] : [items];
+    return groups.flatMap((group) =>
+      Array.from({ length: Math.ceil(group.length / MAX_ITEMS) }, (_, n) =>
+        group.slice(n * MAX_ITEMS, (n + 1) * MAX_ITEMS),
+      ),
     );
   }
 
-  readonly #fail = (error: unknown): never => {
-    if (isFromReplica(error)) this.redis.reset("this Redis server is not the master any more");
-    throw toEngineError(error);
+  /** Whether the items of a failed run may succeed separately. Also notices a service that was sharded after connecting. */
+  readonly mayBeOneItem = (error: unknown): boolean => {
+    if (!(error instanceof RedisReplyError)) return false;
+    if (error.code === "CROSSSLOT") this.isSharded = true;
+    return true;
   };
-}
 
-function needsNoReplica(reply: unknown): Written {
-  return { reply, replicated: true };
+  tooFewReplicas(): EngineUnavailableError {
+    const { minReplicas, replicaTimeoutMs } = this.#settings;
+    return new EngineUnavailableError(
+      `Redis: fewer than ${minReplicas} replicas acknowledged the write within ${replicaTimeoutMs} ms`,
+    );
+  }
 }

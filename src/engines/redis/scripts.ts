@@ -1,4 +1,4 @@
-/** The Lua scripts, one for each verb. Each includes the code of the queue, which stands in three files. */
+/** The Lua scripts, one for each verb. Each includes the code of the queue. */
 import { readFileSync } from "node:fs";
 import { createScript, type Script } from "../../clients/redis/index.ts";
 
@@ -25,14 +25,17 @@ const TAKE_OVER = readFileSync(new URL("./scripts/take-over.lua", import.meta.ur
 const INSPECT = readFileSync(new URL("./scripts/inspect.lua", import.meta.url), "utf8");
 const STORAGE = readFileSync(new URL("./scripts/queue/storage.lua", import.meta.url), "utf8");
 const WAKEUPS = readFileSync(new URL("./scripts/queue/wakeups.lua", import.meta.url), "utf8");
+const FORMAT_1 = readFileSync(new URL("./scripts/queue/format-1.lua", import.meta.url), "utf8");
 const RULE = readFileSync(new URL("./scripts/queue/rule.lua", import.meta.url), "utf8");
+
+export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.lua", import.meta.url), "utf8"));
 
 /** The settings stand at the head of each script: they are the same for every call, and so the script's SHA-1 is too. */
 export function loadScripts({ rememberMs, cluster }: ScriptSettings): Scripts {
   // REMEMBER_MS is a string, which Lua takes for a number where it calculates. Redis is slow to write numbers as text.
   const settings = `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n`;
-  const queue = STORAGE + WAKEUPS + RULE;
-  const create = (text: string): Script => createScript(settings + text.replace("-- include: queue\n", () => queue));
+  const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + RULE;
+  const create = (text: string): Script => createScript(settings + text.replace(/-- include: queue$/m, () => queue));
   return {
     request: create(REQUEST),
     renew: create(RENEW),

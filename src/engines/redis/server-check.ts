@@ -1,54 +1,119 @@
-/** Whether the server is fit for locks, by what it says about itself. */
-import { broken, type Finding, good, heed, unsafe } from "../../core/diagnostics/finding.ts";
-import { parseInfo, RedisReplyError, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
+/** The checks that `connect` and `doctor` share. */
+import {
+  isUnavailableCommand,
+  parseInfo,
+  type RedisClient,
+  replyCode,
+  type ServerInfo,
+} from "../../clients/redis/index.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { USE_CLUSTER } from "./errors.ts";
+import { keyOf } from "./keys.ts";
+import { PROBE } from "./scripts.ts";
 
-const OLDEST_VERSION = [6, 2] as const;
+const MIN_VERSION = [6, 2] as const;
+/** scripts/queue/storage.lua describes it. */
+const FORMAT = 2;
+/** Names whose slots lie in different quarters of the slot range. */
+const SPREAD_NAMES = ["a", "b", "c", "d"];
 
-/** Errors: `ConfigError` for a server that is too old or a replica. Warns when the server may evict locks. */
-export async function checkServer(redis: RedisClient): Promise<void> {
-  for (const info of await readInfos(redis)) heed(judgeServer(info), "HOLDFAST_REDIS_EVICTION");
+export interface ServerCheck {
+  /** One entry per master. The INFO is empty if that command is unavailable. */
+  readonly masters: readonly { readonly address: string; readonly info: ServerInfo }[];
+  /** The findings that do not belong to one master. */
+  readonly findings: readonly Finding[];
+  /** Whether the keys of one script must share a slot. */
+  readonly isSharded: boolean;
 }
 
-/** What each master says about itself. Nothing when the user may not run INFO. */
-export async function readInfos(redis: RedisClient): Promise<ServerInfo[]> {
+export async function checkServer(redis: RedisClient, prefix: string): Promise<ServerCheck> {
+  const formatKey = `${prefix}format`;
+  const spread = SPREAD_NAMES.map((name) => keyOf(prefix, name));
+  const codeFor = (...keys: [string, ...string[]]) => redis.run(PROBE, keys, []).then(() => undefined, replyCode);
+  const [masters, format, code] = await Promise.all([
+    Promise.all(redis.masters().map(async (address) => ({ address, info: await readInfo(redis, address) }))),
+    redis.run(PROBE, [formatKey], []).then(judgeFormat, judgeFailedProbe),
+    redis.cluster ? undefined : codeFor(formatKey, ...spread),
+  ]);
+  const findings = [format];
+  const isSharded = code === "CROSSSLOT" || code === "MOVED" || masters[0]?.info.get("cluster_enabled") === "1";
+  if (isSharded && !redis.cluster && (await Promise.all(spread.map((key) => codeFor(key)))).includes("MOVED")) {
+    findings.push(unsafe("cluster", "the server is a Cluster node and refuses the locks of other nodes", USE_CLUSTER));
+  }
+  return { masters, findings, isSharded: isSharded || redis.cluster };
+}
+
+async function readInfo(redis: RedisClient, address: string): Promise<ServerInfo> {
   try {
-    return (await redis.onMasters(["info"])).map((text) => parseInfo(String(text)));
+    return parseInfo(String(await redis.command(["info"], address)));
   } catch (error) {
-    if (error instanceof RedisReplyError && error.code === "NOPERM") return [];
+    if (isUnavailableCommand(error)) return new Map();
     throw error;
   }
 }
 
-/** What `connect` refuses, or warns of. */
-export function judgeServer(info: ServerInfo): Finding[] {
-  return [judgeVersion(info), judgeRole(info), judgeMemory(info)];
+function judgeFormat(marker: unknown): Finding {
+  const version = Number(marker);
+  if (version <= FORMAT) return good("format", `version ${FORMAT}; keys of version 1 are converted on use`);
+  const found = Number.isNaN(version) ? "an unknown format" : `format version ${version}`;
+  return broken(
+    "format",
+    `the locks are stored in ${found}, and this release supports up to version ${FORMAT}`,
+    "upgrade Holdfast",
+  );
 }
 
-/** Valkey and other descendants name the Redis version that they are compatible with. */
+function judgeFailedProbe(error: Error): Finding {
+  const code = replyCode(error);
+  if (code === "NOTIME") {
+    return broken(
+      "scripts",
+      "the server does not allow TIME in scripts, which leases depend on",
+      "grant +time, or use another server or engine",
+    );
+  }
+  // An account that is confined to certain lock names may not read the marker, and one failed Cluster node must not prevent
+  // connecting. Each key carries its format as well.
+  if (code === "MOVED" || code === "CLUSTERDOWN" || (code === "NOPERM" && /\bkeys?\b/.test(error.message))) {
+    return unknown("format", `unknown: ${error.message}`);
+  }
+  throw error;
+}
+
+export function judgeMaster(info: ServerInfo): Finding[] {
+  return [judgeVersion(info), judgeRole(info), judgeEviction(info)];
+}
+
+export function notReported(subject: string): Finding {
+  return unknown(subject, "unknown: INFO is unavailable or does not report it");
+}
+
+/** Valkey reports the Redis version that it is compatible with. */
 function judgeVersion(info: ServerInfo): Finding {
-  const version = info.get("redis_version") ?? "of an unknown version";
+  const version = info.get("redis_version");
+  if (version === undefined) return notReported("version");
   const [major = 0, minor = 0] = version.split(".").map(Number);
-  const isOld = major < OLDEST_VERSION[0] || (major === OLDEST_VERSION[0] && minor < OLDEST_VERSION[1]);
-  const found = `this server is Redis ${version}`;
-  if (isOld) return broken("version", found, `the redis engine needs Redis ${OLDEST_VERSION.join(".")} or newer`);
-  return good("version", found);
+  const isOld = major < MIN_VERSION[0] || (major === MIN_VERSION[0] && minor < MIN_VERSION[1]);
+  const valkey = info.get("valkey_version");
+  const found = `the server is ${valkey === undefined ? `Redis ${version}` : `Valkey ${valkey}`}`;
+  return isOld
+    ? broken("version", found, `upgrade to Redis ${MIN_VERSION.join(".")} or later`)
+    : good("version", found);
 }
 
 function judgeRole(info: ServerInfo): Finding {
-  if (info.get("role") !== "slave") return good("writes", "this server is a master");
-  return broken("writes", "this Redis server is a replica, and locks need the master", "connect to the master");
+  const role = info.get("role");
+  if (role === undefined) return notReported("writes");
+  if (role === "slave") return broken("writes", "the Redis server is a replica", "connect to the master");
+  return good("writes", "the server is a master");
 }
 
-function judgeMemory(info: ServerInfo): Finding {
+function judgeEviction(info: ServerInfo): Finding {
   const policy = info.get("maxmemory_policy");
-  const limit = Number(info.get("maxmemory") ?? 0);
-  if (policy === undefined || policy === "noeviction") return good("eviction", "the server evicts no keys");
-  const found = `its maxmemory-policy is ${policy}`;
-  if (limit === 0)
-    return good("eviction", `${found}, but it has no maxmemory`, "set noeviction before you set a limit");
-  return unsafe(
-    "eviction",
-    `the Redis server may evict locks when its memory is full: ${found}`,
-    "set it to noeviction",
-  );
+  if (policy === undefined) return notReported("eviction");
+  if (policy === "noeviction") return good("eviction", "the server does not evict keys");
+  const found = `maxmemory-policy is ${policy}`;
+  if (info.get("maxmemory") === "0")
+    return good("eviction", `${found}, but maxmemory is not set`, "set noeviction before setting a limit");
+  return unsafe("eviction", `${found}, so Redis may evict held locks when its memory is full`, "set it to noeviction");
 }

@@ -1,55 +1,45 @@
-/** The lease store in Redis: one script for each verb, each on one key for a name. scripts/queue/storage.lua has its form. */
-import type { Clock } from "../../runtime/clock.ts";
+/** The lease store in Redis: one script per operation and one key per name. scripts/queue/storage.lua describes the format. */
+import { PRIORITY, type RedisClient, type Script } from "../../clients/redis/index.ts";
 import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
-import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
-import type { RedisClient, SendOptions, Subscription } from "../../clients/redis/index.ts";
+import { type Finding, heed } from "../../core/diagnostics/finding.ts";
+import { ClosedError } from "../../runtime/errors.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf, patternOf } from "./keys.ts";
-import { describeClient, limitArgument, passOnWakeup, readAnswers, toAnswer, toQueue } from "./replies.ts";
-import { ScriptBatches, type SharedScript } from "./script-batches.ts";
-import { ScriptRunner, type Replication } from "./script-runner.ts";
+import { describeClient, limitArgument, toAnswer, toQueue } from "./replies.ts";
+import { type BatchedItem, ScriptBatches } from "./script-batches.ts";
+import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
-import { checkServer } from "./server-check.ts";
+import { checkServer, judgeMaster } from "./server-check.ts";
+import type { RedisStoreOptions } from "./settings.ts";
+import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
-export interface RedisStoreOptions extends Replication {
-  readonly connect: () => Promise<RedisClient>;
-  readonly clock: Clock;
-  readonly prefix: string;
-  readonly rememberMs: number;
-}
-
-/** What there is once the store is open. */
 interface Opened {
+  readonly redis: RedisClient;
   readonly runner: ScriptRunner;
   readonly scripts: Scripts;
-  readonly events: StoreEvents;
   readonly batches: ScriptBatches;
-  readonly request: SharedScript;
-  readonly release: SharedScript;
+  readonly wakeups: Wakeups;
 }
 
-/** Most names in one script: enough to save commands, few enough not to hold up other clients of the server. */
-const LARGEST_SCRIPT = 100;
-/** Renewing does not keep the process alive. */
-const BACKGROUND: SendOptions = { background: true };
-const CHANNEL_BYTES = 9;
+const PLAIN: RunOptions = {};
+const HOLDER_RENEWAL: RunOptions = { isReplicated: true, background: true, priority: PRIORITY.urgent };
+const WAITER_RENEWAL: RunOptions = { ...HOLDER_RENEWAL, priority: PRIORITY.high };
+/** The share of a lease for which the renewals on healthy Cluster nodes wait for a slow node. */
+const SLOW_NODE_SHARE = 0.1;
 
 export class RedisStore implements LeaseStore {
-  readonly traits: Traits;
+  traits: Traits;
   readonly #options: RedisStoreOptions;
-  /** Where this process receives its wake-ups. */
-  readonly #channel: string;
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
-  #subscription: Subscription | undefined;
+  #closeCount = 0;
   #client: Client | undefined;
   #channelAndClient = "";
 
   constructor(options: RedisStoreOptions) {
     this.#options = options;
-    const id = Buffer.from(options.clock.randomBytes(CHANNEL_BYTES)).toString("base64url");
-    this.#channel = `${options.prefix}wakeup:${id}`;
     this.traits = {
       engine: "redis",
       fair: true,
@@ -68,136 +58,149 @@ export class RedisStore implements LeaseStore {
   }
 
   async open(events: StoreEvents): Promise<void> {
+    const closeCount = this.#closeCount;
     try {
       const redis = await this.#options.connect();
       this.#redis = redis;
+      if (closeCount !== this.#closeCount) throw new ClosedError();
       await redis.connect();
-      await checkServer(redis);
-      // With `minReplicas` a wake-up only says that the master has granted: the renewal that follows waits for the replicas.
+      // With `minReplicas`, a wake-up only says that the master has granted. The renewal that follows waits for the replicas.
       const confirming = { ...events, granted: (requestId: string) => events.check(requestId) };
-      const heeded = this.#options.minReplicas === 0 ? events : confirming;
-      this.#opened = this.#prepare(redis, heeded);
-      let first = true;
-      this.#subscription = await redis.subscribe(this.#channel, {
-        message: (text) => passOnWakeup(text, heeded),
-        subscribed: () => {
-          if (!first) events.checkAll();
-          first = false;
-        },
-      });
+      this.#opened = await this.#prepare(redis, this.#options.minReplicas === 0 ? events : confirming);
+      this.#client = undefined;
     } catch (error) {
       await this.close();
       throw toEngineError(error);
     }
   }
 
-  async request(request: LeaseRequest): Promise<Answer> {
-    const { name, requestId, ttlMs, pendingTtlMs, client, value } = request;
-    const { runner, batches, request: script } = this.#open;
-    const { reply, replicated } = await batches.call(
-      script,
-      value === undefined ? this.#describe(client) : `${this.#channel} ${describeClient(client, value)}`,
-      this.#key(name),
-      [
-        requestId,
-        String(ttlMs),
-        String(pendingTtlMs),
-        String(request.minHoldMs),
-        limitArgument(request.mode, request.limit),
-        request.steal ? "s" : request.wait ? "w" : "n",
-      ],
-    );
-    const answer = toAnswer(reply, ttlMs, pendingTtlMs);
-    if (answer.state !== "held" || replicated) return answer;
-    await this.withdraw(name, requestId);
-    throw runner.tooFewReplicas();
+  request(request: LeaseRequest): Promise<Answer> {
+    const { name, requestId, ttlMs, pendingTtlMs } = request;
+    const { runner, batches, wakeups } = this.#open;
+    const manner = request.steal ? "s" : request.wait ? "w" : "n";
+    const limit = limitArgument(request.mode, request.limit);
+    const args = [requestId, String(ttlMs), String(pendingTtlMs), String(request.minHoldMs), limit, manner];
+    const answered = batches.call("request", { head: this.#describe(request), key: this.#key(name), args });
+    wakeups.activate();
+    return answered.then((reply) => {
+      if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
+      return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
+    }, fail);
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const answers: Answer[] = [];
-    await Promise.all(
-      this.#split(renewals.map((renewal, index) => ({ ...renewal, index }))).map(async (together) => {
-        const answered = await this.#renewTogether(together);
-        for (const [n, { index }] of together.entries())
-          answers[index] = answered[n] ?? { state: "gone", reason: "expired" };
-      }),
+    const { runner, scripts, wakeups } = this.#inOrder();
+    const items = renewals.map(({ name, requestId, ttlMs, pendingTtlMs }) => ({
+      key: this.#key(name),
+      args: [requestId, String(ttlMs), String(pendingTtlMs)],
+    }));
+    const options = renewals[0]?.isWaiting === true ? WAITER_RENEWAL : HOLDER_RENEWAL;
+    const patienceMs = Math.min(...renewals.map(({ pendingTtlMs }) => pendingTtlMs)) * SLOW_NODE_SHARE;
+    const replies = await runner.runMany(scripts.renew, [wakeups.channel], items, { ...options, patienceMs });
+    if (replies.every(isFailure)) this.#check(replies[0]);
+    // One bad key or one failed Cluster node must not cost the other locks their renewal.
+    return renewals.map(({ ttlMs, pendingTtlMs }, n) =>
+      isFailure(replies[n]) ? { state: "busy" } : toAnswer(replies[n], ttlMs, pendingTtlMs),
     );
-    return answers;
   }
 
   release(name: string, requestId: string): Promise<void> {
-    return this.#remove(name, requestId, "1");
+    return this.#remove(this.#key(name), requestId, "1");
   }
 
   withdraw(name: string, requestId: string): Promise<void> {
-    return this.#remove(name, requestId, "0");
+    return this.#remove(this.#key(name), requestId, "0");
   }
 
   async inspect(name: string): Promise<Queue> {
-    const { runner, scripts, events } = this.#inOrder();
-    const reply = await runner.runAgain(scripts.inspect, [this.#key(name)], [this.#channel, "q"]);
-    const [fields] = readAnswers(reply, 1, events) as readonly [readonly unknown[]];
-    return toQueue(fields);
+    return (await this.inspectMany([name]))[0] ?? [];
+  }
+
+  async inspectMany(names: readonly string[]): Promise<Queue[]> {
+    return (await this.#inspect(names, "q")).map((fields) => toQueue(fields as unknown[]));
   }
 
   async *names(start: string): AsyncIterable<string> {
-    const { redis } = this.#inOrder().runner;
+    const { redis } = this.#inOrder();
     const prefix = redis.keyPrefix + this.#options.prefix;
-    const seen = new Set<string>(); // SCAN may show a key twice
+    const listed = new Set<string>(); // SCAN may return a key twice
     try {
       for await (const keys of redis.scan(patternOf(prefix, start))) {
-        const names = keys.map((key) => nameOf(prefix, key)).filter((name) => name !== undefined);
-        const fresh = [...new Set(names)].filter((name) => !seen.has(name));
-        for (const name of fresh) seen.add(name);
-        yield* await this.#onlyHeld(fresh);
+        const names = keys.flatMap((key) => nameOf(prefix, key) ?? []);
+        // The key of a free name only remembers the last token.
+        const holders = await this.#inspect(names, "n");
+        for (const [n, name] of names.entries()) {
+          if (Number(holders[n]) === 0 || listed.has(name)) continue;
+          listed.add(name);
+          yield name;
+        }
       }
     } catch (error) {
       throw toEngineError(error);
     }
   }
 
-  async evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
-    const { runner, scripts, events } = this.#inOrder();
-    const callNumber = -1 - Buffer.from(this.#options.clock.randomBytes(6)).readUIntBE(0, 6);
-    const args = [this.#channel, String(graceMs), String(callNumber)];
-    const reply = await runner.runAgain(scripts.evict, [this.#key(name)], [String(token), ...args]);
-    return Number(readAnswers(reply, 1, events)[0]) === 1;
+  evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
+    return this.#evict(name, token, graceMs, "");
+  }
+
+  handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    return this.#evict(name, token, ttlMs, requestId);
   }
 
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs, minHoldMs } = request;
-    const { runner, scripts, events } = this.#inOrder();
-    const args = [String(token), requestId, String(ttlMs), String(minHoldMs)];
-    const client = this.#describe(request.client);
-    const written = await runner.runReplicated(scripts.takeOver, [this.#key(name)], [client, ...args]);
-    // Asked again, it only waits for the replicas.
-    if (!written.replicated) throw runner.tooFewReplicas();
-    return toAnswer(readAnswers(written.reply, 1, events)[0], ttlMs, pendingTtlMs);
+    const { scripts, wakeups } = this.#open;
+    const args = [this.#describe(request), String(token), requestId, String(ttlMs), String(minHoldMs)];
+    const [reply] = await this.#run(scripts.takeOver, args, [name], { isReplicated: true });
+    wakeups.activate();
+    return toAnswer(reply, ttlMs, pendingTtlMs);
   }
 
   async close(): Promise<void> {
-    this.#subscription?.close();
+    this.#closeCount++;
+    this.#opened?.wakeups.close();
     await this.#redis?.close();
-    this.#redis = undefined;
   }
 
   async diagnose(): Promise<readonly Finding[]> {
-    return await (await import("./doctor.ts")).diagnose(this.#options, this.#channel);
+    return await (await import("./doctor.ts")).diagnose(this.#options);
   }
 
-  #prepare(redis: RedisClient, events: StoreEvents): Opened {
-    const { rememberMs } = this.#options;
-    const scripts = loadScripts({ rememberMs, cluster: redis.cluster });
-    const runner = new ScriptRunner(redis, this.#options);
-    const request: SharedScript = {
-      run: (keys, args) => runner.runReplicated(scripts.request, keys, args),
-      readAnswers: (reply, count) => readAnswers(reply, count, events),
-    };
-    const release: SharedScript = {
-      run: async (keys, args) => ({ reply: await runner.run(scripts.release, keys, args), replicated: true }),
-      readAnswers: (reply) => readAnswers(reply, 1, events), // one for all calls
-    };
-    return { runner, scripts, events, batches: new ScriptBatches(!redis.cluster), request, release };
+  async #prepare(redis: RedisClient, events: StoreEvents): Promise<Opened> {
+    const { prefix, rememberMs } = this.#options;
+    const wakeups = new Wakeups(this.#options, events);
+    const [{ masters, findings, isSharded }] = await Promise.all([checkServer(redis, prefix), wakeups.open(redis)]);
+    for (const { info } of masters) heed(judgeMaster(info), "HOLDFAST_REDIS_EVICTION");
+    heed(findings, "HOLDFAST_REDIS_CLUSTER");
+    if (wakeups.obstacle !== undefined) {
+      this.traits = { ...this.traits, wakeups: "recheck" };
+      warnOnce(
+        "HOLDFAST_REDIS_POLLING",
+        `Redis pub/sub is unavailable, so waiters and holders poll: ${wakeupAdvice(prefix)}`,
+      );
+    }
+    const scripts = loadScripts({ rememberMs, cluster: isSharded });
+    // An endpoint without pub/sub may be a sharding proxy, which would run the whole script on the shard of its first key.
+    const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.obstacle === "missing");
+    const run = (script: Script, items: readonly BatchedItem[], options: RunOptions) =>
+      runner.run(script, [items[0]?.head ?? ""], items, options);
+    const batches = new ScriptBatches(runner, {
+      request: (items) =>
+        run(scripts.request, items, { isReplicated: true, late: () => this.#withdrawEnded(items, events) }),
+      release: (items) => run(scripts.release, items, PLAIN),
+    });
+    return { redis, runner, scripts, batches, wakeups };
+  }
+
+  /** A request that the user's client delivers after its release would block the name for a whole lease. */
+  #withdrawEnded(items: readonly Item[], events: StoreEvents): void {
+    for (const {
+      key,
+      args: [requestId = ""],
+    } of items) {
+      if (events.requests?.has(requestId) === false) this.#remove(key, requestId, "0").catch(() => {});
+    }
   }
 
   get #open(): Opened {
@@ -205,7 +208,7 @@ export class RedisStore implements LeaseStore {
     return this.#opened;
   }
 
-  /** For a command that must not overtake the requests and releases made before it. */
+  /** For a command that must not overtake earlier requests and releases. */
   #inOrder(): Opened {
     this.#open.batches.flush();
     return this.#open;
@@ -215,56 +218,51 @@ export class RedisStore implements LeaseStore {
     return keyOf(this.#options.prefix, name);
   }
 
-  /** The last argument of a request. A lock manager always has the same client. */
-  #describe(client: Client): string {
-    if (client !== this.#client) {
-      this.#client = client;
-      this.#channelAndClient = `${this.#channel} ${describeClient(client)}`;
-    }
+  /** Cached, because most requests of a lock manager have the same client and no value. */
+  #describe({ client, value }: LeaseRequest): string {
+    if (client === this.#client && value === undefined) return this.#channelAndClient;
+    this.#client = value === undefined ? client : undefined;
+    this.#channelAndClient = `${this.#open.wakeups.channel} ${describeClient(client, value)}`;
     return this.#channelAndClient;
   }
 
-  async #remove(name: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
-    const { batches, release } = this.#open;
-    await batches.call(release, this.#channel, this.#key(name), [requestId, keepsMinHold]);
+  #remove(key: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
+    const { batches, wakeups } = this.#open;
+    return batches.call("release", { head: wakeups.channel, key, args: [requestId, keepsMinHold] }).then(ignore, fail);
   }
 
-  async #renewTogether(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const { runner, scripts, events } = this.#inOrder();
-    const [first = "", ...keys] = renewals.map(({ name }) => this.#key(name));
-    const args = renewals.flatMap(({ requestId, ttlMs, pendingTtlMs }) => [
-      requestId,
-      String(ttlMs),
-      String(pendingTtlMs),
-    ]);
-    const written = await runner.runReplicated(scripts.renew, [first, ...keys], [this.#channel, ...args], BACKGROUND);
-    if (!written.replicated) throw runner.tooFewReplicas();
-    const replies = readAnswers(written.reply, renewals.length, events);
-    return renewals.map(({ ttlMs, pendingTtlMs }, n) => toAnswer(replies[n], ttlMs, pendingTtlMs));
+  async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
+    const { scripts, wakeups } = this.#open;
+    const callNumber = -1 - Buffer.from(this.#options.clock.randomBytes(6)).readUIntBE(0, 6);
+    const args = [String(token), wakeups.channel, String(graceMs), String(callNumber), requestId];
+    const [found] = await this.#run(scripts.evict, args, [name]);
+    return Number(found) === 1;
   }
 
-  /** Splits a list into what one script may have: in a Cluster one name, because the slots may stand on different nodes. */
-  #split<T extends { readonly name: string }>(list: readonly T[]): T[][] {
-    const { redis } = this.#open.runner;
-    const groups = redis.cluster ? [...Map.groupBy(list, ({ name }) => name).values()] : [list];
-    return groups.flatMap((group) =>
-      Array.from({ length: Math.ceil(group.length / LARGEST_SCRIPT) }, (_, n) =>
-        group.slice(n * LARGEST_SCRIPT, (n + 1) * LARGEST_SCRIPT),
-      ),
-    );
+  #inspect(names: readonly string[], detail: "q" | "n"): Promise<unknown[]> {
+    const { scripts, wakeups } = this.#open;
+    return this.#run(scripts.inspect, [wakeups.channel, detail], names);
   }
 
-  /** Leaves out names that nobody holds: their keys only remember the last token. */
-  async #onlyHeld(names: readonly string[]): Promise<string[]> {
-    const { runner, scripts, events } = this.#open;
-    const held = await Promise.all(
-      this.#split(names.map((name) => ({ name }))).map(async (group) => {
-        const [first = "", ...keys] = group.map(({ name }) => this.#key(name));
-        const reply = await runner.runAgain(scripts.inspect, [first, ...keys], [this.#channel, "n"]);
-        const holders = readAnswers(reply, group.length, events).map(Number);
-        return group.filter((_, n) => (holders[n] ?? 0) > 0).map(({ name }) => name);
-      }),
-    );
-    return held.flat();
+  /** Rejects if the script fails for any of the names. */
+  async #run(script: Script, args: readonly string[], names: readonly string[], options = PLAIN): Promise<unknown[]> {
+    const items = names.map((name) => ({ key: this.#key(name), args: [] }));
+    const replies = await this.#inOrder().runner.runMany(script, args, items, options);
+    for (const reply of replies) this.#check(reply);
+    return replies;
+  }
+
+  #check(reply: unknown): void {
+    if (isFailure(reply)) fail(reply === UNCONFIRMED ? this.#open.runner.tooFewReplicas() : reply);
   }
 }
+
+function isFailure(reply: unknown): boolean {
+  return reply === UNCONFIRMED || reply instanceof Error;
+}
+
+function fail(error: unknown): never {
+  throw toEngineError(error);
+}
+
+function ignore(): void {}

@@ -6,14 +6,14 @@ import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { Traits } from "../../../src/core/contract/engine.ts";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
-import { redis, redisStore, type RedisOptions } from "../../../src/engines/redis/index.ts";
+import { resolveOptions } from "../../../src/engines/redis/options.ts";
+import { RedisStore } from "../../../src/engines/redis/store.ts";
+import { redis, type RedisOptions } from "../../../src/engines/redis/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { FaultHooks, Subject } from "../../../engine-kit/subject.ts";
 import { LIBRARIES, type Library, type UserClient } from "../../redis/clients.ts";
 
 const TTL_MS = 2_000;
-/** Shorter than a lease, so that lost replies are noticed in time. */
-const COMMAND_TIMEOUT_MS = 1_200;
 
 export const REDIS_TRAITS: Traits = {
   engine: "redis",
@@ -83,7 +83,7 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
   const options = (): RedisOptions =>
     user === undefined ? { url: `${running().url}?client=${library}` } : { client: user.client };
   const open = (clock: Clock, defaults?: LeaseOptions): Promise<LockManager> => {
-    const store = redisStore({ ...options(), clock, commandTimeoutMs: COMMAND_TIMEOUT_MS });
+    const store = new RedisStore(resolveOptions({ ...options(), clock }));
     return connect(
       new LeaseEngine(
         deafWhile(store, () => deaf),
@@ -172,6 +172,7 @@ function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>
     open({
+      ...events,
       granted: (owner, token) => !deaf() && events.granted(owner, token),
       check: (owner) => !deaf() && events.check(owner),
       checkAll: () => !deaf() && events.checkAll(),

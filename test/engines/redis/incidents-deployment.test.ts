@@ -64,7 +64,7 @@ test(
   incident(async (t) => {
     const redis = await server(t, { clock: true, durable: true });
     const locks = await locksOn(t, redis, { commandTimeoutMs: 1_000 });
-    const forgetful = await locksOn(t, redis, { rememberMs: 100, prefix: "forgetful:" });
+    const forgetful = await locksOn(t, redis, { rememberMs: 100, prefix: "holdfast-forgetful:" });
     let last = 0n;
     const grows = async (why: string, manager = locks): Promise<void> => {
       const lock = await within(why, 10_000, manager.acquire("token"));
@@ -90,7 +90,7 @@ test(
     last = 0n;
     await grows("another prefix", forgetful);
     await sleep(400);
-    assert.equal(await redis.command("EXISTS", "forgetful:{token}"), 0);
+    assert.equal(await redis.command("EXISTS", "holdfast-forgetful:{token}"), 0);
     await grows("forgotten", forgetful);
   }),
 );
@@ -223,7 +223,7 @@ test(
       "+set +del +pexpire +pttl +hget +hset +hdel +hgetall +publish " +
       "+pubsub|numsub +subscribe +unsubscribe +ping +info +scan +wait +client|setname +hello +select";
     const redis = await server(t, { users: { app: rules, poor: "on >secret ~holdfast:* &* +ping +info +subscribe" } });
-    const login = (user: string): string => redis.url.replace("//", `//${user}:secret@`);
+    const login = (user: string): string => redis.bareUrl.replace("//", `//${user}:secret@`);
     const [one, two] = await Promise.all([locksOn(t, login("app")), locksOn(t, login("app"))]);
     const lock = await one.acquire("name", { minHoldMs: 20 });
     const waiting = two.acquire("name");
@@ -233,8 +233,7 @@ test(
     await within("the hand-off", 5_000, waiting).then((next) => next.release());
     await one.request("name", { steal: true }, () => {});
     assert.equal(await one.evict("name", 1n), false);
-    const poor = await locksOn(t, login("poor"));
-    await assert.rejects(poor.acquire("name"), (error: Error) => {
+    await assert.rejects(locksOn(t, login("poor")), (error: Error) => {
       assert.ok(error instanceof ConfigError);
       return /NOPERM/.test(error.message) && !error.message.includes("secret");
     });
@@ -249,6 +248,6 @@ test(
     await assert.rejects(connect(engine({ client: {} as never })), ConfigError);
     assert.throws(() => engine({}), ConfigError);
     assert.throws(() => engine({ url: "redis://a", prefix: "my app:" }), ConfigError);
-    assert.throws(() => fromUrl("redis://user:secret@a?nonsense=1"), ConfigError);
+    assert.throws(() => fromUrl("redis://user:secret@a?minReplica=1"), ConfigError);
   }),
 );

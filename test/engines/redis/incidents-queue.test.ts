@@ -6,7 +6,8 @@ import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { LeaseRequest, StoreEvents } from "../../../src/core/contract/lease-store.ts";
-import { redisStore } from "../../../src/engines/redis/index.ts";
+import { resolveOptions } from "../../../src/engines/redis/options.ts";
+import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { LockLostError } from "../../../src/index.ts";
 import { aborted, eventually, incident, locksOn, pending, scriptCalls, server, sleep, within } from "./stage.ts";
 
@@ -130,7 +131,7 @@ test(
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis);
-    const dead = redisStore({ url: redis.url });
+    const dead = new RedisStore(resolveOptions({ url: redis.url }));
     await dead.open(SILENT);
     t.after(() => dead.close());
     assert.equal((await dead.request(requestFor("queue", "dead"))).state, "held");
@@ -192,7 +193,7 @@ test(
   "incident 33: a repeated unlock leaves the next hold of the name alone",
   incident(async (t) => {
     const redis = await server(t);
-    const store = redisStore({ url: redis.url });
+    const store = new RedisStore(resolveOptions({ url: redis.url }));
     await store.open(SILENT);
     t.after(() => store.close());
     await store.request(requestFor("name", "one"));
@@ -208,7 +209,7 @@ test(
   "leases and minimum holds may have fractions of a millisecond",
   incident(async (t) => {
     const redis = await server(t);
-    const store = redisStore({ url: redis.url });
+    const store = new RedisStore(resolveOptions({ url: redis.url }));
     await store.open(SILENT);
     t.after(() => store.close());
     const fractions = { ttlMs: 1_000 / 3, pendingTtlMs: 1_000 / 7, minHoldMs: 100 / 3 };
@@ -283,7 +284,7 @@ test(
     assert.ok(performance.now() - started >= 890);
     await next.release();
 
-    const dead = redisStore({ url: redis.url });
+    const dead = new RedisStore(resolveOptions({ url: redis.url }));
     await dead.open(SILENT);
     const crashed = performance.now();
     await dead.request(requestFor("crash", "owner", { ttlMs: 200, pendingTtlMs: 200, minHoldMs: 1_200 }));

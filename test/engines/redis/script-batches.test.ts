@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { redis } from "../../../src/engines/redis/index.ts";
 import type { LeaseRequest } from "../../../src/core/contract/lease-store.ts";
-import { redisStore } from "../../../src/engines/redis/index.ts";
+import { resolveOptions } from "../../../src/engines/redis/options.ts";
+import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { ConfigError, EngineUnavailableError } from "../../../src/index.ts";
 import { incident, locksOn, pending, scriptCalls, server, sleep } from "./stage.ts";
 
@@ -107,7 +108,7 @@ test(
 test("beside a key of somebody else every other request is answered at once", async (t) => {
   const running = await server(t);
   await running.command("LPUSH", "holdfast:{theirs}", "a list");
-  const store = redisStore({ url: running.url });
+  const store = new RedisStore(resolveOptions({ url: running.url }));
   await store.open({ granted() {}, check() {}, checkAll() {} });
   try {
     // Directly at the store, because the lease engine would ask again.

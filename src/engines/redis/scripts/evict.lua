@@ -4,6 +4,7 @@
 -- KEYS[1]  the name's key
 -- ARGV[1]  the token       ARGV[2]  the channel of the caller's process       ARGV[3]  grace time in ms
 -- ARGV[4]  a number below 0 for this call: a client library that sends it twice must not end the grace time
+-- ARGV[5]  for an ownership transfer, the id of the request, which must still hold the lock; otherwise ''
 -- Returns  1, or 0 when no request has the token; followed by the wake-ups for the caller's process if there are any
 
 local time = redis.call('TIME')
@@ -17,7 +18,7 @@ local token, graceEnd, found, callNumber = tonumber(ARGV[1]), now + ARGV[3] * 10
 for _, request in ipairs(allRequests()) do
   if request.position == callNumber then
     found = 1
-  elseif request.token > 0 and request.token == token then
+  elseif request.token > 0 and request.token == token and (ARGV[5] == '' or ARGV[5] == request.id) then
     local minHold = max(request.minHold, (graceEnd - request.since) / 1000)
     local isOver = string.byte(request.client) == 32
     request.position = callNumber

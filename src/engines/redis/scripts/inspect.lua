@@ -34,7 +34,7 @@ for n = 1, #KEYS do
   if ARGV[2] == 'n' and not pcall(openQueue, KEYS[n]) then
     answers[n] = 0
   else
-    openQueue(KEYS[n])
+    if ARGV[2] == 'q' then openQueue(KEYS[n]) end
     bringUpToDate()
     answers[n] = ARGV[2] == 'n' and queue.holders or listRequests()
     saveQueue()

@@ -4,7 +4,7 @@
 -- KEYS[n]     the names' keys (in a Cluster all the same)
 -- ARGV[1]     the channel of the caller's process
 -- ARGV[2n..]  request id, and '1': a minimum hold that is not over keeps the lock taken, or '0': it does not
--- Returns     0, followed by the wake-ups for the caller's process if there are any
+-- Returns     0, or a 0 for each request followed by the wake-ups for the caller's process
 
 local NO_MIN_HOLD = '\0\0\0\0\0\0\0\0'
 local others, state
@@ -54,4 +54,6 @@ for _, n in ipairs(others) do
   if keepsHold then wakeFirstWaiter() end
   saveQueue()
 end
-return reply({ 0 })
+local answers = {}
+for n = 1, #KEYS do answers[n] = 0 end
+return reply(answers)

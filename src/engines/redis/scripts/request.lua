@@ -17,7 +17,7 @@ for n = 1, #KEYS do
   local key, at = KEYS[n], 6 * n - 4
   -- MGET does not fail when the key is a hash.
   state = redis.call('MGET', key)[1] or redis.call('HGET', key, 'queue')
-  if state and string.byte(state) == 70 or not state and redis.call('EXISTS', key) == 0 then
+  if state and #state == 9 and string.byte(state) == 70 or not state and redis.call('EXISTS', key) == 0 then
     local token = now
     if state then
       local last = struct.unpack('<d', state, 2)
@@ -42,6 +42,7 @@ local callerChannel = string.match(ARGV[1], '^%S+')
 -- include: queue
 
 local function stealLock()
+  queue.isReadOnly = nil
   for _, request in ipairs(allRequests()) do
     if request.token > 0 then endRequest(request, STOLEN) end
   end
@@ -51,6 +52,7 @@ local function addRequest(id, ttl, pendingTtl, minHold, limit, manner)
   local known = findRequest(id)
   if known and known.token >= 0 then return renewRequest(known, ttl, pendingTtl) end
   if manner == 's' then stealLock() end
+  if queue.isReadOnly then return (manner == 'n' and 'b' or POLL_READ_ONLY) .. holderText() end
   local request = {
     id = id, token = 0, ends = now + ttl * 1000, since = now, minHold = minHold, limit = limit, position = 0,
     client = ARGV[1],

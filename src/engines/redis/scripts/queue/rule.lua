@@ -74,7 +74,7 @@ end
 -- more lets up to 32 others pass. If none of them listens either, it is granted the lock all the same.
 local function grantWaiting()
   local granted = false
-  while queue.waiting > 0 and queue.limit > 0 do
+  while queue.waiting > 0 and queue.limit > 0 and not queue.isReadOnly do
     local first = findPending(queue.firstPosition, NEVER)
     queue.firstPosition = first.position
     if not mayHold(first.limit) then break end
@@ -102,6 +102,9 @@ local function holderText()
   return string.match(queue.holder, ' .*') or ''
 end
 
+-- The answer to a waiter that cannot join a read-only queue (see format-1.lua). It polls, and queues anew when the key is free.
+local POLL_READ_ONLY = 'p200'
+
 -- Renews a request and says how it stands: its token, or 'p' and in how many ms to ask again, because a lease ahead of it may
 -- have ended by then, and who holds the lock. The end of another pending request lets only shared ones go on.
 local function renewRequest(request, ttl, pendingTtl)
@@ -117,6 +120,7 @@ end
 
 -- Ends a held request on behalf of somebody else. It stays known until its lease would have ended, to tell its holder.
 local function endRequest(request, reason)
+  queue.isReadOnly = nil
   removeRequest(request)
   if string.byte(request.client) == 32 then return end
   request.token = reason

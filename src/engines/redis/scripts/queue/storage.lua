@@ -7,6 +7,8 @@
 --           REQUEST ID    -> request          held, pending, or ended by others (kept until its lease would have ended)
 --           '#' POSITION  -> request id       the pending requests in their order; a position may be missing
 --
+-- This is format 2. The first byte identifies it: a later format must use other letters, which every script here refuses.
+--
 -- A request is a table:
 --   token     0 while pending, STOLEN or EVICTED when somebody else has ended it
 --   ends      when its lease ends
@@ -113,6 +115,7 @@ end
 local function openQueue(key, state)
   state = state or call('MGET', key)[1] or call('HGET', key, 'queue')
   local kind = state and string.byte(state)
+  if kind == 81 and #state < 97 then kind = nil end
   local lastToken = 0
   -- How many hold the lock, the smallest limit among them and how many have that; how many are over, and kept by minHold.
   local holders, limit, limitHolders, keptHolds = 0, NEVER, 0, 0
@@ -132,9 +135,9 @@ local function openQueue(key, state)
     waiting = waiting, firstPosition = firstPosition, nextPosition = nextPosition,
     heldEnd = heldEnd, otherEnd = otherEnd, endedUntil = endedUntil, expires = expires, holder = holder,
   }
-  if kind == 70 then -- 'F'
+  if kind == 70 and #state == 9 then -- 'F'
     queue.lastToken = struct.unpack('<d', state, 2)
-  elseif kind == 72 then -- 'H'
+  elseif kind == 72 and #state > 42 then -- 'H'
     local token, ends, since, minHold, own, id, at = struct.unpack('<dddddBc0', state, 2)
     local request = {
       id = id, token = token, ends = ends, since = since, minHold = minHold, limit = own, position = 0,
@@ -143,8 +146,10 @@ local function openQueue(key, state)
     queue.lastToken = token
     putRequest(request)
     countRequest(request)
+  elseif kind == 45 and #state == 9 or kind == 43 and #state > 42 or kind == 61 and #state == 65 then -- '-', '+', '='
+    -- include: format-1
   elseif kind ~= 81 then
-    assert(call('EXISTS', key) == 0, 'the key ' .. key .. ' holds something that is not a lock')
+    assert(call('EXISTS', key) == 0, 'HOLDFAST_UNKNOWN_FORMAT')
   end
 end
 
@@ -201,6 +206,8 @@ end
 
 -- Writes what has changed.
 local function saveQueue()
+  if queue.isReadOnly then return end
+  if queue.hasSideKeys then call('DEL', queue.key .. ':d', queue.key .. ':q') end
   if queue.waiting > 0 or queue.endedUntil > now or queue.holders > 1 or queue.isHash and queue.holders > 0 then
     saveHash()
     return

@@ -7,7 +7,7 @@
 local callerWakeups = {}
 
 -- Returns false when the process of the request is not subscribed to its channel any more. In a Cluster nobody can tell: each
--- node knows its own subscribers only.
+-- node knows its own subscribers only. A channel that ends with '~' belongs to a process that polls.
 local function wake(request, message)
   local channel = string.match(request.client, '^%S+')
   if channel == callerChannel then
@@ -15,7 +15,7 @@ local function wake(request, message)
     return true
   end
   local received = redis.pcall('PUBLISH', channel, message) -- never fails the script: its writes would stay half done
-  return received ~= 0 or IN_CLUSTER
+  return received ~= 0 or IN_CLUSTER or string.sub(channel, -1) == '~'
 end
 
 -- The answers, followed by the wake-ups for the caller's process. A single entry is returned without the list.

@@ -1,0 +1,152 @@
+/**
+ * The source for a URL. The driver provides single sockets only. Its Sentinel and Cluster clients are not used, because they
+ * reconnect while idle, verify certificates against resolved addresses, and can separate ASKING from its command.
+ */
+import { checkServerIdentity, type ConnectionOptions } from "node:tls";
+import { serverName } from "../../config/tls.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import {
+  type Connection,
+  DeferredConnection,
+  type Dial,
+  parseAddress,
+  pick,
+  type Source,
+  type SourceSettings,
+  type Target,
+} from "./connection.ts";
+import { loadDialer } from "./drivers.ts";
+import { isUnavailableCommand } from "./errors.ts";
+import { Lookup } from "./lookup.ts";
+import { hashSlot } from "./slot.ts";
+import type { RedisUrl } from "./url.ts";
+
+type Routing = Pick<Source, "openDedicated"> & Partial<Source>;
+
+/** Does not connect. Rejects with `ConfigError` if no supported driver is installed. */
+export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Promise<Source> {
+  const { library, dial } = await loadDialer(url.library, settings);
+  const routing = { single, sentinel, cluster }[url.topology](url, dial, settings);
+  return {
+    library,
+    cluster: false,
+    keyPrefix: url.keyPrefix,
+    written: (key) => url.keyPrefix + key,
+    open: (address = "") => routing.openDedicated(address),
+    openSubscriber: () => routing.openDedicated(""),
+    masterOf: () => "",
+    masters: () => [],
+    close: async () => {},
+    ...routing,
+  };
+}
+
+function single(url: RedisUrl, dial: Dial): Routing {
+  const target = targetOf(url, seedsOf(url)[0] ?? "");
+  return { openDedicated: (_address, atOnce) => dial(target, atOnce) };
+}
+
+/** Every new connection asks a Sentinel for the master and then verifies the role, because the answer may be stale. */
+function sentinel(url: RedisUrl, dial: Dial, settings: SourceSettings): Routing {
+  const login = { username: url.sentinelUsername, password: url.sentinelPassword, database: 0 };
+  const lookup = new Lookup(seedsOf(url), (address) => dial({ ...targetOf(url, address), ...login }), settings);
+  let wasFound = false;
+  let unverified = 0;
+  const readMaster = async (connection: Connection) => {
+    const [master, others] = await Promise.all([
+      connection.send(["sentinel", "get-master-addr-by-name", url.masterName]),
+      connection.send(["sentinel", "sentinels", url.masterName]).catch(() => []) as Promise<string[][]>,
+    ]);
+    if (!Array.isArray(master)) {
+      const message = `the Sentinels do not monitor a master named ${JSON.stringify(url.masterName)}`;
+      throw wasFound ? new Error(message) : new ConfigError(`${message}. Check the path of the URL.`);
+    }
+    wasFound = true;
+    const peers = others.map((fields) => ["ip", "port"].map((name) => fields[fields.indexOf(name) + 1]).join(":"));
+    return { result: master.join(":"), peers };
+  };
+  const verifyRole = async (connection: Connection): Promise<void> => {
+    const info = await connection.send(["info", "replication"]).catch((error: unknown) => {
+      if (!isUnavailableCommand(error)) throw error;
+    });
+    if (String(info).includes("role:slave")) throw new Error("the server that the Sentinel named is a replica");
+  };
+  const findMaster = async (atOnce?: boolean): Promise<Connection> => {
+    const connection = dial(targetOf(url, await lookup.ask(readMaster)), atOnce);
+    // A Sentinel in a minority partition keeps naming the old master, so repeated failures move on to another one.
+    if (++unverified % ATTEMPTS_PER_SENTINEL === 0) lookup.rotate();
+    return connection;
+  };
+  return {
+    openDedicated: (_address, atOnce) =>
+      new DeferredConnection(
+        () => findMaster(atOnce),
+        (connection) => verifyRole(connection).then(() => void (unverified = 0)),
+      ),
+    close: async () => lookup.close(),
+  };
+}
+
+const ATTEMPTS_PER_SENTINEL = 4;
+const SLOTS = 16_384;
+
+type SlotRange = [first: number, last: number, ...nodes: [host: string | null, port: number][]];
+
+function cluster(url: RedisUrl, dial: Dial, settings: SourceSettings): Routing {
+  const lookup = new Lookup(seedsOf(url), (address) => dial(targetOf(url, address)), settings);
+  let owners: string[] = [];
+  let masters: string[] = [];
+  return {
+    cluster: true,
+    openDedicated: (address, atOnce) => dial(targetOf(url, address || (pick(masters, settings.clock) ?? "")), atOnce),
+    discover: async () => {
+      owners = await lookup.ask(readSlots);
+      masters = [...new Set(owners)].filter((address) => address !== "");
+    },
+    masterOf: (key) => owners[hashSlot(url.keyPrefix + key)] ?? "",
+    masters: () => masters,
+    close: async () => lookup.close(),
+  };
+}
+
+async function readSlots(connection: Connection, asked: string): Promise<{ result: string[]; peers: string[] }> {
+  const [ranges, info] = await Promise.all([
+    connection.send(["cluster", "slots"]) as Promise<SlotRange[]>,
+    connection.send(["cluster", "info"]).catch(() => ""),
+  ]);
+  // A node in a minority partition has a stale map.
+  if (ranges.length === 0 || String(info).includes("cluster_state:fail")) throw new Error("the Cluster is down");
+  const result = Array.from({ length: SLOTS }, () => "");
+  const peers = ranges.flatMap(([first, last, ...nodes]) => {
+    // An empty host stands for the one that was asked.
+    const addresses = nodes.map(([host, port]) => `${host || parseAddress(asked).host}:${port}`);
+    result.fill(addresses[0] ?? "", first, last + 1);
+    return addresses;
+  });
+  return { result, peers };
+}
+
+function seedsOf(url: RedisUrl): string[] {
+  return url.hosts.map(({ host, port }) => `${host}:${port}`);
+}
+
+function targetOf(url: RedisUrl, address: string): Target {
+  const { path, family, username, password, database, connectionName } = url;
+  const { host, port } = parseAddress(address);
+  const socket = path === undefined ? { host, port, family } : { path };
+  return { socket, tls: tlsFor(url, host), username, password, database, connectionName };
+}
+
+/** A node that announces an IP address may present the certificate for the host name in the URL instead. */
+function tlsFor({ tls, hosts: [seed] }: RedisUrl, host: string): ConnectionOptions | undefined {
+  const sni = { ...serverName(seed.host), ...serverName(host) };
+  const name = sni.servername ?? host;
+  return (
+    tls && {
+      ...tls,
+      ...sni,
+      checkServerIdentity: (_name, certificate) =>
+        checkServerIdentity(name, certificate) && checkServerIdentity(host, certificate),
+    }
+  );
+}

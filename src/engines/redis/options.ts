@@ -1,0 +1,74 @@
+/** The options of the Redis engine, from the factory and from the URL. */
+import {
+  type AnyRedisClient,
+  checkRedisParameters,
+  fromUrl,
+  overClient,
+  parseRedisUrl,
+} from "../../clients/redis/index.ts";
+import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
+import { type Clock, systemClock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { DEFAULT_PREFIX } from "./keys.ts";
+import type { RedisStoreOptions } from "./settings.ts";
+
+export interface RedisOptions {
+  /**
+   * An `ioredis` client or a connected `redis` client, for one server, Sentinel or Cluster. Holdfast never closes or
+   * reconfigures it, and duplicates it when it needs a connection of its own.
+   */
+  client?: AnyRedisClient | undefined;
+  /** A URL such as `redis://host:6379/0?minReplicas=1`, instead of a client. It may set `prefix` and the numeric options. */
+  url?: string | URL | undefined;
+  /** The prefix of every key and channel, without whitespace. Default: `holdfast:`. */
+  prefix?: string | undefined;
+  /** The number of replicas that must acknowledge each grant and renewal, from 0 to 32. Default: 0. */
+  minReplicas?: number | undefined;
+  /** How long to wait for those replicas, from 10 to 60,000 ms. Default: 1,000. */
+  replicaTimeoutMs?: number | undefined;
+  /** How long the last token of an unused name is kept, from 100 ms to 7 days. Default: one hour. */
+  rememberMs?: number | undefined;
+  /** The timeout of one command, from 50 to 60,000 ms. Default: 5,000. */
+  commandTimeoutMs?: number | undefined;
+  /** The timeout of one connection attempt, from 50 to 60,000 ms. Default: 5,000. */
+  connectTimeoutMs?: number | undefined;
+  /** The source of time and randomness. Default: the system clock. */
+  clock?: Clock | undefined;
+}
+
+const HOUR_MS = 3_600_000;
+
+const OPTIONS = {
+  client: factoryOption<AnyRedisClient>(),
+  url: factoryOption<string | URL>(),
+  // The scripts separate a channel from the text that follows it by a space.
+  prefix: stringOption("a string without whitespace", /^\S*$/),
+  minReplicas: numberOption(0, 32),
+  replicaTimeoutMs: numberOption(10, 60_000),
+  rememberMs: numberOption(100, 168 * HOUR_MS),
+  commandTimeoutMs: numberOption(50, 60_000),
+  connectTimeoutMs: numberOption(50, 60_000),
+  clock: factoryOption<Clock>(),
+};
+
+const DEFAULTS = {
+  prefix: DEFAULT_PREFIX,
+  minReplicas: 0,
+  replicaTimeoutMs: 1_000,
+  rememberMs: HOUR_MS,
+  commandTimeoutMs: 5_000,
+  connectTimeoutMs: 5_000,
+  clock: systemClock,
+};
+
+/** Throws `ConfigError`. */
+export function resolveOptions(options: RedisOptions): RedisStoreOptions {
+  const url = options?.url === undefined ? undefined : parseRedisUrl(options.url);
+  const { client, url: _text, ...settings } = { ...DEFAULTS, ...readOptions(OPTIONS, options, url?.rest) };
+  if (client !== undefined && url === undefined)
+    return { ...settings, connect: async () => overClient(client, settings) };
+  if (url === undefined || client !== undefined)
+    throw new ConfigError("redis() requires exactly one of client and url");
+  checkRedisParameters(url.rest, OPTIONS);
+  return { ...settings, connect: () => fromUrl(url, settings) };
+}

@@ -1,0 +1,94 @@
+/** Receives the wake-ups of this process, and polls whenever they cannot arrive. It is silent while there are no requests. */
+import { isUnavailableCommand, type RedisClient, replyCode, type Subscription } from "../../clients/redis/index.ts";
+import type { StoreEvents } from "../../core/contract/lease-store.ts";
+import type { Clock, Timer } from "../../runtime/clock.ts";
+import { passOnWakeup } from "./replies.ts";
+import type { RedisStoreOptions } from "./settings.ts";
+
+const CHANNEL_BYTES = 9;
+const POLL_INTERVAL_MS = 200;
+/** The poll interval grows with the number of requests, which limits polling to 2,000 renewals per second. */
+const POLL_MS_PER_REQUEST = 0.5;
+const PING_INTERVAL_MS = 1_000;
+const PING_PATIENCE_MS = 400;
+/** Ends the channel of a process that polls, so that scripts/queue/wakeups.lua does not take it for crashed. */
+const POLLING_MARK = "~";
+
+export class Wakeups {
+  /** The channel that this process stores with its requests. */
+  channel = "";
+  /** Set if pub/sub cannot be used: an ACL denies it, or the server does not have it. */
+  obstacle: "denied" | "missing" | undefined;
+  readonly #clock: Clock;
+  readonly #prefix: string;
+  readonly #events: StoreEvents;
+  #subscription: Subscription | undefined;
+  #timer: Timer | undefined;
+
+  constructor({ clock, prefix }: RedisStoreOptions, events: StoreEvents) {
+    this.#clock = clock;
+    this.#prefix = prefix;
+    this.#events = events;
+  }
+
+  async open(redis: RedisClient): Promise<void> {
+    const plain = `${this.#prefix}wakeup:${Buffer.from(this.#clock.randomBytes(CHANNEL_BYTES)).toString("base64url")}`;
+    // Drivers apply their prefix to keys only. An ACL may require it for channels too, or may allow only the plain channel.
+    for (const channel of /^\S+$/.test(redis.keyPrefix) ? [redis.keyPrefix + plain, plain] : [plain]) {
+      try {
+        await redis.command(["publish", channel, ""]);
+        this.#subscription = await redis.subscribe(channel, {
+          message: (text) => passOnWakeup(text, this.#events),
+          subscribed: () => this.#subscription && this.#events.checkAll(),
+          isNeeded: () => this.#events.requests?.size !== 0,
+        });
+        this.channel = channel;
+        this.obstacle = undefined;
+        return;
+      } catch (error) {
+        if (!isUnavailableCommand(error)) throw error;
+        this.obstacle = replyCode(error) === "NOPERM" ? "denied" : "missing";
+      }
+    }
+    this.channel = plain + POLLING_MARK;
+  }
+
+  /** Must be called for each new request. */
+  activate(): void {
+    this.#subscription?.resume();
+    if (this.#timer === undefined) this.#watch();
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+  }
+
+  #watch(): void {
+    const subscription = this.#subscription;
+    if (subscription?.isResponsive !== true) {
+      this.#after(Math.max(POLL_INTERVAL_MS, (this.#events.requests?.size ?? 0) * POLL_MS_PER_REQUEST), this.#poll);
+      return;
+    }
+    this.#after(PING_INTERVAL_MS, () => {
+      subscription.ping();
+      this.#after(PING_PATIENCE_MS, this.#poll);
+    });
+  }
+
+  /** Holders poll too, because an evicted holder must stop within its grace period. */
+  readonly #poll = (): void => {
+    if (this.#subscription?.isResponsive !== true) this.#events.checkAll();
+    this.activate();
+  };
+
+  #after(delayMs: number, run: () => void): void {
+    this.#timer = this.#clock.after(delayMs, () => {
+      this.#timer = undefined;
+      if (this.#events.requests?.size) run();
+    });
+  }
+}
+
+export function wakeupAdvice(prefix: string): string {
+  return `allow PUBLISH and SUBSCRIBE on the channels ${prefix}wakeup:*`;
+}
