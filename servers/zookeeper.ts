@@ -1,18 +1,19 @@
 /** Private ZooKeeper servers on 127.0.0.1, for tests, faults and benchmarks: one node, or an ensemble. */
-import { existsSync } from "node:fs";
+import { spawnSync } from "node:child_process";
+import { realpathSync } from "node:fs";
 import { cp, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
-import { join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { digestId, OPEN_ACL, Permission, READ_ACL } from "../src/clients/zookeeper/acl.ts";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import {
-  ensureDebianPackage,
   freePort,
   type ServerProcess,
   startProcess,
   type TemporaryDirectory,
   temporaryDirectory,
 } from "./server-process.ts";
+import { findProgram, requireFile, requireProgram } from "./programs.ts";
 import { type CounterSnapshot, writeSnapshot } from "./zookeeper-snapshot.ts";
 
 const USER = "app";
@@ -93,10 +94,9 @@ export interface Member {
   readonly enter?: readonly string[] | undefined;
 }
 
-const JARS = "/usr/share/java";
+const DEBIAN_JARS = "/usr/share/java";
 const CLASS_PATH = ["zookeeper", "slf4j-simple", "netty-codec", "netty-resolver", "netty-transport-native-unix-common"];
 
-/** Serving after about 0.7 s; 65 MB. */
 export async function startZooKeeper(options: ZooKeeperServerOptions = {}, member?: Member): Promise<ZooKeeperServer> {
   await ensureZooKeeper();
   const directory = await temporaryDirectory("zookeeper");
@@ -111,17 +111,30 @@ export async function startZooKeeper(options: ZooKeeperServerOptions = {}, membe
   }
 }
 
-export function ensureZooKeeper(): Promise<void> {
-  return ensureDebianPackage({
-    what: "ZooKeeper",
-    packages: ["libzookeeper-java", "default-jre-headless"],
-    present: () => existsSync(`${JARS}/zookeeper.jar`) && java() !== undefined,
-  });
+let installation: ReturnType<typeof findInstallation> | undefined;
+
+/** Rejects with `UnavailableError` if ZooKeeper or Java is missing and cannot be installed. */
+export function ensureZooKeeper(): ReturnType<typeof findInstallation> {
+  return (installation ??= findInstallation());
 }
 
-function java(): string | undefined {
-  const directories = (process.env["PATH"] ?? "").split(":").concat("/usr/bin");
-  return directories.map((directory) => join(directory, "java")).find((path) => existsSync(path));
+async function findInstallation(): Promise<{ java: string; classPath: string }> {
+  const java = await requireProgram("java", {
+    debian: ["default-jre-headless"],
+    brew: "openjdk",
+    // macOS has a stub that only offers to install Java.
+    accept: (path) => process.platform !== "darwin" || spawnSync(path, ["-version"]).status === 0,
+  });
+  const script = findProgram("zkServer.sh");
+  const jar = await requireFile("zookeeper-[0-9]*.jar", {
+    what: "ZooKeeper",
+    directories: [...(script === undefined ? [] : [join(realpathSync(script), "../../lib")]), DEBIAN_JARS],
+    debian: ["libzookeeper-java"],
+    brew: "zookeeper",
+  });
+  // Debian keeps the jars of all packages in one directory; other distributions bundle the dependencies.
+  const jars = dirname(jar) === DEBIAN_JARS ? CLASS_PATH.map((name) => `${name}.jar`) : ["*"];
+  return { java, classPath: jars.map((name) => join(dirname(jar), name)).join(delimiter) };
 }
 
 class PrivateZooKeeper implements ZooKeeperServer {
@@ -158,7 +171,8 @@ class PrivateZooKeeper implements ZooKeeperServer {
   async start(): Promise<void> {
     // Written anew each time: the server itself may change it.
     await writeFile(this.#file, this.#settings().join("\n") + "\n");
-    const [command = "java", ...args] = [...(this.#member?.enter ?? []), java() ?? "java", ...this.#arguments()];
+    const { java, classPath } = await ensureZooKeeper();
+    const [command = "java", ...args] = [...(this.#member?.enter ?? []), java, ...this.#arguments(classPath)];
     this.#process = await startProcess({
       name: this.#member === undefined ? "zookeeper" : `zookeeper ${this.#member.id}`,
       command,
@@ -284,7 +298,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
     await writeSnapshot(this.#data, { path: ROOT, nextSequence: 0, ...snapshot, topAcl: READ_ACL, acl });
   }
 
-  #arguments(): string[] {
+  #arguments(classPath: string): string[] {
     return [
       "-Xmx128m",
       "-XX:+UseSerialGC",
@@ -297,7 +311,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
       ...(this.#options.saslUsers ? [`-Djava.security.auth.login.config=${this.#jaasFile}`] : []),
       ...(this.#options.java ?? []),
       "-cp",
-      CLASS_PATH.map((name) => `${JARS}/${name}.jar`).join(":"),
+      classPath,
       "org.apache.zookeeper.server.quorum.QuorumPeerMain",
       this.#file,
     ];

@@ -3,29 +3,29 @@ import { createHash } from "node:crypto";
 import type { JuteReader, JuteWriter } from "./jute.ts";
 import { invalidArgument } from "./errors.ts";
 
-/** Permissions are bits: add them up with `|`. */
+/** Permission bits. Combine them with `|`. */
 export const Permission = { read: 1, write: 2, create: 4, delete: 8, admin: 16, all: 31 } as const;
 
 export interface AclEntry {
   readonly permissions: number;
   /** "world", "auth", "digest", "ip", "x509", "sasl" … */
   readonly scheme: string;
-  /** What it means depends on the scheme. */
+  /** The identity, in the format of the scheme. */
   readonly id: string;
 }
 
 export type Acl = readonly AclEntry[];
 
-/** Everybody may do everything: the default of a session without credentials. */
+/** Grants all permissions to anyone. The default without credentials. */
 export const OPEN_ACL: Acl = [{ permissions: Permission.all, scheme: "world", id: "anyone" }];
-/** Everybody may read. */
+/** Grants read permission to anyone. */
 export const READ_ACL: Acl = [{ permissions: Permission.read, scheme: "world", id: "anyone" }];
-/** Those that the creating session authenticated as may do everything: the default of a session with credentials. */
+/** Grants all permissions to the identities of the creating session. The default with credentials. */
 export const CREATOR_ACL: Acl = [{ permissions: Permission.all, scheme: "auth", id: "" }];
 
-/** The entry's id for scheme "digest": the server stores a hash of the password, SHA-1 by its default. */
+/** Returns the ACL id for the "digest" scheme, using SHA-1, the server's default algorithm. */
 export function digestId(user: string, password: string): string {
-  if (user.includes(":")) throw invalidArgument("a digest user name has no colon");
+  if (user.includes(":")) throw invalidArgument("a digest user name must not contain a colon");
   return `${user}:${createHash("sha1").update(`${user}:${password}`).digest("base64")}`;
 }
 

@@ -1,6 +1,9 @@
 /** The options of a client: defaults, limits and checks. */
+import { numberOption } from "../../config/option-table.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import type { Credential } from "./credentials.ts";
+import type { DeprecatedClientOptions } from "./deprecated.ts";
+import type { SaslOptions } from "./sasl.ts";
 import { invalidArgument } from "./errors.ts";
 import { parseConnectionString } from "./hosts.ts";
 import { Chroot } from "./paths.ts";
@@ -8,43 +11,40 @@ import { DEFAULT_MAX_PACKET_BYTES, DEFAULT_MAX_REPLY_BYTES, PASSWORD_BYTES } fro
 import type { SessionIdentity, SessionOptions } from "./session-options.ts";
 import { openSocket, type OpenSocket, type TlsOptions } from "./socket.ts";
 
-export interface ClientOptions {
-  /**
-   * How long the servers keep the session when they hear nothing from the client; 1,000 … 3,600,000 ms. They may choose less or
-   * more: `sessionTimeoutMs` of the client says what applies. Default 30,000 ms.
-   */
+export interface ClientOptions extends DeprecatedClientOptions {
+  /** The requested session timeout, from 1,000 to 3,600,000 ms. The server may adjust it. Default: 30,000. */
   readonly sessionTimeoutMs?: number | undefined;
   /**
-   * For how long a server may go on answering after it has lost its leader: (syncLimit + 1) × tickTime, 12,000 ms with the server's
-   * defaults. The leader may end the session so much earlier than that server's answers suggest. Pings, read time-out and
-   * `remainingMs()` then use the time-out less this time. Default 0: right for a standalone server, and for programs that need not
-   * learn of the end of their session in time.
+   * How long a server can keep responding after losing its leader: (syncLimit + 1) × tickTime. It is subtracted from
+   * the session timeout for heartbeats and `remainingMs()`. Default: 0, which is correct for a standalone server.
    */
   readonly syncLimitMs?: number | undefined;
-  /** `connect` rejects when no server has answered within so long. Default: `sessionTimeoutMs`. */
-  readonly connectWithinMs?: number | undefined;
+  /** The timeout of `connect`, including authentication, in milliseconds. Default: `sessionTimeoutMs`. */
+  readonly connectTimeoutMs?: number | undefined;
   /** TLS to every server. Default: none. */
   readonly tls?: TlsOptions | undefined;
-  /** Credentials that are shown on each connection before anything else, for example `{ scheme: "digest", secret: "user:password" }`. */
+  /** Credentials sent on every connection, such as `[{ scheme: "digest", secret: "user:password" }]`. */
   readonly auth?: readonly AuthOptions[] | undefined;
-  /** Goes on with an existing session in place of a new one. The server closes that session's other connection. */
+  /** Authenticates every connection with SASL DIGEST-MD5. Default: none. */
+  readonly sasl?: SaslOptions | undefined;
+  /** Resumes an existing session. The server closes that session's previous connection. */
   readonly session?: SessionIdentity | undefined;
-  /** The server's `jute.maxbuffer`: larger requests are refused here, clearly. Default 1,048,575 bytes. */
+  /** The server's `jute.maxbuffer`. Larger requests are rejected locally. Default: 1,048,575 bytes. */
   readonly maxPacketBytes?: number | undefined;
-  /** Larger replies end the connection. Default 64 MiB. */
+  /** A larger reply closes the connection. Default: 64 MiB. */
   readonly maxReplyBytes?: number | undefined;
-  /** How many requests may wait for their answer, sent or not. Default 100,000. */
+  /** The maximum number of outstanding requests, sent or queued. Default: 100,000. */
   readonly maxRequests?: number | undefined;
   /**
-   * A ping is sent when the oldest request has had no answer for so long: servers before 3.8.1 can keep an answer back until something
-   * else arrives (ZOOKEEPER-4537). Default 75 ms; 0: never.
+   * Sends a ping when a reply is this late, because servers before 3.8.1 can withhold a reply until the next packet
+   * (ZOOKEEPER-4537). Default: 75 ms. 0 disables it.
    */
   readonly latePingMs?: number | undefined;
-  /** `connect` rejects with its reason when it aborts first. */
+  /** Cancels `connect`, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
   /** For tests. */
   readonly clock?: Clock | undefined;
-  /** For tests: opens something else in the place of a socket. */
+  /** Replaces the network, for tests. */
   readonly openSocket?: OpenSocket | undefined;
 }
 
@@ -55,7 +55,7 @@ export interface AuthOptions {
 
 const DEFAULT_SESSION_TIMEOUT_MS = 30_000;
 const DEFAULT_MAX_REQUESTS = 100_000;
-const DEFAULT_NUDGE_MS = 75;
+const DEFAULT_LATE_PING_MS = 75;
 export const LARGEST_SYNC_LIMIT_SHARE = 0.9;
 
 export function sessionOptions(servers: string, options: ClientOptions): { session: SessionOptions; chroot: Chroot } {
@@ -69,21 +69,39 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
     3_600_000,
   );
   if (options.session !== undefined && options.session.password.length !== PASSWORD_BYTES) {
-    throw invalidArgument(`a session's password has ${PASSWORD_BYTES} bytes`);
+    throw invalidArgument(`session.password must be ${PASSWORD_BYTES} bytes long`);
   }
+  const { sasl, auth = [] } = options;
+  if (sasl !== undefined && (typeof sasl?.username !== "string" || typeof sasl.password !== "string")) {
+    throw invalidArgument("sasl must be an object with the strings username and password");
+  }
+  if (!Array.isArray(auth)) throw invalidArgument("auth must be an array of { scheme, secret }");
   const session: SessionOptions = {
     hosts,
     sessionTimeoutMs,
-    syncLimitMs: within("syncLimitMs", options.syncLimitMs, 0, 0, sessionTimeoutMs * LARGEST_SYNC_LIMIT_SHARE),
-    connectWithinMs: within("connectWithinMs", options.connectWithinMs, sessionTimeoutMs, 1, 3_600_000),
+    syncLimitMs: within(
+      "syncLimitMs",
+      options.syncLimitMs ?? options.leaderLagMs,
+      0,
+      0,
+      sessionTimeoutMs * LARGEST_SYNC_LIMIT_SHARE,
+    ),
+    connectWithinMs: within(
+      "connectTimeoutMs",
+      options.connectTimeoutMs ?? options.connectWithinMs,
+      sessionTimeoutMs,
+      1,
+      3_600_000,
+    ),
     tls: options.tls,
-    openSocket: options.openSocket ?? openSocket,
-    auth: (options.auth ?? []).map(credential),
+    openSocket: options.openSocket ?? options.openWire ?? openSocket,
+    auth: auth.map(credential),
+    sasl,
     identity: options.session,
     maxPacketBytes: within("maxPacketBytes", options.maxPacketBytes, DEFAULT_MAX_PACKET_BYTES, 1_024, 2 ** 31 - 1),
     maxReplyBytes: within("maxReplyBytes", options.maxReplyBytes, DEFAULT_MAX_REPLY_BYTES, 1_024, 2 ** 31 - 1),
     maxRequests: within("maxRequests", options.maxRequests, DEFAULT_MAX_REQUESTS, 1, 10_000_000),
-    latePingMs: within("latePingMs", options.latePingMs, DEFAULT_NUDGE_MS, 0, 60_000),
+    latePingMs: within("latePingMs", options.latePingMs ?? options.nudgeMs, DEFAULT_LATE_PING_MS, 0, 60_000),
     clock: options.clock ?? systemClock,
     showPath: (path) => chroot.toClient(path),
   };
@@ -91,14 +109,16 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
 }
 
 export function credential({ scheme, secret }: AuthOptions): Credential {
-  if (scheme === "") throw invalidArgument("an authentication scheme must not be empty");
+  if (typeof scheme !== "string" || scheme === "")
+    throw invalidArgument("an authentication scheme must be a non-empty string");
+  if (typeof secret !== "string" && !ArrayBuffer.isView(secret))
+    throw invalidArgument("a secret must be a string or a Uint8Array");
   return { scheme, secret: typeof secret === "string" ? Buffer.from(secret) : secret };
 }
 
 function within(name: string, value: number | undefined, fallback: number, least: number, most: number): number {
   if (value === undefined) return fallback;
-  if (typeof value !== "number" || !(value >= least && value <= most)) {
-    throw invalidArgument(`${name} is ${String(value)}, it must be ${least} … ${most}`);
-  }
-  return value;
+  const { accepts, expected } = numberOption(least, most);
+  if (accepts(value)) return value;
+  throw invalidArgument(`${name} must be ${expected}; received ${String(value)}`);
 }

@@ -43,13 +43,11 @@ const EPHEMERAL_PATHS_SHARE = 1 / 2;
 /**
  * A session with a ZooKeeper ensemble.
  *
- * Requests are pipelined: the first goes out at once (but see `RequestOptions.more`), what is asked in one turn of the event
- * loop while others are under way in one write; each costs one round trip.
- * They are applied and answered in the order in which they were made. While the connection is lost, requests wait for the next
- * one, for as long as a session can be trusted without an answer (its time-out, less a margin); then they fail.
+ * Requests are pipelined and processed in order. While the client is disconnected, they wait for up to the session
+ * timeout.
  *
- * Every method rejects with `ZooKeeperError` (see its `code`): with `ConnectionLossError` when the connection was lost before
- * the answer, with `SessionExpiredError` when the session is over, with code "CLOSED" after `close()`.
+ * Methods reject with `ZooKeeperError`: `ConnectionLossError` if the connection was lost before the response,
+ * `SessionExpiredError` if the session has expired, and the code "CLOSED" after `close()`.
  */
 export class ZooKeeper {
   readonly #session: Session;
@@ -64,8 +62,8 @@ export class ZooKeeper {
   }
 
   /**
-   * Connects to one of `servers` (`host:port,host:port/chroot`) and opens a session. Rejects with code "UNREACHABLE" when
-   * none answered in time, and with "INVALID_ARGUMENT" before anything is tried when an option is wrong.
+   * Opens a session on one of `servers` (`host:port,host:port/chroot`). Rejects with "UNREACHABLE" on timeout,
+   * "AUTH_FAILED" for rejected credentials and "INVALID_ARGUMENT" for an invalid option.
    */
   static async connect(servers: string, options: ClientOptions = {}): Promise<ZooKeeper> {
     const { session: settings, chroot } = sessionOptions(servers, options);
@@ -80,58 +78,62 @@ export class ZooKeeper {
     return this.#session.state;
   }
 
-  /** `host:port` of the server that we are connected to now. */
+  /** The `host:port` of the current server; undefined while disconnected. */
   get server(): string | undefined {
     return this.#session.server;
   }
 
-  /** Who the session is: `id` is the `ephemeralOwner` of its ephemeral nodes. Keep the password to yourself. */
+  /** The session id, which is the `ephemeralOwner` of its nodes, and its secret password. */
   get session(): SessionIdentity {
     return this.#session.identity;
   }
 
-  /** The time-out that the server agreed to. */
+  /** The negotiated session timeout. */
   get sessionTimeoutMs(): number {
     return this.#session.timeoutMs;
   }
 
-  /** The instant before the newest request (or ping) that was answered was sent: the session was alive then. */
+  /** The send time of the latest acknowledged request or ping. */
   get confirmedAt(): Instant {
     return this.#session.confirmedAt;
   }
 
-  /** The last change anywhere on the servers that an answer has told of; 0n before the first answer. */
+  /** The latest transaction id reported by a server; 0n before the first response. */
   get lastZxid(): bigint {
     return this.#session.lastZxid;
   }
 
-  /**
-   * What is left until the local session deadline: for so long no server can have ended the session, whatever has happened
-   * to the connection. 0 or less when it has passed; the session may be over, or found alive again by a reconnect.
-   */
+  /** The time for which the session is guaranteed not to expire. At 0 or below, it may have expired. */
   remainingMs(): number {
     return this.#session.remainingMs();
   }
 
-  /** Takes another `syncLimitMs` from now on (see the option): for those who ask the servers once they are connected. */
+  /** Changes the option `syncLimitMs`, for example after reading it from the server. */
   setSyncLimit(syncLimitMs: number): void {
     if (!(syncLimitMs >= 0 && syncLimitMs <= this.sessionTimeoutMs * LARGEST_SYNC_LIMIT_SHARE)) {
-      throw invalidArgument(`syncLimitMs is ${syncLimitMs}, too long for a session of ${this.sessionTimeoutMs} ms`);
+      throw invalidArgument(
+        `syncLimitMs must be between 0 and 90% of the session timeout of ${this.sessionTimeoutMs} ms; received ${syncLimitMs}`,
+      );
     }
     this.#session.setSyncLimit(syncLimitMs);
   }
 
-  /** How many bytes of paths the session's ephemeral nodes may still get; see the code "SESSION_FULL". */
+  /** @deprecated Use `setSyncLimit`. */
+  setLeaderLag(lagMs: number): void {
+    this.setSyncLimit(lagMs);
+  }
+
+  /** The remaining budget for ephemeral paths; see the code "SESSION_FULL". */
   get ephemeralBytesLeft(): number {
     return this.#ephemerals.leftBytes;
   }
 
-  /** Called at every change of `state`. Returns what takes the listener away. */
+  /** Calls `listener` whenever `state` changes. Returns a function that removes it. */
   onState(listener: (state: SessionState) => void): () => void {
     return this.#session.onState(listener);
   }
 
-  /** How many watchers are set, counted by path. */
+  /** The number of registered pairs of path and watcher. */
   get watchCount(): number {
     return this.#session.watches.size;
   }
@@ -154,7 +156,7 @@ export class ZooKeeper {
     return attempt(() => this.#session.submit(operations.remove(this.#server(path), version), options));
   }
 
-  /** Null when there is no such node. The watch is set in both cases. */
+  /** Resolves to null if the node does not exist. A watch is set in either case. */
   exists(path: string, options: ReadOptions = {}): Promise<Stat | null> {
     const { watch } = options;
     return attempt(() => {
@@ -182,7 +184,7 @@ export class ZooKeeper {
     return attempt(() => this.#session.submit(operations.setData(this.#server(path), bytes(data), version), options));
   }
 
-  /** Names of the direct children, in no order. Rejects with "NO_NODE"; no watch is set then. */
+  /** Lists the direct children, unordered. Rejects with "NO_NODE", in which case no watch is set. */
   getChildren(path: string, options: ReadOptions = {}): Promise<NodeChildren> {
     const { watch } = options;
     return attempt(() => {
@@ -192,7 +194,7 @@ export class ZooKeeper {
     });
   }
 
-  /** Resolves when the server that we are connected to has seen all that was committed before: later reads show it. */
+  /** Waits until the current server has caught up with the leader, so that later reads are up to date. */
   sync(path = "/", options: RequestOptions = {}): Promise<void> {
     return attempt(() => this.#session.submit(operations.sync(this.#server(path)), options));
   }
@@ -212,7 +214,7 @@ export class ZooKeeper {
     await this.multi([{ kind: "check", path, version }], options);
   }
 
-  /** All parts are applied, or none: then it rejects with `TransactionError`, which says which part failed and why. */
+  /** Applies all operations atomically, or rejects with a `TransactionError` that identifies the failed one. */
   multi(parts: readonly TransactionRequest[], options: RequestOptions = {}): Promise<TransactionResult[]> {
     return attempt(() => {
       const checked = parts.map((part) => this.#part(part));
@@ -224,8 +226,8 @@ export class ZooKeeper {
   }
 
   /**
-   * Sets a watch that stays: `watcher` is called for every change of the node and of its list of children, or with
-   * `recursive` for every change of the node and all below it (not for lists of children). Needs ZooKeeper 3.6.
+   * Sets a persistent watch on a node and its list of children or, with `recursive`, on a node and all its
+   * descendants. Requires ZooKeeper 3.6.
    */
   addWatch(
     path: string,
@@ -242,10 +244,7 @@ export class ZooKeeper {
     });
   }
 
-  /**
-   * Takes `watcher` away from `path`, however it was set there (all watchers of the path when none is given). It is not
-   * called any more from this moment on. The server is asked only when nobody else waits on that path in the same way.
-   */
+  /** Removes `watcher`, or all watchers, from `path`. It takes effect locally at once. */
   removeWatches(path: string, watcher?: Watcher, options: RequestOptions = {}): Promise<void> {
     return attempt(async () => {
       const server = this.#server(path);
@@ -272,7 +271,7 @@ export class ZooKeeper {
     });
   }
 
-  /** Who the server thinks we are. Needs ZooKeeper 3.7. */
+  /** Lists the authenticated identities of this connection. Requires ZooKeeper 3.7. */
   whoAmI(options: RequestOptions = {}): Promise<AuthenticatedId[]> {
     return attempt(() => this.#session.submit(operations.whoAmI(), options));
   }
@@ -282,19 +281,22 @@ export class ZooKeeper {
     return attempt(() => this.#session.authenticate(credential(auth)));
   }
 
-  /** From now on only a request that waits for its answer keeps the process alive, not the session itself. */
+  /** Lets the process exit while the session is idle. */
   unref(): this {
     this.#session.keepAlive(false);
     return this;
   }
 
-  /** Takes `unref` back. */
+  /** Reverses `unref`. */
   ref(): this {
     this.#session.keepAlive(true);
     return this;
   }
 
-  /** Ends the session: its ephemeral nodes go at once if a server can be reached. Never rejects; takes 2 s at most. */
+  /**
+   * Closes the session, which deletes its ephemeral nodes if a server is reachable. Takes at most 2 s and never
+   * rejects.
+   */
   close(): Promise<void> {
     return this.#session.close();
   }
@@ -313,7 +315,9 @@ export class ZooKeeper {
     const sequential = operations.isSequential(mode);
     checkPath(path, sequential);
     if (operations.isTtl(mode) && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= LONGEST_TTL_MS)) {
-      throw invalidArgument(`mode ${JSON.stringify(mode)} needs ttlMs, a whole number from 1 to ${LONGEST_TTL_MS}`);
+      throw invalidArgument(
+        `ttlMs must be an integer between 1 and ${LONGEST_TTL_MS} in mode ${mode}; received ${ttlMs}`,
+      );
     }
     const serverPath = this.#chroot.toServer(path, sequential);
     if (operations.isEphemeral(mode)) this.#ephemerals.add(serverPath);

@@ -1,6 +1,7 @@
 /** One connection to one server, from the first byte to the last: handshake, pings, time-outs, replies, events. */
-import { type Clock, instant, type Instant, type Timer } from "../../runtime/clock.ts";
-import { ProtocolError, ZooKeeperError } from "./errors.ts";
+import { type Clock, instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
+import { codeOf, ProtocolError, serverError, ZooKeeperError } from "./errors.ts";
 import { FrameReader, readReplyHeader, type ReplyHeader, requestPacket } from "./frames.ts";
 import { type Host, hostText } from "./hosts.ts";
 import { JuteReader } from "./jute.ts";
@@ -14,12 +15,14 @@ import {
   type ServerEvent,
 } from "./records.ts";
 import type { RequestQueue } from "./request-queue.ts";
+import { SaslExchange, type SaslOptions } from "./sasl.ts";
 import type { OpenSocket, TlsOptions, ClientSocket } from "./socket.ts";
 import type { SessionTiming } from "./timing.ts";
 
 export interface ConnectionOptions {
   readonly host: Host;
   readonly tls: TlsOptions | undefined;
+  readonly sasl: SaslOptions | undefined;
   readonly openSocket: OpenSocket;
   readonly clock: Clock;
   readonly requests: RequestQueue;
@@ -54,7 +57,9 @@ export class Connection {
   #answeredForSession = false;
   #timing: SessionTiming | undefined;
   #lastSentMs: number;
+  /** The time of the last complete reply. Partial frames and events do not show that the server processes requests. */
   #lastReceivedMs: number;
+  #login: { readonly exchange: SaslExchange; readonly response: ConnectResponse } | undefined;
   /** The read time-out has passed, and a last ping is out. */
   #lastChance = false;
   #pings: Instant[] = [];
@@ -78,8 +83,8 @@ export class Connection {
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("error", (error) => this.#end(error));
     socket.on("close", () => this.#end(this.#loss("the server closed the connection")));
-    this.#timer = clock.after(connectTimeoutMs, () =>
-      this.#end(this.#loss(`no answer within ${Math.round(connectTimeoutMs)} ms`)),
+    this.#timer = startTimeout(clock, connectTimeoutMs, () =>
+      this.#end(this.#loss(`no response within ${Math.round(connectTimeoutMs)} ms`)),
     );
   }
 
@@ -106,7 +111,7 @@ export class Connection {
     if (this.#flushing) return;
     this.#flushing = true;
     // After the promise callbacks of this turn: callers that got their answers together send their next requests together.
-    process.nextTick(() => {
+    nextTick(() => {
       this.#flushing = false;
       this.#flush();
     });
@@ -144,22 +149,39 @@ export class Connection {
   }
 
   #receive(chunk: Buffer): void {
-    this.#lastReceivedMs = this.#options.clock.monotonicMs();
-    this.#lastChance = false;
     try {
       for (const body of this.#frames.frames(chunk)) {
         if (this.#ended) return;
-        if (this.#timing === undefined) this.#attach(readConnectResponse(body));
+        if (this.#timing === undefined) this.#handshake(body);
         else this.#read(new JuteReader(body));
       }
+      if (this.#options.requests.shouldRefill) this.flush(true);
     } catch (error) {
       this.#end(error instanceof Error ? error : new ProtocolError(String(error)));
     }
   }
 
+  /** A server that requires SASL closes the session if any other request, even a ping, precedes the end of the exchange. */
+  #handshake(body: Buffer): void {
+    if (this.#login !== undefined) {
+      const next = this.#login.exchange.next(body);
+      if (next === undefined) this.#attach(this.#login.response);
+      else this.send(next);
+      return;
+    }
+    const { sasl, clock } = this.#options;
+    const response = readConnectResponse(body);
+    this.#answeredForSession = true;
+    if (sasl === undefined || response.timeoutMs <= 0) this.#attach(response);
+    else {
+      this.#login = { exchange: new SaslExchange(sasl, clock), response };
+      this.send(this.#login.exchange.start());
+    }
+  }
+
   #attach(response: ConnectResponse): void {
     this.#timer.cancel();
-    this.#answeredForSession = true;
+    this.#lastReceivedMs = this.#options.clock.monotonicMs();
     const attached = this.#options.onAttach(response, this.#askedAt);
     if (attached === undefined) {
       this.#end(this.#loss("the server does not know the session"));
@@ -193,12 +215,20 @@ export class Connection {
   }
 
   #answer(header: ReplyHeader, reader: JuteReader): void {
+    // The server closes the session after this reply, which later requests would report as an expiry.
+    if (codeOf(header.errorCode) === "SASL_REQUIRED") throw serverError(header.errorCode, "authentication", undefined);
     const sentAt = this.#options.requests.answer(header, reader);
     this.#answered(sentAt, header.zxid);
   }
 
   #answered(sentAt: Instant | undefined, zxid: bigint): void {
-    if (sentAt !== undefined) this.#options.onAnswer(sentAt, zxid);
+    if (sentAt === undefined) return;
+    const { clock, requests } = this.#options;
+    this.#options.onAnswer(sentAt, zxid);
+    // Replies come in order, so a ping that overtakes a request means that the request is stuck.
+    if ((requests.oldestSentAt?.monoMs ?? Infinity) < sentAt.monoMs) return;
+    this.#lastReceivedMs = clock.monotonicMs();
+    this.#lastChance = false;
   }
 
   /** Sends a ping when one is due, and gives up a silent connection. Runs when the first of the two may be due. */
@@ -223,12 +253,12 @@ export class Connection {
   /** Perhaps this process was stopped, and not the server: what has arrived meanwhile is read before the connection is given up. */
   #silent(silentMs: number): void {
     if (this.#lastChance) {
-      this.#end(this.#loss(`nothing came for ${Math.round(silentMs)} ms`));
+      this.#end(this.#loss(`no response for ${Math.round(silentMs)} ms`));
       return;
     }
     this.#lastChance = true;
     this.#ping();
-    this.#timer = this.#options.clock.after(LAST_CHANCE_MS, () => this.#checkTimes());
+    this.#timer = startTimeout(this.#options.clock, LAST_CHANCE_MS, () => this.#checkTimes());
   }
 
   #ping(): void {

@@ -39,8 +39,8 @@ export class EphemeralPaths {
     if (full) {
       throw new ZooKeeperError(
         "SESSION_FULL",
-        `the paths of this session's ephemeral nodes have ${this.#bytes} bytes, ${this.#limitBytes} are allowed: a session ` +
-          "that ends with too many destroys the servers' data (ZOOKEEPER-4306); create the others in another session",
+        `the ephemeral paths of a session must total at most ${this.#limitBytes} bytes, and ${this.#bytes} are in use. ` +
+          "More would corrupt the servers' transaction log (ZOOKEEPER-4306). Use another session.",
       );
     }
     this.#bytes += bytes;

@@ -1,4 +1,4 @@
-/** The errors of the ZooKeeper client, each with a literal `code`. Nobody needs to read a message to decide. */
+/** The errors of the ZooKeeper client, each with a stable `code`. */
 
 /** What the server's numbers mean. Source: `KeeperException.Code` of Apache ZooKeeper. */
 const SERVER_CODES = {
@@ -38,21 +38,21 @@ type ServerErrorCode = (typeof SERVER_CODES)[keyof typeof SERVER_CODES];
 
 export type ZooKeeperErrorCode =
   | ServerErrorCode
-  /** A number that this client does not know; see `serverCode`. */
+  /** An unrecognized error number; see `serverCode`. */
   | "UNKNOWN_SERVER_ERROR"
   /** The client was closed. */
   | "CLOSED"
   /** No server could be reached in time. */
   | "UNREACHABLE"
-  /** What came from the server cannot be understood; the connection is dropped. */
+  /** The server sent malformed data, and the connection was closed. */
   | "PROTOCOL_ERROR"
   /** A request over `maxPacketBytes`, or a reply over `maxReplyBytes`. */
   | "PACKET_TOO_LARGE"
-  /** Too many requests wait for their answer. */
+  /** More than `maxRequests` requests are outstanding. */
   | "TOO_MANY_REQUESTS"
-  /** The session has so many ephemeral nodes that its end would destroy the servers' data; use another session for more. */
+  /** More ephemeral nodes would endanger the servers' transaction log. Use another session. */
   | "SESSION_FULL"
-  /** An option or an argument is wrong. */
+  /** An option or argument is invalid. */
   | "INVALID_ARGUMENT";
 
 export const NO_NODE = -101;
@@ -71,7 +71,7 @@ export class ZooKeeperError extends Error {
   readonly code: ZooKeeperErrorCode;
   /** The path of the request, as the caller gave it. */
   readonly path: string | undefined;
-  /** The number that the server sent, if it was the server. */
+  /** The numeric error code, if the error came from the server. */
   readonly serverCode: number | undefined;
 
   constructor(code: ZooKeeperErrorCode, message: string, details: ZooKeeperErrorDetails = {}) {
@@ -83,10 +83,8 @@ export class ZooKeeperError extends Error {
 }
 
 /**
- * The connection ended before the answer came.
- *
- * `outcome` is "unknown" when the request had been sent and changes something: it may or may not have been applied, and a
- * create may have left a node. It is "not-applied" when the request never left this process, or reads only.
+ * The connection was lost before the response. `outcome` is "unknown" for a write that was sent and may have been
+ * applied, and "not-applied" for a read or an unsent request.
  */
 export class ConnectionLossError extends ZooKeeperError {
   override readonly name: string = "ConnectionLossError";
@@ -94,12 +92,12 @@ export class ConnectionLossError extends ZooKeeperError {
 
   constructor(label: string, outcome: "unknown" | "not-applied", details: ZooKeeperErrorDetails = {}) {
     const what = outcome === "unknown" ? "whether it was applied is unknown" : "it was not applied";
-    super("CONNECTION_LOSS", `${label}: the connection was lost before the answer; ${what}`, details);
+    super("CONNECTION_LOSS", `${label}: the connection was lost before the response; ${what}`, details);
     this.outcome = outcome;
   }
 }
 
-/** The session is over: its ephemeral nodes are gone or going, its watches will not fire. Connect again for a new one. */
+/** The session has expired, along with its ephemeral nodes and watches. Connect again to get a new one. */
 export class SessionExpiredError extends ZooKeeperError {
   override readonly name: string = "SessionExpiredError";
 

@@ -1,5 +1,6 @@
 /** Commands that a server answers without a session: `srvr`, `conf` … Servers allow `srvr` by default, the others by their settings. */
 import type { Clock } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 import { ZooKeeperError } from "./errors.ts";
 import { type Host, hostText } from "./hosts.ts";
 import { openSocket, type TlsOptions } from "./socket.ts";
@@ -12,7 +13,7 @@ export interface WordOptions {
   readonly clock: Clock;
 }
 
-/** One connection and one round trip. Rejects when the server does not answer in time. */
+/** Sends a command such as `srvr` on a new connection and returns its output. Rejects with "UNREACHABLE". */
 export function fourLetterWord(host: Host, word: string, { tls, withinMs, clock }: WordOptions): Promise<string> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
@@ -21,16 +22,16 @@ export function fourLetterWord(host: Host, word: string, { tls, withinMs, clock 
       late.cancel();
       alive.cancel();
       socket.destroy();
-      reject(new ZooKeeperError("UNREACHABLE", `${hostText(host)} did not answer ${word}: ${why}`, { cause }));
+      reject(new ZooKeeperError("UNREACHABLE", `${hostText(host)} did not respond to ${word}: ${why}`, { cause }));
     };
-    const alive = clock.stayAlive();
-    const late = clock.after(withinMs, () => fail(`${withinMs} ms have passed`));
     const socket = openSocket(host, tls, () => socket.write(word));
+    const alive = clock.stayAlive();
+    const late = startTimeout(clock, withinMs, () => fail(`timed out after ${withinMs} ms`));
     socket.on("error", (error) => fail(error.message, error));
     socket.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
       size += chunk.length;
-      if (size > LONGEST_ANSWER_BYTES) fail("the answer is too long");
+      if (size > LONGEST_ANSWER_BYTES) fail("the response is too long");
     });
     socket.on("close", () => {
       late.cancel();
@@ -40,16 +41,16 @@ export function fourLetterWord(host: Host, word: string, { tls, withinMs, clock 
   });
 }
 
-/** The settings that say for how long a server may answer without its leader. */
+/** The settings that determine how long a server can respond without its leader. */
 export interface EnsembleSettings {
-  /** False: the server has no leader at this moment, and says nothing about itself. */
+  /** False while the server has no leader. */
   readonly serving: boolean;
   readonly standalone: boolean;
   readonly tickTimeMs: number | undefined;
   readonly syncLimit: number | undefined;
 }
 
-/** From `srvr`, and from `conf` where the server's settings allow that; undefined where the server does not say. */
+/** Reads the settings with `srvr` and `conf`. Values that the server does not report are undefined. */
 export async function ensembleSettings(host: Host, options: WordOptions): Promise<EnsembleSettings> {
   const [server, settings] = await Promise.all([
     fourLetterWord(host, "srvr", options),

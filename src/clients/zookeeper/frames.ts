@@ -91,11 +91,11 @@ export class FrameReader {
   }
 
   #length(length: number): number {
-    if (length < 0) throw new ProtocolError(`a packet with a length of ${length}`);
+    if (length < 0) throw new ProtocolError(`invalid packet length: ${length}`);
     if (length > this.#maxBytes) {
       throw new ZooKeeperError(
         "PACKET_TOO_LARGE",
-        `the server sent a packet of ${length} bytes, the limit (maxReplyBytes) is ${this.#maxBytes}`,
+        `the server sent a packet of ${length} bytes, but the limit (maxReplyBytes) is ${this.#maxBytes}`,
       );
     }
     return length;

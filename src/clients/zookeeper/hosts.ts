@@ -15,8 +15,9 @@ export interface ConnectionString {
 
 const DEFAULT_PORT = 2181;
 
-/** IPv6 addresses stand in brackets when a port follows: `[::1]:2181`. The port is 2181 when none is given. */
+/** Parses `host:port,[IPv6]:port/chroot`. The default port is 2181. Throws "INVALID_ARGUMENT". */
 export function parseConnectionString(text: string): ConnectionString {
+  if (typeof text !== "string" || /^[^/]*(@|:\/\/)/.test(text)) throw invalidHosts();
   const slash = text.indexOf("/");
   const list = slash < 0 ? text : text.slice(0, slash);
   const hosts = list
@@ -24,7 +25,7 @@ export function parseConnectionString(text: string): ConnectionString {
     .map((part) => part.trim())
     .filter((part) => part !== "")
     .map(parseHost);
-  if (hosts.length === 0) throw invalidArgument(`no host in the connection string ${JSON.stringify(text)}`);
+  if (hosts.length === 0) throw invalidHosts();
   return { hosts, chroot: slash < 0 ? "" : text.slice(slash) };
 }
 
@@ -37,9 +38,14 @@ function parseHost(text: string): Host {
   const host = match?.[1];
   const port = Number(match?.[2] ?? DEFAULT_PORT);
   if (host === undefined || port < 1 || port > 65_535) {
-    throw invalidArgument(`${JSON.stringify(text)} is not a host with an optional port (host:2181, [::1]:2181)`);
+    throw invalidHosts();
   }
   return { host, port };
+}
+
+/** Does not quote the input, which may be a URL with a password. */
+function invalidHosts(): Error {
+  return invalidArgument('servers must be a list such as "host:2181,[::1]:2181", without a scheme or credentials');
 }
 
 export function hostText({ host, port }: Host): string {

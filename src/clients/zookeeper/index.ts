@@ -1,4 +1,4 @@
-/** A ZooKeeper client for Node: `import { ZooKeeper } from "holdfast/zookeeper"`. Knows nothing of locks. */
+/** A general-purpose ZooKeeper client: `import { ZooKeeper } from "holdfast/zookeeper"`. */
 export { type Acl, type AclEntry, CREATOR_ACL, digestId, OPEN_ACL, Permission, READ_ACL } from "./acl.ts";
 export { ZooKeeper } from "./client.ts";
 export { type AuthOptions, type ClientOptions } from "./client-options.ts";
@@ -20,6 +20,15 @@ export {
   type NodeData,
 } from "./operations.ts";
 export { type CreateMode } from "./protocol.ts";
+export {
+  DEFAULT_LEADER_LAG_MS,
+  leaderLagMs,
+  type OpenWire,
+  type SessionTiming,
+  sessionTiming,
+  type Wire,
+} from "./deprecated.ts";
+export { type SaslOptions } from "./sasl.ts";
 export { type Stat } from "./records.ts";
 export {
   type CreateOptions,

@@ -123,7 +123,7 @@ export class JuteReader {
   vector<T>(smallest: number, read: (reader: this) => T): T[] {
     const count = this.#size();
     if (count > 0 && count * smallest > this.remaining) {
-      throw new ProtocolError(`a vector of ${count} items cannot be in the ${this.remaining} bytes left`);
+      throw new ProtocolError(`a vector of ${count} items does not fit in the remaining ${this.remaining} bytes`);
     }
     const items: T[] = [];
     for (let n = 0; n < count; n++) items.push(read(this));
@@ -133,14 +133,14 @@ export class JuteReader {
   /** −1 is null; anything below is nonsense. */
   #size(): number {
     const size = this.int32();
-    if (size < -1) throw new ProtocolError(`a length of ${size}`);
+    if (size < -1) throw new ProtocolError(`invalid field length: ${size}`);
     return size;
   }
 
   #take(size: number): number {
     const start = this.#offset;
     if (size > this.#bytes.length - start) {
-      throw new ProtocolError(`${size} bytes wanted, ${this.#bytes.length - start} left`);
+      throw new ProtocolError(`truncated packet: expected ${size} bytes, found ${this.#bytes.length - start}`);
     }
     this.#offset = start + size;
     return start;

@@ -21,19 +21,19 @@ export interface Operation<T> {
 }
 
 export interface CreatedNode {
-  /** With the sequence number, where the mode has one. */
+  /** Includes the sequence number of a sequential node. */
   readonly path: string;
   readonly stat: Stat;
 }
 
 export interface NodeData {
-  /** Empty also where the node has none (null). */
+  /** Empty if the data is null. */
   readonly data: Buffer;
   readonly stat: Stat;
 }
 
 export interface NodeChildren {
-  /** Names, not paths, in no order. */
+  /** The unordered names, without the parent path. */
   readonly children: string[];
   readonly stat: Stat;
 }

@@ -12,9 +12,9 @@ export function checkPath(path: string, sequential = false): void {
   // The server appends digits to a sequential node's name before it looks at the path: `/queue/` is a fine prefix.
   const whole = sequential ? `${path}0` : path;
   if (whole.endsWith("/")) throw bad(path, "must not end with a slash");
-  if (whole.includes("//")) throw bad(path, "has an empty part");
-  if (/\/\.{1,2}(?:\/|$)/.test(whole)) throw bad(path, "has a part that is . or ..");
-  if (FORBIDDEN.test(whole)) throw bad(path, "has a character that ZooKeeper refuses");
+  if (whole.includes("//")) throw bad(path, "must not contain an empty segment");
+  if (/\/\.{1,2}(?:\/|$)/.test(whole)) throw bad(path, "must not contain the segment . or ..");
+  if (FORBIDDEN.test(whole)) throw bad(path, "must not contain control, private-use or non-BMP characters");
 }
 
 const FORBIDDEN = /[\p{Cc}\u{d800}-\u{f8ff}\u{fff0}-\u{10ffff}]/u;

@@ -19,6 +19,7 @@ export const OpCode = {
   createTtl: 21,
   auth: 100,
   setWatches: 101,
+  sasl: 102,
   getEphemerals: 103,
   setWatches2: 105,
   addWatch: 106,
@@ -32,8 +33,8 @@ export const Xid = { notification: -1, ping: -2, auth: -4, setWatches: -8 } as c
 export const LAST_XID: number = 2 ** 31 - 1;
 
 /**
- * The kinds of nodes. `container`: removed by the server some time after its last child has gone. `ttl`: removed when
- * it has no children and was not changed for `ttlMs`; the server must have `extendedTypesEnabled`.
+ * The node types. The server deletes a `container` some time after its last child, and a childless `ttl` node after
+ * `ttlMs` without a change. TTL nodes require `extendedTypesEnabled`.
  */
 export type CreateMode =
   | "persistent"

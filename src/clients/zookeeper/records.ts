@@ -3,23 +3,23 @@ import { JuteReader, type JuteWriter } from "./jute.ts";
 import { packet } from "./frames.ts";
 import { PASSWORD_BYTES } from "./protocol.ts";
 
-/** What the server keeps about a node beside its data. */
+/** The metadata of a node. */
 export interface Stat {
-  /** The transaction that created the node: grows with every change anywhere on the server. */
+  /** The id of the transaction that created the node. */
   readonly czxid: bigint;
   /** The transaction that last changed its data. */
   readonly mzxid: bigint;
-  /** Wall clock of the server, ms since 1970, at creation. */
+  /** The creation time on the server's clock, in milliseconds since the Unix epoch. */
   readonly ctimeMs: number;
-  /** The same at the last change of the data. */
+  /** The time of the last data change. */
   readonly mtimeMs: number;
-  /** How often the data has been changed. */
+  /** The number of data changes. */
   readonly version: number;
-  /** How often children have come and gone. Not the counter behind sequential names. */
+  /** The number of child creations and deletions. This is not the sequence counter. */
   readonly cversion: number;
-  /** How often the access control list has been changed. */
+  /** The number of ACL changes. */
   readonly aversion: number;
-  /** The session that an ephemeral node lives and ends with; 0 for all other kinds, container and TTL nodes too. */
+  /** The owning session of an ephemeral node; 0 for all other types. */
   readonly ephemeralOwner: bigint;
   readonly dataLength: number;
   readonly numChildren: number;

@@ -4,15 +4,9 @@ import type { CreateMode } from "./protocol.ts";
 import type { Watcher } from "./watches.ts";
 
 export interface RequestOptions {
-  /**
-   * Ends the wait with the signal's reason. A request that was not sent yet is withdrawn; one that was sent may still be
-   * applied.
-   */
+  /** Rejects the request with the signal's reason. A request that was already sent may still be applied. */
   readonly signal?: AbortSignal | undefined;
-  /**
-   * Another request follows in this turn of the event loop: both go out in one write. Default false: where nothing is
-   * under way the request is sent at once.
-   */
+  /** Delays the request until the end of this event loop turn, to share a write with the next one. Default: false. */
   readonly more?: boolean | undefined;
 }
 
@@ -22,20 +16,20 @@ export interface ReadOptions extends RequestOptions {
 }
 
 export interface VersionOptions extends RequestOptions {
-  /** The change is made only if the node has this version. Default −1: any. */
+  /** The version that the node must have. Default: -1, which matches any. */
   readonly version?: number | undefined;
 }
 
 export interface CreateOptions extends RequestOptions {
   /** Default "persistent". */
   readonly mode?: CreateMode | undefined;
-  /** Default: everybody may do everything, or only the creator if this client has authenticated. */
+  /** Default: `CREATOR_ACL` with credentials, otherwise `OPEN_ACL`. */
   readonly acl?: Acl | undefined;
-  /** For "ttl" and "ttl-sequential", which need it: 1 … 1,099,511,627,775 ms. */
+  /** Required for "ttl" and "ttl-sequential": from 1 to 1,099,511,627,775 ms. */
   readonly ttlMs?: number | undefined;
 }
 
-/** A part of a transaction; the fields mean what the options of the same name mean. */
+/** One operation of a transaction. Its fields correspond to the options of the single operation. */
 export type TransactionRequest =
   | {
       readonly kind: "create";
@@ -48,5 +42,5 @@ export type TransactionRequest =
   | { readonly kind: "delete" | "check"; readonly path: string; readonly version?: number | undefined }
   | { readonly kind: "setData"; readonly path: string; readonly data: Data; readonly version?: number | undefined };
 
-/** A string goes as UTF-8. */
+/** Strings are encoded as UTF-8. */
 export type Data = Uint8Array | string;

@@ -14,6 +14,12 @@ const MAX_SENDS = 4;
 /** The array is cut when it has more answered requests than this at its front. */
 const MAX_ANSWERED = 1024;
 
+/**
+ * A reply confirms the session only as of the time its request was sent. If a whole burst were sent at once, the lease would
+ * expire while the server is still responding.
+ */
+const MAX_IN_FLIGHT = 512;
+
 interface Entry {
   readonly operation: Operation<unknown>;
   readonly bytes: Buffer;
@@ -58,6 +64,11 @@ export class RequestQueue {
     return this.#entries.length - this.#head - this.#sent;
   }
 
+  /** Enough replies have arrived to send more of a backlog. */
+  get shouldRefill(): boolean {
+    return this.waiting > 0 && this.#sent <= MAX_IN_FLIGHT / 2;
+  }
+
   /** Nobody waits for an answer. */
   get idle(): boolean {
     return this.#callers === 0;
@@ -96,7 +107,9 @@ export class RequestQueue {
   /** Numbers what waits and hands out its bytes, as one piece. `at`: the instant before they are written. */
   takeBytes(at: Instant): Buffer | undefined {
     const pieces: Buffer[] = [];
-    for (const entry of this.#entries.splice(this.#head + this.#sent)) {
+    let next = this.#head + this.#sent;
+    while (next < this.#entries.length && this.#sent < MAX_IN_FLIGHT) {
+      const entry = this.#entries[next++];
       if (entry?.promise === undefined) continue; // withdrawn before it was sent
       entry.xid = this.#nextXid;
       this.#nextXid = this.#nextXid === LAST_XID ? 1 : this.#nextXid + 1;
@@ -104,9 +117,10 @@ export class RequestQueue {
       entry.sentAt = at;
       setXid(entry.bytes, entry.xid);
       pieces.push(entry.bytes);
-      this.#entries.push(entry);
-      this.#sent++;
+      this.#entries[this.#head + this.#sent++] = entry;
     }
+    const end = this.#head + this.#sent;
+    if (next > end) this.#entries.splice(end, next - end);
     return pieces.length <= 1 ? pieces[0] : Buffer.concat(pieces);
   }
 
@@ -114,7 +128,7 @@ export class RequestQueue {
   answer(header: ReplyHeader, body: JuteReader): Instant | undefined {
     const entry = this.#sent === 0 ? undefined : this.#entries[this.#head];
     if (entry?.xid !== header.xid) {
-      throw new ProtocolError(`a reply to request ${header.xid} while ${entry?.xid ?? "none"} was the oldest`);
+      throw new ProtocolError(`received a reply to request ${header.xid}; expected ${entry?.xid ?? "none"}`);
     }
     this.#settle(entry, header.errorCode, body);
     // Only now: a reply that cannot be read leaves its request in the queue, for `connectionLost`.
@@ -202,11 +216,11 @@ export class RequestQueue {
   #checkLimits(operation: Operation<unknown>, bytes: Buffer): void {
     const { maxPacketBytes, maxRequests } = this.#options;
     if (bodyBytes(bytes) > maxPacketBytes) {
-      const size = `${bodyBytes(bytes)} bytes, the server takes ${maxPacketBytes} (jute.maxbuffer, maxPacketBytes)`;
-      throw new ZooKeeperError("PACKET_TOO_LARGE", `${operation.verb}: the request has ${size}`);
+      const size = `at most ${maxPacketBytes} bytes (jute.maxbuffer, maxPacketBytes); received ${bodyBytes(bytes)}`;
+      throw new ZooKeeperError("PACKET_TOO_LARGE", `${operation.verb}: a request must be ${size}`);
     }
     if (this.#entries.length - this.#head >= maxRequests) {
-      throw new ZooKeeperError("TOO_MANY_REQUESTS", `${maxRequests} requests wait already (maxRequests)`);
+      throw new ZooKeeperError("TOO_MANY_REQUESTS", `at most ${maxRequests} requests can be outstanding (maxRequests)`);
     }
   }
 

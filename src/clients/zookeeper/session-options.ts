@@ -2,18 +2,19 @@
 import type { Clock } from "../../runtime/clock.ts";
 import type { Credential } from "./credentials.ts";
 import type { Host } from "./hosts.ts";
+import type { SaslOptions } from "./sasl.ts";
 import type { OpenSocket, TlsOptions } from "./socket.ts";
 
 /**
- * - "connecting": no server has answered yet;
- * - "connected";
- * - "suspended": the connection was lost and another is being sought; the session may live on, or not;
- * - "expired": the servers have ended the session; final;
- * - "closed": ended from our side, or nobody could be reached at the start; final.
+ * - "connecting": no server has responded yet.
+ * - "connected": requests can be sent.
+ * - "suspended": the client is reconnecting, and the session may have expired.
+ * - "expired": the servers have ended the session. Final.
+ * - "closed": the client was closed, or failed to connect or authenticate. Final.
  */
 export type SessionState = "connecting" | "connected" | "suspended" | "expired" | "closed";
 
-/** With these, any connection may go on with the session. */
+/** The credentials with which any client can resume the session. */
 export interface SessionIdentity {
   readonly id: bigint;
   readonly password: Uint8Array;
@@ -29,6 +30,7 @@ export interface SessionOptions {
   readonly connectWithinMs: number;
   readonly identity: SessionIdentity | undefined;
   readonly auth: readonly Credential[];
+  readonly sasl: SaslOptions | undefined;
   readonly maxPacketBytes: number;
   readonly maxReplyBytes: number;
   readonly maxRequests: number;

@@ -2,7 +2,9 @@
  * A session outlives its connections. It goes from server to server, shows its password, sets its watches again, and knows for how
  * long no server can have ended it.
  */
+import { Backoff } from "../../runtime/backoff.ts";
 import { instant, type Instant, sleep, type Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 import { Connection, type ConnectionOptions } from "./connection.ts";
 import { type Credential, Credentials } from "./credentials.ts";
 import { SessionExpiredError, ZooKeeperError } from "./errors.ts";
@@ -18,7 +20,7 @@ import { Watches } from "./watches.ts";
 type ConnectionEnd = "used" | "refused" | "failed";
 
 const FIRST_DELAY_MS = 20;
-const LONGEST_DELAY_MS = 1_000;
+const LONGEST_DELAY_MS = 500;
 const CLOSE_WITHIN_MS = 2_000;
 /**
  * How long a new connection may take to answer for the session; twice as long after each one that never did, for servers that are slow. A
@@ -48,7 +50,7 @@ export class Session {
   #connection: Connection | undefined;
   /** Connections in a row that were given up without an answer. */
   #unanswered = 0;
-  #lastFailure: Error = new ZooKeeperError("CONNECTION_LOSS", "no server has been tried yet");
+  #lastFailure: Error = new ZooKeeperError("CONNECTION_LOSS", "the handshake has not completed");
   #closing: Promise<void> | undefined;
   /** Runs while requests wait for a connection. */
   #waitTimer: Timer | undefined;
@@ -97,7 +99,7 @@ export class Session {
   }
 
   get hasCredentials(): boolean {
-    return this.#credentials.size > 0;
+    return this.#credentials.size > 0 || this.#options.sasl !== undefined;
   }
 
   /**
@@ -118,27 +120,26 @@ export class Session {
 
   /** Resolves when a server has given us the session and accepted our credentials. */
   async start(signal: AbortSignal | undefined): Promise<void> {
-    await this.#firstAttach(signal);
-    await this.#credentials.accepted;
-  }
-
-  #firstAttach(signal: AbortSignal | undefined): Promise<void> {
     const { clock, connectWithinMs } = this.#options;
+    signal?.throwIfAborted();
+    const attached = Promise.withResolvers<void>();
+    const stop = this.onState((state) => (state === "connected" ? attached.resolve() : attached.reject(this.#endedBy)));
+    const timeout = startTimeout(clock, connectWithinMs, () => this.#end("closed", this.#unreachable()));
+    const onAbort = (): void => this.#end("closed", closedError());
+    signal?.addEventListener("abort", onAbort, { once: true });
     this.#updateAlive();
-    return new Promise((resolve, reject) => {
-      const late = clock.after(connectWithinMs, () => this.#end("closed", this.#unreachable()));
-      const onAbort = (): void => this.#end("closed", closedError());
-      const stop = this.onState((state) => {
-        late.cancel();
-        stop();
-        signal?.removeEventListener("abort", onAbort);
-        if (state === "connected") resolve();
-        else reject(signal?.aborted === true ? signal.reason : this.#endedBy);
-      });
-      signal?.addEventListener("abort", onAbort, { once: true });
-      if (signal?.aborted === true) onAbort();
-      else void this.#run();
-    });
+    void this.#run();
+    try {
+      await attached.promise;
+      await this.#credentials.accepted;
+    } catch (error) {
+      signal?.throwIfAborted();
+      throw error;
+    } finally {
+      timeout.cancel();
+      stop();
+      signal?.removeEventListener("abort", onAbort);
+    }
   }
 
   submit<T>(operation: Operation<T>, { signal, more = false }: SubmitOptions = {}): Promise<T> {
@@ -197,6 +198,8 @@ export class Session {
 
   async #run(): Promise<void> {
     const { clock } = this.#options;
+    let backoff = new Backoff(clock, FIRST_DELAY_MS, LONGEST_DELAY_MS);
+    let delayMs = 0;
     let failures = 0;
     let refusals = 0;
     while (this.#endedBy === undefined) {
@@ -209,9 +212,9 @@ export class Session {
         // It serves, and still has less than this session has seen: an older backup was restored.
         if (end === "refused" && this.remainingMs() <= 0) this.#end("expired", new SessionExpiredError());
       }
-      failures = end === "used" ? 1 : failures + 1;
-      const round = Math.floor((failures - 1) / this.#hosts.size);
-      const delayMs = clock.random() * Math.min(FIRST_DELAY_MS * 2 ** Math.min(round, 10), LONGEST_DELAY_MS);
+      if (end === "used") [failures, backoff] = [0, new Backoff(clock, FIRST_DELAY_MS, LONGEST_DELAY_MS)];
+      // The delay grows once per round through all servers.
+      if (failures++ % this.#hosts.size === 0) delayMs = backoff.next();
       await sleep(clock, delayMs, this.#over.signal).catch(() => {});
     }
   }
@@ -286,6 +289,7 @@ export class Session {
             this.#connection = undefined;
             if (answered) this.#unanswered = 0;
             else if (clock.monotonicMs() >= givenUpAtMs) this.#unanswered++;
+            if (isAuthFailure(cause)) this.#end("closed", cause);
             events.onEnd(cause);
             resolve(refused);
           },
@@ -294,7 +298,9 @@ export class Session {
         // The options for TLS cannot be used: trying again does not help.
         this.#end(
           "closed",
-          new ZooKeeperError("INVALID_ARGUMENT", "the connection cannot be set up", { cause: error }),
+          new ZooKeeperError("INVALID_ARGUMENT", "cannot open a socket with these options. Check the TLS settings.", {
+            cause: error,
+          }),
         );
         resolve(false);
       }
@@ -377,9 +383,13 @@ export class Session {
   }
 
   #unreachable(): ZooKeeperError {
-    const message = `no ZooKeeper server answered within ${this.#options.connectWithinMs} ms: ${this.#lastFailure.message}`;
+    const message = `no ZooKeeper server responded within ${this.#options.connectWithinMs} ms: ${this.#lastFailure.message}`;
     return new ZooKeeperError("UNREACHABLE", message, { cause: this.#lastFailure });
   }
+}
+
+function isAuthFailure(error: Error): error is ZooKeeperError {
+  return error instanceof ZooKeeperError && (error.code === "AUTH_FAILED" || error.code === "SASL_REQUIRED");
 }
 
 function closedError(): ZooKeeperError {

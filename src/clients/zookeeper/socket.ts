@@ -1,6 +1,7 @@
 /** Opens the socket of a connection: plain TCP or TLS, IPv4 or IPv6. */
-import { connect as connectTcp, isIP, type Socket } from "node:net";
+import { connect as connectTcp, type Socket } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
+import { serverName } from "../../config/tls.ts";
 import type { Host } from "./hosts.ts";
 
 /**
@@ -9,7 +10,7 @@ import type { Host } from "./hosts.ts";
  */
 export type TlsOptions = true | Omit<ConnectionOptions, "host" | "port" | "socket" | "path">;
 
-/** What a connection needs of a socket. Simulations have something else that does this. */
+/** The socket methods that the client uses. */
 export interface ClientSocket {
   on(event: "data", listener: (chunk: Buffer) => void): unknown;
   on(event: "error", listener: (error: Error) => void): unknown;
@@ -27,7 +28,7 @@ export function openSocket({ host, port }: Host, tls: TlsOptions | undefined, on
   const socket =
     tls === undefined
       ? connectTcp({ host, port, noDelay: true }, onOpen)
-      : connectTls({ ...(isIP(host) ? {} : { servername: host }), ...(tls === true ? {} : tls), host, port }, onOpen);
+      : connectTls({ ...serverName(host), ...(tls === true ? {} : tls), host, port }, onOpen);
   socket.setNoDelay(true);
   return socket.unref();
 }

@@ -1,9 +1,6 @@
 /** The arithmetic of a session's time-outs. Pure. */
 
-/**
- * For how long a server may go on answering after it has lost its leader: (syncLimit + 1) × tickTime, with ZooKeeper's defaults of
- * 5 and 2,000 ms.
- */
+/** How long a server with default settings can keep responding after losing its leader: (5 + 1) × 2,000 ms. */
 export const DEFAULT_SYNC_LIMIT_MS = 12_000;
 
 export function toSyncLimitMs(tickTimeMs: number, syncLimit: number): number {

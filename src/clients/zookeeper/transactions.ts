@@ -13,13 +13,13 @@ export type TransactionPart =
   | { readonly kind: "check"; readonly path: string; readonly version: number };
 
 export type TransactionResult =
-  /** Servers tell no `stat` here up to 3.8, whatever was asked. */
+  /** Servers up to 3.8 return no `stat`. */
   | { readonly kind: "create"; readonly path: string; readonly stat: Stat | undefined }
   | { readonly kind: "delete" }
   | { readonly kind: "setData"; readonly stat: Stat }
   | { readonly kind: "check" };
 
-/** Nothing of the transaction was applied. `index` is the part that failed, `code` is why. */
+/** The transaction was rolled back. `index` identifies the failed operation. */
 export class TransactionError extends ZooKeeperError {
   override readonly name: string = "TransactionError";
   readonly index: number;
@@ -86,12 +86,14 @@ function readResults(
     const done = reader.bool();
     const headerError = reader.int32();
     if (done) break;
-    if (results.length + errors.length >= parts.length) throw new ProtocolError("more results than parts");
+    if (results.length + errors.length >= parts.length)
+      throw new ProtocolError("the reply has more results than the transaction has operations");
     if (opCode === OpCode.error) errors.push(reader.remaining >= 4 ? reader.int32() : headerError);
     else results.push(readResult(reader, opCode, showPath));
   }
   if (errors.length > 0) throw failure(errors, parts, showPath);
-  if (results.length !== parts.length) throw new ProtocolError("fewer results than parts");
+  if (results.length !== parts.length)
+    throw new ProtocolError("the reply has fewer results than the transaction has operations");
   return results;
 }
 
@@ -110,7 +112,7 @@ function readResult(reader: JuteReader, opCode: number, showPath: (path: string)
     case OpCode.check:
       return { kind: "check" };
     default:
-      throw new ProtocolError(`a result for op code ${opCode}, which was not asked`);
+      throw new ProtocolError(`unexpected result for op code ${opCode}`);
   }
 }
 

@@ -1,12 +1,13 @@
 /** The watchers of a session: which of them an event concerns, and which watches are set again after a reconnect. No I/O; paths are the server's. */
+import { queueMicrotask } from "../../runtime/clock.ts";
 import { EventType, OpCode, WatchKind, Xid } from "./protocol.ts";
 import { requestPacket } from "./frames.ts";
 import { type ServerEvent, writePaths } from "./records.ts";
 
 /**
- * - "created", "deleted", "changed" (its data), "children" (one was created or deleted): what happened to the node;
- * - "missed" (persistent watches only): changes may have been missed, after a reconnect for example; read again;
- * - "lost": the session is over or the client was closed. No event will follow.
+ * - "created", "deleted", "changed", "children": the node, its data or its list of children changed.
+ * - "missed": a persistent watch may have missed changes during a reconnect. Read the node again.
+ * - "lost": the session has ended, and no more events follow.
  */
 export type WatchEventType = "created" | "deleted" | "changed" | "children" | "missed" | "lost";
 
@@ -15,7 +16,10 @@ export interface WatchEvent {
   readonly path: string;
 }
 
-/** Called once (one-shot watches) or for every event (persistent ones). What it throws is reported as uncaught. */
+/**
+ * Called once for a one-shot watch, and for every event of a persistent one. A thrown error becomes an uncaught
+ * exception.
+ */
 export type Watcher = (event: WatchEvent) => void;
 
 /**

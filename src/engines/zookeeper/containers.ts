@@ -53,7 +53,7 @@ export class Containers {
       } catch (error) {
         if (!hasCode(error, "NO_NODE")) throw error;
         if (tries === MAX_TRIES)
-          throw new EngineUnavailableError(`${container} is removed again and again`, { cause: error });
+          throw new EngineUnavailableError(`${container} keeps being deleted by another client`, { cause: error });
         const together = tries === 0;
         const making = this.#zk.create(container, "", { mode: "container", acl: this.#acl, more: together });
         if (together) making.catch(() => {});
@@ -97,7 +97,7 @@ export class Containers {
 
 /**
  * Whether `next` was created behind `last` with no other node in between, so that it is the only child now: see
- * docs/decisions/0008-zookeeper-shortcuts.md. An empty container may have been removed and made again, with its counter at 0. But then
+ * docs/design/zookeeper.md. An empty container may have been removed and made again, with its counter at 0. But then
  * at least these transactions lie between the two nodes: the removals of `last` and of the container, the creation of the container,
  * and the creation of all numbers up to that of `last`.
  */

@@ -1,28 +1,29 @@
 /** What `holdfast doctor` finds on ZooKeeper. Makes one ephemeral node, which it removes at once, to see whether watches work. */
 import { posix } from "node:path";
 import { configured, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
-import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { newRequestId } from "../../core/contract/name.ts";
-import { fourLetterWord, type Host, parseConnectionString, ZooKeeper } from "../../clients/zookeeper/index.ts";
-import { engineError, hasCode } from "./errors.ts";
-import { checkKind, markerPath } from "./root.ts";
-import type { SessionSettings } from "./sessions.ts";
-import { askSyncLimit, checkSessionTimeout } from "./sync-limit.ts";
+import { fourLetterWord, type Host, parseConnectionString, type ZooKeeper } from "../../clients/zookeeper/index.ts";
+import { engineError } from "./errors.ts";
+import { FORMAT, readFormat } from "./format.ts";
+import { connectClient, type SessionSettings } from "./sessions.ts";
+import { askSyncLimit, checkSessionTimeout, type SyncLimit } from "./sync-limit.ts";
 
 const OLDEST = 3.06;
 /** Loses data: ZOOKEEPER-4925. */
 const UNSAFE = "3.9.3";
-const ASK_WITHIN_MS = 2_000;
+const ALLOW_SRVR = "add srvr to 4lw.commands.whitelist";
+const ASK_WITHIN_MS = 5_000;
 
 export function diagnose(settings: SessionSettings): Promise<readonly Finding[]> {
   return examine(settings.clock, look(settings), engineError);
 }
 
 async function* look(settings: SessionSettings): AsyncIterable<Finding> {
-  const { clock, servers, root, tls, sessionTimeoutMs, connectWithinMs, auth, openSocket } = settings;
-  const zk = await ZooKeeper.connect(servers, { sessionTimeoutMs, connectWithinMs, auth, tls, openSocket, clock });
+  const { clock, servers, root, tls } = settings;
+  const zk = await connectClient(settings);
   try {
-    yield good("connection", `${zk.server} answers`);
+    yield good("connection", `connected to ${zk.server}`);
     const ask = (host: Host, word: string): Promise<string> =>
       fourLetterWord(host, word, { tls, withinMs: ASK_WITHIN_MS, clock }).catch(() => "");
     const { hosts } = parseConnectionString(servers);
@@ -42,32 +43,34 @@ async function* look(settings: SessionSettings): AsyncIterable<Finding> {
 function judgeVersion(text: string): Finding {
   const versions = [...text.matchAll(/^Zookeeper version: (\d+)\.(\d+)\.(\d+)/gm)];
   const found = `ZooKeeper ${[...new Set(versions.map(([, ...numbers]) => numbers.join(".")))].join(" and ")}`;
-  if (versions.length === 0) return good("version", "the servers do not tell their version", "allow the command srvr");
+  if (versions.length === 0) return unknown("version", "the servers do not report their version", ALLOW_SRVR);
   if (versions.some(([, major, minor]) => Number(major) + Number(minor) / 100 < OLDEST)) {
-    return broken("version", found, "the zookeeper engine needs ZooKeeper 3.6 or newer");
+    return broken("version", found, "upgrade to ZooKeeper 3.6 or later");
   }
   if (found.includes(UNSAFE)) return unsafe("version", `${found}, which can lose data`, "upgrade to 3.9.4 or newer");
   return good("version", found);
 }
 
 function judgeServers(hosts: readonly Host[], answers: readonly string[]): Finding {
+  if (!/^Mode: /m.test(answers.join("\n")))
+    return unknown("servers", "the servers do not report their state", ALLOW_SRVR);
   const away = hosts
     .filter((_, index) => /^$|not currently serving/.test(answers[index] ?? ""))
     .map(({ host, port }) => `${host}:${port}`);
   if (away.length > 0) {
     return unsafe(
       "servers",
-      `no answer from ${away.join(", ")}: locks may stop with the next loss`,
-      "start what is away",
+      `no response from ${away.join(", ")}; another failure may cost the quorum`,
+      "restart the unreachable servers",
     );
   }
   if (/^Mode: standalone$/m.test(answers.join("\n"))) {
-    return unsafe("servers", "one server alone: without it there are no locks", "run an ensemble of three");
+    return unsafe("servers", "a standalone server is a single point of failure", "run an ensemble of three");
   }
   return good(
     "servers",
-    `${hosts.length} of an ensemble answer`,
-    hosts.length === 1 ? "name all of them in the URL" : "",
+    `responding members of the ensemble: ${hosts.length}`,
+    hosts.length === 1 ? "list all members in the URL" : "",
   );
 }
 
@@ -75,29 +78,30 @@ async function judgeSession(
   zk: ZooKeeper,
   { clock, tls, sessionTimeoutMs, ...given }: SessionSettings,
 ): Promise<Finding> {
-  const limit =
-    given.syncLimitMs === undefined ? await askSyncLimit(zk, clock, tls) : { ms: given.syncLimitMs, known: true };
+  const limit: SyncLimit =
+    given.syncLimitMs === undefined
+      ? await askSyncLimit(zk, { clock, tls, withinMs: ASK_WITHIN_MS })
+      : { ms: given.syncLimitMs, known: true };
   checkSessionTimeout(zk.sessionTimeoutMs, limit, sessionTimeoutMs);
-  const found = `a session lasts ${zk.sessionTimeoutMs} ms, the lease of its locks ${zk.sessionTimeoutMs - limit.ms} ms`;
+  const found = `the session timeout is ${zk.sessionTimeoutMs} ms and the lease is ${zk.sessionTimeoutMs - limit.ms} ms`;
+  if (limit.isAssumed) {
+    const advice = "set syncLimitMs, or add conf to 4lw.commands.whitelist";
+    return unknown("session", `${found}, assuming the default tickTime and syncLimit`, advice);
+  }
   if (zk.sessionTimeoutMs === sessionTimeoutMs) return good("session", found);
-  const wanted = `${sessionTimeoutMs} ms were asked for, the servers give ${zk.sessionTimeoutMs} ms`;
+  const wanted = `${sessionTimeoutMs} ms were requested, but the servers chose ${zk.sessionTimeoutMs} ms`;
   return good(
     "session",
     `${found}; ${wanted}`,
-    "change minSessionTimeout or maxSessionTimeout there if that is not right",
+    "if that is not intended, change the servers' minSessionTimeout or maxSessionTimeout",
   );
 }
 
 async function judgeRoot(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
   const { root, fair } = settings;
-  try {
-    const { data } = await zk.getData(markerPath(root));
-    checkKind(data.toString(), settings);
-    return good("root", `${root} has locks with fair: ${fair}`);
-  } catch (error) {
-    if (!hasCode(error, "NO_NODE")) throw error;
-    return good("root", `${root} is not there yet`, "the first connection makes it");
-  }
+  const { version } = await readFormat(zk, settings);
+  if (version !== undefined) return good("root", `${root} has format version ${version} and uses fair: ${fair}`);
+  return good("root", `${root} is not initialized`, `the first connection creates it with format version ${FORMAT}`);
 }
 
 /** Makes a node where locks are to be, or in the nearest node above: that needs the rights that locks need. */

@@ -1,12 +1,13 @@
 /**
  * The zookeeper engine. The way of a lock: `request` takes the current session (sessions.ts) and makes a request in it
- * (queue-request.ts). That creates a node, waits until nobody is ahead (node-watcher.ts), and becomes a grant (node-grant.ts), which lasts
+ * (queue-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (node-grant.ts), which lasts
  * until it is released, its node is removed by somebody else, or the session ends.
  */
 import { Alarms } from "../../runtime/alarms.ts";
-import type { Clock } from "../../runtime/clock.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { type Clock, sleep } from "../../runtime/clock.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
-import { ClosedError, ConfigError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { ClosedError, ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
@@ -19,6 +20,9 @@ import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./queue-reade
 import { QueueRequest } from "./queue-request.ts";
 import { type SessionSettings, Sessions } from "./sessions.ts";
 import { UnfairRequest } from "./unfair-request.ts";
+
+const FIRST_RETRY_MS = 50;
+const MAX_RETRY_MS = 1_000;
 
 export class ZooKeeperEngine implements Engine {
   readonly traits: Traits;
@@ -56,31 +60,41 @@ export class ZooKeeperEngine implements Engine {
     return await (await import("./doctor.ts")).diagnose(this.#settings);
   }
 
-  async open(): Promise<void> {
-    try {
-      await this.#sessions.renew();
-    } catch (error) {
-      await this.close();
-      throw error;
-    }
+  open(): Promise<void> {
+    return this.#sessions.renew();
   }
 
   async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
+    const { obstacle = {}, outageMs = 0 } = spec;
+    let wasQueued = false;
+    let outage: { readonly untilMs: number; readonly backoff: Backoff } | undefined;
     for (;;) {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
-      const { signal: withdrawing } = this.#withdrawing;
-      if (!spec.isInner) withdrawing.throwIfAborted();
-      if (spec.wait && spec.obstacle !== undefined) spec.obstacle.reason = NOT_ANSWERED;
+      if (!spec.isInner) this.#withdrawing.signal.throwIfAborted();
+      if (spec.wait && outage === undefined) obstacle.reason = NOT_ANSWERED;
       const session = this.#sessions.current;
-      if (session === undefined) {
-        const ending = spec.isInner ? [] : [withdrawing];
-        await this.#sessions.renew(AbortSignal.any(signal === undefined ? ending : [signal, ...ending]));
-        continue;
+      const request = session && this.#begin(session, spec);
+      let failure: EngineUnavailableError | undefined;
+      try {
+        const grant = await (request?.grant(signal) ?? this.#sessions.renew(this.#ending(spec, signal)));
+        if (grant !== undefined && grant !== AGAIN) return grant;
+      } catch (error) {
+        if (!(error instanceof EngineUnavailableError) || signal?.aborted) throw error;
+        failure = error;
+      } finally {
+        if (request !== undefined) this.#requests.delete(request);
+        session?.release();
       }
-      checkGrace(spec, session);
-      const grant = await this.#requestIn(session, spec, signal);
-      if (grant !== AGAIN) return grant;
+      if (request?.wasQueued) [wasQueued, outage] = [true, undefined];
+      if (failure === undefined) continue;
+      // A first request fails quickly; one that was queued outlasts the outage.
+      const nowMs = this.clock.monotonicMs();
+      outage ??= { untilMs: nowMs + outageMs, backoff: new Backoff(this.clock, FIRST_RETRY_MS, MAX_RETRY_MS) };
+      if (!wasQueued || nowMs >= outage.untilMs) throw failure;
+      obstacle.isOutage = true;
+      obstacle.reason = failure.message;
+      await sleep(this.clock, outage.backoff.next(), this.#ending(spec, signal));
     }
   }
 
@@ -89,11 +103,7 @@ export class ZooKeeperEngine implements Engine {
   }
 
   async *names(prefix = ""): AsyncIterable<string> {
-    try {
-      yield* namesOf(await this.#session(), prefix);
-    } catch (error) {
-      throw engineError(error);
-    }
+    yield* await this.#inSession((session) => namesOf(session, prefix));
   }
 
   async evict(name: string, token: bigint): Promise<boolean> {
@@ -143,23 +153,26 @@ export class ZooKeeperEngine implements Engine {
     this.#alarms.clear();
   }
 
-  async #requestIn(session: LockSession, spec: RequestSpec, signal: AbortSignal | undefined) {
+  #begin(session: LockSession, spec: RequestSpec): LockRequest {
+    checkGrace(spec, session);
     const request = this.#settings.fair ? new QueueRequest(session, spec) : new UnfairRequest(session, spec);
     this.#requests.add(request);
     session.retain();
-    try {
-      return await request.grant(signal);
-    } finally {
-      this.#requests.delete(request);
-      session.release();
-    }
+    return request;
+  }
+
+  /** Aborts when a request must stop waiting for a session. */
+  #ending({ isInner }: RequestSpec, signal: AbortSignal | undefined): AbortSignal {
+    const signals = [signal, this.#sessions.closed, isInner ? undefined : this.#withdrawing.signal];
+    return AbortSignal.any(signals.filter((each) => each !== undefined));
   }
 
   /** A session to read with. */
   async #session(): Promise<LockSession> {
     const { latest } = this.#sessions;
-    if (latest?.over === false) return latest;
-    await this.#sessions.renew();
+    if (latest?.over !== false) await this.#sessions.renew();
+    else if (latest.rootState.isCurrent) return latest;
+    else await latest.rootState.refresh();
     return await this.#session();
   }
 
@@ -200,5 +213,5 @@ function traitsOf(fair: boolean): Traits {
 
 function checkGrace({ graceMs }: RequestSpec, { leaseMs }: LockSession): void {
   if (graceMs <= leaseMs / 2) return;
-  throw new ConfigError(`graceMs (${graceMs}) must be at most half of the session's lease, which is ${leaseMs} ms`);
+  throw new ConfigError(`graceMs must be at most half of the session's lease of ${leaseMs} ms; received ${graceMs}`);
 }

@@ -15,6 +15,12 @@ const SETTINGS = new Set<ZooKeeperErrorCode>([
   "PACKET_TOO_LARGE",
 ]);
 
+const ADVICE: Partial<Record<ZooKeeperErrorCode, string>> = {
+  NO_AUTH: ". Check the credentials and the ACL of the node and its parent.",
+  SASL_REQUIRED: ". The server requires authentication: add user:password to the URL, and sasl=true if it uses SASL.",
+  UNIMPLEMENTED: ". ZooKeeper 3.6 or later is required.",
+};
+
 export function hasCode(error: unknown, code: ZooKeeperErrorCode): boolean {
   return error instanceof ZooKeeperError && error.code === code;
 }
@@ -41,7 +47,7 @@ export function engineError(error: unknown): unknown {
   if (error instanceof HoldfastError || !(error instanceof ZooKeeperError)) return error;
   if (error.code === "CLOSED") return new ClosedError();
   if (SETTINGS.has(error.code)) {
-    return new ConfigError(`ZooKeeper refuses: ${error.message}`, { cause: error });
+    return new ConfigError(`ZooKeeper: ${error.message}${ADVICE[error.code] ?? ""}`, { cause: error });
   }
   return new EngineUnavailableError(`ZooKeeper: ${error.message}`, { cause: error });
 }

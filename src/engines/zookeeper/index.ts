@@ -1,60 +1,49 @@
-/** The zookeeper engine: locks as ephemeral nodes of Apache ZooKeeper 3.6+. See docs/engines/zookeeper.md. */
-import { systemClock, type Clock } from "../../runtime/clock.ts";
+/** Locks as ephemeral nodes of Apache ZooKeeper 3.6 or later. See docs/engines/zookeeper.md. */
+import type { Acl, AuthOptions, SaslOptions, TlsOptions } from "../../clients/zookeeper/index.ts";
 import type { Engine } from "../../core/contract/engine.ts";
-import { ConfigError } from "../../runtime/errors.ts";
-import { checkKnown } from "../../config/known-options.ts";
-import { type Acl, type AuthOptions, parseConnectionString, type TlsOptions } from "../../clients/zookeeper/index.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { DeprecatedZooKeeperOptions } from "./deprecated.ts";
 import { ZooKeeperEngine } from "./engine.ts";
-import { engineError } from "./errors.ts";
-import { urlOptions } from "./url.ts";
+import { readSettings } from "./settings.ts";
 
-export interface ZooKeeperOptions {
-  /** `host:port,host:port`; port 2181 when none is given. */
+export interface ZooKeeperOptions extends DeprecatedZooKeeperOptions {
+  /** `host:port,host:port`. The default port is 2181. */
   servers: string;
-  /** The node below which the locks are kept. Made if missing. Default: "/holdfast". */
+  /** The parent node of all locks. It is created if necessary. Default: "/holdfast". */
   root?: string | undefined;
   /**
-   * True: a queue, first come, first served, all modes. False: everybody tries to create the same node; exclusive locks only, no
-   * order. All processes that use a root must agree. Default: true.
+   * True: a FIFO queue with all lock modes. False: exclusive locks only, granted in no particular order. All clients of a
+   * root must use the same value. Default: true.
    */
   fair?: boolean | undefined;
-  /** How long the servers keep a session without a sign of life; the lease of every lock. Default: 30,000 ms; 1,000 … 3,600,000. */
+  /** How long the servers keep a silent client's session and locks, from 1,000 to 3,600,000 ms. Default: 30,000. */
   sessionTimeoutMs?: number | undefined;
   /**
-   * For how long a server may go on answering after it has lost its leader: (syncLimit + 1) × tickTime. The lease is shorter by
-   * this time. Default: asked of the servers (0 for a standalone one), 12,000 ms where they do not say.
+   * How long a server can keep responding after losing its leader: (syncLimit + 1) × tickTime. It is subtracted from the
+   * lease. Default: read from the server (0 if standalone), or 12,000 ms if the server does not report it.
    */
   syncLimitMs?: number | undefined;
-  /** How long `connect`, or a new session after one that ended, may take. Default: 10,000 ms. */
-  connectWithinMs?: number | undefined;
-  /** Shown to the servers: `{ scheme: "digest", secret: "user:password" }`. */
+  /** The timeout for opening a session, from 100 to 3,600,000 ms. Default: 10,000. */
+  connectTimeoutMs?: number | undefined;
+  /** Credentials, such as `[{ scheme: "digest", secret: "user:password" }]`. */
   auth?: readonly AuthOptions[] | undefined;
-  /** Rights on our nodes. Default: everything for those with the same `auth`, or for everybody when there is none. */
+  /** Credentials for SASL DIGEST-MD5. */
+  sasl?: SaslOptions | undefined;
+  /** The ACL of created nodes. Default: all permissions for the `auth` or `sasl` identity, or for anyone if there is none. */
   acl?: Acl | undefined;
+  /** `true`, or options for `tls.connect()`. Default: no TLS. */
   tls?: TlsOptions | undefined;
-  /** Default: this machine's clocks. */
+  /** Default: the system clock. */
   clock?: Clock | undefined;
 }
 
-const OPTIONS: readonly (keyof ZooKeeperOptions)[] = [
-  "servers",
-  "root",
-  "fair",
-  "sessionTimeoutMs",
-  "syncLimitMs",
-  "connectWithinMs",
-  "auth",
-  "acl",
-  "tls",
-  "clock",
-];
-const ROOT = /^(\/|(\/[^/]+)+)$/;
-const MAX_ROOT_LENGTH = 1_000;
+export interface ZooKeeperUrlOptions extends Omit<ZooKeeperOptions, "servers"> {
+  /** A `zookeeper:` URL; see `fromUrl`. The other options override its parameters. */
+  url: string | URL;
+}
 
 /**
- * Locks in ZooKeeper. Does no I/O yet. Errors: `ConfigError`.
- *
- * Cost: one round trip to lock, one to unlock; one watch event to hand over.
+ * Creates the ZooKeeper engine without connecting. Throws `ConfigError` for an invalid option.
  * @example
  * import { connect } from "holdfast";
  * import { zookeeper } from "holdfast/engines/zookeeper";
@@ -62,44 +51,20 @@ const MAX_ROOT_LENGTH = 1_000;
  * const locks = await connect(zookeeper({ servers: "localhost:2181", sessionTimeoutMs: 10_000 }));
  * await locks.close();
  */
-export function zookeeper(options: ZooKeeperOptions): Engine {
+export function zookeeper(options: ZooKeeperOptions | ZooKeeperUrlOptions): Engine {
   return zookeeperEngine(options);
 }
 
-/** The same, with its class. @internal */
-export function zookeeperEngine(options: ZooKeeperOptions): ZooKeeperEngine {
-  checkKnown(options, OPTIONS);
-  const { servers, root = "/holdfast", fair = true, auth = [], acl, tls } = options;
-  try {
-    if (parseConnectionString(servers).chroot !== "") throw new ConfigError("servers has a path: set it as root");
-  } catch (error) {
-    throw engineError(error);
-  }
-  if (!ROOT.test(root) || root.length > MAX_ROOT_LENGTH)
-    throw new ConfigError(
-      `root must be a path such as /holdfast, not ${JSON.stringify(root.slice(0, MAX_ROOT_LENGTH))}`,
-    );
-  return new ZooKeeperEngine({
-    clock: options.clock ?? systemClock,
-    servers,
-    root,
-    fair,
-    auth,
-    acl,
-    tls,
-    sessionTimeoutMs: within("sessionTimeoutMs", options.sessionTimeoutMs ?? 30_000, 1_000, 3_600_000),
-    syncLimitMs:
-      options.syncLimitMs === undefined ? undefined : within("syncLimitMs", options.syncLimitMs, 0, 3_600_000),
-    connectWithinMs: within("connectWithinMs", options.connectWithinMs ?? 10_000, 100, 3_600_000),
-  });
+/** Like `zookeeper`, with the concrete type. @internal */
+export function zookeeperEngine(options: ZooKeeperOptions | ZooKeeperUrlOptions): ZooKeeperEngine {
+  return new ZooKeeperEngine(readSettings(options));
 }
 
-/** The engine for `zookeeper://…`; see `urlOptions`. */
-export function fromUrl(url: string): Engine {
-  return zookeeper(urlOptions(url));
-}
-
-function within(name: string, value: number, least: number, most: number): number {
-  if (Number.isFinite(value) && value >= least && value <= most) return value;
-  throw new ConfigError(`${name} must be a number between ${least} and ${most}, not ${value}`);
+/**
+ * Creates the engine for `zookeeper://user:password@host:2181,host:2181/root`. Credentials use digest authentication, or SASL
+ * with `sasl=true`. The other parameters are `fair`, `sessionTimeoutMs`, `syncLimitMs`, `connectTimeoutMs`, `tls`, `ca`,
+ * `cert`, `key` and `insecureTls`.
+ */
+export function fromUrl(url: string | URL): Engine {
+  return zookeeper({ url });
 }

@@ -12,12 +12,14 @@ import { type HeldNode, NodeGrant } from "./node-grant.ts";
 export const AGAIN = "again";
 
 /** A lease with less left than this share of it is confirmed before the lock is handed over. */
-const FRESH_SHARE = 1 / 3;
+const FRESH_SHARE = 2 / 3;
 const MAX_TRIES = 10;
 
 export abstract class LockRequest {
   protected readonly session: LockSession;
   protected readonly spec: RequestSpec;
+  /** The server has told the request to wait. */
+  wasQueued: boolean = false;
   #withdrawn = false;
   #reject: ((reason: unknown) => void) | undefined;
 
@@ -42,12 +44,14 @@ export abstract class LockRequest {
     if (this.#withdrawn) throw new Error("withdrawn");
   }
 
-  /** For the message of a time-out: the data of the node that holds the lock, if we have read it. */
+  /** Called when the request has to wait. `data` is that of the holder's node, if known, for the timeout message. */
   protected noteHolder(data: string | undefined): void {
+    this.wasQueued = true;
     const { obstacle } = this.spec;
     if (obstacle === undefined) return;
     obstacle.holder = data === undefined ? undefined : parseClient(data);
     obstacle.reason = undefined;
+    obstacle.isOutage = false;
   }
 
   /** Null: busy, and not to wait. Rejects at once with the signal's reason when it aborts. */
@@ -86,7 +90,9 @@ export abstract class LockRequest {
     try {
       const node = await this.run();
       if (node === null || node === AGAIN) return node;
-      return this.#isFresh() || (await this.#confirm(node)) ? new NodeGrant(this.session, node) : AGAIN;
+      if (this.#isFresh() || (await this.#confirm(node))) return new NodeGrant(this.session, node);
+      this.cleanUp();
+      return AGAIN;
     } catch (error) {
       this.cleanUp();
       if (isSessionOver(error) || hasCode(error, "SESSION_FULL")) return AGAIN;
@@ -96,6 +102,7 @@ export abstract class LockRequest {
 
   /** Nobody is given a lock that is over, or nearly so: events can be late, and this process may have been stopped. */
   #isFresh(): boolean {
+    if (!this.session.rootState.isCurrent) return false;
     return this.session.remainingMs() >= Math.max(this.spec.graceMs, this.session.leaseMs * FRESH_SHARE);
   }
 
@@ -103,7 +110,10 @@ export abstract class LockRequest {
   async #confirm({ path, czxid }: HeldNode): Promise<boolean> {
     for (let tries = 0; !this.#isFresh(); tries++) {
       if (tries === MAX_TRIES)
-        throw new EngineUnavailableError("ZooKeeper answers too slowly for its session time-out");
+        throw new EngineUnavailableError(
+          "ZooKeeper responds too slowly to confirm the lease. Increase sessionTimeoutMs.",
+        );
+      if (!this.session.rootState.isCurrent) await this.session.rootState.refresh();
       if ((await this.session.zk.exists(path))?.czxid !== czxid) return false;
     }
     return true;

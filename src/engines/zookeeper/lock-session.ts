@@ -1,13 +1,15 @@
 /** One ZooKeeper session as the locks see it: its lease, its end, and the removals that could not be made yet. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, instant } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Lease } from "../../core/contract/engine.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import type { Acl, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { Containers } from "./containers.ts";
-import { hasCode, isSessionOver, maybeApplied } from "./errors.ts";
+import { engineError, hasCode, isSessionOver, maybeApplied } from "./errors.ts";
 import { Generations } from "./generations.ts";
-import type { Marker } from "./root.ts";
+import type { RootState } from "./root.ts";
+import { SessionQueue } from "./session-queue.ts";
 
 export interface LockSessionOptions {
   readonly clock: Clock;
@@ -16,11 +18,12 @@ export interface LockSessionOptions {
   readonly acl: Acl | undefined;
   /** How much earlier than its time-out the session may end although a server still answers. */
   readonly syncLimitMs: number;
-  readonly marker: Marker;
+  readonly rootState: RootState;
 }
 
 /** A session with less left than this for the paths of its nodes gets no new requests. Far more than one path can take. */
 const LEAST_PATH_BYTES = 64 * 1024;
+const RETRY_REMOVAL_MS = 250;
 
 export class LockSession {
   readonly zk: ZooKeeper;
@@ -28,13 +31,12 @@ export class LockSession {
   readonly alarms: Alarms;
   readonly root: string;
   readonly acl: Acl | undefined;
-  readonly marker: Marker;
+  readonly rootState: RootState;
   /** For how long after an answered request no server can have ended the session. */
   readonly leaseMs: number;
   readonly containers: Containers;
   readonly generations: Generations = new Generations();
-  /** Nodes of this session that hold a lock exclusively: when such a node is gone, the next in its queue has the lock. */
-  readonly exclusiveHolders: Set<string> = new Set();
+  readonly #queues = new Map<string, SessionQueue>();
   readonly #endListeners = new Set<() => void>();
   /** Removals that have to wait for a connection. */
   #removals: (() => Promise<unknown>)[] = [];
@@ -42,7 +44,7 @@ export class LockSession {
   #users = 0;
   #retired = false;
 
-  constructor(zk: ZooKeeper, { clock, alarms, root, acl, syncLimitMs, marker }: LockSessionOptions) {
+  constructor(zk: ZooKeeper, { clock, alarms, root, acl, syncLimitMs, rootState }: LockSessionOptions) {
     this.zk = zk;
     this.clock = clock;
     this.alarms = alarms;
@@ -50,7 +52,7 @@ export class LockSession {
     this.acl = acl;
     this.leaseMs = zk.sessionTimeoutMs - syncLimitMs;
     this.containers = new Containers(zk, clock, acl);
-    this.marker = marker;
+    this.rootState = rootState;
     zk.onState((state) => {
       if (state === "connected") for (const remove of this.#removals.splice(0)) void this.removeSurely(remove);
       if (!this.over) return;
@@ -80,13 +82,24 @@ export class LockSession {
 
   /** The token of the lock that a node holds. `czxid`: the transaction that created the node. */
   tokenOf(czxid: bigint): bigint {
-    return this.marker.firstToken + czxid;
+    return this.rootState.tokenOffset + czxid;
   }
 
   /** Calls `listener` once, when the session ends. Returns what takes the listener away. */
   onEnd(listener: () => void): () => void {
     this.#endListeners.add(listener);
     return () => this.#endListeners.delete(listener);
+  }
+
+  /** The state that this session's requests share for `container`. It is kept until all of them have called `leaveQueue`. */
+  enterQueue(container: string): SessionQueue {
+    const queue = this.#queues.get(container) ?? new SessionQueue(this, container);
+    if (queue.users++ === 0) this.#queues.set(container, queue);
+    return queue;
+  }
+
+  leaveQueue(queue: SessionQueue): void {
+    if (--queue.users === 0) this.#queues.delete(queue.container);
   }
 
   /** A request or a grant begins to use the session. */
@@ -125,6 +138,10 @@ export class LockSession {
         if (hasCode(error, "NO_NODE") || isSessionOver(error)) return;
         if (maybeApplied(error)) continue; // the next request waits for the next connection
         if (hasCode(error, "CONNECTION_LOSS")) this.#removals.push(remove);
+        // A node that is left behind blocks its queue for as long as the session lives.
+        else if (engineError(error) instanceof EngineUnavailableError) {
+          this.alarms.set(this.clock.monotonicMs() + RETRY_REMOVAL_MS, () => void this.removeSurely(remove));
+        }
         return;
       }
     }

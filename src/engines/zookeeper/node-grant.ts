@@ -17,8 +17,8 @@ export interface HeldNode {
   readonly path: string;
   /** The transaction that created the node. */
   readonly czxid: bigint;
-  /** It holds the lock exclusively, at the front of a queue. */
-  readonly exclusiveHolder: boolean;
+  /** Called once, after the release or loss. */
+  onEnd?(): void;
   /** Removes this node and no other; fails with NO_NODE when it is gone. */
   remove(): Promise<unknown>;
 }
@@ -38,7 +38,6 @@ export class NodeGrant implements Grant {
     this.#session = session;
     this.#node = node;
     session.retain();
-    if (node.exclusiveHolder) session.exclusiveHolders.add(node.path);
     this.#stopListening = session.onEnd(() => this.#lose("session"));
     this.#watchIn(WATCH_AFTER_MS);
     if (session.over) this.#lose("session");
@@ -127,7 +126,7 @@ export class NodeGrant implements Grant {
   }
 
   #forget(): void {
-    this.#session.exclusiveHolders.delete(this.#node.path);
+    this.#node.onEnd?.();
     this.#session.release();
   }
 }

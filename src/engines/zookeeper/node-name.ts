@@ -44,6 +44,25 @@ export function isValid(sequence: number): boolean {
   return sequence >= 0 && sequence < FIRST_INVALID_SEQUENCE;
 }
 
+/** The first index in `queue` whose sequence number is at least `sequence`. */
+export function insertionPoint(queue: readonly QueuedRequest[], sequence: number): number {
+  let low = 0;
+  for (let high = queue.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if ((queue[middle]?.sequence ?? Infinity) < sequence) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** The index of a request in `queue`, or -1. */
+export function indexOf(queue: readonly QueuedRequest[], { name, sequence }: QueuedRequest): number {
+  for (let index = insertionPoint(queue, sequence); queue[index]?.sequence === sequence; index++) {
+    if (queue[index]?.name === name) return index;
+  }
+  return -1;
+}
+
 /** The valid requests among `children`, in the order of the queue. */
 export function queueOf(children: readonly string[]): QueuedRequest[] {
   const queue: QueuedRequest[] = [];

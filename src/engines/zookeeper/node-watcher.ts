@@ -1,100 +1,101 @@
-/** Watches the nodes that a request waits for. Watches are set by reading, so none is left on a node that is gone. */
-import type { Alarm } from "../../runtime/alarms.ts";
-import type { WatchEvent } from "../../clients/zookeeper/index.ts";
+/** Watches the nodes that a request waits for. Watches are set by reading, so none is left on a deleted node. */
+import type { WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
+import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import { hasCode } from "./errors.ts";
-import type { LockSession } from "./lock-session.ts";
 
-/**
- * What has happened to one of the nodes: "released", it was written to and removed, as exclusive holders do when others wait;
- * "removed", without a write; "other", anything else, or nothing.
- */
-export type NodeChange = "released" | "removed" | "other";
+export interface WatchContext {
+  readonly zk: ZooKeeper;
+  readonly clock: Clock;
+  readonly alarms: Alarms;
+  readonly leaseMs: number;
+}
 
-/** A request that waits for longer than this also watches its own node. */
+export interface NodeListener {
+  nodeRead?(path: string, data: Buffer): void;
+  nodeDeleted?(path: string): void;
+  /** Not called for the waiter's own node. */
+  nodeWritten?(path: string): void;
+}
+
+/** A request that waits longer than this also watches its own node. */
 const WATCH_OWN_AFTER_MS = 1_000;
-/** Events do not get lost; if one did all the same, the waiter would look again after this share of the lease. */
-const LOOK_AGAIN_SHARE = 2 / 3;
+/** ZooKeeper does not lose events. As a precaution, nodes are read again after this fraction of the lease. */
+const RECHECK_SHARE = 2 / 3;
 
 export class NodeWatcher {
-  readonly #session: LockSession;
-  readonly #read: (path: string, data: Buffer) => void;
-  /** Where our watch is set. */
+  readonly #context: WatchContext;
+  readonly #listener: NodeListener;
   readonly #watched = new Set<string>();
-  /** What is waited for. */
   #paths: readonly string[] = [];
   #alarm: Alarm | undefined;
-  #waiting: { resolve(change: NodeChange): void; reject(error: unknown): void } | undefined;
+  #waiting: PromiseWithResolvers<void> | undefined;
 
-  /** `read` is called with the data of each node that is watched: setting a watch brings them. */
-  constructor(session: LockSession, read: (path: string, data: Buffer) => void) {
-    this.#session = session;
-    this.#read = read;
+  constructor(context: WatchContext, listener: NodeListener = {}) {
+    this.#context = context;
+    this.#listener = listener;
   }
 
   /**
-   * Resolves at the next change of one of `paths`; now and then for nothing. Rejects when the server cannot be asked. `own`: the
-   * node of the request that waits.
+   * Resolves at the next change of one of `paths` or of the waiter's `own` node, and occasionally without one. Rejects when
+   * the server cannot be reached. Replaces the previous call, which then never settles.
    */
-  nextChange(paths: readonly string[], own: string): Promise<NodeChange> {
+  nextChange(paths: readonly string[], own?: string): Promise<void> {
     this.#paths = paths;
-    for (const path of this.#watched) if (path !== own && !paths.includes(path)) this.#unwatch(path);
-    const { promise, resolve, reject } = Promise.withResolvers<NodeChange>();
-    this.#waiting = { resolve, reject };
+    const all = own === undefined ? paths : [own, ...paths];
+    const wanted = new Set(all);
+    for (const path of this.#watched) if (!wanted.has(path)) this.#unwatch(path);
+    this.#waiting = Promise.withResolvers();
     for (const path of paths) if (!this.#watched.has(path)) this.#watch(path);
-    this.#lookAgainIn(this.#watched.has(own) ? this.#lookAgainMs : WATCH_OWN_AFTER_MS, own);
-    return promise;
+    this.#recheck(all, own === undefined || this.#watched.has(own) ? undefined : WATCH_OWN_AFTER_MS);
+    return this.#waiting.promise;
   }
 
   /** Ends the wait. */
   wake(): void {
-    this.#settle("other");
+    this.#alarm?.cancel();
+    this.#waiting?.resolve();
+    this.#waiting = undefined;
   }
 
   /** Ends the wait and removes all watches. */
   stop(): void {
-    this.#settle("other");
+    this.wake();
     for (const path of this.#watched) this.#unwatch(path);
   }
 
-  get #lookAgainMs(): number {
-    return this.#session.leaseMs * LOOK_AGAIN_SHARE;
-  }
-
   readonly #onEvent = ({ type, path }: WatchEvent): void => {
-    this.#watched.delete(path);
-    const change = type === "deleted" ? "removed" : type === "changed" ? "released" : "other";
-    this.#settle(this.#paths.includes(path) ? change : "other");
+    if (this.#watched.delete(path)) this.wake();
+    if (type === "deleted") this.#listener.nodeDeleted?.(path);
+    else if (type === "changed" && this.#paths.includes(path)) this.#listener.nodeWritten?.(path);
   };
 
   #watch(path: string): void {
     this.#watched.add(path);
-    this.#session.zk.getData(path, { watch: this.#onEvent }).then(
-      ({ data }) => this.#read(path, data),
+    this.#context.zk.getData(path, { watch: this.#onEvent }).then(
+      ({ data }) => {
+        if (this.#watched.has(path)) this.#listener.nodeRead?.(path, data);
+        // The wait ended before the reply registered the watch.
+        else this.#unwatch(path);
+      },
       (error: unknown) => {
-        this.#watched.delete(path);
-        if (hasCode(error, "NO_NODE")) this.#settle(this.#paths.includes(path) ? "removed" : "other");
-        else this.#waiting?.reject(error);
+        if (hasCode(error, "NO_NODE")) this.#onEvent({ type: "deleted", path });
+        else if (this.#watched.delete(path)) this.#waiting?.reject(error);
       },
     );
   }
 
   #unwatch(path: string): void {
     this.#watched.delete(path);
-    this.#session.zk.removeWatches(path, this.#onEvent).catch(() => {}); // at worst the watch fires for nothing
+    this.#context.zk.removeWatches(path, this.#onEvent).catch(() => {}); // at worst, the watch fires once more
   }
 
-  #lookAgainIn(delayMs: number, own: string): void {
-    const { clock, alarms } = this.#session;
+  #recheck(paths: readonly string[], delayMs = this.#context.leaseMs * RECHECK_SHARE): void {
+    const { clock, alarms } = this.#context;
     this.#alarm?.cancel();
     this.#alarm = alarms.set(clock.monotonicMs() + delayMs, () => {
-      for (const path of [own, ...this.#paths]) this.#watch(path);
-      this.#lookAgainIn(this.#lookAgainMs, own);
+      for (const path of paths) this.#watch(path);
+      this.#recheck(paths);
     });
-  }
-
-  #settle(change: NodeChange): void {
-    this.#alarm?.cancel();
-    this.#waiting?.resolve(change);
-    this.#waiting = undefined;
   }
 }

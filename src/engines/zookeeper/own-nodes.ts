@@ -1,124 +1,110 @@
-/** The nodes of one request: created at the end of a queue, found again after a lost reply, removed in the end. */
+/** The nodes of one request: created at the end of a queue, found again after a lost reply, and finally deleted. */
+import { ProtocolError } from "../../clients/zookeeper/index.ts";
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { follows, type OnlyChild } from "./containers.ts";
-import { hasCode, maybeApplied } from "./errors.ts";
+import { maybeApplied } from "./errors.ts";
 import { clientData } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
-import { namePrefix, parseName } from "./node-name.ts";
+import { isValid, namePrefix, parseName, type QueuedRequest } from "./node-name.ts";
+import type { SessionQueue } from "./session-queue.ts";
 
-export interface OwnNode {
-  /** Its container. */
-  readonly container: string;
+export interface OwnNode extends OnlyChild {
+  readonly queue: SessionQueue;
   readonly path: string;
-  readonly sequence: number;
-  /** The transaction that created the node. */
-  readonly czxid: bigint;
-}
-
-/** A new node, and all nodes that the container had when it was created. */
-export interface NewNode extends OwnNode {
-  readonly children: readonly string[];
+  readonly request: QueuedRequest;
+  /** The `QueueView.mark` of its creation. */
+  readonly mark: number;
 }
 
 export class OwnNodes {
   readonly #session: LockSession;
-  readonly #requestId: string;
   readonly #namePrefix: string;
   readonly #data: string;
-  readonly #paths = new Set<string>();
-  /** Containers in which a reply was lost: a node may be there. */
-  readonly #uncertain = new Set<string>();
+  readonly #queues: SessionQueue[] = [];
+  /** A request has at most one node at a time. */
+  #node: OwnNode | undefined;
+  /** A reply was lost, so this queue may contain a node. */
+  #uncertain: SessionQueue | undefined;
 
   constructor(session: LockSession, spec: RequestSpec) {
     this.#session = session;
-    this.#requestId = newRequestId(session.clock);
-    this.#namePrefix = namePrefix(this.#requestId, spec);
+    this.#namePrefix = namePrefix(newRequestId(session.clock), spec);
     this.#data = clientData(spec);
   }
 
-  /** Creates a node in `container`, which is made when it is missing. */
-  async create(container: string): Promise<NewNode> {
+  /** Creates a node, and `container` if necessary. The queue's view then covers the node and its predecessors. */
+  async create(container: string): Promise<OwnNode> {
     const { containers } = this.#session;
-    let last = containers.enter(container);
-    try {
-      return await containers.createIn(container, () => {
-        const before = last;
-        last = undefined; // in a container that has to be made there is nothing to follow
-        return this.#createAndList(container, before);
-      });
-    } catch (error) {
-      if (!maybeApplied(error)) throw error;
-      return (await this.#findAfterLostReply(container)) ?? (await this.create(container));
+    const queue = this.#session.enterQueue(container);
+    this.#queues.push(queue);
+    for (;;) {
+      try {
+        return await containers.createIn(container, () => this.#create(queue, containers.enter(container)));
+      } catch (error) {
+        if (!maybeApplied(error)) throw error;
+      }
+      this.#uncertain = queue;
+      this.#node = await this.#find(queue);
+      this.#uncertain = undefined;
+      if (this.#node !== undefined) return this.#node;
     }
   }
 
-  async remove({ path }: OwnNode): Promise<void> {
-    await this.#session.remove(path);
-    this.#paths.delete(path);
+  /** Deletes the request's node, if there is one. Never rejects. */
+  async remove(): Promise<void> {
+    const [known, uncertain] = [this.#node, this.#uncertain];
+    this.#node = this.#uncertain = undefined;
+    await this.#session.removeSurely(async () => {
+      const node = known ?? (uncertain && (await this.#find(uncertain)));
+      if (node === undefined) return;
+      await this.#session.zk.delete(node.path);
+      node.queue.nodeDeleted(node.path);
+    });
   }
 
-  /** Removes whatever there may be. */
-  removeAll(): void {
-    for (const path of this.#paths) void this.#session.remove(path);
-    for (const container of this.#uncertain) {
-      void this.#session.removeSurely(async () => {
-        const { children } = await this.#session.zk.getChildren(container);
-        for (const { path } of await this.#ownAmong(container, children)) await this.#session.zk.delete(path);
-      });
-    }
+  /** Called when the request or its grant has ended. */
+  leaveQueues(): void {
+    for (const queue of this.#queues.splice(0)) this.#session.leaveQueue(queue);
   }
 
-  /**
-   * Both in one write. Where `last` was the only child there is probably nobody now either: the list is then asked for only if
-   * the number of our node shows that somebody has come.
-   */
-  async #createAndList(container: string, last: OnlyChild | undefined): Promise<NewNode> {
+  /** If `last` was the only child, the queue is probably still empty, and is listed only if the sequence number shows otherwise. */
+  async #create(queue: SessionQueue, last: OnlyChild | undefined): Promise<OwnNode> {
     const { zk, acl } = this.#session;
+    const { view, container } = queue;
+    const { mark } = view;
     const more = last === undefined;
-    const options = { mode: "ephemeral-sequential", acl, more } as const;
-    const creating = zk.create(`${container}/${this.#namePrefix}`, this.#data, options);
-    const listing = more ? zk.getChildren(container) : undefined;
-    listing?.catch(() => {}); // when the list fails, the creation fails too, and that is awaited first
+    const creating = zk.create(`${container}/${this.#namePrefix}`, this.#data, {
+      mode: "ephemeral-sequential",
+      acl,
+      more,
+    });
+    // After a failed probe, the listing below reports the error.
+    const probing = more ? view.probe().catch(() => undefined) : undefined;
     const { path, stat } = await creating;
-    this.#paths.add(path);
-    const name = path.slice(container.length + 1);
-    const own = { container, path, sequence: sequenceOf(name), czxid: stat.czxid };
-    if (last !== undefined && follows(last, own)) return { ...own, children: [name] };
-    const { children } = await (listing ?? zk.getChildren(container));
-    return { ...own, children };
+    const node = (this.#node = ownNode(queue, path, stat.czxid, mark));
+    if (!isValid(node.sequence)) return node;
+    if (last !== undefined && follows(last, node)) view.addOnlyChild(node.request, mark);
+    else if (!view.add(node.request, mark, await probing)) await view.list();
+    return node;
   }
 
-  /** Undefined: the request was never applied. The next connection answers behind everything that the lost one has done. */
-  async #findAfterLostReply(container: string): Promise<NewNode | undefined> {
-    this.#uncertain.add(container);
-    let children: string[] = [];
-    try {
-      ({ children } = await this.#session.zk.getChildren(container));
-    } catch (error) {
-      if (!hasCode(error, "NO_NODE")) throw error;
-    }
-    const [own] = await this.#ownAmong(container, children);
-    this.#uncertain.delete(container);
-    return own === undefined ? undefined : { ...own, children };
-  }
-
-  /** A node is ours if it has our request id and belongs to this session. */
-  async #ownAmong(container: string, children: readonly string[]): Promise<OwnNode[]> {
+  /** A node is ours if it has our request id and belongs to this session. A new connection sees all effects of the lost one. */
+  async #find(queue: SessionQueue): Promise<OwnNode | undefined> {
     const { zk } = this.#session;
-    const own: OwnNode[] = [];
-    for (const child of children) {
-      if (parseName(child)?.requestId !== this.#requestId) continue;
-      const path = `${container}/${child}`;
+    const { mark } = queue.view;
+    for (const child of await queue.view.list()) {
+      if (!child.startsWith(this.#namePrefix)) continue;
+      const path = `${queue.container}/${child}`;
       const stat = await zk.exists(path);
-      if (stat?.ephemeralOwner !== zk.session.id) continue;
-      this.#paths.add(path);
-      own.push({ container, path, sequence: sequenceOf(child), czxid: stat.czxid });
+      if (stat?.ephemeralOwner === zk.session.id) return ownNode(queue, path, stat.czxid, mark);
     }
-    return own;
+    return undefined;
   }
 }
 
-function sequenceOf(name: string): number {
-  return parseName(name)?.sequence ?? -1;
+function ownNode(queue: SessionQueue, path: string, czxid: bigint, mark: number): OwnNode {
+  const request = parseName(path.slice(queue.container.length + 1));
+  if (request === undefined) throw new ProtocolError("the server created a sequential node without a sequence number");
+  return { queue, path, request, sequence: request.sequence, czxid, mark };
 }

@@ -2,7 +2,7 @@
 import type { Queue, QueueEntry } from "../../core/contract/engine.ts";
 import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
 import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
-import { hasCode } from "./errors.ts";
+import { hasCode, ignore } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath, nameOf } from "./lock-path.ts";
 import { parseClient } from "./lock-request.ts";
@@ -73,14 +73,9 @@ export const unfairQueue: QueueReader = {
 };
 
 /** The names that have a container. Some of them may have no request. */
-export async function* namesOf({ zk, root }: LockSession, prefix: string): AsyncIterable<string> {
-  const seen = new Set<string>();
-  for (const child of await childrenOf(zk, root)) {
-    const name = nameOf(child);
-    if (name === undefined || !name.startsWith(prefix) || seen.has(name)) continue;
-    seen.add(name);
-    yield name;
-  }
+export async function namesOf({ zk, root }: LockSession, prefix: string): Promise<Set<string>> {
+  const names = (await childrenOf(zk, root)).flatMap((child) => nameOf(child) ?? []);
+  return new Set(names.filter((name) => name.startsWith(prefix)));
 }
 
 async function generationsOf(
@@ -107,13 +102,8 @@ async function childrenOf(zk: ZooKeeper, path: string): Promise<string[]> {
   }
 }
 
-async function read(zk: ZooKeeper, path: string): Promise<NodeData | undefined> {
-  try {
-    return await zk.getData(path);
-  } catch (error) {
-    if (hasCode(error, "NO_NODE")) return undefined;
-    throw error;
-  }
+function read(zk: ZooKeeper, path: string): Promise<NodeData | undefined> {
+  return zk.getData(path).catch(ignore("NO_NODE"));
 }
 
 async function hasRemoved(remove: () => Promise<unknown>): Promise<boolean> {

@@ -4,31 +4,27 @@
  * to pass the lock on.
  */
 import type { RequestSpec } from "../../core/contract/engine.ts";
-import { watched } from "../../core/contract/queue.ts";
 import { hasCode, isSessionOver, maybeApplied } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath } from "./lock-path.ts";
 import { AGAIN, LockRequest } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
 import type { HeldNode } from "./node-grant.ts";
-import { isValid, queueOf } from "./node-name.ts";
-import { type NodeChange, NodeWatcher } from "./node-watcher.ts";
-import { type NewNode, OwnNodes } from "./own-nodes.ts";
+import { indexOf, isValid, queueOf } from "./node-name.ts";
+import { NodeWatcher } from "./node-watcher.ts";
+import { type OwnNode, OwnNodes } from "./own-nodes.ts";
+import type { WaitEnd } from "./session-queue.ts";
 
-/** How a wait ends: at the front of the queue; busy, and not to wait; or our node has been deleted. */
-type WaitEnd = "front" | "busy" | "deleted";
-
-/** Who had so many requests ahead says so when it releases: the request behind it then need not list the queue again. */
+/** A request that had this many predecessors announces its release, so that its successor need not list the queue. */
 const ANNOUNCE_FROM = 2;
 
 export class QueueRequest extends LockRequest {
   readonly #nodes: OwnNodes;
-  /** Most requests never wait. */
+  #node: OwnNode | undefined;
+  /** Only used to wait for a sealed container. */
   #watcher: NodeWatcher | undefined;
   /** How many requests were ahead at first. */
   #ahead = 0;
-  /** The first node of the queue: it holds the lock. */
-  #firstPath = "";
 
   constructor(session: LockSession, spec: RequestSpec) {
     super(session, spec);
@@ -44,23 +40,25 @@ export class QueueRequest extends LockRequest {
       end = await this.#waitForFront(node);
     }
     this.#watcher?.stop();
-    if (end === "deleted") return AGAIN;
     if (end === "front") return this.#heldNode(node);
-    await this.#nodes.remove(node);
-    return null;
+    await this.#nodes.remove();
+    this.#nodes.leaveQueues();
+    return end === "deleted" ? AGAIN : null;
   }
 
   protected override wake(): void {
     this.#watcher?.wake();
+    this.#node?.queue.endWait(this.#node.request, "busy");
   }
 
   protected override cleanUp(): void {
     this.#watcher?.stop();
-    this.#nodes.removeAll();
+    void this.#nodes.remove();
+    this.#nodes.leaveQueues();
   }
 
   /** Creates our node. Containers whose counter has ended are sealed, and the next generation is taken. */
-  async #enqueue(): Promise<{ node: NewNode; generation: number; sealed: readonly string[] }> {
+  async #enqueue(): Promise<{ node: OwnNode; generation: number; sealed: readonly string[] }> {
     const { name } = this.spec;
     const { root, generations } = this.session;
     const sealed: string[] = [];
@@ -71,7 +69,7 @@ export class QueueRequest extends LockRequest {
       if (isValid(node.sequence)) return { node, generation, sealed };
       // The marker comes before our node goes and before anything is created in the next generation: so the container stays.
       await this.#seal(container);
-      await this.#nodes.remove(node);
+      await this.#nodes.remove();
       this.throwIfWithdrawn();
       sealed.push(container);
     }
@@ -90,79 +88,52 @@ export class QueueRequest extends LockRequest {
   }
 
   /** Waits until a sealed container has no valid request. None can come any more: its counter had ended before we list. */
-  async #waitUntilEmpty(container: string, own: NewNode): Promise<WaitEnd> {
+  async #waitUntilEmpty(container: string, own: OwnNode): Promise<WaitEnd> {
     for (;;) {
       const { children } = await this.session.zk.getChildren(container);
       const last = queueOf(children).at(-1);
       if (last === undefined) return "front";
       if (!this.spec.wait) return "busy";
       this.noteHolder(undefined);
-      await this.#nextChange([`${container}/${last.name}`], own);
-    }
-  }
-
-  /** Waits until there is no request left that ours has to wait for. */
-  async #waitForFront(own: NewNode): Promise<WaitEnd> {
-    const { container, path } = own;
-    const name = path.slice(container.length + 1);
-    let { children } = own;
-    if (children.length === 1 && children[0] === name) return "front";
-    for (;;) {
-      const queue = queueOf(children);
-      const index = queue.findIndex((request) => request.name === name);
-      if (index < 0) return "deleted";
-      this.#ahead = Math.max(this.#ahead, index);
-      const ahead = watched(queue, index).map((position) => `${container}/${queue[position]?.name}`);
-      if (ahead.length === 0) return "front";
-      if (!this.spec.wait) return "busy";
-      const firstPath = `${container}/${queue[0]?.name}`;
-      if (firstPath !== this.#firstPath) this.noteHolder(undefined);
-      this.#firstPath = firstPath;
-      const change = await this.#nextChange(ahead, own);
-      const isOurs = queue[index - 1]?.requestId !== undefined;
-      if (this.#isNext(change, index, ahead, isOurs)) return "front";
-      ({ children } = await this.session.zk.getChildren(container));
       this.throwIfWithdrawn();
+      this.#watcher ??= new NodeWatcher(this.session, {
+        nodeDeleted: (path) => path === own.path && own.queue.nodeDeleted(path),
+      });
+      await this.#watcher.nextChange([`${container}/${last.name}`], own.path);
     }
   }
 
-  /**
-   * Whether our request has the lock after `change`, without another look at the queue. Nobody comes in between, so this is so when
-   * only one request was ahead, or when an exclusive holder has released: it said so by its last write (`isOurs`: a write to
-   * another library's node means nothing to us), or it belonged to this session.
-   */
-  #isNext(change: NodeChange, position: number, [ahead = ""]: readonly string[], isOurs: boolean): boolean {
-    if (change === "other" || (change === "released" && !isOurs)) return false;
-    if (position === 1) return true;
-    if (this.spec.mode !== "exclusive") return false;
-    return change === "released" || this.session.exclusiveHolders.has(ahead);
-  }
-
-  async #nextChange(paths: readonly string[], own: NewNode): Promise<NodeChange> {
-    this.#watcher ??= new NodeWatcher(this.session, (path, data) => {
-      if (path === this.#firstPath) this.noteHolder(data.toString());
-    });
-    const change = await this.#watcher.nextChange(paths, own.path);
+  async #waitForFront(own: OwnNode): Promise<WaitEnd> {
+    const { queue, request, mark } = own;
     this.throwIfWithdrawn();
-    return change;
+    this.#node = own;
+    this.#ahead = indexOf(queue.view.requests, request);
+    const state = queue.stateOf(request);
+    if (state !== "busy") return state;
+    if (this.spec.wait) return await queue.wait(request, (data) => this.noteHolder(data));
+    // The view may contain requests that were deleted before this one was made.
+    if (!queue.view.isListedSince(mark)) await queue.view.list();
+    return queue.stateOf(request);
   }
 
-  #heldNode(node: NewNode): HeldNode {
-    const { path, czxid } = node;
-    const exclusiveHolder = this.spec.mode === "exclusive";
-    const announces = exclusiveHolder && this.#ahead >= ANNOUNCE_FROM;
-    const remove = (): Promise<void> => (announces ? this.#releaseWithWrite(node) : this.#release(node));
-    return { lockName: this.spec.name, path, czxid, exclusiveHolder, remove };
-  }
-
-  async #release(node: NewNode): Promise<void> {
-    await this.session.zk.delete(node.path);
-    this.session.containers.leave(node.container, node.children.length === 1 ? node : undefined);
+  #heldNode(node: OwnNode): HeldNode {
+    const { path, czxid, queue } = node;
+    const announces = this.spec.mode === "exclusive" && this.#ahead >= ANNOUNCE_FROM;
+    const wasAlone = this.#ahead === 0 && queue.view.requests.length === 1;
+    const remove = async (): Promise<void> => {
+      await (announces ? this.#releaseWithWrite(path) : this.session.zk.delete(path));
+      if (queue.users > 1) queue.nodeDeleted(path);
+      this.session.containers.leave(
+        queue.container,
+        wasAlone && queue.users === 1 ? { sequence: node.sequence, czxid } : undefined,
+      );
+    };
+    return { lockName: this.spec.name, path, czxid, remove, onEnd: () => this.#nodes.leaveQueues() };
   }
 
   /** Writes to the node and removes it, in one transaction: who watches it sees the write, and knows that the holder released. */
-  async #releaseWithWrite({ container, path }: NewNode): Promise<void> {
-    const { zk, containers } = this.session;
+  async #releaseWithWrite(path: string): Promise<void> {
+    const { zk } = this.session;
     try {
       await zk.multi([
         { kind: "setData", path, data: "" },
@@ -172,6 +143,5 @@ export class QueueRequest extends LockRequest {
       if (hasCode(error, "NO_NODE") || hasCode(error, "CONNECTION_LOSS") || isSessionOver(error)) throw error;
       await zk.delete(path); // we may delete, but not write
     }
-    containers.leave(container);
   }
 }

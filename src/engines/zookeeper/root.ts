@@ -1,21 +1,18 @@
 /**
- * The root of all lock names. A marker below it says which kind of requests everybody uses there, and from which number tokens start.
- * Tokens have to grow even when the servers have lost all data, and with it their transaction numbers. The root is then made
- * again, later than before: so tokens start at the time at which the marker was written.
+ * Initializes the root and tracks the offset of its tokens. Transaction ids restart when the servers lose their data. The root
+ * is then recreated at a later time, so an offset derived from that time keeps tokens increasing.
  */
-import { ConfigError } from "../../runtime/errors.ts";
 import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
-import { hasCode } from "./errors.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { hasCode, ignore, maybeApplied } from "./errors.ts";
+import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./format.ts";
+import { childPath } from "./lock-path.ts";
 
-/** A child of the root that no lock name can be. Its data: "fair" or "unfair". */
-const MARKER = "~locks";
-/**
- * Numbers for one millisecond. The servers use one for each transaction, and 2^32 for each new leader: a marker written anew is ahead
- * of all earlier tokens, unless leaders have changed every second since the last one.
- */
-const NUMBERS_PER_MS: bigint = 2n ** 22n;
+/** Each new leader advances transaction ids by 2^32, which corresponds to about one second. */
+const TOKENS_PER_MS: bigint = 2n ** 22n;
 /** 2020-01-01. Tokens stay below 2^63 until 2089. */
-const FIRST_MS = 1_577_836_800_000;
+const EPOCH_MS = 1_577_836_800_000;
+const MAX_STEPS = 20;
 
 export interface RootOptions {
   readonly root: string;
@@ -23,92 +20,111 @@ export interface RootOptions {
   readonly fair: boolean;
 }
 
-/** Where the marker of `root` stands. */
-export function markerPath(root: string): string {
-  return `${root === "/" ? "" : root}/${MARKER}`;
-}
-
-/** `found`: the data of the marker. Throws `ConfigError` when the locks there are used with the other value of `fair`. */
-export function checkKind(found: string, { root, fair }: RootOptions): void {
-  if (found === kindOf(fair)) return;
-  const meaning = found === "unfair" ? "fair: false" : found === "fair" ? "fair: true" : JSON.stringify(found);
-  throw new ConfigError(`the locks below ${root} are used with ${meaning}; all processes must use the same`);
-}
-
-function kindOf(fair: boolean): string {
-  return fair ? "fair" : "unfair";
-}
-
-/** What an earlier session of the same lock manager knew. */
-export interface Known {
-  readonly firstToken: bigint;
-  /** The last transaction that it had seen. */
+/** What the previous session of the same engine had seen. */
+export interface PreviousSession {
+  readonly tokenOffset: bigint;
   readonly lastZxid: bigint;
 }
 
-/** The marker as one session knows it. */
-export class Marker {
+export class RootState {
   readonly #zk: ZooKeeper;
   readonly #options: RootOptions;
-  readonly #path: string;
-  readonly #kind: string;
-  #firstToken = 0n;
+  #tokenOffset = 0n;
+  #isStale = false;
+  #hasWritten = false;
+  #refreshing: Promise<void> | undefined;
 
   constructor(zk: ZooKeeper, options: RootOptions) {
     this.#zk = zk;
     this.#options = options;
-    this.#path = markerPath(options.root);
-    this.#kind = kindOf(options.fair);
+    // After a reconnect, missed events arrive by type instead of in order, so a grant could precede the creation of ~locks.
+    zk.onState((state) => {
+      if (state === "connected") this.#isStale = true;
+    });
   }
 
-  /** The number from which tokens start. */
-  get firstToken(): bigint {
-    return this.#firstToken;
+  get tokenOffset(): bigint {
+    return this.#tokenOffset;
   }
 
-  /**
-   * Reads the marker, now and whenever it changes; makes it and the root where they are missing. Rejects with `ConfigError` when the locks
-   * there are used with the other value of `fair`: the two kinds do not exclude each other.
-   */
-  async follow(known?: Known): Promise<void> {
-    for (;;) {
-      const { data, stat } = await this.#read();
-      checkKind(data.toString(), this.#options);
-      this.#firstToken = BigInt(Math.max(stat.mtimeMs - FIRST_MS, 0)) * NUMBERS_PER_MS;
-      if (known === undefined || this.#zk.lastZxid >= known.lastZxid || this.#firstToken !== known.firstToken) return;
-      // An older backup was restored, and transaction numbers are given again. The first session that notices writes the marker.
-      await this.#zk.setData(this.#path, this.#kind, { version: stat.version }).catch((error: unknown) => {
-        if (!hasCode(error, "BAD_VERSION")) throw error;
-      });
-    }
+  /** If false, `refresh` must complete before a token is issued. */
+  get isCurrent(): boolean {
+    return !this.#isStale && this.#refreshing === undefined;
+  }
+
+  /** Reads the root, and creates what is missing. Rejects with `ConfigError` if the root is incompatible. */
+  refresh(previous?: PreviousSession): Promise<void> {
+    this.#refreshing ??= this.#load(previous).finally(() => (this.#refreshing = undefined));
+    return this.#refreshing;
   }
 
   readonly #onChange = ({ type }: WatchEvent): void => {
-    if (type !== "lost") this.follow().catch(() => {}); // at worst the next session reads it
+    this.#isStale = true;
+    if (type !== "lost") this.refresh().catch(() => {}); // the next request retries and reports the error
   };
 
-  async #read(): Promise<NodeData> {
-    const { root, acl } = this.#options;
-    try {
-      return await this.#zk.getData(this.#path, { watch: this.#onChange });
-    } catch (error) {
-      if (!hasCode(error, "NO_NODE")) throw error;
+  async #load(previous: PreviousSession | undefined): Promise<void> {
+    for (let step = 0; step < MAX_STEPS; step++) {
+      try {
+        this.#isStale = false;
+        if ((await this.#step(previous)) && !this.#isStale) return;
+      } catch (error) {
+        this.#isStale = true;
+        if (!maybeApplied(error) && !hasCode(error, "BAD_VERSION") && !hasCode(error, "NO_NODE")) throw error;
+      }
     }
-    const parts = root.split("/").filter((part) => part !== "");
-    for (let depth = 1; depth <= parts.length; depth++) {
-      await createIfMissing(this.#zk, `/${parts.slice(0, depth).join("/")}`, "", acl);
-    }
-    await createIfMissing(this.#zk, this.#path, this.#kind, acl);
-    return await this.#zk.getData(this.#path, { watch: this.#onChange });
+    this.#isStale = true;
+    throw new EngineUnavailableError(`${this.#options.root} kept changing while it was being initialized`);
   }
-}
 
-async function createIfMissing(zk: ZooKeeper, path: string, data: string, acl: Acl | undefined): Promise<void> {
-  try {
-    await zk.create(path, data, { acl });
-  } catch (error) {
-    // NO_AUTH: we may not create nodes there; the path may exist all the same.
-    if (hasCode(error, "NODE_EXISTS") || (hasCode(error, "NO_AUTH") && (await zk.exists(path)) !== null)) return;
-    throw error;
+  /** Returns true if the root is ready. Otherwise makes one change, from which any client can continue. */
+  async #step(previous: PreviousSession | undefined): Promise<boolean> {
+    const { version, locks, recipe } = await readFormat(this.#zk, this.#options, this.#onChange);
+    // A format 1 root is not converted: its clients cannot be detected, and would go on issuing lower tokens.
+    const offset = locks === undefined ? 0n : BigInt(Math.max(locks.stat.mtimeMs - EPOCH_MS, 0)) * TOKENS_PER_MS;
+    const wasRestored = previous !== undefined && offset + this.#zk.lastZxid < previous.tokenOffset + previous.lastZxid;
+    if (version === undefined && recipe === undefined) await this.#createRoot();
+    else if (version === undefined || (wasRestored && !this.#hasWritten)) await this.#writeLocksNode(locks);
+    else {
+      if (version === 2 && recipe !== UPGRADE_NOTICE) await this.#refuseFormat1(recipe).catch(ignore("NO_AUTH"));
+      this.#tokenOffset = offset;
+      return true;
+    }
+    return false;
+  }
+
+  /** `~recipe` comes first, so that it decides a race with a format 1 client. */
+  async #createRoot(): Promise<void> {
+    const { root } = this.#options;
+    const parts = root.split("/").filter((part) => part !== "");
+    for (let depth = 1; depth <= parts.length; depth++) await this.#create(`/${parts.slice(0, depth).join("/")}`, "");
+    await this.#create(childPath(root, RECIPE_NODE), UPGRADE_NOTICE);
+    // Fails if the node belongs to a format 1 client with other credentials.
+    await this.#zk.getData(childPath(root, RECIPE_NODE));
+  }
+
+  async #writeLocksNode(existing: NodeData | undefined): Promise<void> {
+    const path = childPath(this.#options.root, LOCKS_NODE);
+    const data = this.#options.fair ? "fair" : "unfair";
+    if (existing === undefined) await this.#create(path, data);
+    else await this.#zk.setData(path, data, { version: existing.stat.version });
+    this.#hasWritten = true;
+  }
+
+  async #refuseFormat1(recipe: string | undefined): Promise<void> {
+    const path = childPath(this.#options.root, RECIPE_NODE);
+    if (recipe === undefined) await this.#create(path, UPGRADE_NOTICE);
+    else await this.#zk.setData(path, UPGRADE_NOTICE);
+  }
+
+  async #create(path: string, data: string): Promise<void> {
+    try {
+      await this.#zk.create(path, data, { acl: this.#options.acl });
+    } catch (error) {
+      // The server checks permissions before existence.
+      if (hasCode(error, "NODE_EXISTS") || (hasCode(error, "NO_AUTH") && (await this.#zk.exists(path)) !== null))
+        return;
+      throw error;
+    }
   }
 }

@@ -1,17 +1,19 @@
 /** The sessions of one lock manager: one that takes new requests, made when needed, and full ones until they are unused. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import { ClosedError } from "../../runtime/errors.ts";
+import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
 import {
   type Acl,
   type AuthOptions,
   type OpenSocket,
+  type SaslOptions,
   type TlsOptions,
   ZooKeeper,
 } from "../../clients/zookeeper/index.ts";
 import { engineError } from "./errors.ts";
 import { LockSession } from "./lock-session.ts";
-import { Marker } from "./root.ts";
+import { RootState } from "./root.ts";
 import { askSyncLimit, checkSessionTimeout, type SyncLimit } from "./sync-limit.ts";
 
 export interface SessionSettings {
@@ -26,9 +28,15 @@ export interface SessionSettings {
   readonly syncLimitMs: number | undefined;
   readonly connectWithinMs: number;
   readonly auth: readonly AuthOptions[];
+  readonly sasl?: SaslOptions | undefined;
   readonly tls: TlsOptions | undefined;
   /** For tests. Default: sockets of Node. */
   readonly openSocket?: OpenSocket | undefined;
+}
+
+export function connectClient(settings: SessionSettings, signal?: AbortSignal): Promise<ZooKeeper> {
+  const { clock, servers, sessionTimeoutMs, connectWithinMs: connectTimeoutMs, auth, sasl, tls, openSocket } = settings;
+  return ZooKeeper.connect(servers, { sessionTimeoutMs, connectTimeoutMs, auth, sasl, tls, openSocket, clock, signal });
 }
 
 export class Sessions {
@@ -49,6 +57,11 @@ export class Sessions {
   /** The last session that was opened. It may be over, or full. */
   get latest(): LockSession | undefined {
     return this.#latest;
+  }
+
+  /** Aborts with `ClosedError` when the engine closes. */
+  get closed(): AbortSignal {
+    return this.#closing.signal;
   }
 
   /** The session for new requests. Undefined: `renew` has to open one. */
@@ -72,33 +85,35 @@ export class Sessions {
   }
 
   async #openNext(): Promise<void> {
-    const { clock, servers, sessionTimeoutMs, connectWithinMs, auth, tls, openSocket } = this.#settings;
-    const { signal } = this.#closing;
-    signal.throwIfAborted();
+    const { clock, connectWithinMs } = this.#settings;
+    const deadlineMs = clock.monotonicMs() + connectWithinMs;
+    this.closed.throwIfAborted();
+    let zk: ZooKeeper | undefined;
     try {
-      const options = { sessionTimeoutMs, connectWithinMs, auth, tls, openSocket, clock, signal };
-      const zk = (await ZooKeeper.connect(servers, options)).unref();
-      try {
-        this.#use(await this.#prepare(zk));
-      } catch (error) {
-        await zk.close();
-        throw error;
-      }
+      zk = (await connectClient(this.#settings, this.closed)).unref();
+      const leftMs = Math.max(deadlineMs - clock.monotonicMs(), 1);
+      const preparing = withTimeout(clock, leftMs, this.#prepare(zk, leftMs), () => {
+        return new EngineUnavailableError(
+          `the ZooKeeper session was not ready within ${connectWithinMs} ms (connectTimeoutMs)`,
+        );
+      });
+      this.#use(await unlessAborted(preparing, this.closed));
     } catch (error) {
+      // Not awaited, because an unresponsive server would delay the error.
+      void zk?.close();
       throw engineError(error);
     }
   }
 
-  async #prepare(zk: ZooKeeper): Promise<LockSession> {
+  async #prepare(zk: ZooKeeper, leftMs: number): Promise<LockSession> {
     const { clock, root, acl, sessionTimeoutMs } = this.#settings;
-    const syncLimit = await this.#syncLimit(zk);
+    const syncLimit = await this.#syncLimit(zk, leftMs / 2);
     checkSessionTimeout(zk.sessionTimeoutMs, syncLimit, sessionTimeoutMs);
     zk.setSyncLimit(syncLimit.ms);
     const before = this.#latest;
-    const known = before && { firstToken: before.marker.firstToken, lastZxid: before.zk.lastZxid };
-    const marker = new Marker(zk, this.#settings);
-    await marker.follow(known);
-    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, syncLimitMs: syncLimit.ms, marker });
+    const rootState = new RootState(zk, this.#settings);
+    await rootState.refresh(before && { tokenOffset: before.rootState.tokenOffset, lastZxid: before.zk.lastZxid });
+    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, syncLimitMs: syncLimit.ms, rootState });
   }
 
   #use(session: LockSession): void {
@@ -109,9 +124,9 @@ export class Sessions {
   }
 
   /** Asked once: what a server has said is kept, a guess is not. */
-  async #syncLimit(zk: ZooKeeper): Promise<SyncLimit> {
+  async #syncLimit(zk: ZooKeeper, withinMs: number): Promise<SyncLimit> {
     if (this.#syncLimitMs !== undefined) return { ms: this.#syncLimitMs, known: true };
-    const limit = await askSyncLimit(zk, this.#settings.clock, this.#settings.tls);
+    const limit = await askSyncLimit(zk, { clock: this.#settings.clock, tls: this.#settings.tls, withinMs });
     if (limit.known) this.#syncLimitMs = limit.ms;
     return limit;
   }

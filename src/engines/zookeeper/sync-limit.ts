@@ -1,38 +1,39 @@
 /** How much earlier than its time-out a session may end although a server still answers its pings; asked of that server. */
-import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import {
   DEFAULT_SYNC_LIMIT_MS,
   ensembleSettings,
   parseConnectionString,
   toSyncLimitMs,
-  type TlsOptions,
+  type WordOptions,
   type ZooKeeper,
 } from "../../clients/zookeeper/index.ts";
 
-const ASK_WITHIN_MS = 2_000;
+const ASK_WITHIN_MS = 5_000;
 /** What has to be left of a session's time-out for the lease. */
 const LEAST_LEASE_SHARE = 1 / 4;
 
 export interface SyncLimit {
   readonly ms: number;
+  /** The server did not report its settings, so `ms` is based on ZooKeeper's defaults. */
+  readonly isAssumed?: boolean;
   /** False: the server did not answer, and another time it may say something else. */
   readonly known: boolean;
 }
 
 /** 0 for a standalone server; 12,000 ms, right for ZooKeeper's default settings, when the server does not say. */
-export async function askSyncLimit(zk: ZooKeeper, clock: Clock, tls: TlsOptions | undefined): Promise<SyncLimit> {
-  const [host] = parseConnectionString(zk.server ?? "").hosts;
-  if (host === undefined) return { ms: DEFAULT_SYNC_LIMIT_MS, known: false };
+export async function askSyncLimit(zk: ZooKeeper, options: WordOptions): Promise<SyncLimit> {
+  const [host] = zk.server === undefined ? [] : parseConnectionString(zk.server).hosts;
+  if (host === undefined) return { ms: DEFAULT_SYNC_LIMIT_MS, isAssumed: true, known: false };
   try {
-    const settings = await ensembleSettings(host, { tls, withinMs: ASK_WITHIN_MS, clock });
+    const settings = await ensembleSettings(host, { ...options, withinMs: Math.min(options.withinMs, ASK_WITHIN_MS) });
     const { serving, standalone, tickTimeMs, syncLimit } = settings;
     if (standalone) return { ms: 0, known: true };
     if (tickTimeMs !== undefined && syncLimit !== undefined)
       return { ms: toSyncLimitMs(tickTimeMs, syncLimit), known: true };
-    return { ms: DEFAULT_SYNC_LIMIT_MS, known: serving };
+    return { ms: DEFAULT_SYNC_LIMIT_MS, isAssumed: true, known: serving };
   } catch {
-    return { ms: DEFAULT_SYNC_LIMIT_MS, known: false }; // frozen, cut off, or stopped
+    return { ms: DEFAULT_SYNC_LIMIT_MS, isAssumed: true, known: false }; // frozen, cut off, or stopped
   }
 }
 
@@ -43,14 +44,13 @@ export function checkSessionTimeout(sessionTimeoutMs: number, { ms, known }: Syn
   if (!known) {
     // The server is frozen or has no leader: that does not mean that the settings are wrong.
     throw new EngineUnavailableError(
-      "ZooKeeper: the server did not say for how long it may answer without its leader, and sessions of " +
-        `${sessionTimeoutMs} ms are too short for the ${ms} ms of its default settings; set syncLimitMs, or ` +
-        `sessionTimeoutMs to at least ${leastMs}`,
+      `the ZooKeeper server did not report its sync limit, and a session of ${sessionTimeoutMs} ms is too short for the ` +
+        `default of ${ms} ms. Set syncLimitMs, or set sessionTimeoutMs to at least ${leastMs}.`,
     );
   }
-  const what = sessionTimeoutMs < wantedMs ? "the servers limit sessions to" : "sessionTimeoutMs is";
+  const setting = sessionTimeoutMs < wantedMs ? "the servers' maxSessionTimeout" : "sessionTimeoutMs";
   throw new ConfigError(
-    `${what} ${sessionTimeoutMs} ms, which is too short: a server may answer for ${ms} ms without its leader ` +
-      `(syncLimitMs); at least ${leastMs} ms are needed`,
+    `${setting} must be at least ${leastMs}; ${sessionTimeoutMs} ms is too short, because a server can keep responding ` +
+      `for ${ms} ms after losing its leader (syncLimitMs)`,
   );
 }

@@ -53,8 +53,10 @@ export class UnfairRequest extends LockRequest {
     this.#container = lockPath(session.root, spec.name);
     this.#heldPath = `${this.#container}/${HELD}`;
     this.#waitingPath = `${this.#container}/${this.#requestId}-waiting`;
-    this.#watcher = new NodeWatcher(session, (path, data) => {
-      if (path.endsWith(`/${HELD}`)) this.noteHolder(parseHeldData(data).client);
+    this.#watcher = new NodeWatcher(session, {
+      nodeRead: (path, data) => {
+        if (path.endsWith(`/${HELD}`)) this.noteHolder(parseHeldData(data).client);
+      },
     });
   }
 
@@ -69,6 +71,7 @@ export class UnfairRequest extends LockRequest {
         if (holder === undefined) continue; // it was removed before we looked
         return null;
       }
+      this.noteHolder(holder && parseHeldData(holder.data).client);
       await this.#listAsWaiting();
       await this.#watcher.nextChange([this.#heldPath], this.#waitingPath);
       this.throwIfWithdrawn();
@@ -125,7 +128,7 @@ export class UnfairRequest extends LockRequest {
       await zk.multi(releaseOf(this.#container, this.#requestId));
       containers.leave(this.#container);
     };
-    return { lockName: this.spec.name, path: this.#heldPath, czxid: stat.czxid, exclusiveHolder: false, remove };
+    return { lockName: this.spec.name, path: this.#heldPath, czxid: stat.czxid, remove };
   }
 
   async #listAsWaiting(): Promise<void> {

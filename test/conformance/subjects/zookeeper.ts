@@ -121,10 +121,11 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
   const subpath = fair ? "/queue" : "/race";
   const root = `/holdfast${subpath}`;
   const engines = new WeakMap<LockManager, ZooKeeperEngine>();
+  // The lease is that of the session, so a longer lease needs a longer session.
+  const sessionFor = ({ ttlMs = 0 }: LeaseOptions = {}): number =>
+    Math.min(Math.max(Number(ttlMs) + lagMs || 0, sessionMs), LONGEST_SESSION_MS);
   const open = async (clock: Clock, defaults: LeaseOptions = {}): Promise<LockManager> => {
-    // The lease is the session's: who asks for a longer one gets a session of its own length.
-    const wantedMs = typeof defaults.ttlMs === "number" ? defaults.ttlMs + lagMs : sessionMs;
-    const sessionTimeoutMs = Math.min(Math.max(wantedMs, sessionMs), LONGEST_SESSION_MS);
+    const sessionTimeoutMs = sessionFor(defaults);
     const engine = zookeeperEngine({ auth, servers: stand.addresses, root, fair, sessionTimeoutMs, clock });
     const locks = await connect(engine, defaults);
     engines.set(locks, engine);
@@ -136,10 +137,11 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
     start: () => stand.start(),
     stop: () => stand.stop(),
     connect: (defaults) => open(systemClock, defaults),
-    url: () => `${zookeeperUrl(stand.addresses)}${subpath}?fair=${fair}&sessionTimeoutMs=${sessionMs}`,
+    url: (defaults) =>
+      `${zookeeperUrl(stand.addresses)}${subpath}?fair=${fair}&sessionTimeoutMs=${sessionFor(defaults)}`,
     hooks: {
       connectWithClock: open,
-      connectNowhere: () => connect(fromUrl("zookeeper://127.0.0.1:1?connectWithinMs=500")),
+      connectNowhere: () => connect(fromUrl("zookeeper://127.0.0.1:1?connectTimeoutMs=500")),
       async loseSession(locks) {
         const session = engines.get(locks)?.session?.zk.session;
         if (session === undefined) throw new Error("the manager has no session");

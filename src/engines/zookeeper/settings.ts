@@ -1,0 +1,136 @@
+/** Validates and merges the options and the URL of the ZooKeeper engine. */
+import { hostText } from "../../clients/zookeeper/hosts.ts";
+import {
+  type Acl,
+  type AuthOptions,
+  parseConnectionString,
+  type SaslOptions,
+  type TlsOptions,
+} from "../../clients/zookeeper/index.ts";
+import { checkPath } from "../../clients/zookeeper/paths.ts";
+import {
+  booleanOption,
+  checkUnknownParameters,
+  factoryOption,
+  numberOption,
+  readOptions,
+  stringOption,
+} from "../../config/option-table.ts";
+import { contradiction, readTls, TLS_OPTIONS } from "../../config/tls.ts";
+import { decode, parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
+import { type Clock, systemClock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+import { engineError } from "./errors.ts";
+import type { SessionSettings } from "./sessions.ts";
+
+const EXAMPLE = "zookeeper://user:password@host:2181,host:2181/root";
+const HOUR_MS = 3_600_000;
+
+const OPTIONS = {
+  url: factoryOption<string | URL>(),
+  servers: factoryOption<string>(),
+  root: stringOption("a path such as /holdfast, of at most 1000 characters", /^(?=.{1,1000}$)(\/|(\/[^/]+)+)$/s),
+  fair: booleanOption,
+  sessionTimeoutMs: numberOption(1_000, HOUR_MS),
+  syncLimitMs: numberOption(0, HOUR_MS),
+  connectTimeoutMs: numberOption(100, HOUR_MS),
+  auth: factoryOption<readonly AuthOptions[]>(),
+  sasl: factoryOption<SaslOptions>(),
+  acl: factoryOption<Acl>(),
+  tls: factoryOption<TlsOptions | false>(),
+  clock: factoryOption<Clock>(),
+  leaderLagMs: numberOption(0, HOUR_MS),
+  connectWithinMs: numberOption(100, HOUR_MS),
+};
+
+/** Selects how the credentials of the URL are sent. */
+const LOGIN_OPTIONS = { sasl: booleanOption };
+
+/** Throws `ConfigError`. */
+export function readSettings(options: object): SessionSettings {
+  const given = readOptions(OPTIONS, options);
+  const url = given.url === undefined ? undefined : parse(given.url);
+  if (url !== undefined && given.servers !== undefined) throw new ConfigError("pass either servers or url, not both");
+  const parameters = url?.parameters ?? new Map<string, string>();
+  const values = readOptions(OPTIONS, options, parameters);
+  const login = readLogin(url, parameters);
+  const tls = mergeTls(values.tls, parameters);
+  checkUnknownParameters(parameters, [OPTIONS, LOGIN_OPTIONS, TLS_OPTIONS]);
+  const { root = "/holdfast" } = values;
+  const servers = url?.hosts.map(({ host, port = 2181 }) => hostText({ host, port })).join(",") ?? values.servers;
+  if (typeof servers !== "string") throw new ConfigError('zookeeper() requires a url, or servers such as "host:2181"');
+  try {
+    checkPath(root);
+    if (parseConnectionString(servers).chroot !== "")
+      throw new ConfigError("servers must not contain a path. Use root.");
+  } catch (error) {
+    throw engineError(error);
+  }
+  if ((values.auth && login.auth) || (values.sasl && login.sasl)) {
+    warnOnce("HOLDFAST_OPTION_CONFLICT", "the option auth or sasl overrides the credentials in the URL");
+  }
+  return {
+    clock: values.clock ?? systemClock,
+    servers,
+    root,
+    fair: values.fair ?? true,
+    auth: values.auth ?? login.auth ?? [],
+    sasl: values.sasl ?? login.sasl,
+    acl: values.acl,
+    tls,
+    sessionTimeoutMs: values.sessionTimeoutMs ?? 30_000,
+    syncLimitMs: values.syncLimitMs ?? values.leaderLagMs,
+    connectWithinMs: values.connectTimeoutMs ?? values.connectWithinMs ?? 10_000,
+  };
+}
+
+/** The path becomes the parameter `root`. */
+function parse(given: string | URL): ServerUrl {
+  const text = urlText(given).replace(/^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)/, (_, start: string, hosts: string) => {
+    return start + normalizeHosts(hosts);
+  });
+  const url = parseUrl(text, EXAMPLE);
+  if (url.scheme !== "zookeeper" || url.hosts.length === 0 || text.includes("#")) {
+    throw new ConfigError(`a ZooKeeper URL must have the form ${EXAMPLE}`);
+  }
+  if (url.path.length > 1) {
+    if (url.parameters.has("root")) throw contradiction("the parameter root", "the path");
+    url.parameters.set("root", decode(url.path).replace(/\/$/, ""));
+  }
+  return url;
+}
+
+/** Connection strings allow spaces, empty entries and IPv6 without brackets. A `URL` object needs encoded separators. */
+function normalizeHosts(list: string): string {
+  return list
+    .replaceAll(/%(20|2C|3A|5B|5D)/gi, decode)
+    .split(",")
+    .map((host) => host.trim().replace(/^[\da-f.]*(:[\da-f.]*){2,}$/i, "[$&]"))
+    .filter((host) => host !== "")
+    .join(",");
+}
+
+function readLogin(
+  url: ServerUrl | undefined,
+  parameters: Map<string, string>,
+): { auth?: AuthOptions[]; sasl?: SaslOptions } {
+  const { sasl = false } = readOptions(LOGIN_OPTIONS, {}, parameters);
+  const { username, password } = url ?? {};
+  if (username === undefined && password === undefined && !sasl) return {};
+  if (username === undefined || password === undefined) {
+    throw new ConfigError(`authentication requires a user name and a password, as in ${EXAMPLE}`);
+  }
+  return sasl ? { sasl: { username, password } } : { auth: [{ scheme: "digest", secret: `${username}:${password}` }] };
+}
+
+function mergeTls(option: TlsOptions | false | undefined, parameters: Map<string, string>): TlsOptions | undefined {
+  const custom = typeof option === "object" ? option : {};
+  const settings = readTls(parameters, {
+    server: "ZooKeeper",
+    enabledBy: option ? "the option tls" : undefined,
+    disabledBy: option === false ? "the option tls: false" : undefined,
+    verifiedBy: custom.rejectUnauthorized === true ? "the option tls.rejectUnauthorized" : undefined,
+  });
+  return settings && { ...settings, ...custom };
+}
