@@ -4,7 +4,14 @@ import { realpathSync } from "node:fs";
 import { cp, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { delimiter, dirname, join } from "node:path";
-import { digestId, OPEN_ACL, Permission, READ_ACL } from "../src/clients/zookeeper/acl.ts";
+import {
+  digestId,
+  OPEN_ACL,
+  Permission,
+  READ_ACL,
+  SessionExpiredError,
+  ZooKeeper,
+} from "../src/clients/zookeeper/index.ts";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import {
   freePort,
@@ -29,6 +36,17 @@ export function zookeeperUrl(addresses: string): string {
   return `zookeeper://${USER}:${PASSWORD}@${addresses}${ROOT}`;
 }
 
+/** Ends a client's session from outside. The client may take the session back in between, so this repeats until it is gone. */
+export async function endSession(addresses: string, client: ZooKeeper): Promise<void> {
+  try {
+    for (;;) await (await ZooKeeper.connect(addresses, { auth: ZOOKEEPER_AUTH, session: client.session })).close();
+  } catch (error) {
+    if (!(error instanceof SessionExpiredError)) throw error;
+  }
+  // After a takeover, the server may leave the old socket open until it is used.
+  client.sync().catch(() => {});
+}
+
 export interface ZooKeeperServerOptions {
   /** Allows clients without credentials to do everything. Default: false; only the test account can use `/holdfast`. */
   readonly anonymous?: boolean | undefined;
@@ -42,6 +60,8 @@ export interface ZooKeeperServerOptions {
   readonly tls?: boolean | undefined;
   /** Starts with a node whose sequence counter stands at some number. */
   readonly snapshot?: CounterSnapshot | undefined;
+  /** Starts with a copy of this data directory. */
+  readonly data?: string | undefined;
   /** Further settings, for `zoo.cfg`. */
   readonly settings?: Readonly<Record<string, string | number>> | undefined;
   /** Further options of the virtual machine: `-Dzookeeper.forceSync=no`. */
@@ -76,7 +96,7 @@ export interface ZooKeeperServer {
   /** The same without any data. */
   restartEmpty(): Promise<void>;
   /** Keeps a copy of the data as they are now. */
-  backUp(): Promise<void>;
+  backUp(directory?: string): Promise<void>;
   /** Restarts with the data of the last `backUp`. */
   restartFromBackup(): Promise<void>;
   /** Ends the server and removes its directory. */
@@ -212,7 +232,9 @@ class PrivateZooKeeper implements ZooKeeperServer {
     return new Promise((resolve, reject) => {
       let answer = "";
       const socket = connect({ host: this.#host, port: this.port }, () => socket.write(word));
-      socket.setEncoding("utf8").setTimeout(2_000, () => socket.destroy(new Error(`no answer to ${word}`)));
+      socket
+        .setEncoding("utf8")
+        .setTimeout(word === "srvr" ? 2_000 : 30_000, () => socket.destroy(new Error(`no answer to ${word}`)));
       socket.on("data", (text: string) => (answer += text));
       socket.once("error", reject).once("close", () => resolve(answer));
     });
@@ -242,8 +264,8 @@ class PrivateZooKeeper implements ZooKeeperServer {
     await this.start();
   }
 
-  async backUp(): Promise<void> {
-    await cp(this.#data, this.#backup, { recursive: true, force: true });
+  async backUp(directory = this.#backup): Promise<void> {
+    await cp(this.#data, directory, { recursive: true, force: true });
   }
 
   async restartFromBackup(): Promise<void> {
@@ -286,7 +308,8 @@ class PrivateZooKeeper implements ZooKeeperServer {
   async #prepareData(): Promise<void> {
     await mkdir(this.#data, { recursive: true });
     if (this.#member !== undefined) await writeFile(join(this.#data, "myid"), `${this.#member.id}\n`);
-    const { anonymous, saslUsers, snapshot } = this.#options;
+    const { anonymous, saslUsers, snapshot, data } = this.#options;
+    if (data !== undefined) return await cp(data, this.#data, { recursive: true });
     if (anonymous) {
       if (snapshot !== undefined) await writeSnapshot(this.#data, { ...snapshot, topAcl: OPEN_ACL, acl: OPEN_ACL });
       return;

@@ -11,5 +11,5 @@ test("an ensemble: good; a session that is too short for it; a member that is aw
   await expectGood(url);
   await expectFaults(`${url}?sessionTimeoutMs=5000`, { session: ["broken", /too short.*syncLimitMs/] });
   await ensemble.servers[0]?.kill();
-  await expectFaults(url, { servers: ["unsafe", new RegExp(`no answer from ${ensemble.servers[0]?.address}`)] });
+  await expectFaults(url, { servers: ["unsafe", new RegExp(`no response from ${ensemble.servers[0]?.address}`)] });
 });

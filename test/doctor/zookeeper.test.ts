@@ -9,10 +9,10 @@ import { expectFaults } from "./expect.ts";
 test("one server with short sessions, and locks that belong to others", async (t) => {
   const server = await startZooKeeper({ anonymous: true, settings: { maxSessionTimeout: 9_000 } });
   t.after(() => server.stop());
-  const servers = ["unsafe", /one server alone.*ensemble of three/] as const;
+  const servers = ["unsafe", /standalone server.*ensemble of three/] as const;
   await expectFaults(`zookeeper://${server.address}`, { servers });
   const session = (await diagnose(`zookeeper://${server.address}`)).find(({ subject }) => subject === "session");
-  assert.match(`${session?.found}: ${session?.advice}`, /30000 ms were asked for.*9000 ms.*maxSessionTimeout/);
+  assert.match(`${session?.found}: ${session?.advice}`, /30000 ms were requested.*9000 ms.*maxSessionTimeout/);
   const zk = await ZooKeeper.connect(server.address);
   assert.deepEqual((await zk.getChildren("/")).children, ["zookeeper"], "the doctor has left a node");
   await zk.close();

@@ -30,7 +30,7 @@ async function until(condition: () => Promise<boolean> | boolean, withinMs = 30_
   }
 }
 
-async function withClient(use: (zk: ZooKeeper) => Promise<void>, sessionTimeoutMs = 15_000): Promise<void> {
+async function withClient(use: (zk: ZooKeeper) => Promise<void>, sessionTimeoutMs = 60_000): Promise<void> {
   const zk = await ZooKeeper.connect(ensemble.addresses, { sessionTimeoutMs });
   try {
     await use(zk);
@@ -58,7 +58,13 @@ test("a session moves to another member when its own dies; nodes, watches and wh
       await until(() => zk.state === "connected" && zk.server !== undefined);
       assert.notEqual(zk.server, server.address);
       assert.equal(zk.session.id, id);
-      await zk.setData("/mover", "y");
+      // If the killed server was the leader, the election interrupts the new connection too.
+      await until(() =>
+        zk.setData("/mover", "y").then(
+          () => true,
+          () => false,
+        ),
+      );
       assert.deepEqual(events, ["changed"]);
       await server.restart();
       await witness.sync("/mover");
@@ -72,23 +78,31 @@ test("a session moves to another member when its own dies; nodes, watches and wh
 test("a session moves on when its server freezes", async () => {
   await withClient(async (zk) => {
     const { id } = zk.session;
-    await until(async () => (await ensemble.followers()).length === 2);
+    // The client gives up the frozen server after 2 s, long before the session could expire.
+    zk.setSyncLimit(27_000);
+    await until(async () => (await ensemble.followers()).length === 2 && zk.server !== undefined);
     const server = serverOf(zk);
     server.freeze();
     try {
       await until(() => zk.state === "connected" && zk.server !== server.address);
       assert.equal(zk.session.id, id);
-      if ((await ensemble.followers()).length === 1) await zk.sync();
+      zk.setSyncLimit(0);
+      await zk.sync();
     } finally {
       server.thaw();
     }
-  }, 6_000);
+  }, 30_000);
 });
 
 test("leader killed under load: every request settles, nothing acknowledged is lost, nothing is applied twice", async () => {
   await withClient(async (witness) => {
     await until(async () => (await ensemble.followers()).length === 2);
-    await witness.create("/load");
+    await until(() =>
+      witness.create("/load").then(
+        () => true,
+        ({ code }) => code === "NODE_EXISTS",
+      ),
+    );
     const acknowledged: string[] = [];
     const unknown: string[] = [];
     const stop = new AbortController();
@@ -107,7 +121,7 @@ test("leader killed under load: every request settles, nothing acknowledged is l
       });
     };
     const workers = Array.from({ length: 8 }, (_, worker) => work(worker));
-    await sleep(500);
+    await until(() => acknowledged.length > 50);
     const before = acknowledged.length;
     const leader = await ensemble.leader();
     await leader.kill();

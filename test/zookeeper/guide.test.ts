@@ -37,7 +37,7 @@ for (const [page, count] of [
         .replaceAll('"holdfast"', '"../../src/index.ts"')
         .replaceAll(
           /"holdfast\/(engines\/)?(\w+)"/g,
-          (_, engines = "", name) => `"../../src/${engines}${name}/index.ts"`,
+          (_, engines = "clients/", name) => `"../../src/${engines}${name}/index.ts"`,
         );
       writeFileSync(file, source);
       try {

@@ -47,7 +47,7 @@ async function scripted(
   };
 }
 
-function welcome(sessionId = 77n, timeoutMs = 5_000): Buffer {
+function welcome(sessionId = 77n, timeoutMs = 60_000): Buffer {
   return packet((writer) => writer.int32(0).int32(timeoutMs).int64(sessionId).buffer(Buffer.alloc(16, 1)).bool(false));
 }
 
@@ -62,7 +62,7 @@ async function withScript(
   use: (zk: ZooKeeper, script: Script) => Promise<void>,
 ): Promise<void> {
   const script = await scripted(answer);
-  const zk = await ZooKeeper.connect(script.address, { sessionTimeoutMs: 5_000 });
+  const zk = await ZooKeeper.connect(script.address, { sessionTimeoutMs: 60_000 });
   try {
     await use(zk, script);
   } finally {
@@ -104,7 +104,7 @@ test("a server that closes at once, as one does that is behind us: another attem
     if (connection < 4) socket.destroy();
     else if (index === 0) socket.write(welcome());
   });
-  const zk = await ZooKeeper.connect(script.address, { connectWithinMs: 10_000 });
+  const zk = await ZooKeeper.connect(script.address, { connectTimeoutMs: 10_000 });
   assert.equal(script.connections(), 5);
   await zk.close();
   await script.close();
@@ -144,7 +144,7 @@ test("any bytes at all in place of the handshake: connect settles", async () => 
     fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 60 }), async (bytes) => {
       const script = await scripted((socket) => socket.end(bytes));
       try {
-        const zk = await ZooKeeper.connect(script.address, { sessionTimeoutMs: 1_000, connectWithinMs: 60 });
+        const zk = await ZooKeeper.connect(script.address, { sessionTimeoutMs: 1_000, connectTimeoutMs: 60 });
         await zk.close(); // bytes that happen to be a welcome
       } catch (error) {
         assert.equal((error as { code?: string }).code, "UNREACHABLE");

@@ -23,7 +23,7 @@ let zk: ZooKeeper;
 
 before(async () => {
   server = await startZooKeeper({ anonymous: true, settings: { extendedTypesEnabled: "true" } });
-  zk = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 10_000 });
+  zk = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 60_000 });
 });
 
 after(async () => {
@@ -37,7 +37,7 @@ async function withClient<T>(
   use: (client: ZooKeeper) => Promise<T>,
 ): Promise<T> {
   const { path = "", ...rest } = options;
-  const client = await ZooKeeper.connect(`${server.address}${path}`, { sessionTimeoutMs: 10_000, ...rest });
+  const client = await ZooKeeper.connect(`${server.address}${path}`, { sessionTimeoutMs: 60_000, ...rest });
   try {
     return await use(client);
   } finally {
@@ -51,7 +51,7 @@ function nextEvent(): { watch: (event: WatchEvent) => void; event: Promise<Watch
   return { watch: resolve, event: promise };
 }
 
-async function until(condition: () => Promise<boolean> | boolean, withinMs = 10_000): Promise<void> {
+async function until(condition: () => Promise<boolean> | boolean, withinMs = 60_000): Promise<void> {
   const endMs = performance.now() + withinMs;
   while (!(await condition())) {
     assert.ok(performance.now() < endMs, `not true within ${withinMs} ms`);

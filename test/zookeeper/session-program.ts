@@ -5,7 +5,7 @@
 import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
 const [servers = "", timeout = "", mode = ""] = process.argv.slice(2);
-const zk = await ZooKeeper.connect(servers, { sessionTimeoutMs: Number(timeout) });
+const zk = await ZooKeeper.connect(servers, { sessionTimeoutMs: Number(timeout), connectTimeoutMs: 60_000 });
 const { path } = await zk.create("/session-program-", "", { mode: "ephemeral-sequential" });
 console.log(path);
 zk.onState((state) => {

@@ -28,7 +28,7 @@ test("TLS: verified by default, to an address and to a name", async () => {
 
 test("TLS: a certificate that is not trusted is refused, unless told otherwise", async () => {
   const address = `127.0.0.1:${server.securePort}`;
-  await assert.rejects(ZooKeeper.connect(address, { tls: true, connectWithinMs: 1_000 }), {
+  await assert.rejects(ZooKeeper.connect(address, { tls: true, connectTimeoutMs: 3_000 }), {
     code: "UNREACHABLE",
     message: /certificate/,
   });
@@ -37,8 +37,10 @@ test("TLS: a certificate that is not trusted is refused, unless told otherwise",
 });
 
 test("TLS against a plain port, and the other way round, settles", async () => {
-  await assert.rejects(ZooKeeper.connect(server.address, { tls: true, connectWithinMs: 800 }), { code: "UNREACHABLE" });
-  await assert.rejects(ZooKeeper.connect(`127.0.0.1:${server.securePort}`, { connectWithinMs: 800 }), {
+  await assert.rejects(ZooKeeper.connect(server.address, { tls: true, connectTimeoutMs: 800 }), {
+    code: "UNREACHABLE",
+  });
+  await assert.rejects(ZooKeeper.connect(`127.0.0.1:${server.securePort}`, { connectTimeoutMs: 800 }), {
     code: "UNREACHABLE",
   });
 });

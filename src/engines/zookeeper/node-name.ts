@@ -15,6 +15,8 @@ export interface QueuedRequest extends Wish {
   readonly requestId: string | undefined;
 }
 
+export type Place = Pick<QueuedRequest, "name" | "sequence">;
+
 const OURS = /^([\w-]{22})-(x|r|s([1-9]\d*))-lock-(-?\d+)$/;
 /** Other libraries' names end in ten digits. A dash in front of them is part of the name: Curator's end in `lock-0000000012`. */
 const OTHERS = /(\d{10})$/;
@@ -45,7 +47,7 @@ export function isValid(sequence: number): boolean {
 }
 
 /** The first index in `queue` whose sequence number is at least `sequence`. */
-export function insertionPoint(queue: readonly QueuedRequest[], sequence: number): number {
+export function insertionPoint(queue: readonly Place[], sequence: number): number {
   let low = 0;
   for (let high = queue.length; low < high;) {
     const middle = (low + high) >>> 1;
@@ -56,7 +58,7 @@ export function insertionPoint(queue: readonly QueuedRequest[], sequence: number
 }
 
 /** The index of a request in `queue`, or -1. */
-export function indexOf(queue: readonly QueuedRequest[], { name, sequence }: QueuedRequest): number {
+export function indexOf(queue: readonly Place[], { name, sequence }: Place): number {
   for (let index = insertionPoint(queue, sequence); queue[index]?.sequence === sequence; index++) {
     if (queue[index]?.name === name) return index;
   }

@@ -51,6 +51,11 @@ export class NodeWatcher {
     return this.#waiting.promise;
   }
 
+  /** Only reports to the listener, until `stop`. */
+  watchOwn(path: string): void {
+    this.#recheck([path], WATCH_OWN_AFTER_MS);
+  }
+
   /** Ends the wait. */
   wake(): void {
     this.#alarm?.cancel();

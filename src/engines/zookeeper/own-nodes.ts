@@ -21,7 +21,7 @@ export class OwnNodes {
   readonly #session: LockSession;
   readonly #namePrefix: string;
   readonly #data: string;
-  readonly #queues: SessionQueue[] = [];
+  #queues: SessionQueue[] = [];
   /** A request has at most one node at a time. */
   #node: OwnNode | undefined;
   /** A reply was lost, so this queue may contain a node. */
@@ -37,7 +37,7 @@ export class OwnNodes {
   async create(container: string): Promise<OwnNode> {
     const { containers } = this.#session;
     const queue = this.#session.enterQueue(container);
-    this.#queues.push(queue);
+    this.#queues = this.#queues.concat(queue);
     for (;;) {
       try {
         return await containers.createIn(container, () => this.#create(queue, containers.enter(container)));

@@ -103,17 +103,16 @@ export class QueueRequest extends LockRequest {
     }
   }
 
-  async #waitForFront(own: OwnNode): Promise<WaitEnd> {
+  #waitForFront(own: OwnNode): WaitEnd | Promise<WaitEnd> {
     const { queue, request, mark } = own;
     this.throwIfWithdrawn();
     this.#node = own;
     this.#ahead = indexOf(queue.view.requests, request);
     const state = queue.stateOf(request);
     if (state !== "busy") return state;
-    if (this.spec.wait) return await queue.wait(request, (data) => this.noteHolder(data));
+    if (this.spec.wait) return queue.wait(request, own.path, (data) => this.noteHolder(data));
     // The view may contain requests that were deleted before this one was made.
-    if (!queue.view.isListedSince(mark)) await queue.view.list();
-    return queue.stateOf(request);
+    return queue.view.isListedSince(mark) ? state : queue.view.list().then(() => queue.stateOf(request));
   }
 
   #heldNode(node: OwnNode): HeldNode {

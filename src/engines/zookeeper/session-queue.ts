@@ -4,14 +4,14 @@
  */
 import { heldPrefix, watched } from "../../core/contract/queue.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
-import { indexOf, insertionPoint, parseName, type QueuedRequest } from "./node-name.ts";
+import { indexOf, insertionPoint, parseName, type Place, type QueuedRequest } from "./node-name.ts";
 import { NodeWatcher, type WatchContext } from "./node-watcher.ts";
 import { QueueView } from "./queue-view.ts";
 
 /** A request reaches the front of the queue, finds the lock busy and must not wait, or has its node deleted. */
 export type WaitEnd = "front" | "busy" | "deleted";
 
-interface Waiter extends QueuedRequest {
+interface Waiter extends Place {
   readonly outcome: PromiseWithResolvers<WaitEnd>;
   /** Watches the waiter's own node. */
   readonly watcher: NodeWatcher;
@@ -56,19 +56,25 @@ export class SessionQueue {
   }
 
   /** Waits with a request whose state is "busy". Rejects when the server cannot be reached. */
-  wait(request: QueuedRequest, onHolder: Waiter["onHolder"]): Promise<WaitEnd> {
+  wait(request: QueuedRequest, path: string, onHolder: Waiter["onHolder"]): Promise<WaitEnd> {
     const watcher = new NodeWatcher(this.#context, this);
-    const waiter = { ...request, outcome: Promise.withResolvers<WaitEnd>(), watcher, onHolder };
+    const waiter = {
+      name: request.name,
+      sequence: request.sequence,
+      outcome: Promise.withResolvers<WaitEnd>(),
+      watcher,
+      onHolder,
+    };
     const index = insertionPoint(this.#waiters, request.sequence);
     this.#waiters.splice(index, 0, waiter);
     onHolder(index < INFORMED_WAITERS ? this.#holder?.data : undefined);
-    watcher.nextChange([], this.#pathOf(request)).catch(this.#fail);
+    watcher.watchOwn(path);
     if (index === 0) this.#advance();
     return waiter.outcome.promise;
   }
 
   /** Does nothing if the request is not waiting. */
-  endWait(request: QueuedRequest, end: WaitEnd): void {
+  endWait(request: Place, end: WaitEnd): void {
     const index = indexOf(this.#waiters, request);
     const [waiter] = index < 0 ? [] : this.#waiters.splice(index, 1);
     if (waiter === undefined) return;

@@ -1,4 +1,5 @@
 /** The sessions of one lock manager: one that takes new requests, made when needed, and full ones until they are unused. */
+import { unlessAborted } from "../../runtime/abort.ts";
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
@@ -112,7 +113,10 @@ export class Sessions {
     zk.setSyncLimit(syncLimit.ms);
     const before = this.#latest;
     const rootState = new RootState(zk, this.#settings);
-    await rootState.refresh(before && { tokenOffset: before.rootState.tokenOffset, lastZxid: before.zk.lastZxid });
+    const previous = before && { tokenOffset: before.rootState.tokenOffset, lastZxid: before.zk.lastZxid };
+    // A follower that is merely behind must not be mistaken for a restored backup.
+    if (previous !== undefined) await zk.sync();
+    await rootState.refresh(previous);
     return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, syncLimitMs: syncLimit.ms, rootState });
   }
 
@@ -130,14 +134,4 @@ export class Sessions {
     if (limit.known) this.#syncLimitMs = limit.ms;
     return limit;
   }
-}
-
-/** Waits for `promise`, but not after an abort. */
-function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return promise;
-  return new Promise((resolve, reject) => {
-    const onAbort = (): void => reject(signal.reason);
-    signal.addEventListener("abort", onAbort, { once: true });
-    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", onAbort));
-  });
 }

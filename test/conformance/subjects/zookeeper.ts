@@ -1,6 +1,7 @@
 /** The zookeeper engine under test: both recipes, on one node and on an ensemble of three. */
 import { startFaultProxy, type FaultProxy, type Filter } from "../../../servers/fault-proxy.ts";
 import {
+  endSession,
   startZooKeeper,
   type ZooKeeperServer,
   ZOOKEEPER_AUTH as auth,
@@ -14,7 +15,6 @@ import { fromUrl, zookeeperEngine } from "../../../src/engines/zookeeper/index.t
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 import { FrameReader } from "../../../src/clients/zookeeper/frames.ts";
-import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 /** Sessions end in steps of a tick. */
 const TICK_MS = 500;
@@ -123,7 +123,7 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
   const engines = new WeakMap<LockManager, ZooKeeperEngine>();
   // The lease is that of the session, so a longer lease needs a longer session.
   const sessionFor = ({ ttlMs = 0 }: LeaseOptions = {}): number =>
-    Math.min(Math.max(Number(ttlMs) + lagMs || 0, sessionMs), LONGEST_SESSION_MS);
+    Math.min(Math.max(ttlMs + lagMs || 0, sessionMs), LONGEST_SESSION_MS);
   const open = async (clock: Clock, defaults: LeaseOptions = {}): Promise<LockManager> => {
     const sessionTimeoutMs = sessionFor(defaults);
     const engine = zookeeperEngine({ auth, servers: stand.addresses, root, fair, sessionTimeoutMs, clock });
@@ -143,10 +143,9 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
       connectWithClock: open,
       connectNowhere: () => connect(fromUrl("zookeeper://127.0.0.1:1?connectTimeoutMs=500")),
       async loseSession(locks) {
-        const session = engines.get(locks)?.session?.zk.session;
+        const session = engines.get(locks)?.session;
         if (session === undefined) throw new Error("the manager has no session");
-        const other = await ZooKeeper.connect(stand.addresses, { auth, session });
-        await other.close();
+        await endSession(stand.addresses, session.zk);
       },
       async freezeServer() {
         for (const server of stand.servers) server.freeze();

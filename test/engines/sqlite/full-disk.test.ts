@@ -3,7 +3,10 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
+import { requireFacility } from "../../../servers/facilities.ts";
 import { temporaryFolder } from "./workers.ts";
+
+requireFacility("namespaces");
 
 const SOURCES = join(import.meta.dirname, "../../../src");
 const MOUNT = 'mount -t tmpfs -o size=256k none "$1" && exec "$2" --input-type=module -e "$3"';
@@ -66,11 +69,7 @@ test("incident 95: a full disk is told as such, at once, and locks work again wh
   const full = (file: string): string =>
     `EngineUnavailableError: the lock file ${file} cannot be written: its disk is full`;
   const [, folder = ""] = /lock file (.*)locks.db/.exec(lines[0] ?? "") ?? [];
-  const expected = [
-    ...Array.from({ length: 3 }, () => full(`${folder}locks.db`)),
-    full(`${folder}other.db`),
-    "done",
-  ];
+  const expected = [...Array.from({ length: 3 }, () => full(`${folder}locks.db`)), full(`${folder}other.db`), "done"];
   assert.deepEqual(lines, expected);
 });
 

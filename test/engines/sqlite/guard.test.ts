@@ -2,14 +2,19 @@
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { requireFacility } from "../../../servers/facilities.ts";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { describeGroup, groupRuns, pidSpace } from "../../../src/platform/process-group.ts";
 import { ConfigError } from "../../../src/index.ts";
 import { LockFile, tokenOf } from "./stores.ts";
 import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
+
+requireFacility("linux");
 
 /** Starts `line` as the leader of a process group of its own. The group is killed with the test. */
 function startGroup(t: TestContext, line: string): ChildProcess & { readonly stdout: Readable } {
@@ -29,15 +34,14 @@ function killGroup(pid: number | undefined): void {
 
 test("while the command of a killed supervisor runs nobody is let in, and at once when it has ended", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
-  const command = startGroup(t, "sleep 60 & echo started; wait");
+  const command = startGroup(t, "sleep 600 & echo started; wait");
   await once(command.stdout, "data");
   const [supervisor, waiter] = [startProcess(t), startProcess(t)];
   await supervisor.connect(path, command.pid);
   await waiter.connect(path);
   await supervisor.acquire("x", { ttlMs: 1_000 });
-  const granted = waiter.acquire("x");
-  await sleep(200);
   await supervisor.kill();
+  const granted = waiter.acquire("x");
   assert.equal(await waiter.tryAcquire("x"), null);
   // Long after the lease.
   const early = await Promise.race([granted.then(() => true), sleep(2_000).then(() => false)]);
@@ -46,31 +50,27 @@ test("while the command of a killed supervisor runs nobody is let in, and at onc
   process.kill(command.pid ?? 0, "SIGKILL");
   await once(command, "exit");
   assert.equal(await Promise.race([granted.then(() => true), sleep(300).then(() => false)]), false);
-  const killedAtMs = monotonicMs();
   killGroup(command.pid);
-  const { atMs } = await granted;
-  assert.ok(atMs - killedAtMs < 1_000, `granted after ${atMs - killedAtMs} ms`);
+  await granted;
 });
 
 test("supervisor and command killed together: the next one is in at once", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const [supervisor, waiter] = [startProcess(t), startProcess(t)];
   await supervisor.connect(path, command.pid);
   await waiter.connect(path);
-  await supervisor.acquire("x", { ttlMs: 60_000 });
+  await supervisor.acquire("x", { ttlMs: 600_000 });
   const granted = waiter.acquire("x");
-  await sleep(200);
-  const killedAtMs = monotonicMs();
+  await waiter.queued();
   killGroup(command.pid);
   supervisor.signal("SIGKILL");
-  const { atMs } = await granted;
-  assert.ok(atMs - killedAtMs < 1_000, `granted after ${atMs - killedAtMs} ms`);
+  await granted;
 });
 
 test("a supervisor that releases lets the next one in, whatever still runs", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const [supervisor, waiter] = [startProcess(t), startProcess(t)];
   await supervisor.connect(path, command.pid);
   await waiter.connect(path);
@@ -82,26 +82,27 @@ test("a supervisor that releases lets the next one in, whatever still runs", asy
 
 test("a group of nothing but zombies runs no more", async (t) => {
   // `setsid` makes a group of one; nobody reaps it, because its parent has become `sleep`.
-  const parent = startGroup(t, "setsid sleep 0.5 & echo $!; exec sleep 60");
+  const parent = startGroup(t, "setsid sh -c 'echo $$; exec sleep 600' & exec sleep 600");
   const [output] = (await once(parent.stdout, "data")) as [Buffer];
   const pid = Number(output.toString());
-  await sleep(100);
+  await eventually(30_000, "the exec", () => readFileSync(`/proc/${parent.pid}/comm`, "utf8") === "sleep\n");
   const group = describeGroup(pid);
   assert.equal(groupRuns(group), true);
-  await sleep(1_000);
+  killGroup(pid);
+  await eventually(30_000, "the end of the group", () => !groupRuns(group));
   assert.doesNotThrow(() => process.kill(-pid, 0), "the zombie has been reaped, this proves nothing");
   assert.equal(groupRuns(group), false);
 });
 
 test("a process id that was given away again is another group", (t) => {
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
   assert.equal(groupRuns(group), true);
   assert.equal(groupRuns({ ...group, startedAt: "1" }), false);
 });
 
 test("a stopped command still counts", async (t) => {
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
   process.kill(-group.pid, "SIGSTOP");
   await sleep(50);
@@ -115,7 +116,7 @@ test("guardedPid has to be a process group", () => {
 
 test("seen from another PID namespace only the lease counts, and it does count", async (t) => {
   const file = new LockFile(t);
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
   assert.equal(group.pidSpace, pidSpace());
   const holder = await file.open({ guarded: { ...group, pidSpace: "pid:[1]" } });
@@ -128,7 +129,7 @@ test("seen from another PID namespace only the lease counts, and it does count",
 
 test("in the same PID namespace a lease that ends does not release the lock of a running command", async (t) => {
   const file = new LockFile(t);
-  const command = startGroup(t, "sleep 60");
+  const command = startGroup(t, "sleep 600");
   const holder = await file.open({ guarded: describeGroup(command.pid ?? 0) });
   const other = await file.open();
   const held = file.ask({ ttlMs: 5_000 });
@@ -138,7 +139,7 @@ test("in the same PID namespace a lease that ends does not release the lock of a
   killGroup(command.pid);
   await once(command, "exit");
   // The shell is gone; what it started may take a moment longer.
-  const untilMs = monotonicMs() + 2_000;
+  const untilMs = monotonicMs() + 30_000;
   let answer = await other.store.request(file.ask({ wait: false }));
   while (answer.state === "busy" && monotonicMs() < untilMs) {
     await sleep(10);

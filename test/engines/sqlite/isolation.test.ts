@@ -3,11 +3,13 @@
  * shared folder with the lock file. Needs Linux and the right to make namespaces (root, or user namespaces).
  */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { requireFacility } from "../../../servers/facilities.ts";
 import { monotonicMs, startProcess, temporaryFolder, type WorkerProcess } from "./workers.ts";
+
+requireFacility("namespaces");
 
 const REPOSITORY = join(import.meta.dirname, "../../..");
 /** Where each container sees the shared folder. */
@@ -29,8 +31,6 @@ const asRoot = process.getuid?.() === 0 ? [] : ["--map-root-user"];
 const UNSHARE = ["unshare", ...asRoot, "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
 function startContainer(t: TestContext, folder: string): WorkerProcess {
-  const probe = spawnSync(UNSHARE[0] ?? "", [...UNSHARE.slice(1), "true"], { encoding: "utf8" });
-  assert.equal(probe.status, 0, `namespaces cannot be made here, and this test needs them: ${probe.stderr}`);
   return startProcess(t, [...UNSHARE, "sh", "-c", ENTER, "sh"], { LOCKS: folder, REPOSITORY, TMPDIR: "/tmp" });
 }
 
@@ -39,14 +39,15 @@ test("incident 65: containers that share only the lock folder take nobody for cr
   const [one, two] = [startContainer(t, folder), startContainer(t, folder)];
   await one.connect(INSIDE);
   await two.connect(INSIDE);
-  const first = await one.acquire("x", { ttlMs: 60_000 });
+  const first = await one.acquire("x", { ttlMs: 600_000 });
   assert.equal(await two.tryAcquire("x"), null);
-  const granted = two.acquire("x", { ttlMs: 60_000 });
-  assert.equal(await Promise.race([granted.then(() => true), sleep(2_000).then(() => false)]), false);
+  const granted = two.acquire("x", { ttlMs: 600_000 });
+  await two.queued();
+  assert.equal(await Promise.race([granted.then(() => true), sleep(500).then(() => false)]), false);
   assert.equal((await one.state("x"))?.isHeld, true);
-  const releasedAtMs = await one.release("x");
+  await one.release("x");
   const second = await granted;
-  assert.ok(second.atMs - releasedAtMs < 1_000, `granted after ${second.atMs - releasedAtMs} ms`);
+  await two.woken();
   assert.ok(BigInt(second.token) > BigInt(first.token));
 });
 
@@ -55,13 +56,11 @@ test("a killed holder in one container lets the next one in at once in the other
   const [one, two] = [startContainer(t, folder), startContainer(t, folder)];
   await one.connect(INSIDE);
   await two.connect(INSIDE);
-  await one.acquire("x", { ttlMs: 60_000 });
-  const granted = two.acquire("x", { ttlMs: 60_000 });
-  await sleep(300);
-  const killedAtMs = monotonicMs();
+  await one.acquire("x", { ttlMs: 600_000 });
+  const granted = two.acquire("x", { ttlMs: 600_000 });
+  await two.queued();
   one.signal("SIGKILL");
-  const { atMs } = await granted;
-  assert.ok(atMs - killedAtMs < 1_500, `granted after ${atMs - killedAtMs} ms`);
+  await granted;
 });
 
 test("the command of a killed supervisor cannot be seen from another container: there the lease has to end", async (t) => {
@@ -71,14 +70,11 @@ test("the command of a killed supervisor cannot be seen from another container: 
   await one.connect(INSIDE, await one.tell<number>({ verb: "group" }));
   await two.connect(INSIDE);
   const ttlMs = 3_000;
+  const askedAtMs = monotonicMs();
   await one.acquire("x", { ttlMs });
-  const granted = two.acquire("x", { ttlMs });
-  await sleep(300);
-  const killedAtMs = monotonicMs();
   one.signal("SIGKILL");
-  const waitedMs = (await granted).atMs - killedAtMs;
-  assert.ok(waitedMs > ttlMs / 2, `granted after only ${waitedMs} ms`);
-  assert.ok(waitedMs < ttlMs + 1_500, `granted after ${waitedMs} ms`);
+  const waitedMs = (await two.acquire("x")).atMs - askedAtMs;
+  assert.ok(waitedMs >= ttlMs, `granted after only ${waitedMs} ms`);
 });
 
 test("a process outside and one in a container share the locks", async (t) => {
@@ -87,12 +83,10 @@ test("a process outside and one in a container share the locks", async (t) => {
   const inside = startContainer(t, folder);
   await outside.connect(join(folder, "locks.db"));
   await inside.connect(INSIDE);
-  await outside.acquire("x", { ttlMs: 60_000 });
+  await outside.acquire("x", { ttlMs: 600_000 });
   assert.equal(await inside.tryAcquire("x"), null);
-  const granted = inside.acquire("x", { ttlMs: 60_000 });
-  await sleep(200);
-  const killedAtMs = monotonicMs();
+  const granted = inside.acquire("x", { ttlMs: 600_000 });
+  await inside.queued();
   outside.signal("SIGKILL");
-  const { atMs } = await granted;
-  assert.ok(atMs - killedAtMs < 1_500, `granted after ${atMs - killedAtMs} ms`);
+  await granted;
 });

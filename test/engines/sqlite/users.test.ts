@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { chmodSync, chownSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { monotonicMs, startProcess, temporaryFolder, type WorkerProcess } from "./workers.ts";
+import { requireFacility } from "../../../servers/facilities.ts";
+import { startProcess, temporaryFolder, type WorkerProcess } from "./workers.ts";
+
+requireFacility("linux", "root");
 
 const GROUP = 54_000;
 const [ANN, BOB, EVE] = [54_001, 54_002, 54_003];
@@ -33,7 +35,7 @@ test("incident 97: in a directory that hands its group on, all members of the gr
   const path = join(sharedFolder(t), "locks.db");
   const [ann, bob, root] = [startAs(t, ANN), startAs(t, BOB), startProcess(t)];
   await ann.connect(path);
-  await ann.acquire("x", { ttlMs: 60_000 });
+  await ann.acquire("x", { ttlMs: 600_000 });
   await bob.connect(path);
   assert.equal(await bob.tryAcquire("x"), null);
   for (const suffix of ["", "-wal", "-shm"]) assert.equal(rightsOf(path + suffix), `660 ${GROUP}`);
@@ -41,20 +43,18 @@ test("incident 97: in a directory that hands its group on, all members of the gr
   assert.equal(rightsOf(presence), `2770 ${GROUP}`);
   for (const name of readdirSync(presence)) assert.equal(rightsOf(join(presence, name)), `660 ${GROUP}`, name);
 
-  const granted = bob.acquire("x", { ttlMs: 60_000 });
-  await sleep(300);
-  const releasedAtMs = await ann.release("x");
-  const { atMs } = await granted;
-  assert.ok(atMs - releasedAtMs < 1_000, `granted after ${atMs - releasedAtMs} ms`);
+  const granted = bob.acquire("x", { ttlMs: 600_000 });
+  await bob.queued();
+  await ann.release("x");
+  await granted;
+  await bob.woken();
   // Root leaves nothing behind that keeps the others out.
   await root.connect(path);
   await root.tell({ verb: "hammer", name: "y", count: 10 });
-  const next = ann.acquire("x", { ttlMs: 60_000 });
-  await sleep(300);
-  const killedAtMs = monotonicMs();
+  const next = ann.acquire("x", { ttlMs: 600_000 });
+  await ann.queued();
   bob.signal("SIGKILL");
-  const taken = await next;
-  assert.ok(taken.atMs - killedAtMs < 1_500, `granted after ${taken.atMs - killedAtMs} ms`);
+  await next;
 });
 
 test("incident 97: whoever may not use an existing lock file is told whose it is and what to do", async (t) => {

@@ -3,11 +3,24 @@ import { spawn } from "node:child_process";
 import { parentPort } from "node:worker_threads";
 import { connect, type AcquireOptions, type HeldLock, type LockManager } from "../../../src/index.ts";
 import { sqlite } from "../../../src/engines/sqlite/index.ts";
+import { SqliteStore } from "../../../src/engines/sqlite/store.ts";
 
 export interface Command {
   readonly id: number;
   readonly verb:
-    "connect" | "acquire" | "try" | "release" | "state" | "close" | "block" | "exit" | "hammer" | "query" | "group";
+    | "connect"
+    | "acquire"
+    | "try"
+    | "release"
+    | "state"
+    | "close"
+    | "block"
+    | "exit"
+    | "hammer"
+    | "query"
+    | "group"
+    | "wakeups"
+    | "freeze";
   readonly name?: string;
   readonly path?: string;
   readonly guardedPid?: number;
@@ -27,6 +40,13 @@ export interface LockState {
   readonly aborted: boolean;
   readonly reason: unknown;
 }
+
+let wakeups = 0;
+// oxlint-disable-next-line typescript/unbound-method -- it is called on its store below
+const { open } = SqliteStore.prototype;
+SqliteStore.prototype.open = function (events, options) {
+  return open.call(this, { ...events, granted: (...args) => (wakeups++, events.granted(...args)) }, options);
+};
 
 const held = new Map<string, HeldLock>();
 let locks: LockManager | undefined;
@@ -76,12 +96,17 @@ async function obey(command: Command): Promise<unknown> {
       return null;
     }
     case "acquire":
-      return keep(await manager().acquire(name, options));
+      return keep(await manager().acquire(name, { waitMs: 90_000, ...options }));
     case "try":
       return keep(await manager().tryAcquire(name, options));
     case "release":
       await held.get(name)?.release();
       return hrtimeMs();
+    case "freeze":
+      process.send?.({ id: command.id }, () => process.kill(process.pid, "SIGSTOP"));
+      return await new Promise(() => {});
+    case "wakeups":
+      return wakeups;
     case "state":
       return lockState(name);
     case "query":

@@ -5,9 +5,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { Worker as Thread } from "node:worker_threads";
+import { requireFacility } from "../../../servers/facilities.ts";
+import { eventually } from "../../../engine-kit/expect.ts";
 import type { AcquireOptions } from "../../../src/index.ts";
 import type { Command, LockState, Reply } from "./worker.ts";
 
+/** Its `acquire` waits for 90 s, so a grant behind a lease of 600 s shows that the holder's crash was detected. */
 const PROGRAM = join(import.meta.dirname, "worker.ts");
 
 /** A folder that goes with the test. */
@@ -71,6 +74,19 @@ export class Remote {
     return this.tell({ verb: "state", name });
   }
 
+  async queued(count = 1): Promise<void> {
+    await eventually(
+      60_000,
+      `${count} waiters`,
+      async () => (await this.tell({ verb: "query" })).pending.length === count,
+    );
+  }
+
+  /** Waits for a wake-up, which a waiter that only learns of its grant by a keep-alive never gets. */
+  async woken(): Promise<void> {
+    await eventually(60_000, "a wake-up", async () => (await this.tell({ verb: "wakeups" })) > 0);
+  }
+
   tell<T>(command: Omit<Command, "id">): Promise<T> {
     const id = this.#next++;
     return new Promise<T>((resolve, reject) => {
@@ -102,6 +118,12 @@ export class WorkerProcess extends Remote {
 
   signal(signal: NodeJS.Signals): void {
     this.process.kill(signal);
+  }
+
+  /** SIGSTOP between two transactions. From outside, it could arrive while the process has the write lock. */
+  freeze(): Promise<void> {
+    requireFacility("posix");
+    return this.tell({ verb: "freeze" });
   }
 
   async kill(): Promise<void> {

@@ -37,22 +37,23 @@ try {
   const cut = hosts.find(({ address }) => follower.address.startsWith(`${address}:`));
   assert.ok(cut);
 
-  const common = { sessionTimeoutMs: SESSION_TIMEOUT_MS, connectWithinMs: 30_000 };
+  const common = { sessionTimeoutMs: SESSION_TIMEOUT_MS, connectTimeoutMs: 30_000 };
   const holder = await connect(zookeeper({ ...common, auth, servers: follower.address, syncLimitMs }));
   const next = await connect(zookeeper({ ...common, auth, servers: others.map(({ address }) => address).join(",") }));
   const held = await holder.acquire(NAME);
   const waiting = next.acquire(NAME);
   await sleep(1_000);
 
-  await cut.cutFrom(hosts.filter((host) => host !== cut));
   const cutAt = performance.now();
   const aborted = new Promise<number>((resolve) => {
+    if (held.signal.aborted) resolve(0);
     held.signal.addEventListener("abort", () => resolve(performance.now() - cutAt), { once: true });
   });
   const granted = waiting.then((lock) => {
     assert.ok(lock.token > held.token, "tokens grow");
     return performance.now() - cutAt;
   });
+  await cut.cutFrom(hosts.filter((host) => host !== cut));
   console.log(JSON.stringify({ abortedMs: await aborted, grantedMs: await granted }));
 } finally {
   await ensemble.stop();

@@ -1,15 +1,17 @@
 /**
  * A follower that has lost its leader goes on answering the pings of its clients, while the leader ends their sessions. For real: in a
- * network of Linux namespaces. Needs root, `ip` and `nft`; fails without.
+ * network of Linux namespaces. Needs root, `ip` and `nft`.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { before, test } from "node:test";
+import { requireFacility } from "../../../servers/facilities.ts";
 import { PRIVATE_NETWORK } from "../../../servers/private-network.ts";
-import { ensureDebianPackage } from "../../../servers/server-process.ts";
+import { requireProgram } from "../../../servers/programs.ts";
 import { ensureZooKeeper } from "../../../servers/zookeeper.ts";
+
+requireFacility("root", "namespaces");
 
 const PROGRAM = `${import.meta.dirname}/cut-off-follower-program.ts`;
 
@@ -32,11 +34,8 @@ async function cutOff(signal: AbortSignal, ...args: string[]): Promise<Times> {
 
 before(async () => {
   await ensureZooKeeper();
-  await ensureDebianPackage({
-    what: "A private network",
-    packages: ["iproute2", "nftables", "util-linux"],
-    present: () => ["/usr/sbin/ip", "/usr/sbin/nft", "/usr/bin/unshare"].every((path) => existsSync(path)),
-  });
+  await requireProgram("ip", { debian: ["iproute2"] });
+  await requireProgram("nft", { debian: ["nftables"] });
 });
 
 test(

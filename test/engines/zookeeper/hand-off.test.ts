@@ -1,4 +1,4 @@
-/** What a lock and a hand-off cost on the wire, counted by the server, and that nobody overtakes. */
+/** What a lock and a hand-off cost on the wire, and that nobody overtakes. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
@@ -15,12 +15,8 @@ let server: ZooKeeperServer;
 before(async () => void (server = await startZooKeeper()));
 after(() => server.stop());
 
-async function packets(): Promise<number> {
-  return Number(/^zk_packets_received\t(\d+)$/m.exec(await server.ask("mntr"))?.[1]);
-}
-
-/** Requests per hand-off when a lock goes through a queue of waiters, taken in turn from `managers`. */
-async function requestsPerHandOff(managers: readonly LockManager[], name: string): Promise<number> {
+/** The number of listings while a lock passes through a queue of waiters, taken in turn from `managers`. */
+async function listingsDuringHandoffs(t, managers: readonly LockManager[], name: string): Promise<number> {
   const [first] = managers;
   assert.ok(first !== undefined);
   const lock = await first.acquire(name);
@@ -28,31 +24,31 @@ async function requestsPerHandOff(managers: readonly LockManager[], name: string
   const served: Promise<void>[] = [];
   for (let waiter = 0; waiter < WAITERS; waiter++) {
     served.push(managers[waiter % managers.length]?.request(name, () => void order.push(waiter)) ?? Promise.resolve());
-    await eventually(5_000, "the waiter is queued", async () => (await first.query()).pending.length === waiter + 1);
+    await eventually(30_000, "the waiter is queued", async () => (await first.query()).pending.length === waiter + 1);
   }
-  const from = await packets();
+  const { mock } = t.mock.method(ZooKeeper.prototype, "getChildren");
   await lock.release();
   await Promise.all(served);
   assert.deepEqual(
     order,
     Array.from({ length: WAITERS }, (_, waiter) => waiter),
   );
-  return ((await packets()) - from) / (WAITERS + 1);
+  return mock.callCount();
 }
 
-test("waiters of one session: a hand-off is the release and nothing else", async () => {
+test("waiters of one session: a handoff needs no listing", async (t) => {
   const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
-  const each = await requestsPerHandOff([locks], "one session");
+  const listings = await listingsDuringHandoffs(t, [locks], "one session");
   await locks.close();
-  assert.ok(each < 1.6, `${each} requests per hand-off`);
+  assert.equal(listings, 0);
 });
 
-test("waiters of several sessions: the release, and a listing only behind a request that had nobody ahead", async () => {
+test("waiters of several sessions: a listing only behind a holder that does not announce its release", async (t) => {
   const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const managers = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
-  const each = await requestsPerHandOff(managers, "two sessions");
+  const listings = await listingsDuringHandoffs(t, managers, "two sessions");
   await Promise.all(managers.map((locks) => locks.close()));
-  assert.ok(each < 1.6, `${each} requests per hand-off`);
+  assert.equal(listings, 1);
 });
 
 test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", async () => {
@@ -60,12 +56,12 @@ test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", 
   const holder = await locks.acquire("left");
   const leaving = new AbortController();
   const left = locks.acquire("left", { signal: leaving.signal }).catch(() => undefined);
-  await eventually(5_000, "queued", async () => (await locks.query()).pending.length === 1);
+  await eventually(30_000, "queued", async () => (await locks.query()).pending.length === 1);
   const behind = locks.acquire("left");
-  await eventually(5_000, "queued", async () => (await locks.query()).pending.length === 2);
+  await eventually(30_000, "queued", async () => (await locks.query()).pending.length === 2);
   leaving.abort();
   await left;
-  await eventually(5_000, "gone", async () => (await locks.query()).pending.length === 1);
+  await eventually(30_000, "gone", async () => (await locks.query()).pending.length === 1);
   assert.equal((await locks.query({ prefix: "left" })).held[0]?.token, holder.token);
   assert.ok(holder.isHeld());
   await holder.release();
@@ -75,16 +71,15 @@ test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", 
   await locks.close();
 });
 
-test("a name that nobody else uses: one request to lock and one to unlock", async () => {
+test("a name that nobody else uses: one request to lock and one to unlock", async (t) => {
   const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   await (await locks.acquire("quiet")).release();
-  const from = await packets();
+  const { mock } = t.mock.method(ZooKeeper.prototype, "getChildren");
   const TURNS = 50;
   for (let turn = 0; turn < TURNS; turn++) await (await locks.acquire("quiet")).release();
-  const each = ((await packets()) - from) / TURNS;
   await locks.close();
-  // With a listing for each lock there would be 3. A busy machine adds some pings.
-  assert.ok(each < 2.6, `${each} requests for a lock and unlock`);
+  // The server may delete the empty container between two turns.
+  assert.ok(mock.callCount() < TURNS / 2, `${mock.callCount()} listings`);
 });
 
 test("a session that was alone lists again as soon as another one has come, and waits for it", async () => {
@@ -94,7 +89,7 @@ test("a session that was alone lists again as soon as another one has come, and 
   const holder = await other.acquire("shared name");
   assert.equal(await one.tryAcquire("shared name"), null);
   const waiting = one.acquire("shared name");
-  await eventually(5_000, "queued", async () => (await other.query({ prefix: "shared name" })).pending.length === 1);
+  await eventually(30_000, "queued", async () => (await other.query({ prefix: "shared name" })).pending.length === 1);
   await holder.release();
   const lock = await waiting;
   assert.ok(lock.token > holder.token);
@@ -115,7 +110,7 @@ test("a session that was alone notices a container that was removed and counts f
   for (const turns of [1, 3]) {
     const name = `restarted${turns}`;
     for (let turn = 0; turn < turns; turn++) await (await one.acquire(name)).release();
-    await eventually(10_000, "the container is gone", async () => (await zk.exists(`/holdfast/${name}`)) === null);
+    await eventually(30_000, "the container is gone", async () => (await zk.exists(`/holdfast/${name}`)) === null);
     for (let turn = 1; turn < turns; turn++) await (await other.acquire(name)).release();
     // Its number is the last that the first session had: the next is what that would get had nobody come.
     const holder = await other.acquire(name);
@@ -129,7 +124,7 @@ test("a session that was alone notices a container that was removed and counts f
 test("a crowd whose nodes nobody may write to is served all the same", async () => {
   const permissions = Permission.read | Permission.create | Permission.delete;
   const acl = [{ permissions, scheme: "world", id: "anyone" }];
-  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS, root: "/unwritable", acl };
+  const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS, root: "/holdfast/unwritable", acl };
   const managers = await Promise.all(Array.from({ length: 4 }, () => connect(zookeeper(engine))));
   let inside = 0;
   const turns = managers.flatMap((locks) =>

@@ -1,4 +1,4 @@
-/** Public incidents of an ensemble. The numbers are those of docs/incidents.md. */
+/** Failure modes of an ensemble. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
@@ -7,7 +7,7 @@ import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
 import { within } from "../../../engine-kit/expect.ts";
 
-const SESSION_MS = 20_000;
+const SESSION_MS = 60_000;
 
 test("incidents 48, 57: members are killed, the leader too: what is held stays held, calls succeed, tokens grow", async (t) => {
   const ensemble = await startEnsemble();

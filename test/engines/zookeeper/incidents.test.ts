@@ -1,8 +1,13 @@
-/** Public incidents, on one real server. The numbers are those of docs/incidents.md. */
+/** Known failure modes, on one real server. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { after, before, test, type TestContext } from "node:test";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
-import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
+import {
+  endSession,
+  startZooKeeper,
+  type ZooKeeperServer,
+  ZOOKEEPER_AUTH as auth,
+} from "../../../servers/zookeeper.ts";
 import type { ZooKeeperEngine } from "../../../src/engines/zookeeper/engine.ts";
 import { type ZooKeeperOptions, zookeeperEngine } from "../../../src/engines/zookeeper/index.ts";
 import { namePrefix } from "../../../src/engines/zookeeper/node-name.ts";
@@ -12,8 +17,8 @@ import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
 import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 /** Long enough that nothing here is solved by the end of a session. */
-const SESSION_MS = 20_000;
-const SOON_MS = 8_000;
+const SESSION_MS = 60_000;
+const SOON_MS = 30_000;
 
 let server: ZooKeeperServer;
 /** A session of somebody else's. */
@@ -35,8 +40,8 @@ interface Client {
 }
 
 const RECIPES = [
-  { fair: true, root: "/queue" },
-  { fair: false, root: "/unfair" },
+  { fair: true, root: "/holdfast/queue" },
+  { fair: false, root: "/holdfast/unfair" },
 ] as const;
 
 async function client(t: TestContext, options: Partial<ZooKeeperOptions>): Promise<Client> {
@@ -68,13 +73,13 @@ class SameRequestId extends AdjustableClock {
 const REQUEST_ID = Buffer.alloc(16, 7).toString("base64url");
 
 test("incident 21: names that are not used any more leave no node, and tokens still grow", async (t) => {
-  const { locks } = await client(t, { root: "/forget" });
+  const { locks } = await client(t, { root: "/holdfast/forget" });
   const first = await locks.acquire("name-0");
   await first.release();
   const names = Array.from({ length: 200 }, (_, n) => `name-${n}`);
   await Promise.all(names.map((name) => locks.request(name, () => {})));
   await eventually(SOON_MS, "the containers are gone", async () => {
-    return (await other.getChildren("/forget")).children.every((child) => child.startsWith("~"));
+    return (await other.getChildren("/holdfast/forget")).children.every((child) => child.startsWith("~"));
   });
   const again = await locks.acquire("name-0");
   assert.ok(again.token > first.token);
@@ -107,7 +112,7 @@ for (const recipe of RECIPES) {
     const abort = new AbortController();
     const cancelled = Array.from({ length: 30 }, () => locks.acquire("watches", { signal: abort.signal }));
     await pending(holding, 30, "watches");
-    assert.ok((engine.session?.zk.watchCount ?? 0) > 1, "a waiter watches");
+    await eventually(SOON_MS, "a waiter watches", () => (engine.session?.zk.watchCount ?? 0) > 1);
     abort.abort();
     await Promise.allSettled(cancelled);
     await pending(holding, 0, "watches");
@@ -119,7 +124,7 @@ for (const recipe of RECIPES) {
     await eventually(SOON_MS, "each session watches the marker of its root and nothing else", async () => {
       return (await server.ask("wchs")).includes("Total watches:2");
     });
-    assert.equal(engine.session?.zk.watchCount, 1);
+    await eventually(SOON_MS, "one watcher", () => engine.session?.zk.watchCount === 1);
   });
 
   test(`incident 30: what a waiter waits for goes while it is cut off: it is granted with the next connection (${kind})`, async (t) => {
@@ -140,11 +145,11 @@ for (const recipe of RECIPES) {
 }
 
 test("incident 27: after a lost reply, a node of another session is not ours, even with our request id", async (t) => {
-  const { locks, proxy } = await proxied(t, { root: "/queue", clock: new SameRequestId() });
-  await other.create("/queue/leader", "", { mode: "container" });
-  await other.create("/queue/leader/keep");
+  const { locks, proxy } = await proxied(t, { root: "/holdfast/queue", clock: new SameRequestId() });
+  await other.create("/holdfast/queue/leader", "", { mode: "container" });
+  await other.create("/holdfast/queue/leader/keep");
   const wish = { mode: "exclusive", limit: 1 } as const;
-  const foreign = await other.create(`/queue/leader/${namePrefix(REQUEST_ID, wish)}`, "", {
+  const foreign = await other.create(`/holdfast/queue/leader/${namePrefix(REQUEST_ID, wish)}`, "", {
     mode: "ephemeral-sequential",
   });
   proxy.set({ toServer: "drop" });
@@ -161,28 +166,27 @@ test("incident 27: after a lost reply, a node of another session is not ours, ev
 });
 
 test("incident 27: with fair: false neither, whatever request id it tells", async (t) => {
-  const { locks } = await client(t, { fair: false, root: "/unfair", clock: new SameRequestId() });
-  await other.create("/unfair/leader", "", { mode: "container" });
-  await other.create("/unfair/leader/held", `${REQUEST_ID} {}`, { mode: "ephemeral" });
+  const { locks } = await client(t, { fair: false, root: "/holdfast/unfair", clock: new SameRequestId() });
+  await other.create("/holdfast/unfair/leader", "", { mode: "container" });
+  await other.create("/holdfast/unfair/leader/held", `${REQUEST_ID} {}`, { mode: "ephemeral" });
   assert.equal(await locks.tryAcquire("leader"), null);
   const acquiring = locks.acquire("leader");
   await stillPending(300, "the second", acquiring);
-  await other.delete("/unfair/leader/held");
+  await other.delete("/holdfast/unfair/leader/held");
   await (await within(SOON_MS, "the second", acquiring)).release();
 });
 
 test("incident 47: many make the root, the container and the session at once, and all are served", async (t) => {
-  const all = await Promise.all(Array.from({ length: 6 }, () => client(t, { root: "/made/by/many" })));
+  const all = await Promise.all(Array.from({ length: 6 }, () => client(t, { root: "/holdfast/made/by/many" })));
   const tokens = await Promise.all(all.map(({ locks }) => locks.request("same", (lock) => lock.token)));
   assert.equal(new Set(tokens).size, 6);
   const [first] = all;
-  const session = first?.engine.session?.zk.session;
+  const session = first?.engine.session;
   assert.ok(first && session);
   const sessions = async (): Promise<number> =>
     Number(/^zk_global_sessions\t(\d+)$/m.exec(await server.ask("mntr"))?.[1]);
   const before = await sessions();
-  await (await ZooKeeper.connect(server.address, { auth, session })).close();
-  // It may learn that from its next ping, after up to 10 s.
+  await endSession(server.address, session.zk);
   await eventually(20_000, "the end of the session", () => first.engine.session?.over === true);
   const names = Array.from({ length: 10 }, (_, n) => `after ${n}`);
   await within(SOON_MS, "first requests", Promise.all(names.map((name) => first.locks.request(name, () => {}))));

@@ -1,16 +1,16 @@
 /** What happens when another library's lock is used on the same path: here kazoo's, with and without telling it of ours. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { ensureDebianPackage } from "../../../servers/server-process.ts";
+import { requireFile } from "../../../servers/programs.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 
-const KAZOO = "/usr/lib/python3/dist-packages/kazoo";
+await requireFile("kazoo", { directories: ["/usr/lib/python3/dist-packages"], debian: ["python3-kazoo"] });
+
 /** Takes the lock, says so, releases it when told to. */
 const PROGRAM = `
 import sys
@@ -30,9 +30,8 @@ let server: ZooKeeperServer;
 let locks: LockManager;
 
 before(async () => {
-  await ensureDebianPackage({ what: "kazoo", packages: ["python3-kazoo"], present: () => existsSync(KAZOO) });
   server = await startZooKeeper({ anonymous: true });
-  locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: 10_000 }));
+  locks = await connect(zookeeper({ servers: server.address, sessionTimeoutMs: 60_000 }));
 });
 
 after(async () => {

@@ -1,7 +1,7 @@
 /** Servers that come back without their data, or with older data, while clients stay connected. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { within } from "../../../engine-kit/expect.ts";
+import { eventually, within } from "../../../engine-kit/expect.ts";
 import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
@@ -25,7 +25,7 @@ function loss(lock: HeldLock): Promise<unknown> {
 
 /** Long enough that nothing here is solved by the end of a lease. */
 const LONG_MS = 60_000;
-const SOON_MS = 15_000;
+const SOON_MS = 45_000;
 
 test("incident 91: a server comes back empty: locks are lost and say so, waiters and new requests are served", async (t) => {
   const server = await start(t);
@@ -78,8 +78,17 @@ test("incident 91: an older backup is restored: the session ends with its lease,
   const lost = loss(held);
   await server.restartFromBackup();
   await within(SOON_MS, "the loss", lost);
-  // A client that comes before anybody has noticed learns of it as well.
-  for (const each of [locks, other, await client(t, server.address, 4_000)]) {
+  // A client that connects before the restore is noticed must adopt the new tokens too.
+  const late = await client(t, server.address, LONG_MS);
+  // Requests fail while the server refuses the old sessions.
+  for (const each of [locks, other])
+    await eventually(SOON_MS, "a new session", () =>
+      each.query().then(
+        () => true,
+        () => false,
+      ),
+    );
+  for (const each of [locks, other, late]) {
     const lock = await within(SOON_MS, "a request", each.acquire("held"));
     assert.ok(lock.token > last, `${lock.token} after ${last}`);
     last = lock.token;

@@ -47,7 +47,7 @@ for (const size of [1, 3]) {
   for (const nextSequence of STARTS) {
     test(`incident 28: past the end of the counter, from ${nextSequence}, ${size} server(s)`, async () => {
       const servers = await start(size, nextSequence);
-      const engine = { auth, servers: servers.addresses, sessionTimeoutMs: 20_000 };
+      const engine = { auth, servers: servers.addresses, sessionTimeoutMs: 60_000, connectTimeoutMs: 60_000 };
       const managers = await Promise.all(Array.from({ length: 4 }, () => connect(zookeeper(engine))));
       const zk = await ZooKeeper.connect(servers.addresses, { auth });
       try {

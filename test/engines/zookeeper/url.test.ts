@@ -1,59 +1,105 @@
-/** ZooKeeper URLs: what each part means, and what is refused. */
+/** ZooKeeper URLs and options, with TLS and SASL against a real server. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { startZooKeeper } from "../../../servers/zookeeper.ts";
-import { urlOptions } from "../../../src/engines/zookeeper/url.ts";
-import { ConfigError, connect, EngineUnavailableError } from "../../../src/index.ts";
+import { inspect } from "node:util";
+import { startFaultProxy } from "../../../servers/fault-proxy.ts";
+import { startZooKeeper, zookeeperUrl } from "../../../servers/zookeeper.ts";
+import { readSettings } from "../../../src/engines/zookeeper/settings.ts";
+import { ConfigError, connect } from "../../../src/index.ts";
 
-test("every part of a URL", () => {
-  const url =
-    "zookeeper://us%65r:p%40ss@a:1,[::1]:2/x/y/?fair=false&sessionTimeoutMs=5000&syncLimitMs=10&connectWithinMs=7";
-  assert.deepEqual(urlOptions(url), {
-    servers: "a:1,[::1]:2",
-    root: "/x/y",
-    auth: [{ scheme: "digest", secret: "user:p@ss" }],
-    fair: false,
-    sessionTimeoutMs: 5_000,
-    syncLimitMs: 10,
-    connectWithinMs: 7,
-    tls: undefined,
-  });
+test("a URL and the factory options give the same settings, under current and former names", () => {
+  const base = "zookeeper://us%65r:p%40ss@a:1,[::1]:2/x/y/?fair=false&sessionTimeoutMs=5000";
+  const auth = [{ scheme: "digest", secret: "user:p@ss" }];
+  const options = { servers: "a:1,[::1]:2", root: "/x/y", auth, fair: false, sessionTimeoutMs: 5_000 };
+  for (const [limit, timeout] of [
+    ["syncLimitMs", "connectTimeoutMs"],
+    ["leaderLagMs", "connectWithinMs"],
+  ]) {
+    const settings = readSettings({ ...options, [limit]: 10, [timeout]: 700 });
+    assert.deepEqual(settings, { ...settings, ...options, syncLimitMs: 10, connectWithinMs: 700 });
+    assert.deepEqual(readSettings({ url: `${base}&${limit}=10&${timeout}=700 \r\n` }), settings);
+  }
+  assert.equal(readSettings({ url: "zookeeper://a, b:2,::1," }).servers, "a:2181,b:2,[::1]:2181");
+  assert.equal(readSettings({ url: new URL("zookeeper://a%3A1%2Cb:2") }).servers, "a:1,b:2");
 });
 
-test("a wrong URL is a ConfigError that does not repeat it", () => {
-  const wrong = [
-    "zookeeper://",
-    "zookeeper://secret@a",
-    "zookeeper://a/%secret",
-    "zookeeper://a?secret=1",
-    "zookeeper://a?fair=secret",
-    "zookeeper://a?syncLimitMs=secret",
-    "zookeeper://a?insecureTls=true",
-    "zookeeper://a?ca=secret",
+test("invalid settings are a ConfigError that reveals no password", () => {
+  const urls = [
+    "",
+    "hunter2@a",
+    "a?fair=hunter2",
+    "a?syncLimitMs=hunter2",
+    "a?insecureTls=true",
+    "a?ca=hunter2",
+    "a?sasl=true",
+    "a?fiar=false",
+    "a/x?root=/y",
+    "a/..",
+    "a?tls=true&cert=hunter2",
   ];
-  for (const url of wrong) {
+  for (const options of [
+    ...urls.map((rest) => ({ url: `zookeeper://${rest}` })),
+    { servers: "user:hunter2@a:1" },
+    { servers: "zookeeper://user:hunter2@a" },
+    { url: "zookeeper://a?tls=false", tls: true },
+    { url: "zookeeper://a?tls=true", tls: false },
+    { url: "zookeeper://a", servers: "b" },
+    {},
+  ]) {
     assert.throws(
-      () => urlOptions(url),
-      (error) => error instanceof ConfigError && (url.includes("secret=") || !error.message.includes("secret")),
-      url,
+      () => readSettings(options),
+      (error) => error instanceof ConfigError && !inspect(error).includes("hunter2"),
+      inspect(options),
     );
   }
-  assert.throws(() => urlOptions("zookeeper://a?tls=true&ca=/no/such/file"), /\/no\/such\/file/);
 });
 
-test("TLS: tls=true verifies, ca= names the authority, insecureTls=true accepts any and warns", async (t) => {
-  const server = await startZooKeeper({ tls: true });
+test("mutual TLS works by host name and by IP address, and both certificates are required", async (t) => {
+  const server = await startZooKeeper({ tls: true, settings: { "ssl.clientAuth": "need" } });
   t.after(() => server.stop());
-  const url = `zookeeper://127.0.0.1:${server.securePort}?tls=true&connectWithinMs=2000`;
-  await assert.rejects(
-    connect(url),
-    (error) => error instanceof EngineUnavailableError && /certificate/.test(error.message),
-  );
-  const warned = new Promise<Error & { code?: string }>((resolve) => void process.once("warning", resolve));
-  for (const trust of [`ca=${server.certificate?.authorityFile}`, "insecureTls=true"]) {
-    const locks = await connect(`${url}&${trust}`);
+  const { authorityFile, certificateFile, keyFile } = server.certificate;
+  const [ca, client] = [`ca=${authorityFile}`, `cert=${certificateFile}&key=${keyFile}`];
+  const url = (host, query) => `${zookeeperUrl(`${host}:${server.securePort}`)}?tls=true&${query}`;
+  const warnings = t.mock.method(process, "emitWarning", () => {});
+  for (const [host, trust] of [
+    ["localhost", ca],
+    ["127.0.0.1", ca],
+    ["127.0.0.1", "insecureTls=true"],
+  ]) {
+    const locks = await connect(url(host, `${trust}&${client}&connectTimeoutMs=90000`));
     await locks.request("report", () => {});
     await locks.close();
   }
-  assert.equal((await warned).code, "HOLDFAST_INSECURE_TLS");
+  assert.deepEqual(
+    warnings.mock.calls.map((call) => call.arguments[1].code),
+    ["HOLDFAST_INSECURE_TLS"],
+  );
+  await Promise.all(
+    [ca, client].map((query) =>
+      assert.rejects(connect(url("127.0.0.1", `${query}&connectTimeoutMs=1500`)), { code: "ENGINE_UNAVAILABLE" }),
+    ),
+  );
+});
+
+test("SASL DIGEST-MD5 authenticates every connection of a session", async (t) => {
+  const saslUsers = { app: "hunter2", latin: "pä:ss@,", wide: "密码" };
+  const server = await startZooKeeper({ saslUsers });
+  const proxy = await startFaultProxy(server.port);
+  t.after(() => proxy.close().then(() => server.stop()));
+  const url = (user, password, sasl = true) =>
+    `zookeeper://${user}:${encodeURIComponent(password)}@${proxy.address}/holdfast/${user}?sasl=${sasl}&connectTimeoutMs=90000`;
+  for (const [user, password] of Object.entries(saslUsers)) {
+    const locks = await connect(url(user, password));
+    await locks.request("report", async (lock) => {
+      proxy.reset();
+      await lock.renew();
+    });
+    await locks.close();
+  }
+  await assert.rejects(connect(url("app", "wrong")), { code: "CONFIG", message: /rejected the user name or password/ });
+  await assert.rejects(connect(url("app", "hunter2", false)), { code: "CONFIG", message: /sasl=true/ });
+  await assert.rejects(connect(url("app", "hunter2").replace("/holdfast/app", "/holdfast/wide")), {
+    code: "CONFIG",
+    message: /NO_AUTH/,
+  });
 });

@@ -6,7 +6,7 @@ import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../
 import type { Dice } from "../dice.ts";
 import { hoarderKilled } from "../hoarder.ts";
 import { networkFaults } from "../network.ts";
-import { frozen, restarted, until } from "../server-faults.ts";
+import { frozen, frozenInTurn, restarted, until } from "../server-faults.ts";
 
 const TICK_MS = 500;
 const SYNC_LIMIT = 3;
@@ -26,7 +26,7 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
       auth,
       servers: proxies.map(({ address }) => address).join(","),
       sessionTimeoutMs: LEASE_MS + LAG_MS,
-      connectWithinMs: 5_000,
+      connectTimeoutMs: 5_000,
     },
   };
   const leader = (): Promise<ZooKeeperServer> => ensemble.leader();
@@ -48,11 +48,14 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
     ttlMs: LEASE_MS,
     roundingMs: LAG_MS + 2 * TICK_MS,
     faults: [
-      restarted("leaders killed and restarted", leader),
-      restarted("followers killed and restarted", follower),
-      frozen("leaders frozen", leader),
-      frozen("followers frozen", follower),
-      rolling("rolling restarts", servers, (server) => server.restart()),
+      ...[
+        restarted("leaders killed and restarted", leader),
+        restarted("followers killed and restarted", follower),
+        frozen("leaders frozen", leader),
+        frozen("followers frozen", follower),
+      ].map((fault) => ({ ...fault, essential: false })),
+      frozenInTurn("all nodes frozen in turn", servers),
+      { ...rolling("rolling restarts", servers, (server) => server.restart()), essential: true },
       // Each member copies the data from the others before the next one loses its own.
       rolling("rolling restarts without data", servers, (server) => server.restartEmpty()),
       ...(forgets ? [emptied(servers)] : []),

@@ -1,0 +1,123 @@
+/** Many requests of one session, and waiters during an outage. */
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { eventually } from "../../../engine-kit/expect.ts";
+import { startFaultProxy } from "../../../servers/fault-proxy.ts";
+import { startZooKeeper, ZOOKEEPER_AUTH as auth, zookeeperUrl } from "../../../servers/zookeeper.ts";
+import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
+import { zookeeperEngine } from "../../../src/engines/zookeeper/index.ts";
+import { connect } from "../../../src/index.ts";
+
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc");
+const server = await startZooKeeper({ java: ["-Dzookeeper.forceSync=no"] });
+const zk = await ZooKeeper.connect(`${server.address}/holdfast`, { auth });
+after(() => zk.close().then(() => server.stop()));
+
+/** Counts the names that listings have returned. */
+async function open(t) {
+  const engine = zookeeperEngine({ url: server.url });
+  const locks = await connect(engine);
+  t.after(() => locks.close());
+  const client = engine.session.zk;
+  const getChildren = client.getChildren.bind(client);
+  const counts = { listed: 0 };
+  client.getChildren = (path) => {
+    const listing = getChildren(path);
+    listing.then(
+      ({ children }) => (counts.listed += children.length),
+      () => {},
+    );
+    return listing;
+  };
+  return { locks, client, counts };
+}
+
+const hasNodes = (path, count) =>
+  eventually(60_000, `${count} nodes`, async () => (await zk.exists(path))?.numChildren === count);
+
+for (const permits of [1, 50]) {
+  test(`1,000 waiters for ${permits} permits take under 10 kB each and are served in order`, async (t) => {
+    const { locks, client, counts } = await open(t);
+    const name = `crowd${permits}`;
+    const lock = permits === 1 ? locks.mutex(name) : locks.semaphore(name, { permits });
+    const holders = await Promise.all(Array.from({ length: permits }, () => lock.acquire()));
+    const heap = () => (collectGarbage(), process.memoryUsage().heapUsed);
+    const before = heap();
+    const order = [];
+    const served = Array.from({ length: 1_000 }, (_, index) =>
+      lock.acquire().then((held) => (order.push(index), held.release())),
+    );
+    await eventually(60_000, "all waiters watch their nodes", () => client.watchCount > 1_000 + permits);
+    const bytes = (heap() - before) / 1_000;
+    t.diagnostic(`${bytes} bytes per waiter`);
+    assert.ok(bytes < 10_000, `${bytes} bytes per waiter`);
+    assert.deepEqual(order, []);
+    await Promise.all([...holders.map((held) => held.release()), ...served]);
+    assert.deepEqual(order, [...served.keys()]);
+    assert.ok(counts.listed < 10_000, `${counts.listed} names listed`);
+  });
+}
+
+test("further shared holders need no listing, yet none passes another session's writer", async (t) => {
+  const [{ locks, counts }, other] = [await open(t), await open(t)];
+  const readers = [];
+  while (readers.length < 200) readers.push(await locks.acquire("readers", { mode: "shared" }));
+  assert.ok(counts.listed < 200, `${counts.listed} names listed`);
+  const writer = other.locks.request("readers", () => {});
+  await hasNodes("/readers", 201);
+  assert.equal(await locks.tryAcquire("readers", { mode: "shared" }), null);
+  await Promise.all([...readers.map((reader) => reader.release()), writer]);
+});
+
+test("a waiter whose node is deleted queues again at the end", async (t) => {
+  const { locks, client } = await open(t);
+  const holder = await locks.acquire("deleted");
+  const order = [];
+  const served = [1, 2, 3].map((index) => locks.request("deleted", () => order.push(index)));
+  await eventually(60_000, "all waiters watch their nodes", () => client.watchCount === 6);
+  await zk.delete(`/deleted/${(await zk.getChildren("/deleted")).children.find((child) => child.endsWith("2"))}`);
+  await hasNodes("/deleted", 4);
+  await Promise.all([holder.release(), ...served]);
+  assert.deepEqual(order, [1, 3, 2]);
+});
+
+test("a queued waiter outlasts an outage and its session; a first request and a bounded one fail", async (t) => {
+  const proxy = await startFaultProxy(server.port);
+  t.after(() => proxy.close());
+  const clients = await Promise.all(
+    [true, false].map(async (fair) => {
+      const locks = await connect(`${server.url}/${fair}?fair=${fair}`);
+      const url = `${zookeeperUrl(proxy.address)}/${fair}?fair=${fair}&sessionTimeoutMs=3000&syncLimitMs=0`;
+      const engine = zookeeperEngine({ url });
+      await engine.open();
+      t.after(() => Promise.all([locks.close(), engine.close()]));
+      const holder = await locks.acquire("a");
+      const client = { clientId: "", host: "", pid: 1 };
+      const request = (outageMs, obstacle = {}) =>
+        engine.request({ name: "a", mode: "exclusive", limit: 1, graceMs: 0, wait: true, client, outageMs, obstacle });
+      const obstacle = {};
+      const waiting = request(Infinity, obstacle);
+      await eventually(60_000, "the waiter is queued", () => obstacle.holder !== undefined);
+      const bounded = assert.rejects(request(0), { code: "ENGINE_UNAVAILABLE" });
+      return { fair, holder, request, obstacle, waiting, bounded };
+    }),
+  );
+  proxy.set({ refuse: true });
+  proxy.reset();
+  await Promise.all(clients.map(({ request }) => assert.rejects(request(Infinity), { code: "ENGINE_UNAVAILABLE" })));
+  for (const { fair, holder, obstacle, bounded } of clients) {
+    await bounded;
+    await eventually(60_000, "the outage is noticed", () => obstacle.isOutage === true);
+    await hasNodes(`/${fair}/a`, fair ? 1 : 2);
+    await holder.release();
+  }
+  proxy.set({ refuse: false });
+  for (const { holder, waiting } of clients) assert.ok((await waiting).token > holder.token);
+});
+
+test("SASL against a server without SASL is a ConfigError", async () => {
+  await assert.rejects(connect(`${server.url}?sasl=true`), { code: "CONFIG", message: /does not offer DIGEST-MD5/ });
+});
