@@ -8,7 +8,7 @@ import { PausableClock } from "../src/testing/pausable-clock.ts";
 /** How long a command waits for a frozen engine before it gives up; it may still take effect after the thaw. */
 const COMMAND_TIMEOUT_MS = 800;
 
-/** The faults of one engine, shared by all stores that stand for connections to it. */
+/** The active faults of one engine, shared by all of its `FaultyStore` connections. */
 export class Faults {
   commands = 0;
   wakeupsDropped = false;
@@ -27,14 +27,14 @@ export class Faults {
     this.#thaw = undefined;
   }
 
-  /** Every command under way fails, whether or not it has taken effect. */
+  /** Fails every command in flight, whether or not it has taken effect. */
   cut(): void {
     const cut = this.#connections;
     this.#connections = new AbortController();
     cut.abort(new EngineUnavailableError("the connection was cut"));
   }
 
-  /** Aborts when the connections of now are cut. */
+  /** Aborts when the current connections are reset. */
   get connection(): AbortSignal {
     return this.#connections.signal;
   }

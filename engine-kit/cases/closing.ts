@@ -9,7 +9,7 @@ import { ClosedError, EngineUnavailableError, LockLostError } from "../../src/in
 const atOnce: CaseDefinition[] = [
   {
     id: "close/held",
-    title: 'releases what is held: signals abort with reason "closed", others get the lock at once',
+    title: 'releases held locks immediately and aborts their signals with reason "closed"',
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect({ ttlMs: 30_000 }), stage.connect()]);
@@ -27,7 +27,7 @@ const atOnce: CaseDefinition[] = [
   },
   {
     id: "close/dead-server",
-    title: "while the server is dead: close() resolves, and so does a release that is under way",
+    title: "close() and a release in flight resolve while the server is down",
     incidents: [83],
     needs: { hooks: ["killServer"] },
     body: async (stage) => {
@@ -46,7 +46,7 @@ const atOnce: CaseDefinition[] = [
   },
   {
     id: "close/pending",
-    title: "withdraws what is pending: it rejects with ClosedError",
+    title: "pending requests are withdrawn and reject with ClosedError",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -95,7 +95,7 @@ const atOnce: CaseDefinition[] = [
   },
   {
     id: "close/scoped",
-    title: "a scoped request that is under way learns it from its signal and rejects with LockLostError",
+    title: "a running callback's signal aborts, and request rejects with LockLostError",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -113,8 +113,7 @@ const atOnce: CaseDefinition[] = [
 const inTime: CaseDefinition[] = [
   {
     id: "close/finish",
-    title:
-      "with finishMs callbacks end first, what waits ends at once, and the next holder does not wait for that time",
+    title: "with finishMs, callbacks finish, waiters are rejected, and locks are released without delay",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect({ ttlMs: 600_000 }), stage.connect()]);
@@ -140,7 +139,7 @@ const inTime: CaseDefinition[] = [
   },
   {
     id: "close/time-over",
-    title: "when finishMs is over the locks are lost and pass on; before that their signals abort",
+    title: "signals abort before finishMs elapses, and the locks are released when it does",
     timingSensitive: "the signal precedes the deadline by a fraction of finishMs",
     needs: {},
     body: async (stage) => {
@@ -162,7 +161,7 @@ const inTime: CaseDefinition[] = [
   },
   {
     id: "close/signal",
-    title: "a process under load that ends by SIGTERM cuts off no callback, and its locks pass on at once",
+    title: "on SIGTERM, a busy process finishes its callbacks and releases its locks",
     incidents: [111],
     needs: { peers: "alone", signals: true },
     body: async (stage) => {

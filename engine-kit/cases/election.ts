@@ -7,7 +7,7 @@ import { assertRising } from "./tokens.ts";
 export const ELECTION: readonly CaseDefinition[] = [
   {
     id: "election/terms",
-    title: "one leader at a time among several connections; terms are numbered upwards",
+    title: "there is one leader at a time, and term numbers increase",
     needs: {},
     body: async (stage) => {
       const managers = await Promise.all([stage.connect(), stage.connect(), stage.connect()]);
@@ -31,7 +31,7 @@ export const ELECTION: readonly CaseDefinition[] = [
   },
   {
     id: "election/value",
-    title: "everybody sees who leads and what it publishes, and not what candidates would",
+    title: "leader() reports the leader's value, never a candidate's",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -84,7 +84,7 @@ export const ELECTION: readonly CaseDefinition[] = [
   },
   {
     id: "election/stop",
-    title: "the signal ends a term and a candidacy, and nothing stays behind",
+    title: "aborting ends a term or candidacy and leaves no request behind",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);

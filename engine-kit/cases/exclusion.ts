@@ -71,7 +71,7 @@ export const EXCLUSION: readonly CaseDefinition[] = [
   },
   {
     id: "S1/readers-and-writers",
-    title: "an exclusive holder is never beside a shared one, over several processes",
+    title: "exclusive and shared holders never overlap across processes",
     needs: { peers: "sharing", traits: ["shared"] },
     otherwise: refusesShared,
     body: async (stage) => {

@@ -22,8 +22,7 @@ const refusesHandOver: CaseDefinition["otherwise"] = {
 export const HAND_OVER: readonly CaseDefinition[] = [
   {
     id: "handOver/once",
-    title:
-      "of all who take a lock over one gets it, with a higher token; nobody gets it in between, the former holder is told",
+    title: "exactly one takeOver succeeds, with a higher token, and no waiter enters in between",
     incidents: [110],
     needs: { traits: ["handOver"] },
     otherwise: refusesHandOver,
@@ -88,7 +87,7 @@ export const HAND_OVER: readonly CaseDefinition[] = [
   },
   {
     id: "handOver/nobody-comes",
-    title: "a lock that nobody takes over is free when its time has run out, and cannot be taken over afterwards",
+    title: "an unclaimed transfer expires and cannot be claimed later",
     needs: { traits: ["handOver"] },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -118,7 +117,7 @@ export const HAND_OVER: readonly CaseDefinition[] = [
   },
   {
     id: "handOver/permit",
-    title: "a permit of a semaphore is handed over like a lock, beside the others",
+    title: "a semaphore permit can be transferred without affecting other permits",
     needs: { traits: ["handOver", "limits"] },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -136,7 +135,7 @@ export const HAND_OVER: readonly CaseDefinition[] = [
   },
   {
     id: "handOver/scoped",
-    title: "a callback may hand its lock over: request resolves as usual, and a wrong text is refused",
+    title: "a callback may transfer its lock, and malformed transfer strings are rejected",
     needs: { traits: ["handOver"] },
     body: async (stage) => {
       const locks = await stage.connect();

@@ -9,7 +9,7 @@ const FEW_COMMANDS = 2;
 export const HANDLE: readonly CaseDefinition[] = [
   {
     id: "handle/fields",
-    title: "says its name, mode and token; toJSON gives the token as a string",
+    title: "exposes name, mode and token; toJSON returns the token as a string",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -61,7 +61,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/dispose",
-    title: "await using releases; using without await cannot be written",
+    title: "supports asynchronous disposal only",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -75,7 +75,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/renew",
-    title: "renew makes the lease full again",
+    title: "renew restores the full lease",
     needs: { traits: ["lease"] },
     body: async (stage) => {
       const locks = await stage.connect();
@@ -91,7 +91,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/lease-length",
-    title: "renew({ ttlMs }) sets another lease: the engine keeps a longer one, the holder counts on a shorter one",
+    title: "renew({ ttlMs }) changes the lease length",
     needs: { traits: ["lease"] },
     otherwise: {
       title: "renew({ ttlMs }) is refused where the lease is a session's",
@@ -120,7 +120,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/late-renewal",
-    title: "a renewal under way when the lock is released changes nothing, and rejects",
+    title: "a renewal in flight during release rejects and has no effect",
     incidents: [13],
     needs: {},
     body: async (stage) => {
@@ -138,7 +138,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/renewals-end",
-    title: "however soon a lock is released, nothing of it is renewed afterwards",
+    title: "renewals stop after release, however short the hold",
     incidents: [13],
     needs: { hooks: ["countCommands"], traits: ["lease"] },
     body: async (stage) => {
@@ -161,7 +161,7 @@ export const HANDLE: readonly CaseDefinition[] = [
   },
   {
     id: "handle/of-its-own",
-    title: "the state is the handle's own: an earlier hold of the name says nothing about the later one",
+    title: "successive holds of a name share no state",
     incidents: [18],
     needs: {},
     body: async (stage) => {

@@ -49,7 +49,7 @@ const notMilliseconds = [Number.NaN, -1, "1000", null, {}] as unknown as number[
 const ttlAndGrace: CaseDefinition[] = [
   {
     id: "ttlMs/remaining",
-    title: "a fresh lock has its lease before it, less a margin",
+    title: "a new lock has its full lease minus the drift margin",
     needs: { traits: ["lease"] },
     otherwise: {
       title: "on a session engine ttlMs sets nothing; remainingMs() tells what is left of the session",
@@ -86,7 +86,7 @@ const ttlAndGrace: CaseDefinition[] = [
   },
   {
     id: "ttlMs/default",
-    title: "the connection's default counts, and a call's own option before it",
+    title: "a request's ttlMs overrides the connection's default",
     needs: { traits: ["lease"] },
     body: async (stage) => {
       const locks = await stage.connect({ ttlMs: 70_000 });
@@ -143,7 +143,7 @@ const ttlAndGrace: CaseDefinition[] = [
   },
   {
     id: "ttlMs/fractions",
-    title: "fractions of a millisecond are as good as whole ones, on a free lock and on a taken one",
+    title: "fractional milliseconds are accepted",
     needs: {},
     body: async (stage) => {
       const options = {
@@ -162,7 +162,7 @@ const ttlAndGrace: CaseDefinition[] = [
   },
   {
     id: "ttlMs/checked",
-    title: "anything but 100 to 86,400,000 is a ConfigError, or a TypeError when it is no number",
+    title: "must be a number from 100 to 86,400,000",
     needs: {},
     body: (stage) =>
       refused(
@@ -214,7 +214,7 @@ const ttlAndGrace: CaseDefinition[] = [
   },
   {
     id: "graceMs/checked",
-    title: "anything but 0 to half of ttlMs, and less than maxHoldMs, is a ConfigError",
+    title: "must be from 0 to half of ttlMs, and less than maxHoldMs",
     needs: {},
     body: (stage) =>
       refused(stage, [
@@ -229,7 +229,7 @@ const ttlAndGrace: CaseDefinition[] = [
 const minHold: CaseDefinition[] = [
   {
     id: "minHoldMs/released-early",
-    title: "after a release before that time the lock stays taken until the time is over; then the next one has it",
+    title: "a lock that is released early stays taken until the minimum hold expires",
     incidents: [64],
     needs: { traits: ["minHold"] },
     otherwise: refusesMinHold,
@@ -253,7 +253,7 @@ const minHold: CaseDefinition[] = [
   },
   {
     id: "minHoldMs/held-longer",
-    title: "it costs nothing when the lock is held for longer",
+    title: "has no effect on a lock that is held for longer",
     needs: { traits: ["minHold"] },
     otherwise: refusesMinHold,
     body: async (stage) => {
@@ -268,7 +268,7 @@ const minHold: CaseDefinition[] = [
   },
   {
     id: "minHoldMs/exit",
-    title: "after a connection has closed the lock stays taken as well",
+    title: "survives closing the connection",
     incidents: [64],
     needs: { traits: ["minHold"] },
     otherwise: refusesMinHold,
@@ -288,7 +288,7 @@ const minHold: CaseDefinition[] = [
   },
   {
     id: "minHoldMs/scoped",
-    title: "the scoped form resolves at its release; a failed try and a time-out leave no minimum hold",
+    title: "request resolves on release, and failed attempts leave no minimum hold",
     needs: { traits: ["minHold"] },
     otherwise: refusesMinHold,
     body: async (stage) => {
@@ -333,7 +333,7 @@ const minHold: CaseDefinition[] = [
   },
   {
     id: "minHoldMs/checked",
-    title: "anything but 0 to 86,400,000 is a ConfigError",
+    title: "must be from 0 to 86,400,000",
     needs: {},
     body: (stage) =>
       refused(
@@ -346,7 +346,7 @@ const minHold: CaseDefinition[] = [
 const maxHold: CaseDefinition[] = [
   {
     id: "maxHoldMs/lost",
-    title: 'after that time the lock is lost, reason "max-hold", and the next one has it at once',
+    title: 'the lock is lost with reason "max-hold" and granted to the next waiter',
     incidents: [14],
     needs: {},
     body: async (stage) => {
@@ -364,7 +364,7 @@ const maxHold: CaseDefinition[] = [
   },
   {
     id: "maxHoldMs/not-reached",
-    title: "a lock that is released before does not notice it",
+    title: "has no effect on a lock that is released in time",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -404,7 +404,7 @@ const maxHold: CaseDefinition[] = [
   },
   {
     id: "maxHoldMs/checked",
-    title: "anything but a positive number of milliseconds is a ConfigError",
+    title: "must be positive",
     needs: {},
     body: (stage) =>
       refused(

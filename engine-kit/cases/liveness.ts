@@ -13,7 +13,7 @@ const FEW_COMMANDS = 15;
 export const LIVENESS: readonly CaseDefinition[] = [
   {
     id: "L1/killed-holder",
-    title: "the lock of a killed holder passes to the waiter within its lease, and on from there",
+    title: "a crashed holder's lock is granted to the next waiter when its lease expires",
     incidents: [16],
     timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing" },
@@ -60,7 +60,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/killed-permits",
-    title: "the permits of killed holders come back, and none too many",
+    title: "exactly the permits of crashed holders become available",
     timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing", traits: ["limits"] },
     otherwise: refusesLimits,
@@ -127,7 +127,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/many-crashes",
-    title: "holders and waiters die one after the other, and everybody else is served",
+    title: "surviving clients are served after holders and waiters crash",
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
@@ -147,7 +147,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/drifted-clocks",
-    title: "clients whose wall clocks are hours apart share one queue: nobody's lease ends early or late",
+    title: "hours of skew between client clocks do not affect leases",
     incidents: [17],
     timingSensitive: "a short lease must be renewed in time",
     needs: { hooks: ["connectWithClock"] },
@@ -200,7 +200,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L2/no-polling",
-    title: "a waiter costs its keep-alives, not a poll every moment",
+    title: "a waiter sends keep-alives but does not poll",
     incidents: [51],
     needs: { hooks: ["countCommands"] },
     body: async (stage) => {

@@ -8,7 +8,7 @@ import { LONG_TTL_MS } from "../stage.ts";
 export const LOCK_SET: readonly CaseDefinition[] = [
   {
     id: "acquireAll/all",
-    title: "takes each name once, in the order of their bytes, and gives all back",
+    title: "acquires each name once, in byte order, and releases all of them",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -27,7 +27,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/none",
-    title: "one time-out for all: what was taken is given back, and nothing stays behind",
+    title: "a timeout releases the names already acquired",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -48,7 +48,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/no-wait",
-    title: "with waitMs 0 takes what is free, however slowly the engine answers, and never waits",
+    title: "waitMs 0 acquires free names and never waits for busy ones",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -61,7 +61,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/signal",
-    title: "one signal for all: an abort withdraws and gives back",
+    title: "an abort releases the names already acquired",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -79,7 +79,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/circle",
-    title: "two that want the same names in opposite orders both get them",
+    title: "opposite name orders do not deadlock",
     incidents: [20],
     needs: {},
     body: async (stage) => {
@@ -101,7 +101,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/lost",
-    title: "lost as soon as one is lost",
+    title: "the set is lost when any of its locks is lost",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -121,7 +121,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
   },
   {
     id: "acquireAll/lost-meanwhile",
-    title: "one that is lost while another is awaited ends the wait",
+    title: "losing an acquired name ends the wait for the others",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);

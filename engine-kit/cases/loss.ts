@@ -30,7 +30,7 @@ function expiry(stage: Stage, reason: unknown): LossReason {
 const told: CaseDefinition[] = [
   {
     id: "loss/evicted",
-    title: "the signal aborts with LockLostError by the next renewal, and everything else says so",
+    title: "an evicted holder's signal aborts by the next renewal, and the handle agrees",
     timingSensitive: "a short lease must be renewed in time",
     needs: {},
     body: async (stage) => {
@@ -52,7 +52,7 @@ const told: CaseDefinition[] = [
   },
   {
     id: "loss/signal-asked-for-late",
-    title: "a signal that is asked for after the loss has aborted",
+    title: "a signal that is first read after the loss is already aborted",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -100,7 +100,7 @@ const told: CaseDefinition[] = [
   },
   {
     id: "loss/next-is-served",
-    title: "whoever waits behind a lock that was lost is served",
+    title: "the waiter behind a lost lock is served",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -115,7 +115,7 @@ const told: CaseDefinition[] = [
   },
   {
     id: "loss/session",
-    title: 'the end of the session is told at once, reason "session"',
+    title: 'session expiry aborts the signal with reason "session"',
     incidents: [26],
     needs: { traits: ["session"], hooks: ["loseSession"] },
     body: async (stage) => {
@@ -174,7 +174,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/short-freeze",
-    title: "an engine that is away for less than the lease loses nothing: renewals are retried",
+    title: "a lock survives an outage shorter than its lease",
     incidents: [15],
     timingSensitive: "the engine must thaw within a short lease",
     needs: { hooks: ["freezeServer", "thawServer"] },
@@ -198,7 +198,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/cut-connections",
-    title: "a cut connection loses nothing when a new one can be made in time",
+    title: "a lock survives a connection reset",
     incidents: [15, 30],
     timingSensitive: "the client must reconnect within a short lease",
     needs: { hooks: ["cutConnections"] },
@@ -220,7 +220,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/killed-server",
-    title: "while the server is dead the signal aborts by the deadline, calls are answered, and nothing is unhandled",
+    title: "during a server crash, the holder's signal aborts, new requests fail, and a waiter keeps waiting",
     incidents: [5, 11],
     timingSensitive: "a short lease must be renewed in time",
     needs: { hooks: ["killServer"] },
@@ -281,7 +281,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/suspend-confirmed",
-    title: "after a suspend the lock is uncertain: not held until a renewal has confirmed it, and then it goes on",
+    title: "after a suspend, isHeld() is false until a renewal confirms the lock",
     needs: { hooks: ["connectWithClock"] },
     body: async (stage) => {
       const clock = new AdjustableClock();
@@ -300,7 +300,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/suspend-noticed",
-    title: "a suspend is noticed without anybody asking",
+    title: "a suspend triggers a renewal automatically",
     needs: { hooks: ["connectWithClock"] },
     body: async (stage) => {
       const clock = new AdjustableClock();
@@ -315,7 +315,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/suspend-not-confirmed",
-    title: "not confirmed by the monotonic deadline, it is lost",
+    title: "a lock that is not confirmed after a suspend is lost at its deadline",
     needs: { hooks: ["connectWithClock", "freezeServer", "thawServer"] },
     body: async (stage) => {
       const clock = new AdjustableClock();

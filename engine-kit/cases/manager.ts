@@ -11,7 +11,7 @@ const START_OF_2020_MS = 1_577_836_800_000;
 const connecting: CaseDefinition[] = [
   {
     id: "connect/traits",
-    title: "the manager says what its engine promises",
+    title: "the manager reports its engine's traits",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -29,7 +29,7 @@ const connecting: CaseDefinition[] = [
   },
   {
     id: "connect/wrong",
-    title: "a wrong URL or engine is a ConfigError that repeats no secret",
+    title: "an invalid URL or engine is a ConfigError that contains no secret",
     needs: {},
     body: async () => {
       for (const url of ["nosuch://user:hunter2@host", "hunter2", ""]) {
@@ -47,7 +47,7 @@ const connecting: CaseDefinition[] = [
   },
   {
     id: "connect/several",
-    title: "every connection is a client of its own",
+    title: "each connection has its own client ID",
     needs: {},
     body: async (stage) => {
       const managers = await Promise.all([stage.connect(), stage.connect()]);
@@ -65,7 +65,7 @@ const connecting: CaseDefinition[] = [
 const querying: CaseDefinition[] = [
   {
     id: "query/held-and-pending",
-    title: "lists who holds and who waits, the pending ones in their order",
+    title: "lists holders, and waiters in queue order",
     needs: { traits: ["fair"] },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -94,7 +94,7 @@ const querying: CaseDefinition[] = [
   },
   {
     id: "query/fields",
-    title: "tells mode, client, host, process, since when, and what is left of the lease",
+    title: "reports token, client, host, process, start time and remaining lease",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -112,7 +112,7 @@ const querying: CaseDefinition[] = [
   },
   {
     id: "label/shown",
-    title: "query tells the label of a request; by default host and pid",
+    title: "query reports the label, which defaults to host and pid",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -151,7 +151,7 @@ const querying: CaseDefinition[] = [
   },
   {
     id: "query/filter",
-    title: "prefix filters by the letter, limit bounds the answer",
+    title: "prefix matches literally, and limit bounds the result",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -180,7 +180,7 @@ const querying: CaseDefinition[] = [
 const ending: CaseDefinition[] = [
   {
     id: "evict/holder",
-    title: "ends the holder with that token and says so; with another token, or afterwards, it says false",
+    title: "evicts only the holder of the given token and reports whether it did",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -201,7 +201,7 @@ const ending: CaseDefinition[] = [
   },
   {
     id: "evict/grace",
-    title: "with graceMs the next request is granted when the evicted holder has released, or when that time is over",
+    title: "with graceMs, the next grant waits for a release or the end of the grace period",
     needs: { traits: ["minHold"] },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -271,7 +271,7 @@ const STRANGE = [
 const naming: CaseDefinition[] = [
   {
     id: "names/apart",
-    title: "names are data: strange ones are all different, all safe, and come back as they were",
+    title: "names with special characters stay distinct and are returned unchanged",
     incidents: [34, 40],
     needs: {},
     body: async (stage) => {
@@ -291,7 +291,7 @@ const naming: CaseDefinition[] = [
   },
   {
     id: "names/as-they-are",
-    title: "the strange names on their own, at the beginning of which nothing protects",
+    title: "names may begin with special characters",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();

@@ -6,7 +6,7 @@ import { pause, rejectsWith, within } from "../expect.ts";
 export const MUTEX: readonly CaseDefinition[] = [
   {
     id: "mutex/verbs",
-    title: "request, acquire and tryAcquire are those of the manager, for one name and with defaults",
+    title: "request, acquire and tryAcquire use the mutex's name and defaults",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -28,7 +28,7 @@ export const MUTEX: readonly CaseDefinition[] = [
   },
   {
     id: "mutex/reentrant",
-    title: "a re-entrant request inside its own callback goes on under the same hold, until the outermost ends",
+    title: "nested reentrant requests share one hold until the outermost callback ends",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);

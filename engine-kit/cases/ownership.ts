@@ -25,7 +25,7 @@ class PredictableClock extends AdjustableClock {
 export const OWNERSHIP: readonly CaseDefinition[] = [
   {
     id: "S4/release-twice",
-    title: "releasing twice harms nobody, least of all the next holder",
+    title: "a second release does not affect the next holder",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -59,7 +59,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S4/release-crosses-eviction",
-    title: "a release on its way while the lock passes on leaves the next holder alone",
+    title: "a release that races with an eviction does not affect the next holder",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -79,7 +79,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S4/renew-after-loss",
-    title: "renewing after a loss rejects and renews nobody's lock",
+    title: "renewing a lost lock rejects and renews no other lock",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -94,8 +94,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S4/request-ids",
-    title:
-      "request ids are secrets of 128 bits: two requests never share one, also when a random generator repeats itself",
+    title: "request IDs have 128 secure random bits",
     incidents: [9],
     needs: { hooks: ["connectWithClock"] },
     body: async (stage) => {
@@ -129,7 +128,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S5/stopped-waiter",
-    title: "a waiter that is stopped past its lease never wakes to a lock that is over",
+    title: "a waiter that was paused past its lease never receives an expired lock",
     incidents: [2, 31],
     timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "sharing" },
@@ -156,7 +155,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S5/slow-answer",
-    title: "a grant whose answer took longer than the lease is not handed over",
+    title: "a grant that arrives after its lease has expired is not delivered",
     incidents: [2, 31],
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {

@@ -19,7 +19,7 @@ export const PROCESS: readonly CaseDefinition[] = [
   },
   {
     id: "process/renewal-under-way",
-    title: "nor does a lock that was released while its renewal was under way",
+    title: "a release during a renewal does not keep the process alive",
     incidents: [6],
     needs: { peers: "alone" },
     body: async (stage) => {
@@ -36,7 +36,7 @@ export const PROCESS: readonly CaseDefinition[] = [
   },
   {
     id: "process/pending-keeps-alive",
-    title: "a pending request does, until it is granted",
+    title: "a pending request keeps the process alive until it is granted",
     needs: { peers: "alone" },
     body: async (stage) => {
       const peer = await stage.processPeer();

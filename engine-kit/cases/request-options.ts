@@ -47,7 +47,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/over",
-    title: "afterwards it is a LockTimeoutError, not sooner; the scoped form never calls back",
+    title: "rejects with LockTimeoutError no earlier than waitMs, without running the callback",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -89,7 +89,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/next-holder",
-    title: "nor does it name a holder who has left during the wait",
+    title: "the error names the current holder, not an earlier one",
     timingSensitive: "the engine must report the holder before the wait ends",
     needs: { traits: ["fair", "lease"] },
     body: async (stage) => {
@@ -110,7 +110,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/absent",
-    title: "without it a request waits, also for several leases",
+    title: "without waitMs, a request waits beyond its lease",
     needs: {},
     body: async (stage) => {
       const ttlMs = stage.steadyTtlMs;
@@ -124,7 +124,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/checked",
-    title: "less than 0 is a ConfigError, what is no number a TypeError; with ifAvailable or steal it is refused",
+    title: "must be a non-negative number, and cannot be combined with ifAvailable or steal",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -172,7 +172,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "signal/already-aborted",
-    title: "an aborted signal rejects at once, and nothing is asked of the engine",
+    title: "an already aborted signal rejects without queueing",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -267,7 +267,7 @@ const modes: CaseDefinition[] = [
   },
   {
     id: "mode/shared",
-    title: "shared holders are together; an exclusive one waits for the last of them",
+    title: "shared holders coexist, and an exclusive request waits for all of them",
     needs: { traits: ["shared"] },
     otherwise: refusesShared,
     body: async (stage) => {
@@ -323,7 +323,7 @@ const modes: CaseDefinition[] = [
   },
   {
     id: "mode/wrong",
-    title: "another mode is a TypeError, also null",
+    title: "an unknown mode is a TypeError",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -384,7 +384,7 @@ const takeOrLeave: CaseDefinition[] = [
   },
   {
     id: "ifAvailable/engine-failure",
-    title: "an engine that cannot be asked is an error, not null",
+    title: "an unavailable engine is not reported as busy",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
       const locks = await stage.connect();

@@ -43,7 +43,7 @@ export const SEMAPHORE: readonly CaseDefinition[] = [
   },
   {
     id: "semaphore/out-of-order",
-    title: "whichever holder leaves, the next waiter comes in",
+    title: "any holder's release admits the next waiter",
     incidents: [68],
     needs: { traits: ["limits"] },
     otherwise: refusesLimits,
@@ -68,7 +68,7 @@ export const SEMAPHORE: readonly CaseDefinition[] = [
   },
   {
     id: "semaphore/permits-changed",
-    title: "permits changed while in use: the smallest number of those held and the own one counts",
+    title: "the smallest limit among the holders and the new request applies",
     needs: { traits: ["limits"] },
     otherwise: refusesLimits,
     body: async (stage) => {
@@ -107,7 +107,7 @@ export const SEMAPHORE: readonly CaseDefinition[] = [
   },
   {
     id: "semaphore/rate",
-    title: "permits with a minimum hold limit the rate, and nobody sleeps much longer than that",
+    title: "permits with a minimum hold limit the rate",
     needs: { traits: ["limits", "minHold"] },
     otherwise: {
       title: "semaphores, or minimum holds, are not supported: NotSupportedError",

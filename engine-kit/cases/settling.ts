@@ -10,7 +10,7 @@ const ORPHAN_TTL_MS = 60_000;
 export const SETTLING: readonly CaseDefinition[] = [
   {
     id: "L3/time-out",
-    title: "after a time-out the caller has its answer in time and nothing stays in the engine",
+    title: "a timeout rejects promptly and withdraws the request",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -31,7 +31,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L3/abort",
-    title: "after an abort the caller has its answer at once and nothing stays in the engine",
+    title: "an abort rejects promptly and withdraws the request",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -51,7 +51,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L3/aborts-that-cross-grants",
-    title: "an abort at the moment of the grant leaves the lock held by its caller or by nobody",
+    title: "an abort that races with a grant leaves no orphaned hold",
     incidents: [12],
     needs: {},
     body: async (stage) => {
@@ -77,7 +77,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L3/try",
-    title: "a try that fails leaves nothing behind",
+    title: "a failed attempt leaves no request behind",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -167,7 +167,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L4/cut-releases",
-    title: "releases under way when all connections are cut are tried again: nothing blocks the name for its lease",
+    title: "releases are retried after a connection reset",
     incidents: [24],
     needs: { hooks: ["cutConnections"] },
     body: async (stage) => {
@@ -186,7 +186,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L4/cut-connections",
-    title: "requests under way when all connections are cut are served or rejected; no orphan blocks the name",
+    title: "requests in flight during a connection reset settle and leave no orphan",
     needs: { hooks: ["cutConnections"] },
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(stage.shortLease), stage.connect(stage.shortLease)]);
@@ -205,7 +205,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L5/frozen-wait",
-    title: "while the engine is frozen, time-outs and aborts settle in time; so does close()",
+    title: "timeouts, aborts and close() settle while the engine is frozen",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
       const locks = await stage.connect();
@@ -232,8 +232,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L5/lapsed-waiter",
-    title:
-      "a waiter whose request has ended while its process was stopped learns it long before its turn, and queues again",
+    title: "a waiter that expired while paused queues again before its turn",
     incidents: [32],
     needs: { peers: "sharing" },
     body: async (stage) => {

@@ -94,7 +94,8 @@ export const TOKENS: readonly CaseDefinition[] = [
     title: "tokens go on increasing after the server was restarted with its data",
     needs: { traits: ["restart"], hooks: ["restartServer"] },
     body: async (stage) => {
-      const before = await stage.connect();
+      // A release need not be durable, so the restart may bring the hold back for the rest of its lease.
+      const before = await stage.connect(stage.shortLease);
       const first = await before.acquire(stage.name);
       await first.release();
       await stage.hook("restartServer")();

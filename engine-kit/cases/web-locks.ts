@@ -82,7 +82,7 @@ const scoped: CaseDefinition[] = [
   },
   {
     id: "request/fifo",
-    title: "requests are granted in the order in which they came, over several connections",
+    title: "requests from several connections are granted in FIFO order",
     needs: { traits: ["fair"] },
     otherwise: {
       title: "order is not promised, but everybody is served",
@@ -200,7 +200,7 @@ const checks: CaseDefinition[] = [
   },
   {
     id: "request/null-signal",
-    title: "signal: null, or anything that is no signal, is a TypeError",
+    title: "a signal that is not an AbortSignal is a TypeError",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -214,7 +214,7 @@ const checks: CaseDefinition[] = [
   },
   {
     id: "request/flags",
-    title: "ifAvailable and steal are true or false: anything else is a TypeError, as a string that says false is true",
+    title: "ifAvailable and steal must be booleans",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -250,7 +250,7 @@ const checks: CaseDefinition[] = [
   },
   {
     id: "request/checks-first",
-    title: "the checks come before an aborted signal",
+    title: "arguments are validated before the signal is checked",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -274,7 +274,7 @@ const checks: CaseDefinition[] = [
   },
   {
     id: "request/checks-before-io",
-    title: "the checks come before any I/O: they answer while the engine is frozen",
+    title: "arguments are validated before any I/O",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
       const locks = await stage.connect();
@@ -293,7 +293,7 @@ const checks: CaseDefinition[] = [
   },
   {
     id: "request/empty-options",
-    title: "undefined options and options of undefined are as good as none",
+    title: "undefined options are treated as absent",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();

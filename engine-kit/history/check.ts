@@ -1,7 +1,4 @@
-/**
- * Decides whether a history keeps the promises of the model: S1 to S4, L1 (a free lock passes on, no permit is lost), L5
- * (everybody gets an answer) and first come, first served. O(n log n) in the number of events.
- */
+/** Checks a history for S1 to S4, L1 (progress), L5 (every request settles) and FIFO order, in O(n log n). */
 import { assemble } from "./assemble.ts";
 import { exclusion } from "./checks/exclusion.ts";
 import { order } from "./checks/order.ts";
@@ -16,28 +13,25 @@ import { Timeline } from "./timeline.ts";
 import type { Judged, Violation } from "./violation.ts";
 
 export interface HistoryOptions {
-  /**
-   * How long, in ms of undisturbed time, a lock may stay free while somebody waits for it: lease + rounding + what the
-   * machine may be late. Default: not judged.
-   */
+  /** How long a lock may stay free while a request waits, in milliseconds without a fault. Default: L1 is not checked. */
   readonly passesOnWithinMs?: number | undefined;
-  /** The history goes on until everybody has an answer. Default: false. */
+  /** Whether every request and release must have settled by the end. Default: false. */
   readonly complete?: boolean | undefined;
 }
 
 export interface HistoryReport {
-  /** Broken promises, in the order of their time. */
+  /** The violations, in time order. */
   readonly violations: readonly Violation[];
-  /** Overlaps while a fault had broken an assumption under which exclusion is promised. */
+  /** Overlaps during a fault with `breaksExclusion`. */
   readonly excused: readonly Violation[];
   readonly requests: number;
   readonly grants: number;
   readonly writes: number;
-  /** A violation drawn as a time line, for a person. */
+  /** Renders a violation as a text timeline. */
   readonly draw: (violation: Violation) => string;
 }
 
-/** `events` in the order of their time, as `readHistory` returns them. */
+/** Checks `events`, which must be in time order, as `readHistory` returns them. */
 export function checkHistory(events: readonly HistoryEvent[], options: HistoryOptions = {}): HistoryReport {
   const history = assemble(events);
   const found = [...judge(history, options)].sort((left, right) => left.fromMs - right.fromMs);
@@ -65,7 +59,7 @@ function* judge(history: History, { passesOnWithinMs, complete = false }: Histor
   if (complete) yield* settled(history);
 }
 
-/** How many violations there are of each promise. */
+/** Counts the violations of each guarantee. */
 export function countByPromise(violations: readonly Violation[]): Partial<Record<Judged, number>> {
   const counts: Partial<Record<Judged, number>> = {};
   for (const { promise } of violations) counts[promise] = (counts[promise] ?? 0) + 1;

@@ -1,26 +1,23 @@
-/**
- * What a history consists of: who asked for what, and what came of it. One JSON object a line, one file a process. An
- * event without its completion has an unknown outcome: the process was killed, or the history ends there.
- */
+/** History events, stored as JSON Lines in one file per process. An operation without a completion event has an unknown outcome. */
 import type { LockMode } from "../../src/index.ts";
 
-/** When, in ms of the machine's monotonic clock (the same for all processes since it booted), and who tells. */
+/** The time, in milliseconds on the machine's monotonic clock, and the recording process. */
 interface Told {
   readonly atMs: number;
   readonly process: string;
 }
 
-/** Before the lock is asked for. `id` is unique in the history. */
+/** Recorded before the request is sent. `id` is unique within the history. */
 export interface Requested extends Told {
   readonly kind: "requested";
   readonly id: string;
   readonly name: string;
   readonly mode: LockMode;
-  /** How many shared holders there may be at once; null: any number. */
+  /** The maximum number of shared holders, or null for no limit. */
   readonly limit: number | null;
 }
 
-/** Somebody saw the request in the engine's queue: whoever asks later stands behind it. */
+/** The request was observed in the engine's queue, so later requests must queue behind it. */
 export interface Queued extends Told {
   readonly kind: "queued";
   readonly id: string;
@@ -29,27 +26,27 @@ export interface Queued extends Told {
 export interface Granted extends Told {
   readonly kind: "granted";
   readonly id: string;
-  /** Decimal; null for a lock that has none. */
+  /** A decimal number, or null for a lock without tokens. */
   readonly token: string | null;
-  /** The deadline as the holder knows it; null: it relies on the lock for ever. */
+  /** The holder's deadline, or null if it has none. */
   readonly untilMs: number | null;
 }
 
-/** The holder looked: it still holds, until then. */
+/** The holder checked the lock and relies on it until `untilMs`. */
 export interface Held extends Told {
   readonly kind: "held";
   readonly id: string;
   readonly untilMs: number;
 }
 
-/** The holder was told, or found, that it holds no more. */
+/** The holder learned that it lost the lock. */
 export interface Lost extends Told {
   readonly kind: "lost";
   readonly id: string;
   readonly why: string;
 }
 
-/** Before the lock is given back: from now on the holder relies on nothing. */
+/** Recorded before the release is sent. The holder no longer relies on the lock. */
 export interface Releasing extends Told {
   readonly kind: "releasing";
   readonly id: string;
@@ -60,7 +57,7 @@ export interface Released extends Told {
   readonly id: string;
 }
 
-/** The request ended without a grant: busy, time-out, abort, an error. */
+/** The request ended without a grant: busy, timed out, aborted or failed. */
 export interface Refused extends Told {
   readonly kind: "refused";
   readonly id: string;
@@ -75,27 +72,27 @@ export interface Writing extends Told {
   readonly resource: string;
 }
 
-/** The guard's answer; none: unknown. */
+/** The fence's response to a write. */
 export interface Written extends Told {
   readonly kind: "written";
   readonly write: string;
   readonly accepted: boolean;
 }
 
-/** What the resource itself remembers: the writes that took effect, in their order. */
+/** A write that took effect, in the order that the resource recorded. */
 export interface Applied extends Told {
   readonly kind: "applied";
   readonly resource: string;
   readonly write: string;
 }
 
-/** Before a process is killed: nothing that it held or wanted counts from now on. */
+/** Recorded before a process is killed. Its holds and requests end here. */
 export interface Killed extends Told {
   readonly kind: "killed";
   readonly victim: string;
 }
 
-/** A process does not run: stopped, or its event loop is blocked. */
+/** A process is paused, or its event loop is blocked. */
 export interface Stopped extends Told {
   readonly kind: "stopped";
   readonly victim: string;
@@ -106,12 +103,12 @@ export interface Resumed extends Told {
   readonly victim: string;
 }
 
-/** The engine or the way to it is disturbed until `calmed` with the same `fault`: nobody has to be served in time. */
+/** A fault affects the engine or network until the matching `calmed`. Liveness is not checked in between. */
 export interface Disturbed extends Told {
   readonly kind: "disturbed";
   readonly fault: string;
   readonly what: string;
-  /** The fault breaks an assumption under which exclusion is promised. */
+  /** The fault violates an assumption that mutual exclusion depends on. */
   readonly breaksExclusion: boolean;
 }
 
@@ -120,7 +117,7 @@ export interface Calmed extends Told {
   readonly fault: string;
 }
 
-/** Everything up to here has been told: whoever waits still waits. */
+/** The end of the history. Unsettled requests are still pending at this time. */
 export interface Ended extends Told {
   readonly kind: "ended";
 }

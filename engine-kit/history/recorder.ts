@@ -4,16 +4,13 @@ import { systemClock, type Clock } from "../../src/runtime/clock.ts";
 import type { LockMode } from "../../src/index.ts";
 import type { HistoryEvent, Untold } from "./event.ts";
 
-/** Where the events of one process go. */
+/** The destination of one process's events. */
 export interface HistorySink {
   write(event: HistoryEvent): void;
   close(): void;
 }
 
-/**
- * Appends to a file of this process's own. Each event is handed to the system before `write` returns, so SIGKILL loses
- * none; a crash of the whole machine may. About 5 µs an event.
- */
+/** Appends events to `path` synchronously, so SIGKILL loses none, although a machine crash may. Use one file per process. */
 export function historyFile(path: string): HistorySink {
   const file = openSync(path, "a", 0o600);
   return {
@@ -27,7 +24,7 @@ export function historyArray(events: HistoryEvent[]): HistorySink {
   return { write: (event) => void events.push(event), close: () => {} };
 }
 
-/** The events of several files in the order of their time. A last line that was never finished is left out. */
+/** Merges history files in time order. An incomplete last line is ignored. */
 export function readHistory(paths: readonly string[]): HistoryEvent[] {
   const events = paths.flatMap((path) => {
     const lines = readFileSync(path, "utf8").split("\n");
@@ -40,13 +37,13 @@ export function readHistory(paths: readonly string[]): HistoryEvent[] {
 export interface RecordedWish {
   readonly name: string;
   readonly mode?: LockMode | undefined;
-  /** How many shared holders there may be at once. Default: any number for shared, 1 for exclusive. */
+  /** The maximum number of shared holders. Default: no limit. */
   readonly limit?: number | undefined;
 }
 
-/** What the recorder has to know of a grant. `HeldLock` fits. */
+/** The part of `HeldLock` that the recorder needs. */
 export interface RecordedGrant {
-  /** Without one its order is judged by time alone. */
+  /** Without a token, grants are ordered by time only. */
   readonly token?: bigint | undefined;
   remainingMs(): number;
 }
@@ -57,14 +54,14 @@ export class HistoryRecorder {
   readonly #clock: Clock;
   #lastId = 0;
 
-  /** `process` names the teller, one per process and incarnation. */
+  /** `process` must be unique for each process, including restarts. */
   constructor(process: string, sink: HistorySink, clock: Clock = systemClock) {
     this.process = process;
     this.#sink = sink;
     this.#clock = clock;
   }
 
-  /** Call it before the lock is asked for. */
+  /** Call before sending the request. */
   request({ name, mode = "exclusive", limit }: RecordedWish): RecordedRequest {
     const id = this.newId();
     const most = mode === "exclusive" ? 1 : (limit ?? Infinity);
@@ -97,12 +94,12 @@ export class RecordedRequest {
     this.#clock = clock;
   }
 
-  /** Somebody has seen it in the queue. */
+  /** Call when the request has been observed in the engine's queue. */
   queued(): void {
     this.#recorder.tell({ kind: "queued", id: this.id });
   }
 
-  /** For locks without a deadline: the holder relies on it for ever. */
+  /** Call when the lock is granted. Omit `lock` if it has no deadline. */
   granted(lock?: RecordedGrant): void {
     // The time is read first: a process that is paused between the two reads then claims too little, not too much.
     const atMs = this.#clock.monotonicMs();
@@ -111,7 +108,7 @@ export class RecordedRequest {
     this.#recorder.tell({ kind: "granted", id: this.id, token, untilMs }, atMs);
   }
 
-  /** The holder looks again; nothing is told when it holds no more. */
+  /** Records the holder's current deadline, unless the lease has expired. */
   look(lock: RecordedGrant): void {
     const atMs = this.#clock.monotonicMs();
     const leftMs = lock.remainingMs();
@@ -122,7 +119,7 @@ export class RecordedRequest {
     this.#recorder.tell({ kind: "lost", id: this.id, why });
   }
 
-  /** Call it before the release. */
+  /** Call before releasing. */
   releasing(): void {
     this.#recorder.tell({ kind: "releasing", id: this.id });
   }
@@ -135,7 +132,7 @@ export class RecordedRequest {
     this.#recorder.tell({ kind: "refused", id: this.id, why });
   }
 
-  /** Call it before the write; the returned function takes the guard's answer. `write` travels with the data. */
+  /** Call before a fenced write. Store `write` with the data, and pass the fence's response to `done`. */
   writing(resource: string): { readonly write: string; done(accepted: boolean): void } {
     const write = this.#recorder.newId();
     this.#recorder.tell({ kind: "writing", id: this.id, write, resource });

@@ -1,4 +1,4 @@
-/** The kit is itself under test: engines with planted mistakes have to be caught, by the right cases. */
+/** The kit is itself under test: injected bugs have to be caught, by the right cases. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
@@ -16,9 +16,9 @@ const ALL = [...WRONG_ENGINES, ...WRONG_INCIDENTS, ...WRONG_COMBINATIONS];
 const PATIENCE_MS = 3_000;
 
 /** What the case says of the engine; nothing when it passes. */
-async function verdict(wrong: WrongEngine, id: string): Promise<string | undefined> {
+async function verdict(wrong: WrongEngine, id: string, scale: number): Promise<string | undefined> {
   // A subject for each case: what a failed one leaves behind must not be what the next one stumbles over.
-  const subject = { ...memorySubject(wrong), patienceMs: PATIENCE_MS };
+  const subject = { ...memorySubject(wrong), ttlMs: scale * 1_000, patienceMs: PATIENCE_MS };
   const found = conformanceCases(subject).find((each) => each.id === id);
   assert.ok(found?.status === "runs", `there is no case ${id}`);
   return await found.run({ retry: false }).then(
@@ -31,9 +31,9 @@ void describe("engines with planted mistakes are caught", { concurrency: 12 }, (
   for (const wrong of ALL) {
     void test(
       `${wrong.mistake}: ${wrong.caughtBy.join(", ")}`,
-      timingSensitive("a stall can keep an injected bug from taking effect", async () => {
+      timingSensitive("a stall can keep an injected bug from taking effect", async (_, scale) => {
         const stalls = new StallWatch();
-        const verdicts = await Promise.all(wrong.caughtBy.map((id) => verdict(wrong, id)));
+        const verdicts = await Promise.all(wrong.caughtBy.map((id) => verdict(wrong, id, scale)));
         const missed = wrong.caughtBy.filter((_, index) => verdicts[index] === undefined);
         assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall");
         assert.deepEqual(missed, [], "not caught");

@@ -5,6 +5,7 @@
 import { instant, sleep, systemClock } from "../../src/runtime/clock.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../src/core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
+import { LONG_TTL_MS } from "../../engine-kit/stage.ts";
 import type { Alteration } from "./subjects/memory.ts";
 
 export interface WrongEngine extends Alteration {
@@ -194,7 +195,7 @@ class WakeupsOnly extends Through {
     const answers = await this.store.renew(renewals);
     return answers.map((answer, index) => {
       const renewal = renewals[index];
-      if (answer.state !== "held" || renewal === undefined) return answer;
+      if (renewal === undefined) return answer;
       if (this.#told.has(renewal.requestId)) return answer;
       return { state: "pending", ttlMs: renewal.pendingTtlMs, recheckMs: null };
     });
@@ -427,7 +428,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   {
     mistake: "a grant is handed over late",
     engine: granting(async (grant, spec) => {
-      await sleep(systemClock, spec.wait && spec.ttlMs <= 1_000 ? spec.ttlMs : 0);
+      await sleep(systemClock, spec.wait && spec.ttlMs < LONG_TTL_MS ? spec.ttlMs : 0);
       return grant;
     }),
     caughtBy: ["S5/stopped-waiter", "S5/slow-answer"],
