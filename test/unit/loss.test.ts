@@ -56,3 +56,17 @@ for (const isAtomic of [true, false]) {
     assert.equal(next.status, "pending");
   });
 }
+
+test("without automatic renewal, a hint from the store reports a loss but extends nothing", async () => {
+  const { clock, join } = createWorld();
+  const { link, locks } = await join();
+  const lock = await locks.acquire("a");
+  lock[Symbol.for("holdfast.setAutoRenew")](false);
+  await clock.advance(20_000);
+  link.reconnect();
+  await clock.settle();
+  assert.equal((await locks.query()).held[0].remainingMs, 10_000);
+  await locks.evict("a", lock.token);
+  await clock.settle();
+  assert.equal(lock.signal.reason.reason, "evicted");
+});

@@ -40,7 +40,9 @@ class Model {
     for (const { lock, signal, isRevoked } of this.holds) {
       // Read first, because isHeld() aborts a signal that is overdue.
       const { aborted } = signal;
-      assert.equal(aborted, !lock.isHeld(), "late signal: it disagrees with isHeld()");
+      // A graceful shutdown aborts the signal in advance.
+      if (signal.reason?.reason !== "closing")
+        assert.equal(aborted, !lock.isHeld(), "late signal: it disagrees with isHeld()");
       if (aborted || isRevoked) continue;
       assert.equal(stored?.token, lock.token, "the store has the same single holder");
       assert.ok(stored.remainingMs >= lock.remainingMs(), "the store's lease covers the holder's");

@@ -108,7 +108,7 @@ export interface Grant {
    * `EngineUnavailableError`, in which case the lock is released.
    */
   handOver?(ttlMs: number): Promise<void>;
-  /** For an engine that renews automatically: it must not renew after `atMs` on the monotonic clock. */
+  /** After `atMs` on the monotonic clock, only an explicit `renew` may extend the lease. */
   stopRenewingAt?(atMs: number): void;
   /** Calls `listener` when the engine says that the lock is lost. At most once; not after `release`. */
   onLoss(listener: (reason: LossReason) => void): void;

@@ -14,6 +14,7 @@ export class LeaseGrant implements Grant {
   #lease: Lease;
   /** When the lease ends in the store if nobody renews it, as far as we know: later than ours after it was made shorter. */
   #takenUntilMs = 0;
+  #renewUntilMs = Infinity;
   #renewing: Promise<void> | undefined;
   #releasing: Promise<void> | undefined;
   #loss: LossReason | undefined;
@@ -72,10 +73,24 @@ export class LeaseGrant implements Grant {
 
   /** The store has a hint that something happened to the request. */
   check(): void {
+    if (this.#connection.clock.monotonicMs() >= this.#renewUntilMs) {
+      this.#probe().catch(() => {});
+      return;
+    }
     // A renewal that is under way may have been answered before it happened, so another one follows.
     const underWay = this.#renewing?.catch(() => {});
     const renewed = underWay === undefined ? this.renew() : underWay.then(() => this.renew());
     renewed.catch(() => {});
+  }
+
+  stopRenewingAt(atMs: number): void {
+    this.#renewUntilMs = atMs;
+  }
+
+  /** Looks for a loss without extending the lease. A store never shortens one. */
+  async #probe(): Promise<void> {
+    const answer = await this.#connection.renewals.renew({ ...this.#request, ttlMs: 1, pendingTtlMs: 1 });
+    if (answer.state === "gone" && this.#releasing === undefined && this.#loss === undefined) this.#lose(answer.reason);
   }
 
   release(): Promise<void> {

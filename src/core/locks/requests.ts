@@ -120,12 +120,13 @@ export class Requests {
   }
 
   async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
+    const untilMs = this.#waitEnd(wanted);
     this.#pending++;
     try {
       const grant = granted ?? (await this.keeper.during(this.#granted(name, wanted)));
       if (grant === null) return null;
       const hold = this.#holdOf(grant, name, wanted, this.#isOpen);
-      if (!hold.isFresh()) await this.refresh(hold, wanted);
+      if (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
       return hold;
     } finally {
       this.#pending--;
@@ -138,9 +139,9 @@ export class Requests {
   }
 
   /** Renews a lock whose lease has aged before the caller received it, and releases it on failure. */
-  async refresh(hold: Hold, wanted: Wanted): Promise<void> {
+  async #refresh(hold: Hold, wanted: Wanted, untilMs: number): Promise<void> {
     try {
-      await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal));
+      await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
     } catch (error) {
       void hold.release();
       throw error;
@@ -156,7 +157,7 @@ export class Requests {
       const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, wanted), token));
       if (grant === null) return null;
       const hold = this.#holdOf(grant, name, wanted, !this.#isShut);
-      if (!hold.isFresh()) await this.refresh(hold, wanted);
+      if (!hold.isFresh()) await this.#refresh(hold, wanted, Infinity);
       return handleFor(hold);
     } finally {
       endWork();
@@ -219,13 +220,14 @@ export class Requests {
     run: (lock: HeldLock | null) => T,
     reentrant = false,
   ): Promise<Awaited<T>> {
+    const untilMs = this.#waitEnd(wanted);
     const hold = await this.nesting.waiting(name, this.hold(name, wanted));
     if (hold === null) {
       if (!wanted.ifAvailable) throw this.timeout(name, wanted);
       return await run(null);
     }
     // Another callback that was granted in the same turn may have blocked the event loop since.
-    while (!hold.isFresh()) await this.refresh(hold, wanted);
+    while (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
     try {
       return await this.runInside(hold, handleFor(hold), reentrant, run);
     } finally {
@@ -265,14 +267,13 @@ export class Requests {
     name: string,
     wanted: Pick<Wanted, "waitMs" | "signal" | "obstacle">,
     work: (signal: AbortSignal | undefined) => Promise<T>,
+    untilMs: number = this.#waitEnd(wanted),
   ): Promise<T> {
-    const { waitMs, signal } = wanted;
+    const { signal } = wanted;
     signal?.throwIfAborted();
-    if (waitMs === Infinity || waitMs === 0) return await work(signal);
+    if (untilMs === Infinity) return await work(signal);
     const controller = new AbortController();
-    const alarm = this.keeper.alarms.set(this.clock.monotonicMs() + waitMs, () =>
-      controller.abort(this.timeout(name, wanted)),
-    );
+    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(name, wanted)));
     const onAbort = (): void => controller.abort(signal?.reason);
     signal?.addEventListener("abort", onAbort, { once: true });
     try {
@@ -281,6 +282,11 @@ export class Requests {
       alarm.cancel();
       signal?.removeEventListener("abort", onAbort);
     }
+  }
+
+  /** When a wait that starts now times out. Monotonic. */
+  #waitEnd({ waitMs }: Pick<Wanted, "waitMs">): number {
+    return waitMs === Infinity || waitMs === 0 ? Infinity : this.clock.monotonicMs() + waitMs;
   }
 
   #granted(name: string, wanted: Wanted): Promise<Grant | null> {
