@@ -1,224 +1,182 @@
-/** The same programs over the package `redlock` and over `holdfast/redlock`: what both do, and what only ours does. */
+/** What `holdfast/redlock` adds to `redlock`, and its constructor forms that take a lock manager. */
 import assert from "node:assert/strict";
-import { after, before, describe, test } from "node:test";
+import { test } from "node:test";
 import { Redis } from "ioredis";
-import { pause, within } from "../../engine-kit/expect.ts";
-import { startFaultProxy } from "../../servers/fault-proxy.ts";
-import { startRedis, type RedisServer } from "../../servers/redis.ts";
-import { connect, type LockManager } from "../../src/index.ts";
-import {
-  ExecutionError,
-  LockError,
-  Redlock,
-  type RedlockAbortSignal,
-} from "../../src/integrations/redlock-compat/index.ts";
+import { createClient } from "redis";
+import { aborted, eventually, rejection } from "../../engine-kit/expect.ts";
+import { startRedis } from "../../servers/redis.ts";
+import { memory } from "../../src/engines/memory/index.ts";
+import { connect, EngineUnavailableError } from "../../src/index.ts";
+import { ExecutionError, LockError, Redlock } from "../../src/integrations/redlock-compat/index.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
 
-interface AnyLock {
-  readonly expiration: number;
-  release(): Promise<unknown>;
-  extend(duration: number): Promise<AnyLock>;
+const LONG = 50_000;
+
+async function inMemory(t, options = {}) {
+  const locks = await connect(memory(options));
+  t.after(() => locks.close());
+  return { locks, redlock: new Redlock(locks, { retryCount: 0 }) };
 }
 
-/** What programs use of the package. */
-interface AnyRedlock {
-  acquire(resources: string[], duration: number, settings?: { retryCount: number }): Promise<AnyLock>;
-  extend(lock: AnyLock, duration: number, settings: { retryCount: number }): Promise<AnyLock>;
-  release(lock: AnyLock, settings: { retryCount: number }): Promise<unknown>;
-  using<T>(resources: string[], duration: number, routine: (signal: RedlockAbortSignal) => Promise<T>): Promise<T>;
-  on(event: "error", listener: (error: unknown) => void): unknown;
-  quit(): Promise<unknown>;
+async function onRedis(t, count, options = {}) {
+  const servers = await Promise.all(Array.from({ length: count }, () => startRedis(options)));
+  const clients = servers.map(({ adminUrl }) => new Redis(adminUrl).on("error", () => {}));
+  t.after(async () => {
+    for (const client of clients) client.disconnect();
+    await Promise.all(servers.map((server) => server.stop()));
+  });
+  return { servers, clients };
 }
 
-let server: RedisServer;
-before(async () => {
-  server = await startRedis();
+test("busy is recognizable by name, class and message; invalid input is not busy", async (t) => {
+  const { redlock } = await inMemory(t);
+  const lock = await redlock.lock(-7, LONG);
+  assert.equal(typeof lock.tokens.get("-7"), "bigint");
+  assert.equal(await lock.extend(LONG), lock);
+  const errors = [await rejection(redlock.lock("-7", LONG)), await rejection(redlock.acquire([-7], LONG))];
+  assert.match(String(errors[0]), /^LockError: Exceeded 0 attempts/);
+  assert.match(String(errors[1]), /^ExecutionError: .*unable to achieve a quorum/);
+  for (const type of [LockError, Redlock.LockError, ExecutionError])
+    assert.ok(errors.every((error) => error instanceof type));
+  for (const resource of [undefined, [null], [{}]]) await assert.rejects(redlock.acquire(resource, LONG), TypeError);
+  await assert.rejects(redlock.acquire("a", 0), TypeError);
+  await assert.rejects(redlock.acquire([...Array(1_001).keys()], LONG), { code: "CONFIG" });
+  assert.equal(await new Promise((resolve) => void lock.unlock(resolve)), null);
+  await assert.rejects(lock.unlock(), ExecutionError);
 });
-after(() => server.stop());
 
-/** By a name that the compiler does not follow: the package's types want another version of ioredis. */
-async function original(): Promise<AnyRedlock> {
-  const name = "redlock5";
-  const { default: Original } = (await import(name)) as {
-    default: new (clients: Redis[], settings: object) => AnyRedlock;
-  };
-  const redlock = new Original([new Redis(server.url)], { retryCount: 10, retryDelay: 50, retryJitter: 10 });
-  redlock.on("error", () => {});
-  return redlock;
+test("the stored lease ends with the duration, so a crash neither shortens nor prolongs the lock", async (t) => {
+  const clock = new ManualClock();
+  const { locks, redlock } = await inMemory(t, { clock });
+  const stored = async () => (await locks.query({ name: "a" })).held[0].remainingMs;
+  const first = await redlock.acquire("a", 600_000);
+  const waiting = redlock.acquire("a", 600_000, { retryCount: -1 });
+  await clock.advance(500_000);
+  assert.equal(await stored(), 100_000);
+  await first.release();
+  const second = await waiting;
+  assert.equal(await stored(), 600_000);
+  await second.extend(900_000);
+  await clock.advance(800_000);
+  assert.equal(await stored(), 100_000);
+});
+
+test("a lock may be shorter or longer than any lease, and waiters are served in order", async (t) => {
+  const { redlock } = await inMemory(t);
+  const wait = (duration) => redlock.acquire("a", duration, { retryCount: -1 });
+  const short = await wait(20);
+  const served = [];
+  await Promise.all([1, 2, 3].map((n) => wait(10 * 86_400_000).then((lock) => served.push(n) && lock.release())));
+  assert.deepEqual(served, [1, 2, 3]);
+  await assert.rejects(short.extend(LONG), ExecutionError);
+});
+
+test("using aborts with the reason, and rejects even if the routine ignores the signal", async (t) => {
+  const { locks, redlock } = await inMemory(t);
+  const evicted = (finish) =>
+    redlock.using(["a"], LONG, { retryCount: -1 }, async (signal) => {
+      await locks.evict("a", signal.tokens.get("a"));
+      await aborted(signal);
+      return finish(signal);
+    });
+  await assert.rejects(
+    evicted((signal) => Promise.reject(signal.error)),
+    { code: "LOCK_LOST" },
+  );
+  await assert.rejects(
+    evicted(() => "ignored"),
+    ExecutionError,
+  );
+});
+
+test("a failed connection is retried by the next call", async () => {
+  let calls = 0;
+  const redlock = new Redlock(() =>
+    calls++ === 0 ? Promise.reject(new EngineUnavailableError("down")) : connect(memory()),
+  );
+  await assert.rejects(redlock.acquire("a", LONG), ExecutionError);
+  await (await redlock.acquire("a", LONG)).release();
+  await redlock.quit();
+});
+
+test("idle managers of per-call instances are closed, but never one that the application shares", async (t) => {
+  const { locks: shared } = await inMemory(t);
+  const created = [];
+  const factory = () => connect(memory()).then((locks) => created.push(locks) && locks);
+  const [kept, holding] = [new Redlock(factory), await new Redlock(factory).acquire("held", LONG)];
+  await kept.using("a", LONG, async () => {});
+  for (let n = 0; n < 40; n++) await new Redlock(n % 2 ? factory : async () => shared).using("a", LONG, async () => {});
+  await eventually(30_000, "at most four managers are open", async () => {
+    return (await Promise.allSettled(created.map((locks) => locks.query()))).filter(({ value }) => value).length <= 4;
+  });
+  await shared.request("still open", () => {});
+  await kept.using("a", LONG, async () => {});
+  await holding.release();
+});
+
+for (const count of [1, 3]) {
+  test(`${count} of 3 servers: per-call instances share connections, and tokens increase`, async (t) => {
+    const { servers, clients } = await onRedis(t, count);
+    const tokens = [];
+    const call = () =>
+      new Redlock([...clients], { retryCount: -1 }).using(["a"], LONG, async (signal) =>
+        tokens.push(signal.tokens.get("a")),
+      );
+    await Promise.all(Array.from({ length: 50 }, call));
+    assert.ok(tokens.every((token, index) => token > (tokens[index - 1] ?? 0n)));
+    assert.ok((await servers[0].command("CLIENT", "LIST")).trim().split("\n").length <= 5);
+    await new Redlock(clients, { legacyKeys: false }).acquire(["b"], LONG);
+    assert.equal(await clients[0].exists("b"), 0);
+    await assert.rejects(new Redlock(clients, { retryCount: 0 }).acquire(["b"], LONG), ExecutionError);
+  });
 }
 
-const VARIANTS: Readonly<Record<string, () => Promise<AnyRedlock>>> = {
-  "the package redlock, on Redis": original,
-  "holdfast/redlock, on Redis": async () =>
-    new Redlock(() => connect(server.url), { retryCount: 10, retryDelay: 50, retryJitter: 10 }),
-  "holdfast/redlock, in memory": async () =>
-    new Redlock(() => connect("memory:redlock"), { retryCount: 10, retryDelay: 50, retryJitter: 10 }),
+test("using aborts at the expiration although Redis never responds", async (t) => {
+  const { servers, clients } = await onRedis(t, 2);
+  let error;
+  const routine = async (signal) => {
+    servers[0].freeze();
+    error = await aborted(signal);
+    servers[0].thaw();
+  };
+  await Promise.allSettled([new Redlock(clients).using(["a"], 700, routine)]);
+  assert.ok(error instanceof ExecutionError);
+});
+
+const UNFIT = {
+  "a node is down at first use": (servers) => servers[2].kill(),
+  "a node evicts keys": async ([server]) => {
+    await server.command("CONFIG", "SET", "maxmemory", "100mb");
+    await server.command("CONFIG", "SET", "maxmemory-policy", "volatile-lru");
+  },
+  "all nodes were flushed": async (servers, redlock) => {
+    await redlock.using(["a"], LONG, async () => {});
+    await Promise.all(servers.map((server) => server.command("FLUSHALL")));
+  },
 };
 
-for (const [variant, open] of Object.entries(VARIANTS)) {
-  void describe(variant, () => {
-    let redlock: AnyRedlock;
-    before(async () => {
-      redlock = await open();
-    });
-    after(() => redlock.quit());
-
-    void test("a resource is locked until it is released", async () => {
-      const lock = await redlock.acquire(["a"], 5_000);
-      assert.ok(Math.abs(lock.expiration - Date.now() - 5_000) < 1_000);
-      await assert.rejects(redlock.acquire(["a"], 5_000, { retryCount: 0 }));
-      await lock.release();
-      await (await redlock.acquire(["a"], 5_000, { retryCount: 0 })).release();
-    });
-
-    void test("a lock that nobody releases or extends ends by itself, and is not extended afterwards", async () => {
-      const lock = await redlock.acquire(["b"], 200);
-      const next = await redlock.acquire(["b"], 5_000);
-      await assert.rejects(lock.extend(200), { name: "ExecutionError" });
-      await next.release();
-    });
-
-    void test("an extended lock lives on", async () => {
-      let lock = await redlock.acquire(["c"], 2_000);
-      for (let round = 0; round < 3; round++) {
-        await pause(750);
-        lock = await lock.extend(2_000);
-      }
-      await assert.rejects(redlock.acquire(["c"], 400, { retryCount: 0 }));
-      await lock.release();
-    });
-
-    void test("extend and release of the instance take settings", async () => {
-      const lock = await redlock.acquire(["settings"], 1_000);
-      const extended = await redlock.extend(lock, 5_000, { retryCount: 0 });
-      assert.ok(extended.expiration - Date.now() > 2_000);
-      await redlock.release(extended, { retryCount: 0 });
-      await (await redlock.acquire(["settings"], 400, { retryCount: 0 })).release();
-    });
-
-    void test("several resources are locked together, or none", async () => {
-      const one = await redlock.acquire(["d2"], 5_000);
-      await assert.rejects(redlock.acquire(["d1", "d2"], 5_000, { retryCount: 0 }));
-      await (await redlock.acquire(["d1"], 5_000, { retryCount: 0 })).release();
-      await one.release();
-      await (await redlock.acquire(["d1", "d2"], 5_000, { retryCount: 0 })).release();
-    });
-
-    void test("using() keeps the lock for as long as the routine takes", async () => {
-      const result = await redlock.using(["e"], 1_000, async (signal) => {
-        await pause(1_500);
-        assert.equal(signal.aborted, false);
-        await assert.rejects(redlock.acquire(["e"], 1_000, { retryCount: 0 }));
-        return "done";
-      });
-      assert.equal(result, "done");
-      await (await redlock.acquire(["e"], 1_000)).release();
-    });
-
-    void test("using() passes on what the routine throws, and releases", async () => {
-      const failure = new Error("of the routine");
-      await assert.rejects(
-        redlock.using(["f"], 1_000, () => Promise.reject(failure)),
-        failure,
-      );
-      await (await redlock.acquire(["f"], 1_000, { retryCount: 0 })).release();
-    });
+for (const [situation, prepare] of Object.entries(UNFIT)) {
+  test(`the legacy keys suffice when ${situation}`, async (t) => {
+    const { servers, clients } = await onRedis(t, 3);
+    const redlock = new Redlock(clients, { retryCount: 150 });
+    await prepare(servers, redlock);
+    const lock = await redlock.acquire(["a"], LONG);
+    assert.equal(lock.tokens.size, 0);
+    await assert.rejects(redlock.acquire(["a"], LONG, { retryCount: 0 }), ExecutionError);
+    await assert.rejects(new Redlock(clients, { legacyKeys: false, retryCount: 0 }).acquire(["a"], LONG));
+    await lock.release();
   });
 }
 
-void describe("only in holdfast/redlock", () => {
-  let locks: LockManager;
-  before(async () => {
-    locks = await connect("memory:only");
-  });
-  after(() => locks.close());
-
-  void test("the signal of using() aborts when the lock is taken away, with the reason", async () => {
-    const redlock = new Redlock(locks);
-    const running = redlock.using(["taken"], 5_000, async (signal) => {
-      const [held] = (await locks.query()).held;
-      assert.ok(held?.token);
-      await locks.evict("taken", held.token);
-      while (!signal.aborted) await pause(10);
-      throw signal.error ?? new Error("no reason");
-    });
-    await assert.rejects(within(10_000, "the routine", running), { code: "LOCK_LOST" });
-  });
-
-  void test("using() rejects when the lock was taken away, also for a routine that has not looked at its signal", async () => {
-    const running = new Redlock(locks).using(["ignored"], 5_000, async () => {
-      const [held] = (await locks.query({ name: "ignored" })).held;
-      await locks.evict("ignored", held?.token ?? 0n);
-      await pause(50);
-      return "as if all were well";
-    });
-    await assert.rejects(running, ExecutionError);
-  });
-
-  void test("what only version 4 has: lock, unlock, callbacks, one resource as a string, LockError", async () => {
-    const redlock = new Redlock(locks, { retryCount: 0 });
-    const lock = await redlock.lock("four", 1_000);
-    await assert.rejects(redlock.lock("four", 1_000), LockError);
-    await redlock.unlock(lock);
-    await assert.rejects(lock.unlock(), ExecutionError, "released twice");
-    await new Promise((resolve, reject) => {
-      void redlock.lock("four", 1_000, (error, next) => {
-        if (next === undefined) reject(error);
-        else void next.unlock(resolve);
-      });
-    });
-  });
-
-  void test("clients instead of a function that connects: the error says what to write", () => {
-    assert.throws(() => new Redlock([] as never), { name: "TypeError", message: /new Redlock\(\(\) => connect/ });
-  });
-
-  void test("a server that is away at the first lock is asked again for the next", async () => {
-    let isAway = true;
-    const redlock = new Redlock(() => connect(isAway ? "redis://127.0.0.1:1" : "memory:"));
-    await assert.rejects(redlock.acquire("start", 1_000), ExecutionError);
-    isAway = false;
-    await (await redlock.acquire("start", 1_000)).release();
-    await redlock.quit();
-  });
-
-  void test("a lock may be shorter or longer than any lease", async () => {
-    const redlock = new Redlock(locks);
-    const short = await redlock.acquire("short", 20);
-    const long = await redlock.acquire("short", 10 * 86_400_000);
-    assert.equal(short.expiration, 0, "it had ended before the other was granted");
-    await long.release();
-  });
-
-  void test("a lock that ends while the server is asked to extend it is not extended", async () => {
-    const proxy = await startFaultProxy(server.port);
-    const redlock = new Redlock(() => connect(`redis://${proxy.address}`));
-    const lock = await redlock.acquire("late", 300);
-    proxy.set({ delayMs: 100 });
-    await pause(250);
-    await assert.rejects(lock.extend(5_000), ExecutionError);
-    await redlock.quit();
-    await proxy.close();
-  });
-
-  void test("an extended lock outlives a crash for as long as it was extended", async () => {
-    const lock = await new Redlock(locks).acquire("extended", 1_000);
-    await lock.extend(60_000);
-    const [held] = (await locks.query({ name: "extended" })).held;
-    assert.ok((held?.remainingMs ?? 0) > 10_000);
-    await lock.release();
-  });
-
-  void test("waiters are served in order", async () => {
-    const redlock = new Redlock(locks);
-    const first = await redlock.acquire("order", 5_000);
-    const served: number[] = [];
-    const waiting = [1, 2, 3].map(async (each) => {
-      const lock = await redlock.acquire("order", 5_000);
-      served.push(each);
-      await lock.release();
-    });
-    await first.release();
-    await Promise.all(waiting);
-    assert.deepEqual(served, [1, 2, 3]);
-  });
+test("a client of node-redis, and a wrapper that has only eval", async (t) => {
+  const { servers, clients } = await onRedis(t, 1);
+  const client = await createClient({ url: servers[0].adminUrl }).connect();
+  const [first, second] = [client, { eval: (...args) => clients[0].eval(...args) }].map(
+    (each) => new Redlock([each], { retryCount: 0 }),
+  );
+  const lock = await first.acquire(["a"], LONG);
+  await assert.rejects(second.acquire(["a"], LONG), ExecutionError);
+  await lock.release();
+  await second.acquire(["a"], LONG);
+  await first.quit();
 });

@@ -1,300 +1,248 @@
-/**
- * `holdfast/redlock`: the interface of the package `redlock` (versions 4 and 5), on any engine of Holdfast. For programs that are written for
- * that package; new ones use `connect` directly. What behaves differently is listed in docs/migrate/redlock.md.
- */
+/** `holdfast/redlock`: a drop-in replacement for `redlock` 5. See docs/migrate/redlock.md. */
 import { EventEmitter } from "node:events";
-import { callbackify } from "node:util";
-import { systemClock, type Timer } from "../../runtime/clock.ts";
-import { LockLostError, LockTimeoutError, type LockManager, type LockSet } from "../../index.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import { attemptsExceeded, ExecutionError, type ExecutionResult } from "./errors.ts";
+import {
+  checkDuration,
+  type Client,
+  keysOf,
+  type Options,
+  type Overrides,
+  resolveSettings,
+  type Resources,
+  type Settings,
+} from "./input.ts";
+import { resolveScripts, type ScriptOverrides, type Scripts } from "./legacy-keys.ts";
+import { type Callback, withCallback } from "./lock-promise.ts";
+import { type Claim, Locker, type Target, tokensOf } from "./locker.ts";
+import { type Routine, runLocked } from "./using.ts";
 
-/** As in `redlock`. All times in ms. */
-export interface Settings {
-  /** How often a busy lock is tried again; -1: for ever. Default: 10. */
-  readonly retryCount: number;
-  /** Default: 200. Waiters are woken and do not poll: `retryCount` × (`retryDelay` + `retryJitter`) is how long they wait. */
-  readonly retryDelay: number;
-  /** Default: 100. */
-  readonly retryJitter: number;
-  /** Without effect, as the next one: deadlines leave out what clocks may differ. Both are here so that old settings compile. */
-  readonly driftFactor?: number;
-  /** Without effect: a lock is renewed every third of its lease. */
-  readonly automaticExtensionThreshold?: number;
-}
+export { ExecutionError, ExecutionError as LockError, ResourceLockedError } from "./errors.ts";
+export type { ClientExecutionResult, ExecutionResult, ExecutionStats } from "./errors.ts";
+export type { Client, Options, Settings } from "./input.ts";
+export type { Callback } from "./lock-promise.ts";
+export type { RedlockAbortSignal } from "./using.ts";
 
-/** A shorter or longer lock has such a lease, and is ended by a timer of its own. */
-const SHORTEST_LEASE_MS = 100;
-const LONGEST_LEASE_MS = 86_400_000;
+/** Also assignable to `void`, which `release` returned before it reported its attempts. */
+type ReleaseResult = ExecutionResult & void;
 
-const DEFAULTS: Settings = { retryCount: 10, retryDelay: 200, retryJitter: 100 };
+const claims = new WeakMap<Lock, Claim>();
+/** Locks acquired through a method of version 4, whose errors are named "LockError". */
+const version4Locks = new WeakSet<Lock>();
 
-/** The lock is held by somebody else, or is ours no more. */
-export class ResourceLockedError extends Error {
-  override readonly name = "ResourceLockedError";
-}
-
-/** An acquire, extend or release has failed; `cause` says why. */
-export class ExecutionError extends Error {
-  override readonly name = "ExecutionError";
-  /** Empty: requests wait in a queue, so there are no attempts to report. Here for handlers that go through it. */
-  readonly attempts: readonly Promise<never>[] = [];
-}
-
-/** The name that version 4 has for `ExecutionError`. */
-export { ExecutionError as LockError };
-
-/** Aborts when the lock is lost; `error` is the reason. */
-export type RedlockAbortSignal = AbortSignal & { error?: Error };
-
-/** What is locked, in the words of the package: one name or several. */
-type Resources = string | readonly string[];
-
-/** Version 4 takes one wherever it returns a promise. */
-export type Callback<T> = (error: unknown, result?: T) => void;
-
-function told<T>(result: Promise<T>, callback: Callback<T> | undefined): Promise<T> {
-  if (callback !== undefined) callbackify(() => result)(callback);
-  return result;
-}
-
-/** Locks that end after a time, unless they are extended. */
+/** A lock that expires unless it is extended. */
 export class Lock {
   readonly redlock: Redlock;
   readonly resources: string[];
-  /** Wall-clock ms since 1970 at which the lock ends; 0 when it has ended. */
+  /** The random value that identifies this lock. */
+  readonly value: string;
+  readonly attempts: ExecutionResult["attempts"];
+  /** When the lock expires, in milliseconds since the Unix epoch. 0 after it has been released or replaced. */
   expiration: number;
-  /** Aborts when the lock is lost before that. Not in `redlock`. */
-  readonly signal: AbortSignal;
-  /** The fencing token of each resource. Not in `redlock`. */
-  readonly tokens: ReadonlyMap<string, bigint>;
-  readonly #held: LockSet;
-  readonly #hasLease: boolean;
-  #timer: Timer | undefined;
-  #hasEnded = false;
 
-  /** @internal `hasLease` is false where the lease is a session's. */
-  constructor(redlock: Redlock, held: LockSet, duration: number, hasLease: boolean) {
+  constructor(
+    redlock: Redlock,
+    resources: string[],
+    value: string,
+    attempts: ExecutionResult["attempts"],
+    expiration: number,
+  ) {
     this.redlock = redlock;
-    this.resources = [...held.names];
-    this.signal = held.signal;
-    this.tokens = held.tokens;
-    this.expiration = 0;
-    this.#held = held;
-    this.#hasLease = hasLease;
-    this.#endAfter(duration);
+    this.resources = resources;
+    this.value = value;
+    this.attempts = attempts;
+    this.expiration = expiration;
   }
 
-  /** Gives the lock back. Rejects with `ExecutionError` when it had ended before. */
-  async release(): Promise<void> {
-    const wasHeld = this.#isHeld();
-    this.#end();
-    await this.#held.release();
-    if (!wasHeld)
-      throw new ExecutionError(`The lock on ${this.resources.join(", ")} had ended before it was released.`);
+  /** Version 4's name for `resources`. */
+  get resource(): string[] {
+    return this.resources;
+  }
+
+  /** Aborts when the store reports that the lock is lost. Not part of `redlock`. */
+  get signal(): AbortSignal {
+    return claims.get(this)?.timed?.held.signal ?? new AbortController().signal;
+  }
+
+  /** The fencing token of each resource; empty after a `HOLDFAST_REDLOCK_FALLBACK` warning. Not part of `redlock`. */
+  get tokens(): ReadonlyMap<string, bigint> {
+    return tokensOf(claims.get(this));
+  }
+
+  /** Releases the lock. Rejects with `ExecutionError` if it was no longer held. */
+  release(): Promise<ReleaseResult> {
+    return this.redlock.release(this);
   }
 
   /** Version 4's name for `release`. */
   unlock(callback?: Callback<void>): Promise<void> {
-    return told(this.release(), callback);
+    return this.redlock.unlock(this, callback);
   }
 
-  /** From now on the lock ends after `duration`. Resolves to this lock. Rejects with `ExecutionError` when it has ended. */
-  extend(duration: number, callback?: Callback<this>): Promise<this> {
-    return told(this.#extend(duration), callback);
-  }
-
-  async #extend(duration: number): Promise<this> {
-    checkDuration(duration);
-    if (!this.#isHeld()) throw new ExecutionError("Cannot extend an already-expired lock.");
-    try {
-      await this.#held.renew(this.#hasLease ? { ttlMs: leaseMs(duration) } : {});
-    } catch (error) {
-      throw new ExecutionError(`Cannot extend the lock on ${this.resources.join(", ")}.`, { cause: error });
-    }
-    this.#endAfter(duration);
-    return this;
-  }
-
-  #isHeld(): boolean {
-    return !this.#hasEnded && this.#held.isHeld();
-  }
-
-  #endAfter(duration: number): void {
-    this.#timer?.cancel();
-    this.expiration = Math.floor(systemClock.wallMs() + duration);
-    this.#timer = systemClock.after(duration, () => {
-      this.#end();
-      void this.#held.release();
-    });
-  }
-
-  #end(): void {
-    this.#hasEnded = true;
-    this.expiration = 0;
-    this.#timer?.cancel();
+  /** Resolves to a lock that expires `duration` ms from now. Rejects with `ExecutionError` if the lock was no longer held. */
+  extend(duration: number, callback?: Callback<Lock>): Promise<Lock> {
+    return this.redlock.extend(this, duration, callback);
   }
 }
 
 /**
- * The locks, as the package hands them out.
+ * Acquires locks through the interface of `redlock`. Emits "error" for every failure, including a busy resource.
  *
  * @example
- * import { connect } from "holdfast";
- * import { Redlock } from "holdfast/redlock";
+ * import { Redis } from "ioredis";
+ * import Redlock from "holdfast/redlock";
  *
- * const redlock = new Redlock(() => connect("redis://localhost:6379"), { retryCount: 10 });
+ * const redlock = new Redlock([new Redis("redis://localhost:6379")], { retryCount: 10 });
  * await redlock.using(["invoice:42"], 5_000, async (signal) => {
  *   if (signal.aborted) throw signal.error;
  * });
  * await redlock.quit();
  */
 export class Redlock extends EventEmitter {
-  readonly settings: Settings;
-  readonly #connect: () => LockManager | Promise<LockManager>;
-  #locks: Promise<LockManager> | undefined;
+  static readonly Lock: typeof Lock = Lock;
+  static readonly LockError: typeof ExecutionError = ExecutionError;
+  readonly clients: Set<Client>;
+  readonly settings: Required<Settings>;
+  readonly scripts: Scripts;
+  readonly #locker: Locker;
 
   /**
-   * @param locks A function that connects, `() => connect("redis://localhost:6379")`: called for the first lock, and again for the next
-   * one while the server cannot be reached. Or a lock manager that you have.
+   * @param clients One Redis client per server. Alternatively a lock manager of any engine, or a function that connects to one
+   * and is called when a connection is needed.
    * @param settings Defaults for every call.
+   * @param scripts Replacements for the scripts that set the legacy keys.
    */
-  constructor(locks: LockManager | (() => Promise<LockManager>), settings: Partial<Settings> = {}) {
+  constructor(clients: Target, settings?: Options, scripts?: ScriptOverrides) {
     super();
-    if (typeof locks !== "function" && typeof locks?.acquireAll !== "function") {
-      throw new TypeError(
-        'Redlock takes a function that connects: new Redlock(() => connect("redis://localhost:6379"))',
-      );
-    }
-    this.settings = { ...DEFAULTS, ...settings };
-    this.#connect = typeof locks === "function" ? locks : () => locks;
-    // As in `redlock`: errors are events for whoever listens, and end no program.
+    this.settings = resolveSettings(settings);
+    this.scripts = resolveScripts(scripts);
+    const report = (error: Error): void => {
+      if (this.listenerCount("error") > 0) this.emit("error", error);
+      if (error.name !== "ResourceLockedError") this.emit("clientError", error);
+    };
+    this.#locker = new Locker(clients, settings, { scripts: this.scripts, usesCallbacks: false, report });
+    this.clients = new Set(this.#locker.clients);
     this.on("error", () => {});
   }
 
-  /** Locks all of `resources` or none, for `duration` ms. Rejects with `ExecutionError` when they stay busy. */
-  async acquire(resources: Resources, duration: number, settings: Partial<Settings> = {}): Promise<Lock> {
-    checkDuration(duration);
-    const names = typeof resources === "string" ? [resources] : resources;
-    const held = await this.#acquire(names, duration, settings);
-    const { traits } = await this.#connected();
-    return new Lock(this, held, duration, traits.lease === "lease");
+  /** Locks all of `resources` or none, for `duration` ms. Rejects with `ExecutionError` when the retries are exhausted. */
+  acquire(resources: Resources, duration: number, settings?: Overrides | Callback<Lock>): Promise<Lock> {
+    return typeof settings === "function"
+      ? this.lock(resources, duration, settings)
+      : this.#acquire(resources, duration, settings);
   }
 
-  /** Version 4's name for `acquire`. */
+  /** Version 4's name for `acquire`. Its error is named "LockError". */
   lock(resources: Resources, duration: number, callback?: Callback<Lock>): Promise<Lock> {
-    return told(this.acquire(resources, duration), callback);
+    return this.lockWithOptions(resources, duration, {}, callback);
   }
 
-  /** The same with settings. */
+  /** Like `lock`, with settings for this call. */
   lockWithOptions(
     resources: Resources,
     duration: number,
-    settings: Partial<Settings>,
+    settings: Overrides,
     callback?: Callback<Lock>,
   ): Promise<Lock> {
-    return told(this.acquire(resources, duration, settings), callback);
+    const locking = this.#acquire(resources, duration, settings).then(
+      (lock) => {
+        version4Locks.add(lock);
+        return lock;
+      },
+      (error: unknown) =>
+        throwLockError(error, attemptsExceeded(resolveSettings(settings, this.settings).retryCount, resources)),
+    );
+    return withCallback(locking, callback);
   }
 
-  /** `settings`, of version 5, are without effect: releases are tried again until the lock has ended. */
-  release(lock: Lock, settings?: Partial<Settings>): Promise<void>;
-  release(lock: Lock): Promise<void> {
-    return lock.release();
+  /** Releases `lock`. Rejects with `ExecutionError` if it was no longer held. */
+  async release(lock: Lock, settings?: Overrides): Promise<ReleaseResult> {
+    lock.expiration = 0;
+    return (await this.#locker.release(claimOf(lock), resolveSettings(settings, this.settings))) as ReleaseResult;
   }
 
   /** Version 4's name for `release`. */
   unlock(lock: Lock, callback?: Callback<void>): Promise<void> {
-    return lock.unlock(callback);
+    const releasing = this.release(lock).then(
+      () => {},
+      (error: unknown) =>
+        throwLockError(error, `Unable to fully release the lock on resource "${lock.resources.join()}".`),
+    );
+    return withCallback(releasing, callback);
   }
 
-  /** From now on `lock` ends after `duration`. `settings`, of version 5, are without effect; version 4 takes a callback. */
-  extend(lock: Lock, duration: number, settings?: Partial<Settings>): Promise<Lock>;
-  extend(lock: Lock, duration: number, callback?: Callback<Lock>): Promise<Lock>;
-  extend(lock: Lock, duration: number, last?: Partial<Settings> | Callback<Lock>): Promise<Lock> {
-    return lock.extend(duration, typeof last === "function" ? last : undefined);
+  /** Resolves to a lock that expires `duration` ms from now. With Redis clients it replaces `lock`, as in version 5. */
+  extend(lock: Lock, duration: number, settings?: Overrides | Callback<Lock>): Promise<Lock> {
+    if (typeof settings === "function") return withCallback(this.extend(lock, duration), settings);
+    const extending = this.#extend(lock, duration, settings);
+    return version4Locks.has(lock) ? extending.catch(throwLockError) : extending;
   }
 
   /**
-   * Runs `routine` while `resources` are locked, for as long as it takes. Its signal aborts when the lock is lost. Rejects with what the routine
-   * throws, or with `ExecutionError` when the resources stay busy or the lock was lost before the routine had ended.
+   * Runs `routine` under a lock that is extended automatically. Its signal aborts if the lock is lost. Rejects with the routine's
+   * error, or with `ExecutionError` if the lock was not acquired or was lost.
    */
+  using<T>(resources: Resources, duration: number, routine: Routine<T>): Promise<T>;
+  using<T>(resources: Resources, duration: number, settings: Overrides | undefined, routine?: Routine<T>): Promise<T>;
   async using<T>(
     resources: Resources,
     duration: number,
-    routine: (signal: RedlockAbortSignal) => Promise<T>,
-  ): Promise<T>;
-  async using<T>(
-    resources: Resources,
-    duration: number,
-    settings: Partial<Settings>,
-    routine: (signal: RedlockAbortSignal) => Promise<T>,
-  ): Promise<T>;
-  async using<T>(
-    resources: Resources,
-    duration: number,
-    second: Partial<Settings> | ((signal: RedlockAbortSignal) => Promise<T>),
-    third?: (signal: RedlockAbortSignal) => Promise<T>,
+    second: Overrides | Routine<T> | undefined,
+    third?: Routine<T>,
   ): Promise<T> {
-    const [settings, routine] = typeof second === "function" ? [{}, second] : [second, third];
-    if (routine === undefined) throw new TypeError("using takes a routine");
     checkDuration(duration);
-    const held = await this.#acquire(typeof resources === "string" ? [resources] : resources, duration, settings);
-    const signal: RedlockAbortSignal = held.signal;
-    signal.addEventListener("abort", () => (signal.error = signal.reason as Error), { once: true });
-    try {
-      const result = await routine(signal);
-      await checkHeld(held);
-      return result;
-    } finally {
-      await held.release();
+    const [overrides, routine] = typeof second === "function" ? [{}, second] : [second, third];
+    if (typeof routine !== "function") throw new TypeError("INVARIANT: routine is not a function.");
+    const settings = resolveSettings(overrides, this.settings);
+    if (this.clients.size > 0 && settings.automaticExtensionThreshold > duration - 100) {
+      throw new Error(
+        "A lock `duration` must be at least 100ms greater than the `automaticExtensionThreshold` setting.",
+      );
     }
+    return await runLocked(this.#locker, resources, duration, settings, routine);
   }
 
-  /** Releases the locks and closes their connection, as `redlock` closes its clients. */
+  /** Quits the Redis clients and leaves held locks to expire. A lock manager is closed, which releases its locks. */
   async quit(): Promise<void> {
-    await (await this.#locks)?.close();
+    await this.#locker.quit();
   }
 
-  async #connected(): Promise<LockManager> {
-    const locks = (this.#locks ??= Promise.resolve(this.#connect()));
-    try {
-      return await locks;
-    } catch (error) {
-      if (this.#locks === locks) this.#locks = undefined;
-      throw error;
-    }
+  async #acquire(resources: Resources, duration: number, settings: Overrides | undefined): Promise<Lock> {
+    const { claim, attempts, expiration } = await this.#locker.acquire(
+      resources,
+      duration,
+      resolveSettings(settings, this.settings),
+    );
+    const lock = new Lock(this, [resources].flat() as string[], claim.value, attempts, expiration);
+    claims.set(lock, claim);
+    if (this.clients.size === 0) claim.expired = () => (lock.expiration = 0);
+    return lock;
   }
 
-  async #acquire(names: readonly string[], duration: number, changes: Partial<Settings>): Promise<LockSet> {
-    const { retryCount, retryDelay, retryJitter } = { ...this.settings, ...changes };
-    const waitMs = retryCount < 0 ? Infinity : retryCount * (retryDelay + retryJitter);
-    try {
-      return await (await this.#connected()).acquireAll(names, { waitMs, ttlMs: leaseMs(duration) });
-    } catch (error) {
-      const cause =
-        error instanceof LockTimeoutError || error instanceof LockLostError
-          ? new ResourceLockedError("The resource is locked by somebody else.", { cause: error })
-          : error;
-      this.emit("error", cause);
-      throw new ExecutionError(`The lock on ${names.join(", ")} was not acquired.`, { cause });
-    }
-  }
-}
-
-/** Throws for a lock that was lost: the routine may not have looked at its signal. */
-async function checkHeld(held: LockSet): Promise<void> {
-  if (held.isHeld()) return;
-  try {
-    // It may be held all the same: after a suspend the clocks disagree, and only the engine knows.
-    await held.renew();
-  } catch (cause) {
-    throw new ExecutionError(`The lock on ${held.names.join(", ")} was lost before the routine had ended.`, { cause });
+  async #extend(lock: Lock, duration: number, settings: Overrides | undefined): Promise<Lock> {
+    checkDuration(duration);
+    if (lock.expiration < systemClock.wallMs()) throw new ExecutionError("Cannot extend an already-expired lock.");
+    const claim = claimOf(lock);
+    const { attempts, expiration } = await this.#locker.extend(
+      claim,
+      duration,
+      resolveSettings(settings, this.settings),
+    );
+    if (this.clients.size === 0 || version4Locks.has(lock)) return Object.assign(lock, { expiration });
+    lock.expiration = 0;
+    const replacement = new Lock(this, lock.resources, lock.value, attempts, expiration);
+    claims.set(replacement, claim);
+    return replacement;
   }
 }
 
-function leaseMs(duration: number): number {
-  return Math.min(Math.max(duration, SHORTEST_LEASE_MS), LONGEST_LEASE_MS);
+export default Redlock;
+
+function claimOf(lock: Lock): Claim {
+  return claims.get(lock) ?? { keys: keysOf(lock.resources), value: lock.value };
 }
 
-function checkDuration(duration: number): void {
-  if (!Number.isInteger(duration)) throw new TypeError("Duration must be an integer value in milliseconds.");
-  if (duration <= 0) throw new TypeError(`Duration must be above 0 milliseconds, not ${duration}.`);
+function throwLockError(error: unknown, message?: string): never {
+  if (error instanceof ExecutionError) Object.assign(error, { name: "LockError", message: message ?? error.message });
+  throw error;
 }

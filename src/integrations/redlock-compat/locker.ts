@@ -1,0 +1,334 @@
+/**
+ * The locking behind both interfaces. A lock has up to two layers, always taken in this order: a Holdfast lock, which provides
+ * the queue and the fencing tokens, and the legacy keys, which exclude processes that still run `redlock`.
+ */
+import { hostname } from "node:os";
+import { systemClock, type Timer } from "../../runtime/clock.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+import {
+  type AcquireOptions,
+  ConfigError,
+  type LockSet,
+  type HoldfastError,
+  type LockLostError,
+  type LockManager,
+} from "../../index.ts";
+import { type ExecutionResult, type ExecutionStats, noQuorum, resourceLocked, ResourceLockedError } from "./errors.ts";
+import {
+  checkDuration,
+  type Client,
+  digest,
+  type Key,
+  keysOf,
+  lockNameOf,
+  type Options,
+  type Settings,
+} from "./input.ts";
+import { emptyStats, type LegacyKeysOptions, type ScriptName, vote } from "./legacy-keys.ts";
+import { ClientSource, FunctionSource, type ManagerSource } from "./managers.ts";
+import { RetryWindow } from "./retry-window.ts";
+import { leaseFor, TimedLock } from "./timed-lock.ts";
+
+/** Redis clients as for `redlock`, a lock manager of any engine, or a function that connects to one. */
+export type Target = Iterable<Client> | LockManager | (() => Promise<LockManager>);
+
+/** An acquired lock. */
+export interface Claim {
+  readonly keys: readonly Key[];
+  readonly value: string;
+  /** Absent if only the legacy keys are held, or if the lock was rebuilt from its value. */
+  timed?: TimedLock | undefined;
+  /** Called when the Holdfast layer expires. */
+  expired?: () => void;
+}
+
+export interface Term extends ExecutionResult {
+  readonly expiration: number;
+}
+
+const SHORT_WAIT_MS = 1_000;
+
+type Resolved = Required<Settings>;
+
+export class Locker {
+  /** Empty for a lock manager. */
+  readonly clients: readonly Client[];
+  readonly #source: ManagerSource;
+  readonly #legacy: LegacyKeysOptions | undefined;
+  readonly #report: (error: Error) => void;
+
+  constructor(target: Target, options: Options | null | undefined, hooks: Omit<LegacyKeysOptions, "clients">) {
+    this.#report = hooks.report;
+    if (typeof target === "function" || isManager(target)) {
+      this.clients = [];
+      this.#source = new FunctionSource(target);
+      return;
+    }
+    this.clients = typeof target?.[Symbol.iterator] === "function" ? [...new Set(target)] : [];
+    const [first, ...others] = this.clients;
+    if (first === undefined || this.clients.some((client) => Object(client) !== client)) {
+      throw new TypeError(
+        `Redlock must be instantiated with at least one redis ${hooks.usesCallbacks ? "server" : "client"}.`,
+      );
+    }
+    const { legacyKeys = true, maxTtlMs } = options ?? {};
+    if (typeof legacyKeys !== "boolean")
+      throw new TypeError(`legacyKeys must be true or false; received ${typeof legacyKeys}.`);
+    this.#source = ClientSource.for([first, ...others], legacyKeys, maxTtlMs);
+    if (legacyKeys) this.#legacy = { ...hooks, clients: this.clients };
+  }
+
+  get hasLegacyKeys(): boolean {
+    return this.#legacy !== undefined;
+  }
+
+  /** With `isScoped`, the Holdfast layer is renewed until it is released. */
+  async acquire(
+    resources: unknown,
+    duration: number,
+    settings: Resolved,
+    isScoped = false,
+  ): Promise<Term & { claim: Claim }> {
+    checkDuration(duration);
+    const claim: Claim = { keys: keysOf(resources), value: Buffer.from(systemClock.randomBytes(16)).toString("hex") };
+    const { retryDelay, retryJitter } = settings;
+    const window = new RetryWindow(settings, this.clients.length > 0 ? retryDelay : retryDelay + retryJitter);
+    try {
+      for (;;) {
+        const outcome = await this.#attempt(claim, duration, settings, window);
+        if (typeof outcome === "number") {
+          const expiration = isScoped ? outcome : this.#expire(claim, duration, outcome);
+          return { claim, expiration, attempts: window.attempts };
+        }
+        await window.retry(outcome);
+      }
+    } catch (error) {
+      // The caller may retry at once, and must not find its own lock in the way.
+      const released = claim.timed?.release();
+      if ((error as Error).cause instanceof ResourceLockedError) await released;
+      throw error;
+    }
+  }
+
+  async extend(claim: Claim, duration: number, settings: Resolved): Promise<Term> {
+    checkDuration(duration);
+    const { timed } = claim;
+    try {
+      if (this.#legacy === undefined && timed === undefined && claim.keys.length > 0) {
+        throw new Error("without legacyKeys, only the original Lock object can be extended");
+      }
+      if (!this.#isCarriedByKeys(claim)) await timed?.renew(duration);
+    } catch (error) {
+      throw noQuorum([this.#stats(error as Error)], error);
+    }
+    const { attempts, expiration } = await this.extendKeys(claim, duration, settings).catch((error: Error) => {
+      if (error.cause instanceof ResourceLockedError) void timed?.release();
+      throw error;
+    });
+    // The previous term may have ended while the keys were being extended.
+    if (timed?.held.isHeld() === false && !this.#isCarriedByKeys(claim)) {
+      void this.#removeKeys(claim);
+      throw noQuorum(attempts, timed.held.signal.reason);
+    }
+    return { attempts, expiration: this.#expire(claim, duration, expiration) };
+  }
+
+  async extendKeys(claim: Claim, duration: number, settings: Resolved): Promise<Term> {
+    const expiration = expirationOf(duration, settings);
+    return { ...(await this.#update("extendScript", claim, [claim.value, String(duration)], settings)), expiration };
+  }
+
+  async release(claim: Claim, settings: Resolved): Promise<ExecutionResult> {
+    const { timed } = claim;
+    let wasHeld = timed?.held.isHeld() ?? false;
+    // The keys go first, so that the next holder of the Holdfast layer finds them free.
+    const result = await this.#update("releaseScript", claim, [claim.value], settings).catch(async (error: Error) => {
+      const released = timed?.release();
+      if (error.cause instanceof ResourceLockedError) await released;
+      throw error;
+    });
+    if (timed === undefined) wasHeld = await this.#evict(claim).catch(() => false);
+    else await timed.release();
+    if (wasHeld || this.#legacy !== undefined) return result;
+    const error = resourceLocked(0, claim.keys.length);
+    throw noQuorum([this.#stats(error)], error);
+  }
+
+  async quit(): Promise<unknown[]> {
+    await this.#source.quit();
+    return await Promise.all(this.clients.map(async (client) => await (client as Client & { quit(): unknown }).quit()));
+  }
+
+  /** Resolves to the expiration, or to the reason for a retry. The Holdfast layer is kept between attempts. */
+  async #attempt(claim: Claim, duration: number, settings: Resolved, window: RetryWindow): Promise<number | Error> {
+    const { keys, value } = claim;
+    try {
+      if (!claim.timed?.held.isHeld()) {
+        void claim.timed?.release();
+        claim.timed = await this.#hold(claim, duration, window);
+      }
+      await claim.timed?.refresh(duration);
+    } catch (failure) {
+      const { code } = failure as HoldfastError;
+      if (failure instanceof TypeError || code === "CONFIG" || code === "NOT_SUPPORTED") throw failure;
+      const isBusy = code === "LOCK_TIMEOUT" || code === "LOCK_LOST";
+      const error = isBusy ? resourceLocked(0, keys.length, { cause: failure }) : (failure as Error);
+      this.#report(error);
+      if (code === "LOCK_TIMEOUT") window.waited(Infinity, () => this.#stats(error));
+      window.record(this.#stats(error));
+      if (this.clients.length === 0 && !isBusy) throw noQuorum(window.attempts, error);
+      return error;
+    }
+    const expiration = expirationOf(duration, settings);
+    if (this.#legacy === undefined) {
+      window.record(this.#stats());
+      return expiration;
+    }
+    const { error, stats } = await vote(this.#legacy, "acquireScript", keys, [value, String(duration)]);
+    window.record(stats);
+    if (error === undefined && expiration > systemClock.wallMs() && claim.timed?.held.isHeld() !== false)
+      return expiration;
+    void this.#removeKeys(claim);
+    return error ?? new Error(`the lock expired while it was being acquired; its duration is ${duration} ms`);
+  }
+
+  /** Resolves to undefined if the legacy keys have to suffice. */
+  async #hold({ keys, value }: Claim, duration: number, window: RetryWindow): Promise<TimedLock | undefined> {
+    if (keys.length === 0) return undefined;
+    const source = this.#source;
+    const done = source.retain();
+    let startMs = systemClock.monotonicMs();
+    let failure: Error | undefined;
+    const starting = new AbortController();
+    let watch: Timer | undefined;
+    // `redlock` does not wait for restarted nodes, and they can restart while the request is waiting.
+    const watchNodes = (): void => {
+      if (source.isStarting)
+        starting.abort(new ConfigError("most nodes are new or have restarted, and may not vote yet"));
+      else watch = systemClock.after(100, watchNodes);
+    };
+    try {
+      const locks = await source.get();
+      startMs = systemClock.monotonicMs();
+      if (this.#legacy !== undefined && this.clients.length > 1) watchNodes();
+      starting.signal.throwIfAborted();
+      const held = await acquireAll(locks, keys.map(lockNameOf), {
+        waitMs: window.remainingMs,
+        ttlMs: leaseFor(duration, source.maxLeaseMs),
+        signal: watch && starting.signal,
+        label: this.clients.length > 0 ? labelOf(value) : undefined,
+      });
+      return new TimedLock(held, locks.traits.lease === "lease" ? source.maxLeaseMs : undefined, done);
+    } catch (error) {
+      done();
+      const { code, message } = error as HoldfastError;
+      if (code !== "LOCK_TIMEOUT") failure = error as Error;
+      if (this.#legacy === undefined || (code !== "CONFIG" && !source.isStarting)) throw error;
+      warnOnce(
+        "HOLDFAST_REDLOCK_FALLBACK",
+        `holdfast/redlock is using only the keys of redlock, without fencing tokens: ${message}`,
+      );
+      return undefined;
+    } finally {
+      watch?.cancel();
+      window.waited(systemClock.monotonicMs() - startMs, () => this.#stats(failure ?? resourceLocked(0, keys.length)));
+    }
+  }
+
+  #expire(claim: Claim, duration: number, expiration: number): number {
+    if (claim.timed === undefined || this.#isCarriedByKeys(claim)) return expiration;
+    const nowMs = systemClock.wallMs();
+    return Math.floor(nowMs + claim.timed.expireAfter(duration, expiration - nowMs, () => claim.expired?.()));
+  }
+
+  /** A duration above the engine's longest lease outlasts a pause of the process through its legacy keys alone. */
+  #isCarriedByKeys({ timed }: Claim): boolean {
+    if (this.#legacy === undefined || timed === undefined || !timed.isRenewing || timed.held.isHeld()) return false;
+    return (timed.held.signal.reason as LockLostError | undefined)?.reason !== "evicted";
+  }
+
+  /** Retries only if a client failed: a key that has expired does not come back. */
+  async #update(script: ScriptName, { keys }: Claim, args: string[], settings: Resolved): Promise<ExecutionResult> {
+    if (this.#legacy === undefined) return { attempts: [this.#stats()] };
+    const window = new RetryWindow(settings);
+    for (;;) {
+      const { error, stats } = await vote(this.#legacy, script, keys, args);
+      window.record(stats);
+      if (error === undefined) return { attempts: window.attempts };
+      if (error instanceof ResourceLockedError) throw noQuorum(window.attempts, error);
+      await window.retry(error);
+    }
+  }
+
+  async #removeKeys({ keys, value }: Claim): Promise<void> {
+    if (this.#legacy !== undefined) await vote({ ...this.#legacy, report: () => {} }, "releaseScript", keys, [value]);
+  }
+
+  /** Programs send `lock.value` to another process, which rebuilds the lock and releases it. The label identifies that lock. */
+  async #evict({ keys, value }: Claim): Promise<boolean> {
+    const done = this.#source.retain();
+    try {
+      const locks = await this.#source.get();
+      const evictions = keys.map(lockNameOf).map(async (name) => {
+        const token = (await locks.query({ name })).held.find(({ label }) => label.endsWith(tagOf(value)))?.token;
+        return typeof token === "bigint" && (await locks.evict(name, token));
+      });
+      return (await Promise.all(evictions)).every(Boolean);
+    } finally {
+      done();
+    }
+  }
+
+  /** An outcome of the Holdfast layer, attributed to every client. */
+  #stats(error?: Error): Promise<ExecutionStats> {
+    const stats = emptyStats(this.clients);
+    for (const client of this.clients) {
+      if (error === undefined) stats.votesFor.add(client);
+      else stats.votesAgainst.set(client, error);
+    }
+    return Promise.resolve(stats);
+  }
+}
+
+/** The fencing token of each resource, under the name that the caller used. */
+export function tokensOf(claim: Claim | undefined): ReadonlyMap<string, bigint> {
+  const byName = claim?.timed?.held.tokens;
+  const tokens = new Map<string, bigint>();
+  for (const key of claim?.keys ?? []) {
+    const token = byName?.get(lockNameOf(key));
+    if (token !== undefined) tokens.set(String(key), token);
+  }
+  return tokens;
+}
+
+/** `waitMs` includes the round trips, so a short wait could end before a free lock is granted. `waitMs: 0` cannot. */
+async function acquireAll(
+  locks: LockManager,
+  names: string[],
+  options: AcquireOptions & { waitMs: number },
+): Promise<LockSet> {
+  if (options.waitMs > 0 && options.waitMs < SHORT_WAIT_MS) {
+    try {
+      return await locks.acquireAll(names, { ...options, waitMs: 0 });
+    } catch (error) {
+      if ((error as HoldfastError).code !== "LOCK_TIMEOUT") throw error;
+    }
+  }
+  return await locks.acquireAll(names, options);
+}
+
+function isManager(target: unknown): target is LockManager {
+  return typeof (target as Partial<LockManager> | undefined)?.acquireAll === "function";
+}
+
+function expirationOf(duration: number, { driftFactor }: Resolved): number {
+  return systemClock.wallMs() + duration - Math.round(driftFactor * duration) - 2;
+}
+
+function labelOf(value: string): string {
+  return (process.env["HOLDFAST_LABEL"] || `${hostname()}:${process.pid}`).slice(0, 80).toWellFormed() + tagOf(value);
+}
+
+function tagOf(value: string): string {
+  return ` #${digest(value).slice(0, 16)}`;
+}

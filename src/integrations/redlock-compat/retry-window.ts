@@ -1,0 +1,42 @@
+/** The retries of one operation. Time spent in Holdfast's queue counts as the attempts that `redlock` would have made meanwhile. */
+import { sleep, systemClock } from "../../runtime/clock.ts";
+import { type ExecutionStats, noQuorum } from "./errors.ts";
+import type { Settings } from "./input.ts";
+
+const MAX_RECORDED_ATTEMPTS = 10_000;
+
+export class RetryWindow {
+  readonly attempts: Promise<ExecutionStats>[] = [];
+  readonly #settings: Settings;
+  readonly #periodMs: number;
+  #retries: number;
+
+  constructor(settings: Settings, periodMs: number = settings.retryDelay) {
+    this.#settings = settings;
+    this.#periodMs = Math.max(1, periodMs);
+    this.#retries = settings.retryCount < 0 ? Infinity : settings.retryCount;
+  }
+
+  get remainingMs(): number {
+    return this.#retries > 0 ? this.#retries * this.#periodMs : 0;
+  }
+
+  record(stats: Promise<ExecutionStats>): void {
+    if (this.attempts.length < MAX_RECORDED_ATTEMPTS) this.attempts.push(stats);
+  }
+
+  waited(ms: number, stats: () => Promise<ExecutionStats>): void {
+    const retries = Math.min(this.#retries, Math.floor(ms / this.#periodMs));
+    this.#retries -= retries;
+    for (let n = 0; n < Math.min(retries, MAX_RECORDED_ATTEMPTS); n++) this.record(stats());
+  }
+
+  /** Waits for the next retry, or throws `ExecutionError` if none is left. */
+  async retry(cause: unknown): Promise<void> {
+    if (this.#retries-- <= 0) throw noQuorum(this.attempts, cause);
+    const { retryDelay, retryJitter } = this.#settings;
+    const alive = systemClock.stayAlive();
+    await sleep(systemClock, retryDelay + (systemClock.random() * 2 - 1) * retryJitter);
+    alive.cancel();
+  }
+}
