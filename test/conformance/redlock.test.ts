@@ -2,4 +2,4 @@ import { registerConformance } from "../../engine-kit/node-test.ts";
 import { covered } from "./extent.ts";
 import { subjects } from "./subjects/redlock.ts";
 
-for (const subject of covered(subjects)) registerConformance(subject);
+for (const subject of covered(subjects)) registerConformance(subject, { concurrency: 6 });

@@ -50,9 +50,9 @@ test("nodes that were restarted empty have no vote; planted: with one, two hold 
     weather: FAIR,
     steps: [
       { ...LOCK, atMs: 100, client: 0, holdMs: 700 },
-      { atMs: 150, do: "restart", server: 0 },
-      { atMs: 160, do: "restart", server: 1 },
-      { ...LOCK, atMs: 180, client: 1, holdMs: 10, waitMs: 300 },
+      { atMs: 130, do: "restart", server: 0 },
+      { atMs: 135, do: "restart", server: 1 },
+      { ...LOCK, atMs: 145, client: 1, holdMs: 10, waitMs: 300 },
     ],
   };
   const promises = async (kind: SettingKind): Promise<string[]> =>

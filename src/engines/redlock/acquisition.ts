@@ -254,7 +254,8 @@ export class Acquisition {
     }
     this.#silentBackoff ??= new Backoff(group.clock, FIRST_SILENT_PAUSE_MS, 1_000);
     const delayMs = this.#silentBackoff.next();
-    await (group.hasQuorum() ? this.#pause(delayMs) : this.#orAborted(group.change(delayMs)));
+    if (group.hasQuorum()) await this.#pause(delayMs);
+    else await this.#orAborted(group.change(delayMs).then(() => group.reconnected()));
   }
 
   #splitPauseMs(): number {

@@ -76,14 +76,15 @@ export class RedlockGrant implements Grant {
       // A renewal in flight may set another length.
       while (this.#renewing !== undefined) await this.#renewing.catch(() => {});
     }
-    this.#renewing ??= this.#renewOnce(ttlMs ?? this.#ttlMs).finally(() => (this.#renewing = undefined));
+    this.#renewing ??= this.#renewWithRetry(ttlMs ?? this.#ttlMs).finally(() => (this.#renewing = undefined));
     await this.#renewing;
   }
 
   release(): Promise<void> {
     if (this.#loss !== undefined && this.#releasing === undefined) return Promise.resolve();
     this.#releasing ??= this.#takeVotesBack();
-    return this.#releasing;
+    // After the deadline the caller has nothing to wait for, and the cleanup continues in the background.
+    return this.#running() ? this.#releasing : Promise.resolve();
   }
 
   handOver(ttlMs: number): Promise<void> {
@@ -122,6 +123,21 @@ export class RedlockGrant implements Grant {
   onLoss(listener: (reason: LossReason) => void): void {
     this.#lossListener = listener;
     if (this.#loss !== undefined) listener(this.#loss);
+  }
+
+  /** Connections may have died since the last renewal. They are replaced at once, so one retry is enough. */
+  async #renewWithRetry(ttlMs: number): Promise<void> {
+    const { group } = this.#parts;
+    try {
+      await this.#renewOnce(ttlMs);
+    } catch (error) {
+      if (this.#loss !== undefined) throw error;
+      // A driver may fail its commands before it reports the end of the connection.
+      await group.change(1);
+      const failedAtMs = group.clock.monotonicMs();
+      while (!group.hasQuorum() && group.mayRecover(failedAtMs) && this.#running()) await group.change(20);
+      await this.#renewOnce(ttlMs);
+    }
   }
 
   async #renewOnce(ttlMs: number): Promise<void> {

@@ -76,6 +76,12 @@ export class NodeConnection {
     return this.#attempts > 1;
   }
 
+  /** The connection has just been lost, and its replacement is probably about to open. */
+  get isConnecting(): boolean {
+    if (this.isOpen || this.isDown) return false;
+    return this.#attempts === 0 || this.#options.clock.monotonicMs() - this.#attemptAtMs < this.#options.patienceMs;
+  }
+
   /** When the node answered last, on our monotonic clock. */
   get heardAtMs(): number {
     return this.#heardAtMs;

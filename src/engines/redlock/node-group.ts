@@ -90,6 +90,14 @@ export class NodeGroup {
     this.#users--;
   }
 
+  /** Waits briefly for nodes that are reconnecting. A bare majority would work, but it sees and tolerates less. */
+  async reconnected(): Promise<void> {
+    const untilMs = this.clock.monotonicMs() + STRAGGLER_MS;
+    while (!this.#closed && this.clock.monotonicMs() < untilMs && this.nodes.some((node) => node.isConnecting)) {
+      await this.change(10);
+    }
+  }
+
   /** Whether a failure at `failedAtMs` may be due to stale connections that are still being replaced. */
   mayRecover(failedAtMs: number): boolean {
     if (this.#closed || this.clock.monotonicMs() - failedAtMs > RECONNECT_MS) return false;

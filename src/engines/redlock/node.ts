@@ -125,6 +125,10 @@ export class RedlockNode {
     return this.#connection.isDown;
   }
 
+  get isConnecting(): boolean {
+    return this.#connection.isConnecting;
+  }
+
   /** Whether the node has answered anything lately. */
   get isAnswering(): boolean {
     const { clock, settings } = this.#parts;

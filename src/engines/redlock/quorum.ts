@@ -15,6 +15,7 @@ export async function askQuorum<T>(group: NodeGroup, ask: (node: RedlockNode) =>
   group.enter();
   try {
     for (;;) {
+      await group.reconnected();
       const results = await Promise.allSettled(nodes.map(ask));
       const responses = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
       if (responses.length >= settings.quorum) return responses;

@@ -169,6 +169,6 @@ test("clients that disagree about the number of nodes or the longest lease do no
   const other = voter("c", firstList(["c", "x", "y"].map((id) => ({ id, address: `${id}:1` }))));
   assert.match(
     membershipProblem([voter("a"), voter("b"), other], settingsOf(3, {}))?.message ?? "",
-    /c:1 belongs to an/,
+    /c:1 belongs to a different/,
   );
 });

@@ -137,3 +137,15 @@ test("a jump by more than replies are late is noticed for all that", () => {
   guard.sample(2, 0, 800, 400 + 1_100);
   assert.deepEqual(trusted(), [0, 1]);
 });
+
+test("drift during an idle period is no jump, and a wrong clock that responds first costs only its own vote", () => {
+  const guard = new ClockGuard({ maxSkewMs: 250, quarantineMs: 60_000 });
+  const dayMs = 86_400_000;
+  const inStep = () => [0, 1, 2].map((node) => guard.inStep(node, dayMs));
+  for (const node of [0, 1, 2]) guard.sample(node, 0, 0, 0);
+  guard.sample(0, dayMs, dayMs, dayMs + 9_000);
+  guard.sample(1, dayMs, dayMs, dayMs + 900);
+  assert.deepEqual(inStep().slice(0, 2), [false, false]);
+  guard.sample(2, dayMs, dayMs, dayMs + 900);
+  assert.deepEqual(inStep(), [false, true, true]);
+});

@@ -6,11 +6,11 @@ import { ClosedError, connect, type LockManager } from "../../../src/index.ts";
 import { startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
 
 let deployment: Deployment;
-before(async () => void (deployment = await startDeployment(3)));
+before(async () => void (deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } })));
 after(() => deployment.stop());
 
 const withRedis = (): Promise<LockManager> =>
-  connect(redlock({ urls: deployment.servers.map(({ url }) => `${url}?client=redis`), ...SETTINGS }), { ttlMs: 3_000 });
+  connect(redlock({ urls: deployment.servers.map(({ url }) => `${url}?client=redis`), ...SETTINGS, maxTtlMs: 60_000 }));
 
 async function pendingOf(locks: LockManager, name: string): Promise<number> {
   const { pending } = await locks.query({ prefix: name });
@@ -39,8 +39,7 @@ test("a request that is closed in the middle of its ballot leaves no votes", asy
     const name = `voting ${turn}`;
     const locks = await withRedis();
     const ends = assert.rejects(locks.acquire(name), ClosedError);
-    // The wish is on its way, the votes are not here yet.
-    await new Promise((resolve) => setImmediate(resolve));
+    // The votes have been requested, and none can have arrived yet.
     await locks.close();
     await ends;
     const lock = await other.tryAcquire(name);

@@ -6,7 +6,7 @@ import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
 
 /** Short, so that a quarantine can be waited for; and patient, for a busy machine. */
-export const SETTINGS = { maxTtlMs: 4_000, nodeTimeoutMs: 400, maxClockSkewMs: 300 };
+export const SETTINGS = { maxTtlMs: 4_000, nodeTimeoutMs: 1_000, maxClockSkewMs: 300 };
 
 export interface Deployment {
   readonly servers: readonly RedisServer[];

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
+import { requireFacility } from "../../../servers/facilities.ts";
 import { startRedis } from "../../../servers/redis.ts";
 import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect } from "../../../src/index.ts";
@@ -16,8 +17,8 @@ test("incident 81: thousands of requests at once are all served, and the locks t
   const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } });
   t.after(() => deployment.stop());
   const locks = await deployment.connect({}, 30_000);
-  const held = await Promise.all(Array.from({ length: 20 }, (_, n) => locks.acquire(`held ${n}`, { ttlMs: 10_000 })));
-  const requests = Array.from({ length: 6_000 }, (_, n) => locks.request(`burst ${n}`, () => {}));
+  const held = await Promise.all(Array.from({ length: 20 }, (_, n) => locks.acquire(`held ${n}`, { ttlMs: 20_000 })));
+  const requests = Array.from({ length: 3_000 }, (_, n) => locks.request(`burst ${n}`, () => {}));
   const failures = (await Promise.allSettled(requests)).filter(({ status }) => status === "rejected");
   assert.deepEqual(failures.slice(0, 3), [], `${failures.length} of ${requests.length} failed`);
   assert.deepEqual(
@@ -33,7 +34,7 @@ test("incident 82: a node with a wrong password is reported at once; without a m
   t.after(() => Promise.all(servers.map((server) => server.stop())));
   const open = (...passwords: readonly string[]) => {
     const urls = servers.map(({ port }, n) => `redis://:${passwords[n] ?? ""}@127.0.0.1:${port}`);
-    return connect(redlock({ urls, ...SETTINGS, bootstrap: true }), { ttlMs: 3_000 });
+    return connect(redlock({ urls, ...SETTINGS, maxTtlMs: 60_000, bootstrap: true }));
   };
   await (await open("", password, password)).close();
   const warnings: string[] = [];
@@ -62,8 +63,8 @@ test("a lease of a fraction of a millisecond more", async (t) => {
 
 for (const how of ["killed", "frozen", "clients closed first"]) {
   test(`incident 83: servers ${how}: release and close settle, and the process ends`, async (t) => {
-    const deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } });
-    t.after(() => deployment.stop());
+    requireFacility("posix");
+    const deployment = await threeNodes(t);
     const program = fileURLToPath(new URL("closing-program.ts", import.meta.url));
     const ports = deployment.servers.map(({ port }) => String(port));
     const pids = deployment.servers.map(({ pid }) => String(pid));

@@ -7,15 +7,15 @@ import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { eventually, pause, rejectsWith, within } from "../../../engine-kit/expect.ts";
 import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
-import { startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
+import { mayVote, startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
 
-const SOON_MS = 8_000;
+const SOON_MS = 40_000;
 /** So that a node that was restarted has its vote again soon. */
-const BRIEF = { maxTtlMs: 1_000 };
+const BRIEF = { maxTtlMs: 2_000 };
 
 describe("scripts", () => {
   let deployment: Deployment;
-  before(async () => (deployment = await startDeployment(3)));
+  before(async () => (deployment = await startDeployment(3, { settings: { maxTtlMs: 60_000 } })));
   after(async () => await deployment.stop());
 
   const flush = async (): Promise<void> => {
@@ -46,11 +46,16 @@ describe("scripts", () => {
     const first = await left.acquire("used 0", { ttlMs: 1_500 });
     await first.release();
     const use = (locks: LockManager, n: number): Promise<void> =>
-      locks.request(`used ${n}`, { ttlMs: 1_500 }, () => {});
-    await Promise.all(Array.from({ length: 150 }, (_, n) => Promise.all([use(left, n), use(right, n)])));
-    await left.acquire("used and left", { ttlMs: 500, maxHoldMs: 200 });
-    assert.ok((await sizes()).flat().length >= 2 * 150, "they are remembered for a while");
-    await eventually(SOON_MS, "the keys are gone", async () => (await sizes()).flat().length === 0);
+      locks.acquire(`used ${n}`, { ttlMs: 2_000 }).then((lock) => lock.release());
+    await Promise.all(Array.from({ length: 20 }, (_, n) => Promise.all([use(left, n), use(right, n)])));
+    await left.acquire("used and left", { ttlMs: 2_000, maxHoldMs: 200 });
+    const held = await left.acquire("used and held");
+    await eventually(
+      SOON_MS,
+      "the keys are gone",
+      async () => [...new Set((await sizes()).flat())].join() === "holdfast:redlock:lock:used and held",
+    );
+    await held.release();
     const again = await left.acquire("used 0");
     assert.ok(again.token > first.token);
     await again.release();
@@ -71,26 +76,28 @@ describe("scripts", () => {
   });
 });
 
-describe("nodes", () => {
+describe("nodes", { concurrency: true }, () => {
   test("incident 57: tokens grow though every node that knew the last one has been emptied, one after the other", async (t) => {
     const deployment = await startDeployment(3, { settings: BRIEF });
     t.after(() => deployment.stop());
     const { servers } = deployment;
     const nextToken = async (locks: LockManager): Promise<bigint> => {
-      const lock = await within(SOON_MS, "a grant", locks.acquire("token", { ttlMs: 500 }));
+      const lock = await within(SOON_MS, "a grant", locks.acquire("token", { ttlMs: 2_000 }));
       await lock.release();
       return lock.token;
     };
     // Half an hour ahead: no later proposal reaches this token by itself.
     const last = await nextToken(await deployment.connect({ clock: new AdjustableClock(1_800_000) }, 500));
     const locks = await deployment.connect({}, 500);
-    await servers[0]?.restartEmpty();
-    await pause(2 * BRIEF.maxTtlMs);
+    const restart = async (server) => {
+      await server.restartEmpty();
+      await eventually(SOON_MS, "the node votes again", () => locks.query().then(() => mayVote(server)));
+    };
+    await restart(servers[0]);
     await servers[1]?.kill();
     const second = await nextToken(locks);
     assert.ok(second > last, `${second} after ${last}`);
-    await servers[1]?.restartEmpty();
-    await pause(2 * BRIEF.maxTtlMs);
+    await restart(servers[1]);
     await servers[2]?.kill();
     const third = await nextToken(locks);
     assert.ok(third > second, `${third} after ${second}`);
@@ -99,22 +106,22 @@ describe("nodes", () => {
   test("incident 47: many clients find fresh nodes at once: one deployment, and everybody is served", async (t) => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => startRedis()));
     const urls = servers.map(({ url }) => url);
-    const open = (): Promise<LockManager> => connect(redlock({ urls, ...SETTINGS, ...BRIEF }), { ttlMs: 500 });
+    const open = (): Promise<LockManager> => connect(redlock({ urls, ...SETTINGS, ...BRIEF }), { ttlMs: 2_000 });
     const managers = await Promise.all(Array.from({ length: 4 }, open));
     t.after(async () => {
       await Promise.all(managers.map((locks) => locks.close()));
       await Promise.all(servers.map((server) => server.stop()));
     });
-    let inside = 0;
+    const granted = [];
     const tokens = await Promise.all(
-      managers.map((locks) =>
-        locks.request("first", { waitMs: SOON_MS }, async (lock) => {
-          assert.equal(++inside, 1);
-          await pause(5);
-          inside--;
-          return lock.token;
-        }),
-      ),
+      managers.map(async (locks) => {
+        const lock = await locks.acquire("first", { waitMs: SOON_MS });
+        assert.ok(!granted.some((other) => other.isHeld()), "two holders");
+        granted.push(lock);
+        await pause(5);
+        await lock.release();
+        return lock.token;
+      }),
     );
     assert.equal(new Set(tokens).size, managers.length);
   });

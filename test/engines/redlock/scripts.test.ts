@@ -71,7 +71,7 @@ async function vote(names: readonly string[], key: string, calls: readonly (read
 
 const digits = (counter: number): string => String(counter).padStart(16, "0");
 
-function asking(requestId: string, leaseMs = 1_000, proposal = 0, rememberMs = REMEMBER): (string | number)[] {
+function asking(requestId: string, leaseMs = 60_000, proposal = 0, rememberMs = REMEMBER): (string | number)[] {
   return [`${requestId}|`, leaseMs + rememberMs, digits(proposal), `${leaseMs}||${CLIENT}`];
 }
 
@@ -89,7 +89,7 @@ async function raise(requestId: string, token: number, key = KEY): Promise<unkno
   return (await run(RAISE, [lockKey("a"), NODE_KEY], [key, requestId, digits(token)]))[0];
 }
 
-async function renew(requestId: string, token: number | string, leaseMs = 1_000, key = KEY): Promise<unknown[]> {
+async function renew(requestId: string, token: number | string, leaseMs = 60_000, key = KEY): Promise<unknown[]> {
   const [verdict, , , ...answers] = await run(
     RENEW,
     [NODE_KEY, lockKey("a")],
@@ -111,7 +111,7 @@ test("acquire: one vote at a time, and the counter goes up by one, or to the pro
   assert.deepEqual(await acquire("x.1"), ["vote", 1]);
   const [verdict, counter, leftMs, channel] = await acquire("y.1");
   assert.deepEqual([verdict, counter, channel], ["busy", 1, "x"]);
-  assert.ok(Number(leftMs) > 500 && Number(leftMs) <= 1_000);
+  assert.ok(Number(leftMs) > 500 && Number(leftMs) <= 60_000);
   assert.deepEqual(await acquire("x.1", { proposal: 1_000 }), ["vote", 1_000]);
   assert.equal(await release("x.1"), true);
   assert.deepEqual(await acquire("y.1", { proposal: 7 }), ["vote", 1_001]);
@@ -165,7 +165,7 @@ test("raise: only the request's own running lock, and only from below", async ()
   assert.equal(await raise("x.1", 8), "refused");
   assert.equal(await raise("x.1", 9_000_000), "accepted");
   assert.ok((await highest()) >= 9_000_000);
-  await server.setClockOffset(1_001);
+  await server.setClockOffset(60_001);
   assert.equal(await raise("x.1", 9_000_001), "refused");
   assert.deepEqual(await acquire("y.1"), ["vote", 9_000_001]);
 });
@@ -203,7 +203,7 @@ test("release: only the request's own lock, twice is harmless, and the counter s
 
 test("votes and releases of one run are carried out in order", async () => {
   const names = [lockKey("a"), lockKey("a"), lockKey("a"), lockKey("b")];
-  const calls = [asking("x.1", 1_000, 7), ["x.1|", "wake"], asking("y.1"), asking("y.1", 2_000, 9)];
+  const calls = [asking("x.1", 1_000, 7), ["x.1|", "wake"], asking("y.1"), asking("y.1", 60_000, 9)];
   assert.deepEqual(await vote(names, KEY, calls), [digits(7), "1", digits(8), digits(9)]);
   assert.equal((await acquire("x.1"))[0], "busy");
 });
@@ -211,17 +211,17 @@ test("votes and releases of one run are carried out in order", async () => {
 test("announce: tells what is in the way, and which processes wait", async () => {
   const announce = async (channel: string, lastingMs: string): Promise<unknown[]> =>
     (await run(ANNOUNCE, [lockKey("a"), waitKey("a")], [channel, lastingMs, "{}", 2])).slice(3);
-  assert.deepEqual(await announce("y", "5000"), [0]);
+  assert.deepEqual(await announce("y", "60000"), [0]);
   await acquire("x.1");
-  assert.ok(Number((await announce("y", "5000"))[0]) > 500);
-  await announce("z", "5000");
-  await announce("over", "5000"); // there is no room for a third
+  assert.ok(Number((await announce("y", "60000"))[0]) > 500);
+  await announce("z", "60000");
+  await announce("over", "60000"); // there is no room for a third
   await announce("z", "0");
   assert.equal(await release("x.1", "wake"), true);
   assert.deepEqual(await server.command("HKEYS", waitKey("a")), ["y"]);
   await announce("brief", "20");
   await pause(30);
-  await announce("late", "5000");
+  await announce("late", "60000");
   assert.deepEqual(((await server.command("HKEYS", waitKey("a"))) as string[]).sort(), ["late", "y"]);
 });
 
@@ -250,9 +250,9 @@ test("evict: whoever was evicted before the last one, and has not heard of it, l
 
 test("inspect: the record and who waits", async () => {
   await acquire("x.1", { proposal: 5 });
-  await run(ANNOUNCE, [lockKey("a"), waitKey("a")], ["y", "5000", '{"waiting":[]}', 9]);
+  await run(ANNOUNCE, [lockKey("a"), waitKey("a")], ["y", "60000", '{"waiting":[]}', 9]);
   const [record, channel, announcement] = (await run(INSPECT, [lockKey("a"), waitKey("a")], []))[3];
-  assert.match(record, /^x\.1\|0{15}5\|1\|\d+\|\d+\|1000\|\|\{"clientId"/);
+  assert.match(record, /^x\.1\|0{15}5\|1\|\d+\|\d+\|60000\|\|\{"clientId"/);
   assert.equal(channel, "y");
   assert.match(announcement, /^\d+\|\{"waiting":\[\]\}$/);
 });
@@ -313,12 +313,12 @@ test("incident 21: a name that was forgotten starts above what it had, and the f
 
 test("start-wait: the first begins the wait, whoever comes later finds it running, or over", async () => {
   const startWait = async (): Promise<number> =>
-    Number((await run(START_WAIT, voteWaitKeys("id-2"), ["1000", "60000"]))[3]);
-  assert.equal(await startWait(), 1_000);
+    Number((await run(START_WAIT, voteWaitKeys("id-2"), ["60000", "600000"]))[3]);
+  assert.equal(await startWait(), 60_000);
   await pause(20);
   const leftMs = await startWait();
-  assert.ok(leftMs > 0 && leftMs < 1_000);
-  await server.setClockOffset(1_001);
+  assert.ok(leftMs > 0 && leftMs < 60_000);
+  await server.setClockOffset(60_001);
   assert.equal(await startWait(), 0);
 });
 
@@ -326,7 +326,7 @@ test("incident 131: pass-on, from the holder to the next; a copy that comes late
   const renew = async (id: string) =>
     (await run(RENEW, [NODE_KEY, lockKey("a")], [KEY, REMEMBER, id, 60_000, "7", CLIENT]))[3];
   const passOn = async (from: string, to: string) =>
-    (await run(PASS_ON, [lockKey("a"), NODE_KEY], [KEY, REMEMBER, from, to, "8".padStart(16, "0"), 1_000, CLIENT]))[0];
+    (await run(PASS_ON, [lockKey("a"), NODE_KEY], [KEY, REMEMBER, from, to, "8".padStart(16, "0"), 30_000, CLIENT]))[0];
   assert.equal(await renew("one"), "joined");
   assert.equal(await passOn("one", "two"), "passed");
   assert.equal(await passOn("one", "three"), "taken|two");

@@ -8,7 +8,7 @@ import { REDIS_AUTH, startRedis, type RedisServer } from "../../../../servers/re
 import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { networkFaults } from "../network.ts";
-import { clockJumps, frozen, until } from "../server-faults.ts";
+import { clockJumps, frozen, frozenInTurn, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
 import { connectionsTo, immortalKeys } from "./redis.ts";
 
@@ -153,7 +153,7 @@ function restarts(nodes: Nodes): FaultKind[] {
     { ...one("nodes killed and restarted empty", (server) => server.restartEmpty()), essential: true },
     one("nodes killed and restarted with data", (server) => server.restart()),
     all("all nodes restarted in a row, empty", (server) => server.restartEmpty()),
-    all("all nodes restarted in a row, with data", (server) => server.restart()),
+    { ...all("all nodes restarted in a row, with data", (server) => server.restart()), essential: true },
   ];
 }
 
@@ -188,6 +188,7 @@ export async function redlockDeployment(seedDice: Dice): Promise<Deployment> {
     roundingMs: 500,
     faults: [
       frozen("nodes frozen", (dice) => dice.pick(nodes.servers)),
+      frozenInTurn("all nodes frozen in turn", nodes.servers),
       ...restarts(nodes),
       ...replacements(nodes),
       {

@@ -97,6 +97,8 @@ describe("a node is replaced", () => {
     await servers[A]?.restart();
     // Its data is there, but nobody said that it is durable: it votes after a wait.
     await eventually(SOON_MS, "the old client has A and B again", async () => {
+      // Only a client that knows a majority can admit A, and only while it is in use.
+      await renewed.query();
       const again = await old.tryAcquire("on A and B").catch(() => null);
       await again?.release();
       return again !== null;

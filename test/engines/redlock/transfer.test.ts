@@ -1,0 +1,56 @@
+/** Ownership transfer when takers compete or nodes fail. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
+import { proxiesTo, threeNodes } from "./deployment.ts";
+
+const record = (server) => server.command("GET", "holdfast:redlock:lock:job");
+const isInTransit = async (server) => String(await record(server)).startsWith("handed-over");
+
+/** Hands a lock over on the first two nodes; the third is down. */
+async function inTransit(t) {
+  const deployment = await threeNodes(t);
+  await deployment.servers[2].kill();
+  const owner = await deployment.connect();
+  const text = await owner.request("job", (lock) => lock.handOver());
+  const taker = async () => {
+    const { proxies, urls } = await proxiesTo(t, deployment.servers);
+    return { proxies, locks: await deployment.connect({ urls }) };
+  };
+  return { servers: deployment.servers, owner, text, taker };
+}
+
+test("two takers that split the nodes between them have exactly one winner", async (t) => {
+  const { servers, owner, text, taker } = await inTransit(t);
+  const takers = [await taker(), await taker()];
+  takers.forEach(({ proxies }, n) => proxies[n].set({ toServer: "stall" }));
+  const taking = Promise.all(takers.map(({ locks }) => locks.takeOver(text)));
+  await eventually(
+    30_000,
+    "each taker has one node",
+    async () => !(await isInTransit(servers[0])) && !(await isInTransit(servers[1])),
+  );
+  takers.forEach(({ proxies }, n) => proxies[n].set({ toServer: "pass" }));
+  assert.equal((await taking).filter((lock) => lock !== null).length, 1);
+  assert.equal(await owner.tryAcquire("job"), null);
+});
+
+test("a takeover that reaches only a minority leaves the lock in transit", async (t) => {
+  const { servers, owner, text, taker } = await inTransit(t);
+  const { proxies, locks } = await taker();
+  const before = await record(servers[0]);
+  proxies[1].set({ refuse: true });
+  proxies[1].reset();
+  await rejectsWith("ENGINE_UNAVAILABLE", locks.takeOver(text));
+  await eventually(30_000, "the record is restored", async () => (await record(servers[0])) === before);
+  assert.notEqual(await owner.takeOver(text), null);
+});
+
+test("an evicted holder cannot hand over, and an evicted transfer cannot be taken over", async (t) => {
+  const { owner, text } = await inTransit(t);
+  assert.ok(await owner.evict("job", (await owner.query()).held[0].token));
+  assert.equal(await owner.takeOver(text), null);
+  const lock = await owner.acquire("job");
+  await owner.evict("job", lock.token);
+  await assert.rejects(lock.handOver(), { code: "LOCK_LOST", reason: "evicted" });
+});

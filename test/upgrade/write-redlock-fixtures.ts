@@ -1,0 +1,40 @@
+/** Records what each earlier release leaves on three Redlock nodes: `node test/upgrade/write-redlock-fixtures.ts`. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { Redis } from "ioredis";
+import { buildRelease } from "../../scripts/releases.ts";
+import { startRedis } from "../../servers/redis.ts";
+
+async function dump({ url }) {
+  const client = new Redis(url);
+  const keys = {};
+  for (const key of (await client.keys("*")).sort()) {
+    const isHash = (await client.type(key)) === "hash";
+    keys[key] = isHash
+      ? await client.hgetall(key)
+      : (await client.get(key)).replace(/"host":"[^"]*"/, '"host":"old-host"');
+  }
+  client.disconnect();
+  return keys;
+}
+
+for (const commit of ["c7df3b7", "a60aa81"]) {
+  const { connect } = await import(pathToFileURL(join(await buildRelease(commit), "dist/index.js")).href);
+  const servers = await Promise.all([0, 1, 2].map(() => startRedis({ open: true })));
+  const locks = await connect(
+    `redlock:${servers.map(({ url }) => url).join()}?bootstrap=true&maxTtlMs=3600000&nodeTimeoutMs=3000`,
+  );
+  const released = await locks.request("released", ({ token }) => String(token));
+  const held = await locks.acquire("held", { ttlMs: 3_600_000 });
+  await held.renew();
+  const fixture = {
+    writtenAtMs: Date.now(),
+    released,
+    held: String(held.token),
+    nodes: await Promise.all(servers.map(dump)),
+  };
+  writeFileSync(join(import.meta.dirname, `fixtures/redlock-${commit}.json`), `${JSON.stringify(fixture, null, 2)}\n`);
+  await locks.close();
+  await Promise.all(servers.map((server) => server.stop()));
+}
