@@ -35,6 +35,8 @@ export async function startPgbouncer(
     "auth_file = users.txt",
     `pool_mode = ${mode}`,
     `default_pool_size = ${poolSize}`,
+    // By default, PgBouncer rejects clients for 15 s after the server has restarted.
+    "server_login_retry = 0",
     "max_client_conn = 500",
     "ignore_startup_parameters = extra_float_digits",
   ];

@@ -15,6 +15,8 @@ export interface Connection extends SqlConnection {
   listen(channel: string, listener: (payload: string) => void): Promise<void>;
   /** The backend's process id as reported at login. A pooler reports an invented one. */
   readonly serverProcess: number | undefined;
+  /** The error that ended the connection, if the driver reported one. */
+  readonly endReason?: unknown;
 }
 
 export interface Driver {
@@ -26,6 +28,7 @@ export interface Driver {
 
 /** Reports the end of a connection once, including to listeners that are added afterwards. */
 export class EndNotifier {
+  endReason: unknown;
   #listeners: (() => void)[] | undefined = [];
 
   onEnd(listener: () => void): void {

@@ -150,7 +150,10 @@ export class Database {
       if (server.isDirect) this.#direct.add(connection);
       if (this.#schema === undefined) await this.#initialize(connection, server, signal);
       else if (this.#schema === "outdated" && schemaState(server.catalog) === "current") this.#schema = "current";
-      connection.onEnd(() => this.#events.disconnected());
+      connection.onEnd(() => {
+        // A shutdown, pg_terminate_backend and an idle timeout lose no commit.
+        if (!/^57P0[15]$/.test(codeOf(connection.endReason))) this.#events.disconnected();
+      });
       return connection;
     } catch (error) {
       endConnection(connection);

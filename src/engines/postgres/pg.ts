@@ -12,7 +12,7 @@ interface PgClient {
   connect(): Promise<unknown>;
   end(): Promise<unknown>;
   query(query: object | string): Promise<{ readonly rows?: readonly { readonly answer?: string | null }[] }>;
-  on(event: "error" | "end", listener: () => void): unknown;
+  on(event: "error" | "end", listener: (error: unknown) => void): unknown;
   on(event: "notification", listener: (message: { channel: string; payload?: string }) => void): unknown;
   readonly processID?: number | null;
   /** `end()` waits for the server, and pg has no public way to abandon a connection. */
@@ -96,7 +96,10 @@ class PgConnection extends EndNotifier implements Connection {
   constructor(client: PgClient) {
     super();
     this.#client = client;
-    client.on("error", () => this.destroy());
+    client.on("error", (error) => {
+      this.endReason ??= error;
+      this.destroy();
+    });
     client.on("end", () => this.ended());
     client.on("notification", ({ channel, payload = "" }) => this.#listeners.get(channel)?.(payload));
   }

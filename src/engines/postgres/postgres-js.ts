@@ -116,7 +116,10 @@ class PostgresJsConnection extends EndNotifier implements Connection {
       // The library's own listen() opens a second socket and keeps the process alive.
       onnotify: (channel: string, payload: string) => this.#listeners.get(channel)?.(payload),
       // Otherwise it would reconnect unnoticed, to a session that is not configured and does not listen.
-      onclose: () => this.destroy(),
+      onclose: (_id: number, error?: Error) => {
+        this.endReason = error?.cause;
+        this.destroy();
+      },
     });
   }
 

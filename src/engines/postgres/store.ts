@@ -26,7 +26,6 @@ export class PostgresStore implements LeaseStore {
   readonly #recentReleases: RecentReleases;
   #database: Database;
   #events: StoreEvents | undefined;
-  #wasDisconnected = false;
   #latestDetails: { readonly client: Client; readonly text: string } | undefined;
 
   constructor(options: ResolvedOptions) {
@@ -34,7 +33,7 @@ export class PostgresStore implements LeaseStore {
     this.#options = options;
     this.#database = this.#createDatabase();
     this.#active = new ActiveRequests(clock);
-    this.#recentReleases = new RecentReleases(clock);
+    this.#recentReleases = new RecentReleases(clock, (name, requestId) => this.#leave(name, requestId, true));
     this.#sweeper = new Sweeper(clock, options.rememberMs, (after) => this.#sweep(`\\x${after}`));
     this.#recovery = new SchemaRecovery({
       clock,
@@ -113,7 +112,7 @@ export class PostgresStore implements LeaseStore {
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    this.#noteUse();
+    this.#sweeper.touch();
     // Retries delay the answers of the whole batch, so its shortest lease bounds them.
     const retryUntilMs =
       this.#options.clock.monotonicMs() +
@@ -181,6 +180,7 @@ export class PostgresStore implements LeaseStore {
 
   async close(): Promise<void> {
     this.#sweeper.stop();
+    this.#recentReleases.close();
     this.#active.close();
     this.#database.close();
   }
@@ -193,7 +193,7 @@ export class PostgresStore implements LeaseStore {
     return new Database(this.#options, {
       isNeeded: () => this.#active.hasAny,
       resumed: () => this.#events?.checkAll(),
-      disconnected: () => (this.#wasDisconnected = true),
+      disconnected: () => this.#recentReleases.repeatAll(),
       wake: (requestId, token) => {
         if (token === "") {
           this.#events?.check(requestId);
@@ -207,7 +207,8 @@ export class PostgresStore implements LeaseStore {
 
   async #add(verb: "request" | "takeOver", request: LeaseRequest, values: readonly string[]): Promise<Answer> {
     const { name, requestId } = request;
-    this.#noteUse();
+    this.#sweeper.touch();
+    this.#recentReleases.flush();
     this.#active.add(request);
     const answer = answerOf(await this.#database.send<StateReply>(verb, values, { name }), request);
     if (answer.state === "busy") this.#active.remove(requestId);
@@ -235,7 +236,7 @@ export class PostgresStore implements LeaseStore {
   }
 
   #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
-    this.#noteUse();
+    this.#sweeper.touch();
     this.#active.remove(requestId);
     const values = [bytes(name), requestId, String(keepsMinHold)];
     return this.#recovery.release(requestId, () =>
@@ -262,19 +263,6 @@ export class PostgresStore implements LeaseStore {
   async #sweep(after: string | null): Promise<string | null> {
     const values = [after, String(this.#options.rememberMs)];
     return (await this.#recovery.run(() => this.#database.send<{ last: string | null }>("sweep", values))).last;
-  }
-
-  /** Starts the background work that an idle client defers. */
-  #noteUse(): void {
-    this.#sweeper.touch();
-    if (!this.#wasDisconnected) return;
-    this.#wasDisconnected = false;
-    for (const { name, requestId } of this.#recentReleases.takeAll()) {
-      this.#leave(name, requestId, true).catch(() => {
-        this.#recentReleases.add(name, requestId);
-        this.#wasDisconnected = true;
-      });
-    }
   }
 
   /** All requests of a manager have the same client, so its encoding is cached. */

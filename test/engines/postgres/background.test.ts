@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { SchemaRecovery } from "../../../src/core/lease/schema-recovery.ts";
 import { Sweeper } from "../../../src/core/lease/sweeper.ts";
 import { ActiveRequests } from "../../../src/engines/postgres/active-requests.ts";
+import { RecentReleases } from "../../../src/engines/postgres/recent-releases.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { leaseRequest } from "../store-model.ts";
 import { warningsOf } from "./database.ts";
@@ -60,4 +61,22 @@ test("missing tables are recreated only after the longest lease in use", async (
   await clock.advance(1);
   assert.equal(await request(), "held");
   assert.deepEqual(warnings, ["HOLDFAST_TABLES_MISSING"]);
+});
+
+test("a release just before a disconnect is repeated until it succeeds; an older one waits for the next request", async () => {
+  const clock = new ManualClock();
+  const sent: string[] = [];
+  const releases = new RecentReleases(clock, async (name) => assert.ok(sent.push(name) > 1));
+  for (const [name, idleMs] of [
+    ["recent", 0],
+    ["old", 5_000],
+  ] as const) {
+    releases.add(name, "id");
+    await clock.advance(idleMs);
+    releases.repeatAll();
+    await clock.advance(10_000);
+  }
+  assert.deepEqual(sent, ["recent", "recent"]);
+  releases.flush();
+  assert.equal(sent[2], "old");
 });

@@ -113,7 +113,7 @@ for (const [driver, optionsFor] of Object.entries(DRIVERS)) {
     await eventually(20_000, "a new subscription", async () => (await running.query(listening)).length > 0);
     await holder.withdraw(driver, first.requestId);
     await eventually(20_000, "the notification", () => granted.has(second.requestId));
-    await store.release(driver, second.requestId, 0n);
+    await store.withdraw(driver, second.requestId);
     proxy.reset();
     await pause(300);
     assert.equal(proxy.connections, 0);
