@@ -28,11 +28,16 @@ export interface SentinelRedis extends ReplicatedRedis {
   readonly sentinels: readonly RedisServer[];
   /** The port of the server that the Sentinels take for the master now. */
   masterPort(): Promise<number>;
+  /** Promotes a replica in place of the first master, and resolves to it. */
+  failOver(): Promise<RedisServer>;
 }
 
-/** A master, two replicas and three Sentinels that fail over once the master is gone for `downAfterMs` (default 700). */
+/**
+ * A master, two replicas and three Sentinels that fail over once the master is gone for `downAfterMs`.
+ * By default they only do so on `failOver()`, because a loaded machine looks like a failure.
+ */
 export async function startSentinelRedis({
-  downAfterMs = 700,
+  downAfterMs = 600_000,
   sentinelPassword,
   ...options
 }: RedisServerOptions & { downAfterMs?: number; sentinelPassword?: string } = {}): Promise<SentinelRedis> {
@@ -45,7 +50,7 @@ export async function startSentinelRedis({
     const watch = [
       `sentinel monitor ${masterName} 127.0.0.1 ${master.port} 2`,
       `sentinel down-after-milliseconds ${masterName} ${downAfterMs}`,
-      `sentinel failover-timeout ${masterName} 3000`,
+      `sentinel failover-timeout ${masterName} ${Math.max(3_000, downAfterMs)}`,
       `sentinel parallel-syncs ${masterName} 2`,
     ];
     const password = adminPassword(options);
@@ -70,7 +75,16 @@ export async function startSentinelRedis({
       }
       throw new Error("no Sentinel answers");
     };
-    return { masterName, master, replicas, sentinels, masterPort };
+    const failOver = async () => {
+      await until(
+        "the failover starts",
+        async () => (await sentinels[0]?.command("SENTINEL", "FAILOVER", masterName)) === "OK",
+      );
+      await until("a replica is promoted", async () => (await masterPort()) !== master.port);
+      const port = await masterPort();
+      return replicas.find((replica) => replica.port === port) ?? master;
+    };
+    return { masterName, master, replicas, sentinels, masterPort, failOver };
   });
 }
 
@@ -84,9 +98,9 @@ export interface RedisCluster {
 
 /** A Cluster of three masters (no replicas unless `replicas` is given, which each get). About a second. */
 export async function startRedisCluster(
-  options: RedisServerOptions & { replicas?: number } = {},
+  options: RedisServerOptions & { replicas?: number; nodeTimeoutMs?: number } = {},
 ): Promise<RedisCluster> {
-  const { replicas = 0, ...server } = options;
+  const { replicas = 0, nodeTimeoutMs = 600_000, ...server } = options;
   return together(async (start) => {
     const startNode = async () => {
       const bus = await freePort();
@@ -114,7 +128,10 @@ export async function startRedisCluster(
     });
     for (const [n, { node }] of followers.entries()) {
       const id = await masters[n % 3]?.node.command("CLUSTER", "MYID");
-      await node.command("CLUSTER", "REPLICATE", String(id));
+      await until(
+        "a replica knows its master",
+        async () => (await node.command("CLUSTER", "REPLICATE", String(id))) === "OK",
+      );
     }
     const nodes = masters.map(({ node }) => node);
     const serving = () =>
@@ -122,6 +139,9 @@ export async function startRedisCluster(
         const infos = await Promise.all(nodes.map((node) => node.command("CLUSTER", "INFO")));
         return infos.every((info) => String(info).includes("cluster_state:ok"));
       });
+    // The short timeout speeds up the gossip above. From here on it would take a loaded machine for a failure.
+    for (const { node } of all) await node.command("CONFIG", "SET", "cluster-node-timeout", nodeTimeoutMs);
+    await serving();
     return { nodes, serving };
   });
 }
@@ -155,7 +175,7 @@ async function together<T extends object>(
   }
 }
 
-async function until(what: string, check: () => Promise<boolean>, timeoutMs = 20_000): Promise<void> {
+async function until(what: string, check: () => Promise<boolean>, timeoutMs = 60_000): Promise<void> {
   const end = performance.now() + timeoutMs;
   while (!(await check().catch(() => false))) {
     if (performance.now() > end) throw new Error(`${what}: not so after ${timeoutMs} ms`);

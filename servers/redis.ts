@@ -238,7 +238,8 @@ class PrivateRedis implements RedisServer {
     if (password !== undefined) lines.push(`requirepass ${password}`);
     for (const [name, rules] of Object.entries(users)) lines.push(`user ${name} ${rules}`);
     if (sentinel !== true) {
-      lines.push(`user ${REDIS_LOGIN.username} on >${REDIS_LOGIN.password} ${PRIVILEGES} ${privileges}`);
+      if (password !== undefined)
+        lines.push(`user ${REDIS_LOGIN.username} on >${REDIS_LOGIN.password} ${PRIVILEGES} ${privileges}`);
       if (password !== undefined) lines.push(`masterauth ${password}`);
       lines.push('save ""', "repl-diskless-sync-delay 0", "repl-ping-replica-period 1");
       if (durable === true) lines.push("appendonly yes", "appendfsync always");

@@ -2,4 +2,4 @@ import { registerConformance } from "../../engine-kit/node-test.ts";
 import { covered } from "./extent.ts";
 import { SINGLE } from "./subjects/redis.ts";
 
-for (const subject of covered(SINGLE)) registerConformance(subject, { concurrency: 2 });
+for (const subject of covered(SINGLE)) registerConformance(subject, { concurrency: 6 });

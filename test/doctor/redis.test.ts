@@ -30,7 +30,7 @@ test("a good server, with the documented privileges: exit code 0, and no key is 
     connection: ["broken", /rejected the user name or password/],
   });
   await server.setClockOffset(-60_000);
-  await expectFaults(url("app"), { clock: ["unsafe", /(60000|59\d{3}) ms behind.*NTP/] });
+  await expectFaults(url("app"), { clock: ["unsafe", /[56]\d{4} ms behind.*NTP/] });
 });
 
 test("each fault of a badly set master is named, and a replica is refused", async (t) => {

@@ -27,7 +27,7 @@ const quiet = () => {};
 
 const end = (client) => (client.destroy ? client.destroy() : client.disconnect());
 
-export const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6): Library => {
+export const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Cluster6, options = {}): Library => {
   const use = (client: InstanceType<typeof Redis6> | InstanceType<typeof Cluster6>): UserClient => {
     client.on("error", quiet);
     return {
@@ -41,12 +41,12 @@ export const ioredis = (name: string, Redis: typeof Redis6, Cluster: typeof Clus
   };
   return {
     name,
-    single: async (url, keyPrefix = "") => use(new Redis(url, { keyPrefix })),
+    single: async (url, keyPrefix = "") => use(new Redis(url, { ...options, keyPrefix })),
     cluster: async (ports) =>
       use(
         new Cluster(
           ports.map((port) => ({ host, port })),
-          { redisOptions: REDIS_LOGIN },
+          { ...options, redisOptions: REDIS_LOGIN },
         ),
       ),
     sentinel: async (ports, name) =>

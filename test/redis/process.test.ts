@@ -17,7 +17,7 @@ function program(url: string, body: string): string {
   return `
     import { fromUrl, overClient, createScript } from ${JSON.stringify(INDEX)};
     import { systemClock as clock } from ${JSON.stringify(CLOCK)};
-    const options = { clock, commandTimeoutMs: 3000, connectTimeoutMs: 1000 };
+    const options = { clock, commandTimeoutMs: 30000, connectTimeoutMs: 30000 };
     const open = async () => { const redis = await fromUrl(${JSON.stringify(url)}, options); await redis.connect(); return redis; };
     ${body}
   `;
@@ -32,7 +32,7 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
     if (output === "open\n") onOpen?.();
   });
   child.stderr.setEncoding("utf8").on("data", (text: string) => (output += text));
-  const late = setTimeout(() => child.kill("SIGKILL"), 20_000);
+  const late = setTimeout(() => child.kill("SIGKILL"), 90_000);
   const code = await new Promise<number | null>((resolve) => child.once("close", resolve));
   clearTimeout(late);
   return { code, output };
@@ -107,7 +107,7 @@ for (const library of ["ioredis", "redis", "ioredis5", "redis5"]) {
          const redis = overClient(client, options);
          await redis.connect();
          console.log("open");
-         await new Promise((resolve) => setTimeout(resolve, 2500));
+         await new Promise((resolve) => process.once("warning", resolve));
          console.log("alive");
          process.exit(0);`,
       ),

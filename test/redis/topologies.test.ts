@@ -15,7 +15,7 @@ import {
 import { hashSlot } from "../../src/clients/redis/slot.ts";
 import { LIBRARIES, type UserClient } from "./clients.ts";
 
-const OPTIONS = { clock: systemClock, commandTimeoutMs: 2_000, connectTimeoutMs: 1_000 };
+const OPTIONS = { clock: systemClock, commandTimeoutMs: 20_000, connectTimeoutMs: 20_000 };
 const set = createScript("redis.call('SET', KEYS[1], ARGV[1]) return 'done'");
 const ANY_KEY = { privileges: "allkeys allchannels" };
 const NAMES = ["a", "b", "c", "d", "e", "f"];
@@ -111,15 +111,13 @@ test("every client reaches the master through Sentinels and follows a failover",
       await one.redis.subscribe("news", { message: () => one.messages++, subscribed: () => one.subscribed++ });
     }
     await group.master.kill();
-    await eventually(async () => (await group.masterPort()) !== group.master.port, 30_000);
-    const now = await group.masterPort();
-    const promoted = group.replicas.find(({ port }) => port === now);
+    const promoted = await group.failOver();
     for (const { name, redis } of all) {
-      await eventually(async () => (await redis.run(set, [name], ["2"])) === "done", 30_000, name);
+      await eventually(async () => (await redis.run(set, [name], ["2"])) === "done", 60_000, name);
       assert.equal(await promoted?.command("GET", name), "2");
     }
     for (const one of all) {
-      await eventually(async () => one.subscribed >= 2, 30_000, one.name);
+      await eventually(async () => one.subscribed >= 2, 60_000, one.name);
       await eventually(async () => {
         await promoted?.command("PUBLISH", "news", "hello");
         return one.messages > 0;
@@ -143,7 +141,7 @@ describe("replicas", () => {
     test(`${name}: WAIT counts the replicas that have the write, not those that had earlier ones`, async () => {
       const { redis, close } = await open();
       try {
-        const wait = { replicas: 2, waitMs: 3_000 };
+        const wait = { replicas: 2, waitMs: 60_000 };
         const many = await Promise.all(
           Array.from({ length: 50 }, (_, n) => redis.runReplicated(set, [`key${n}`], ["1"], wait)),
         );
@@ -190,18 +188,20 @@ describe("TLS and login", () => {
   }
 });
 
-test("a frozen master of a Sentinel group is given up by a client of our own", { timeout: 60_000 }, async () => {
+test("a frozen master of a Sentinel group is given up by a client of our own", async () => {
   const group = await startSentinelRedis(ANY_KEY);
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const redis = await fromUrl(`redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=ioredis`, {
     ...OPTIONS,
     commandTimeoutMs: 500,
+    connectTimeoutMs: 6_000,
   });
   try {
     await redis.connect();
     group.master.freeze();
     await assert.rejects(redis.command(["set", "a", "1"]), RedisOutcomeUnknownError);
-    await eventually(async () => (await redis.command(["set", "a", "2"])) === "OK", 30_000);
+    await group.failOver();
+    await eventually(async () => (await redis.command(["set", "a", "2"])) === "OK", 60_000);
     assert.notEqual(await group.masterPort(), group.master.port);
   } finally {
     group.master.thaw();
@@ -210,28 +210,30 @@ test("a frozen master of a Sentinel group is given up by a client of our own", {
   }
 });
 
-test("incident 122: the first Sentinel is frozen, and the others are asked", { timeout: 60_000 }, async () => {
+test("incident 122: the first Sentinel is frozen, and the others are asked", async () => {
   const group = await startSentinelRedis(ANY_KEY);
   const [first] = group.sentinels;
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   first?.freeze();
   try {
-    for (const library of ["ioredis", "redis"]) {
-      const url = `redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=${library}`;
-      const redis = await fromUrl(url, { ...OPTIONS, connectTimeoutMs: 3_000 });
-      try {
-        await redis.connect();
-      } finally {
-        await redis.close();
-      }
-    }
+    await Promise.all(
+      ["ioredis", "redis"].map(async (library) => {
+        const url = `redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=${library}`;
+        const redis = await fromUrl(url, { ...OPTIONS, connectTimeoutMs: 9_000 });
+        try {
+          await redis.connect();
+        } finally {
+          await redis.close();
+        }
+      }),
+    );
   } finally {
     first?.thaw();
     await group.stop();
   }
 });
 
-async function eventually(check: () => Promise<boolean>, timeoutMs = 10_000, who = ""): Promise<void> {
+async function eventually(check: () => Promise<boolean>, timeoutMs = 60_000, who = ""): Promise<void> {
   const end = performance.now() + timeoutMs;
   while (!(await check().catch(() => false))) {
     assert.ok(performance.now() < end, `${who} not so within ${timeoutMs} ms: ${check.toString()}`);

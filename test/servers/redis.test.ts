@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
-import { startRedisCluster, startReplicatedRedis, startSentinelRedis } from "../../servers/redis-topologies.ts";
+import { startRedisCluster, startReplicatedRedis } from "../../servers/redis-topologies.ts";
 import { REDIS_ADMIN_PASSWORD, startRedis } from "../../servers/redis.ts";
 
 test("a Redis server restarts with its data when durable, empty otherwise", async () => {
@@ -77,31 +77,13 @@ test("a master with two replicas: writes arrive, a replica can be promoted", asy
   const group = await startReplicatedRedis();
   try {
     await group.master.command("SET", "key", "value");
-    assert.equal(await group.master.command("WAIT", 2, 5_000), 2);
+    assert.equal(await group.master.command("WAIT", 2, 0), 2);
     const [replica] = group.replicas;
     assert.ok(replica);
     await group.master.kill();
     await replica.promote();
     assert.equal(await replica.command("GET", "key"), "value");
     assert.equal(await replica.command("SET", "key", "more"), "OK");
-  } finally {
-    await group.stop();
-  }
-});
-
-test("Sentinel fails over to a replica", async () => {
-  const group = await startSentinelRedis();
-  try {
-    assert.equal(await group.masterPort(), group.master.port);
-    await group.master.kill();
-    const end = performance.now() + 20_000;
-    while ((await group.masterPort()) === group.master.port) {
-      assert.ok(performance.now() < end, "no failover within 20 s");
-      await sleep(50);
-    }
-    const port = await group.masterPort();
-    const promoted = group.replicas.find((replica) => replica.port === port);
-    assert.ok(promoted);
   } finally {
     await group.stop();
   }

@@ -8,8 +8,8 @@ import { isSupportedNodeRedis, nodeRedisDialer, type NodeRedisModule, templateOf
 const IOREDIS: Driver<IoredisModule> = {
   name: "ioredis",
   minVersion: "5.0.0",
-  // Late releases of version 4 pass as well. Those without ACL support would log in as the default user.
-  isSupported: (module) => "acl" in module.default.prototype,
+  // Version 4 keeps the process alive. It is recognized by lacking the commands of Redis 7.
+  isSupported: (module) => "lmpop" in module.default.prototype,
   load: async () => {
     try {
       return await import("ioredis");

@@ -2,6 +2,7 @@
 import { isUnavailableCommand, type RedisClient, replyCode, type Subscription } from "../../clients/redis/index.ts";
 import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 import { passOnWakeup } from "./replies.ts";
 import type { RedisStoreOptions } from "./settings.ts";
 
@@ -82,7 +83,7 @@ export class Wakeups {
   };
 
   #after(delayMs: number, run: () => void): void {
-    this.#timer = this.#clock.after(delayMs, () => {
+    this.#timer = startTimeout(this.#clock, delayMs, () => {
       this.#timer = undefined;
       if (this.#events.requests?.size) run();
     });

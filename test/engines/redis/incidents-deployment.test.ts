@@ -1,6 +1,7 @@
-/** Public incidents: memory, tokens, replicas, Clusters, processes. The numbers are those of docs/incidents.md. */
+/** Failure modes: memory, tokens, replicas, Clusters, processes. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { createClient } from "redis";
 import { REDIS_AUTH } from "../../../servers/redis.ts";
@@ -8,7 +9,7 @@ import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startRedisCluster, startReplicatedRedis } from "../../../servers/redis-topologies.ts";
 import { fromUrl, redis as engine } from "../../../src/engines/redis/index.ts";
 import { ConfigError, EngineUnavailableError, connect, type LockManager } from "../../../src/index.ts";
-import { eventually, incident, locksOn, pending, server, sleep, within } from "./stage.ts";
+import { eventually, incident, locksOn, pending, requestFor, server, storeOn, sleep, within } from "./stage.ts";
 
 test(
   "incident 6: no timer of ours keeps a process alive: not a renewal under way, not an open connection, not a dead server",
@@ -25,7 +26,7 @@ test(
         program.send("dead");
       }
       t.after(() => program.kill("SIGKILL"));
-      assert.equal(await within(`the end of "${manner}"`, 20_000, exited), 0, errors);
+      assert.equal(await within(`the end of "${manner}"`, exited), 0, errors);
     }
   }),
 );
@@ -36,23 +37,21 @@ test(
   incident(async (t) => {
     const redis = await server(t);
     const before = await redis.command("DBSIZE");
-    const locks = await locksOn(t, redis, { rememberMs: 3_000 });
+    const locks = await locksOn(t, redis, { rememberMs: 500 });
     const first = await locks.acquire("name-0");
     await first.release();
     let next = 0;
     const use = async (): Promise<void> => {
-      while (next < 10_000) await locks.request(`name-${next++}`, { ttlMs: 1_000 }, () => {});
+      while (next < 10_000) await locks.request(`name-${next++}`, () => {});
     };
     await Promise.all(Array.from({ length: 64 }, use));
     // Some with a queue, which has keys of its own; some whose holders never came back.
-    const holders = await Promise.all(
-      Array.from({ length: 50 }, (_, n) => locks.acquire(`busy-${n}`, { ttlMs: 1_000 })),
-    );
-    const waiting = holders.map(({ name }) => locks.acquire(name, { ttlMs: 1_000 }));
+    const holders = await Promise.all(Array.from({ length: 50 }, (_, n) => locks.acquire(`busy-${n}`)));
+    const waiting = holders.map(({ name }) => locks.acquire(name));
     await eventually("they wait", async () => (await pending(locks, "busy-")) === 50);
     await Promise.all(holders.map((lock) => lock.release()));
     await Promise.all(waiting.map(async (each) => (await each).release()));
-    await eventually("the keys are gone", async () => (await redis.command("DBSIZE")) === before, 20_000);
+    await eventually("the keys are gone", async () => (await redis.command("DBSIZE")) === before);
     const again = await locks.acquire("name-0");
     assert.ok(again.token > first.token);
     await again.release();
@@ -63,11 +62,11 @@ test(
   "incident 57: tokens grow across expiry, forgetting, a restart with data and a clock set back within rememberMs",
   incident(async (t) => {
     const redis = await server(t, { clock: true, durable: true });
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 1_000 });
+    const locks = await locksOn(t, redis);
     const forgetful = await locksOn(t, redis, { rememberMs: 100, prefix: "holdfast-forgetful:" });
     let last = 0n;
     const grows = async (why: string, manager = locks): Promise<void> => {
-      const lock = await within(why, 10_000, manager.acquire("token"));
+      const lock = await within(why, manager.acquire("token"));
       assert.ok(lock.token > last, `${why}: ${lock.token} after ${last}`);
       last = lock.token;
       await lock.release();
@@ -104,7 +103,8 @@ test(
     const replica = group.replicas[0];
     assert.ok(replica);
     await locks.acquire("token").then((lock) => lock.release());
-    await group.master.command("WAIT", 1, 2_000);
+    await group.master.command("SET", "barrier", "WAIT covers the writes up to this one");
+    await group.master.command("WAIT", 1, 0);
     replica.freeze();
     let last = 0n;
     for (let n = 0; n < 5; n++) {
@@ -126,17 +126,21 @@ test(
   incident(async (t) => {
     const group = await startReplicatedRedis(2);
     t.after(() => group.stop());
-    const locks = await locksOn(t, group.master, { minReplicas: 1, replicaTimeoutMs: 500 });
+    const locks = await locksOn(t, group.master, { minReplicas: 1, replicaTimeoutMs: 60_000 });
     assert.equal(locks.traits.survivesFailover, true);
-    const lock = await locks.acquire("replicated", { ttlMs: 15_000 });
-    const waiting = locks.acquire("replicated", { ttlMs: 15_000 });
+    const lock = await locks.acquire("replicated");
+    const waiting = locks.acquire("replicated");
     await eventually("it waits", async () => (await pending(locks, "replicated")) === 1);
     await lock.release();
-    const next = await within("the hand-off, confirmed by the receiver's renewal", 10_000, waiting);
+    const next = await within("the hand-off, confirmed by the receiver's renewal", waiting);
 
+    const impatient = await storeOn(t, group.master.url, { minReplicas: 1, replicaTimeoutMs: 50 });
+    const renewed = requestFor("renewed", "holder");
+    await (await storeOn(t, group.master.url)).request(renewed);
     for (const replica of group.replicas) replica.freeze();
-    await assert.rejects(locks.acquire("lonely", { ttlMs: 3_000 }), EngineUnavailableError);
-    await assert.rejects(next.renew(), EngineUnavailableError);
+    await assert.rejects(impatient.request(requestFor("lonely", "requester")), EngineUnavailableError);
+    await assert.rejects(impatient.renew([renewed]), EngineUnavailableError);
+    await impatient.release("renewed", "holder");
     for (const replica of group.replicas) replica.thaw();
     const { held } = await locks.query();
     assert.deepEqual(
@@ -146,7 +150,7 @@ test(
     await next.release();
 
     // What was confirmed survives: the promoted replica knows the holder.
-    const kept = await locks.acquire("kept", { ttlMs: 5_000 });
+    const kept = await locks.acquire("kept");
     const counts = await Promise.all(group.replicas.map((replica) => replica.command("EXISTS", "holdfast:{kept}")));
     assert.ok(counts.includes(1));
     const heir = group.replicas[counts.indexOf(1)];
@@ -167,12 +171,13 @@ test(
     t.after(() => group.stop());
     const [replica] = group.replicas;
     assert.ok(replica);
-    const all = await Promise.all(Array.from({ length: 8 }, () => locksOn(t, group.master, { commandTimeoutMs: 500 })));
+    const all = await Promise.all(Array.from({ length: 8 }, () => locksOn(t, group.master)));
     const [first] = all as [LockManager];
-    const holder = await first.acquire("failover", { ttlMs: 3_000 });
-    const waiting = all.map((locks) => locks.acquire("failover", { ttlMs: 3_000, waitMs: 40_000 }));
+    const holder = await first.acquire("failover");
+    const waiting = all.map((locks) => locks.acquire("failover", { waitMs: 40_000 }));
     await eventually("they wait", async () => (await pending(first, "failover")) === 8);
-    await group.master.command("WAIT", 1, 2_000);
+    await group.master.command("SET", "barrier", "WAIT covers the writes up to this one");
+    await group.master.command("WAIT", 1, 0);
     const port = group.master.port;
     await group.master.kill();
     await replica.promote();
@@ -183,7 +188,6 @@ test(
     let inside = 0;
     await within(
       "all of them",
-      30_000,
       Promise.all(
         waiting.map(async (each) => {
           const lock = await each;
@@ -204,13 +208,13 @@ test(
     const url = `redis+cluster://${REDIS_AUTH}${cluster.nodes.map(({ port }) => `127.0.0.1:${port}`).join(",")}`;
     const [one, two] = await Promise.all([locksOn(t, url), locksOn(t, url)]);
     const names = Array.from({ length: 60 }, (_, n) => `name-${n}`).concat(["}", "{}", "{a}b", "a{b"]);
-    const held = await Promise.all(names.map((name) => one.acquire(name, { ttlMs: 2_000 })));
-    const waiting = names.map((name) => two.acquire(name, { ttlMs: 2_000 }));
+    const held = await Promise.all(names.map((name) => one.acquire(name)));
+    const waiting = names.map((name) => two.acquire(name));
     await eventually("they wait", async () => (await one.query()).pending.length === names.length);
-    await sleep(1_500); // renewed, over all slots
+    await Promise.all(held.map((lock) => lock.renew()));
     assert.ok(held.every((lock) => lock.isHeld()));
     await Promise.all(held.map((lock) => lock.release()));
-    const next = await within("all hand-offs", 10_000, Promise.all(waiting));
+    const next = await within("all hand-offs", Promise.all(waiting));
     await Promise.all(next.map((lock) => lock.release()));
   }),
 );
@@ -218,10 +222,8 @@ test(
 test(
   "the least privileges of the docs are enough, and what they lack is a ConfigError",
   incident(async (t) => {
-    const rules =
-      "on >secret resetkeys ~holdfast:* resetchannels &holdfast:wakeup:* -@all +evalsha +eval +time +exists +mget " +
-      "+set +del +pexpire +pttl +hget +hset +hdel +hgetall +publish " +
-      "+pubsub|numsub +subscribe +unsubscribe +ping +info +scan +wait +client|setname +hello +select";
+    const page = readFileSync(new URL("../../../docs/engines/redis.md", import.meta.url), "utf8");
+    const rules = /ACL SETUSER app ([^`]+)/.exec(page)[1].replaceAll(/\s+/g, " ");
     const redis = await server(t, { users: { app: rules, poor: "on >secret ~holdfast:* &* +ping +info +subscribe" } });
     const login = (user: string): string => redis.bareUrl.replace("//", `//${user}:secret@`);
     const [one, two] = await Promise.all([locksOn(t, login("app")), locksOn(t, login("app"))]);
@@ -230,7 +232,7 @@ test(
     await eventually("it waits", async () => (await pending(one, "name")) === 1);
     await lock.renew();
     await lock.release();
-    await within("the hand-off", 5_000, waiting).then((next) => next.release());
+    await within("the hand-off", waiting).then((next) => next.release());
     await one.request("name", { steal: true }, () => {});
     assert.equal(await one.evict("name", 1n), false);
     await assert.rejects(locksOn(t, login("poor")), (error: Error) => {

@@ -1,4 +1,4 @@
-/** Public incidents: what a server does to its locks. The numbers are those of docs/incidents.md. */
+/** Failure modes: what a server does to its locks. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";
@@ -6,20 +6,32 @@ import { REDIS_LOGIN, REDIS_AUTH } from "../../../servers/redis.ts";
 import { type FaultProxy, startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { redis as createEngine } from "../../../src/engines/redis/index.ts";
 import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";
-import { aborted, eventually, incident, locksOn, server, sleep, within } from "./stage.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import {
+  aborted,
+  eventually,
+  incident,
+  locksOn,
+  pending,
+  requestFor,
+  server,
+  storeOn,
+  sleep,
+  within,
+} from "./stage.ts";
 
 test(
   "incidents 2, 31: a grant that comes late is never past its lease when it arrives",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis);
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock });
     redis.freeze();
-    const late = locks.acquire("late", { ttlMs: 400 });
-    await sleep(900);
+    const late = locks.acquire("late", { ttlMs: 30_000 });
+    await clock.settle();
+    await clock.block(40_000);
     redis.thaw();
-    const lock = await within("the grant", 10_000, late);
-    assert.ok(lock.isHeld() && lock.remainingMs() > 0);
-    await lock.release();
+    assert.ok((await within("the grant", late)).remainingMs() >= 20_000);
   }),
 );
 
@@ -27,11 +39,12 @@ test(
   "incidents 3, 45: releasing a lock whose lease ran out on a frozen server resolves quietly and in time",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis);
-    const lock = await locks.acquire("frozen", { ttlMs: 500 });
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock });
+    const lock = await locks.acquire("frozen", { ttlMs: 30_000 });
     redis.freeze();
-    await aborted(lock.signal);
-    await within("the release", 500, lock.release());
+    await clock.advance(30_000);
+    await within("the release", lock.release());
     redis.thaw();
   }),
 );
@@ -40,13 +53,14 @@ test(
   "incidents 4, 35: a frozen server: the loss is signalled at the local deadline, not when it answers",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 20_000 });
-    const started = performance.now();
-    const lock = await locks.acquire("frozen", { ttlMs: 1_500 });
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock });
+    const lock = await locks.acquire("frozen", { ttlMs: 30_000 });
     redis.freeze();
-    const reason = await within("the signal", 4_000, aborted(lock.signal));
-    assert.ok(performance.now() - started >= 1_400);
-    assert.ok(reason instanceof LockLostError && reason.reason === "expired");
+    await clock.advance(28_000);
+    assert.equal(lock.signal.aborted, false);
+    await clock.advance(2_000);
+    assert.equal(lock.signal.reason?.reason, "expired");
     assert.equal(lock.isHeld(), false);
     redis.thaw();
   }),
@@ -64,12 +78,12 @@ test(
       process.off("unhandledRejection", note);
       process.off("uncaughtExceptionMonitor", note);
     });
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 500 });
-    const lock = await locks.acquire("killed", { ttlMs: 1_000 });
-    const waiting = locks.acquire("killed", { ttlMs: 1_000, waitMs: 30_000 });
+    const locks = await locksOn(t, redis);
+    const lock = await locks.acquire("killed", { ttlMs: 3_000 });
+    const waiting = locks.acquire("killed", { ttlMs: 3_000, waitMs: 30_000 });
     waiting.catch(() => {});
     await redis.kill();
-    await within("the signal", 5_000, aborted(lock.signal));
+    await within("the signal", aborted(lock.signal));
     assert.equal(lock.isHeld(), false);
     await redis.restart();
     await eventually("locks work again", async () => {
@@ -85,10 +99,11 @@ test(
   "incident 7: the scoped form rejects after a loss, though its body ignored the signal",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis);
-    const outcome = locks.request("lost", { ttlMs: 400 }, async () => {
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock });
+    const outcome = locks.request("lost", { ttlMs: 30_000 }, async () => {
       redis.freeze();
-      await sleep(700);
+      await clock.advance(30_000);
       redis.thaw();
       return "done";
     });
@@ -100,21 +115,12 @@ test(
   "incident 8: after expiry the old holder's release leaves the new holder alone",
   incident(async (t) => {
     const redis = await server(t);
-    const proxy = await startFaultProxy(redis.port);
-    t.after(() => proxy.close());
-    const cutOff = await locksOn(t, `redis://${REDIS_AUTH}${proxy.address}`, { commandTimeoutMs: 500 });
-    const locks = await locksOn(t, redis);
-    const old = await cutOff.acquire("name", { ttlMs: 400 });
-    proxy.set({ toServer: "stall" });
-    const next = await within("the next holder", 10_000, locks.acquire("name"));
-    const released = old.release();
-    proxy.set({ toServer: "pass" });
-    await released;
-    await sleep(100);
+    const store = await storeOn(t, redis.url);
+    const old = await store.request(requestFor("name", "old", { ttlMs: 100 }));
+    const next = await within("the next holder", (await locksOn(t, redis)).acquire("name"));
+    await store.release("name", "old");
     assert.ok(next.token > old.token);
     await next.renew();
-    assert.ok(next.isHeld());
-    await next.release();
   }),
 );
 
@@ -122,19 +128,16 @@ test(
   "incident 15: a broken connection and a short freeze do not end renewing",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 400 });
-    const lock = await locks.acquire("kept", { ttlMs: 3_000 });
-    for (let n = 0; n < 3; n++) {
-      await redis.command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes");
-      await redis.command("CLIENT", "KILL", "TYPE", "pubsub");
-      redis.freeze();
-      await sleep(600);
-      redis.thaw();
-      await sleep(900);
-      assert.ok(lock.isHeld());
-    }
+    const lock = await (await locksOn(t, redis)).acquire("kept", { ttlMs: 9_000 });
+    const stored = () => redis.command("DUMP", "holdfast:{kept}");
+    // Only the command connection: a new subscription would renew the lock by itself.
+    await redis.command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes");
+    const before = await stored();
+    redis.freeze();
+    await sleep(600);
+    redis.thaw();
+    await eventually("a background renewal", async () => (await stored()) !== before);
     await lock.renew();
-    await lock.release();
   }),
 );
 
@@ -143,14 +146,14 @@ test(
   incident(async (t) => {
     const redis = await server(t, { durable: true });
     const locks = await locksOn(t, redis);
-    const lock = await locks.acquire("name", { ttlMs: 5_000 });
+    const lock = await locks.acquire("name");
     const waiting = locks.acquire("name");
-    await sleep(50);
+    await eventually("it waits", async () => (await pending(locks, "")) === 1);
     await redis.command("SCRIPT", "FLUSH");
     await lock.renew();
     await redis.command("SCRIPT", "FLUSH");
     await lock.release();
-    const next = await within("the next one", 10_000, waiting);
+    const next = await within("the next one", waiting);
     await redis.restart(); // with its data, without its scripts
     await eventually("renewed", async () => {
       await next.renew().catch(() => {});
@@ -165,12 +168,12 @@ test(
   "incident 52: a blocked event loop: the loss is a signal, never a crash",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis);
-    const lock = await locks.acquire("blocked", { ttlMs: 300 });
-    const until = performance.now() + 800;
-    while (performance.now() < until); // blocks
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock });
+    const lock = await locks.acquire("blocked", { ttlMs: 30_000 });
+    await clock.block(40_000);
+    assert.equal(lock.signal.aborted, true);
     assert.equal(lock.isHeld(), false);
-    await within("the signal", 2_000, aborted(lock.signal));
     await lock.release();
   }),
 );
@@ -193,10 +196,10 @@ test(
   "a server restarted with its data: the lock is still held, its waiter still waits, tokens grow",
   incident(async (t) => {
     const redis = await server(t, { durable: true });
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 500 });
-    const lock = await locks.acquire("kept", { ttlMs: 6_000 });
+    const locks = await locksOn(t, redis);
+    const lock = await locks.acquire("kept");
     const waiting = locks.acquire("kept");
-    await sleep(50);
+    await eventually("it waits", async () => (await pending(locks, "")) === 1);
     await redis.restart();
     await eventually("renewed", async () =>
       lock.renew().then(
@@ -205,7 +208,7 @@ test(
       ),
     );
     await lock.release();
-    const next = await within("the waiter", 15_000, waiting);
+    const next = await within("the waiter", waiting);
     assert.ok(next.token > lock.token);
     await next.release();
   }),
@@ -215,10 +218,10 @@ test(
   "a server restarted empty: the holder learns that it is gone, tokens still grow",
   incident(async (t) => {
     const redis = await server(t);
-    const locks = await locksOn(t, redis, { commandTimeoutMs: 500 });
-    const lock = await locks.acquire("lost", { ttlMs: 3_000 });
+    const locks = await locksOn(t, redis);
+    const lock = await locks.acquire("lost");
     await redis.restartEmpty();
-    await within("the signal", 10_000, aborted(lock.signal));
+    await within("the signal", aborted(lock.signal));
     const next = await locks.acquire("lost");
     assert.ok(next.token > lock.token);
     await next.release();
@@ -228,20 +231,17 @@ test(
 test(
   "incident 75: a blocked event loop: what the server answered meanwhile counts",
   incident(async (t) => {
-    const locks = await locksOn(t, await server(t), { commandTimeoutMs: 200 });
-    const lock = await locks.acquire("blocked", { ttlMs: 30_000 });
-    const block = (): void => {
-      const endMs = performance.now() + 500;
-      while (performance.now() < endMs);
-    };
-    for (let round = 0; round < 3; round++) {
-      const asked = locks.query();
-      block();
-      assert.equal((await asked).held.length, 1);
-    }
-    const evicted = locks.evict("blocked", lock.token);
-    block();
-    assert.equal(await evicted, true);
+    const redis = await server(t);
+    const clock = new ManualClock();
+    const locks = await locksOn(t, redis, { clock, commandTimeoutMs: 200 });
+    await locks.acquire("blocked");
+    redis.freeze();
+    const asked = locks.query();
+    await clock.settle();
+    // The overdue timers run before the reply is read.
+    await clock.block(5_000);
+    redis.thaw();
+    assert.equal((await asked).held.length, 1);
   }),
 );
 
@@ -251,21 +251,21 @@ test(
     const redis = await server(t);
     const locks = await locksOn(t, redis, { rememberMs: 100 });
     const others = await locksOn(t, redis, { rememberMs: 100 });
-    const alone = await locks.acquire("alone", { ttlMs: 900 });
-    const fought = await locks.acquire("fought", { ttlMs: 900 });
-    const next = others.acquire("fought", { ttlMs: 900 });
+    const alone = await locks.acquire("alone");
+    const fought = await locks.acquire("fought");
+    const next = others.acquire("fought");
     await eventually("it waits", async () => (await locks.query()).pending.length === 1);
     await redis.command("CONFIG", "SET", "maxmemory", 1);
-    await sleep(2_000);
+    await Promise.all([alone.renew(), fought.renew()]);
     assert.ok(alone.isHeld() && fought.isHeld());
-    await within("the releases", 300, Promise.all([alone.release(), fought.release()]));
-    await (await within("the next holder", 500, next)).release();
+    await within("the releases", Promise.all([alone.release(), fought.release()]));
+    await (await within("the next holder", next)).release();
     await assert.rejects(locks.acquire("new"), EngineUnavailableError);
     assert.deepEqual((await locks.query()).held, []);
     await redis.command("CONFIG", "SET", "maxmemory", 0);
     const again = await locks.acquire("alone");
     assert.ok(again.token > alone.token);
-    await within("closing", 500, locks.close());
+    await within("closing", locks.close());
   }),
 );
 
@@ -278,7 +278,7 @@ test(
     // Sends again what had no reply when the connection was lost.
     const client = new Redis(proxy.port, { ...REDIS_LOGIN, retryStrategy: () => 10 });
     t.after(() => client.disconnect());
-    const locks = await connect(createEngine({ client, commandTimeoutMs: 5_000 }));
+    const locks = await connect(createEngine({ client, commandTimeoutMs: 60_000 }));
     const others = await locksOn(t, redis);
     await locks.evict("another", 1n); // the server knows the script now
 
@@ -316,10 +316,17 @@ test(
 
 /** The server carries the command out; its reply is lost, and then the connection. */
 async function withoutReply<T>(proxy: FaultProxy, command: () => Promise<T>): Promise<T> {
-  proxy.set({ toClient: "drop" });
+  const replied = Promise.withResolvers();
+  proxy.set({
+    lose: (bytes) => {
+      const isReply = !/pong|NOSCRIPT|subscribe|^\+OK/i.test(String(bytes));
+      if (isReply) replied.resolve();
+      return isReply;
+    },
+  });
   const sent = command();
-  await sleep(100);
-  proxy.set({ toClient: "pass" });
+  await replied.promise;
+  proxy.set({ lose: () => false });
   proxy.reset();
   return await sent;
 }

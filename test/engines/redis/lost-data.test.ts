@@ -6,7 +6,7 @@ import { loseData } from "../lost-data.ts";
 import { incident, locksOn, server } from "./stage.ts";
 
 function clientsOf(t: TestContext, redis: RedisServer): Promise<LockManager[]> {
-  return Promise.all(Array.from({ length: 4 }, () => locksOn(t, redis, { commandTimeoutMs: 500 })));
+  return Promise.all(Array.from({ length: 4 }, () => locksOn(t, redis)));
 }
 
 test(

@@ -10,14 +10,16 @@ import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
 
 /** Time moves in steps of this; every lease ends half-way between two steps, so that real time makes no difference. */
-const STEP_MS = 7_000;
+const STEP_MS = 210_000;
 const HALF_MS = STEP_MS / 2;
-const OPTIONS = { clock: systemClock, commandTimeoutMs: 10_000, connectTimeoutMs: 5_000 };
+const OPTIONS = { clock: systemClock, commandTimeoutMs: 60_000, connectTimeoutMs: 60_000 };
 
 let server: RedisServer;
 let stores: RedisStore[] = [];
 /** The wake-ups of a turn, in no order. */
 let wakeups: string[] = [];
+const barriers = [];
+let channels;
 
 before(async () => {
   server = await startRedis({ clock: true });
@@ -31,7 +33,8 @@ before(async () => {
         minReplicas: 0,
         replicaTimeoutMs: 1_000,
       });
-      await store.open(noteIn(wakeups));
+      const events = noteIn(wakeups);
+      await store.open({ ...events, check: (id) => (id === "barrier" ? barriers.pop()() : events.check(id)) });
       return store;
     }),
   );
@@ -79,7 +82,7 @@ async function play(names: string[], draw: (below: number) => number, turns: num
     const ours = await Promise.all(played.map((each) => each.ours));
     for (const [n, { what, theirs }] of played.entries()) assert.deepEqual(ours[n], theirs, `${what}\n${context}`);
     for (const name of names) await table.compare(store, name, context);
-    await Promise.all(stores.map((each) => flush(each)));
+    await receiveWakeups();
     assert.deepEqual([...new Set(wakeups)].sort(), [...new Set(table.wakeups)].sort(), context);
   }
 }
@@ -261,10 +264,11 @@ function noteIn(list: string[]): StoreEvents {
   };
 }
 
-/** Messages on the way have arrived: the server has sent them before it answered, on another connection. */
-async function flush(store: RedisStore): Promise<void> {
-  await store.inspect("nobody");
-  await new Promise((resolve) => setTimeout(resolve, 1));
+/** Messages arrive in order, so all wake-ups have arrived once a later message has. */
+async function receiveWakeups() {
+  channels ??= await server.command("PUBSUB", "CHANNELS");
+  const arrived = channels.map(() => new Promise((resolve) => barriers.push(resolve)));
+  await Promise.all([...arrived, ...channels.map((channel) => server.command("PUBLISH", channel, "cbarrier"))]);
 }
 
 function random(seed: number): (below: number) => number {

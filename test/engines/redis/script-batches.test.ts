@@ -2,11 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { redis } from "../../../src/engines/redis/index.ts";
-import type { LeaseRequest } from "../../../src/core/contract/lease-store.ts";
-import { resolveOptions } from "../../../src/engines/redis/options.ts";
-import { RedisStore } from "../../../src/engines/redis/store.ts";
-import { ConfigError, EngineUnavailableError } from "../../../src/index.ts";
-import { incident, locksOn, pending, scriptCalls, server, sleep } from "./stage.ts";
+import { ConfigError } from "../../../src/index.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { incident, locksOn, pending, requestFor, storeOn, scriptCalls, server, sleep } from "./stage.ts";
 
 const MANY = 65;
 const SPEC = {
@@ -24,7 +22,7 @@ test(
   "65 locks taken in one turn cost five runs, and so do their releases",
   incident(async (t) => {
     const running = await server(t);
-    const locks = await locksOn(t, running);
+    const locks = await locksOn(t, running, { clock: new ManualClock() });
     await locks.request("warm up", () => {});
     const before = await scriptCalls(running);
     const held = await Promise.all(Array.from({ length: MANY }, (_, n) => locks.acquire(`name ${n}`)));
@@ -101,40 +99,24 @@ test(
     await Promise.all(held.map((lock) => lock.release()));
     assert.deepEqual((await locks.query()).held, []);
     const reason = outcomes[10]?.status === "rejected" ? (outcomes[10].reason as unknown) : undefined;
-    assert.ok(reason instanceof EngineUnavailableError || reason instanceof ConfigError, String(reason));
+    assert.ok(reason instanceof ConfigError, String(reason));
   }),
 );
 
 test("beside a key of somebody else every other request is answered at once", async (t) => {
   const running = await server(t);
   await running.command("LPUSH", "holdfast:{theirs}", "a list");
-  const store = new RedisStore(resolveOptions({ url: running.url }));
-  await store.open({ granted() {}, check() {}, checkAll() {} });
+  const store = await storeOn(t, running.url);
   try {
     // Directly at the store, because the lease engine would ask again.
     const names = ["first", "a", "b", "theirs", "c"];
-    const outcomes = await Promise.allSettled(names.map((name) => store.request(requestFor(name))));
+    const outcomes = await Promise.allSettled(names.map((name) => store.request(requestFor(name, name))));
     const states = outcomes.map((outcome) => (outcome.status === "fulfilled" ? outcome.value.state : "failed"));
     assert.deepEqual(states, ["held", "held", "held", "failed", "held"]);
   } finally {
     await store.close();
   }
 });
-
-function requestFor(name: string): LeaseRequest {
-  const client = { clientId: "test", host: "here", pid: 1 };
-  const lease = { ttlMs: 30_000, pendingTtlMs: 10_000, minHoldMs: 0 };
-  return {
-    name,
-    requestId: `request for ${name}`,
-    mode: "exclusive",
-    limit: 1,
-    wait: true,
-    steal: false,
-    client,
-    ...lease,
-  };
-}
 
 test(
   "releases of one turn: minimum holds are kept, the other names are free",

@@ -2,8 +2,8 @@
 import { connect } from "../../../src/index.ts";
 
 const [url = "", manner] = process.argv.slice(2);
-const locks = await connect(url, { ttlMs: 300 });
-await locks.request("work", () => new Promise((resolve) => setTimeout(resolve, 450)));
+const locks = await connect(url);
+await locks.request("work", (lock) => lock.renew());
 if (manner === "close") await locks.close();
 if (manner?.startsWith("held")) {
   await locks.acquire("held");
@@ -13,4 +13,4 @@ if (manner?.startsWith("held")) {
   }
 }
 process.channel?.unref();
-process.disconnect();
+process.disconnect?.();

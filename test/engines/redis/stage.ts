@@ -1,12 +1,19 @@
 /** What the incident tests need: a private server, connections that are closed afterwards, and a way to look inside. */
-import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import * as expect from "../../../engine-kit/expect.ts";
+import { freePort } from "../../../servers/free-port.ts";
+import { resolveOptions } from "../../../src/engines/redis/options.ts";
+import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { startRedis, type RedisServer, type RedisServerOptions } from "../../../servers/redis.ts";
 import { redis, type RedisOptions } from "../../../src/engines/redis/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 
 export { sleep };
+
+/** Detects a hang, not slowness. It is shorter than the timeouts below, so a test cannot pass by waiting for those. */
+const HANG_MS = 40_000;
+const PATIENT = { commandTimeoutMs: 60_000, connectTimeoutMs: 60_000 };
 
 /** A server that ends with the test. */
 export async function server(t: TestContext, options: RedisServerOptions = {}): Promise<RedisServer> {
@@ -22,10 +29,41 @@ export async function locksOn(
   options: Omit<RedisOptions, "url"> = {},
   defaults?: LeaseOptions,
 ): Promise<LockManager> {
-  const engine = redis({ url: typeof url === "string" ? url : url.url, commandTimeoutMs: 2_000, ...options });
+  const engine = redis({ url: typeof url === "string" ? url : url.url, ...PATIENT, ...options });
   const locks = await connect(engine, defaults);
   closing(t, () => locks.close());
   return locks;
+}
+
+/** A lock manager over the user's client. Both are closed with the test. */
+export async function locksOver(t, user) {
+  t.after(() => user.close());
+  const locks = await connect(redis({ client: user.client, ...PATIENT }));
+  closing(t, () => locks.close());
+  return locks;
+}
+
+/** A store without an engine, so nothing is renewed or retried. */
+export async function storeOn(t, url, options = {}) {
+  const store = new RedisStore(resolveOptions({ url, ...PATIENT, ...options }));
+  await store.open({ granted() {}, check() {}, checkAll() {} });
+  t.after(() => store.close());
+  return store;
+}
+
+export function requestFor(name, requestId, overrides = {}) {
+  const client = { clientId: requestId, host: "host", pid: 1 };
+  const lease = { ttlMs: 600_000, pendingTtlMs: 600_000, minHoldMs: 0 };
+  return { name, requestId, client, mode: "exclusive", limit: 1, wait: true, steal: false, ...lease, ...overrides };
+}
+
+/** One node with all slots. Like a sharded service with one endpoint, it refuses scripts that span slots. */
+export async function oneNodeCluster(t, settings = []) {
+  const cluster = ["cluster-enabled yes", `cluster-port ${await freePort()}`, "cluster-announce-ip 127.0.0.1"];
+  const node = await server(t, { settings: [...cluster, ...settings] });
+  await node.command("CLUSTER", "ADDSLOTSRANGE", 0, 16_383);
+  await eventually("the node serves", async () => String(await node.command("CLUSTER", "INFO")).includes("state:ok"));
+  return node;
 }
 
 const closers = new WeakMap<TestContext, (() => Promise<void>)[]>();
@@ -48,16 +86,8 @@ export function incident(body: (t: TestContext) => Promise<void>): (t: TestConte
   };
 }
 
-export async function eventually(
-  what: string,
-  check: () => Promise<boolean> | boolean,
-  timeoutMs = 15_000,
-): Promise<void> {
-  const end = performance.now() + timeoutMs;
-  while (!(await check())) {
-    assert.ok(performance.now() < end, `${what}: not so within ${timeoutMs} ms`);
-    await sleep(10);
-  }
+export function eventually(what, check) {
+  return expect.eventually(HANG_MS, what, check);
 }
 
 /** How many pending requests the name has. */
@@ -65,21 +95,11 @@ export async function pending(locks: LockManager, name: string): Promise<number>
   return (await locks.query({ prefix: name })).pending.length;
 }
 
-/** What the promise settles to within `ms`, for races with servers that are gone. */
-export async function within<T>(what: string, ms: number, promise: Promise<T>): Promise<T> {
-  const late = Symbol("late");
-  const outcome = await Promise.race([promise, sleep(ms, late, { ref: false })]);
-  assert.ok(outcome !== late, `${what} took longer than ${ms} ms`);
-  return outcome;
+export function within(what, promise) {
+  return expect.within(HANG_MS, what, promise);
 }
 
-/** Resolves with the reason when the signal aborts. */
-export function aborted(signal: AbortSignal): Promise<unknown> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve(signal.reason);
-    else signal.addEventListener("abort", () => resolve(signal.reason), { once: true });
-  });
-}
+export const { aborted } = expect;
 
 /** Script calls that the server has carried out so far. */
 export async function scriptCalls(of: RedisServer): Promise<number> {

@@ -15,7 +15,7 @@ const PAUSES = 3;
 
 export async function redisClusterDeployment(seedDice: Dice): Promise<Deployment> {
   const settings = redisSettings(seedDice);
-  const group = await startRedisCluster({ durable: true, settings });
+  const group = await startRedisCluster({ durable: true, nodeTimeoutMs: 1_500, settings });
   const { nodes } = group;
   const hosts = nodes.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const spec: EngineSpec = {

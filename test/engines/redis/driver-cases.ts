@@ -1,0 +1,63 @@
+/** Behaviour that every driver must show, from a URL and as the user's client. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { startRelay } from "./relay.ts";
+import { aborted, eventually, incident, locksOn, locksOver, pending, scriptCalls, server, within } from "./stage.ts";
+
+/** No keep-alive, renewal or command timeout comes to the rescue within a test. */
+const HOUR = { ttlMs: 3_600_000 };
+
+/** `driver` is a library of test/redis/clients.ts, or the name of a package for a URL. */
+export function driverCases(driver, serverOptions = {}) {
+  const name = driver.name ?? `URL through ${driver}`;
+  const scenario = (title, body) =>
+    void test(
+      `${name}: ${title}`,
+      incident(async (t) => {
+        const redis = await server(t, serverOptions);
+        const relay = await startRelay(t, redis.port);
+        const locks = await (typeof driver === "string"
+          ? locksOn(t, `${relay.url}?client=${driver}`)
+          : locksOver(t, await driver.single(relay.url)));
+        await within(title, body({ t, redis, relay, locks, others: await locksOn(t, redis) }));
+      }),
+    );
+
+  for (const fault of ["silence", "reset"]) {
+    scenario(`dead connections (${fault}) cost neither a lock nor a request`, async ({ relay, locks, others }) => {
+      const lock = await locks.acquire("held", HOUR);
+      relay[fault]();
+      const [fresh] = await Promise.all([locks.tryAcquire("fresh"), lock.renew()]);
+      assert.ok(fresh);
+      await others.evict("held", lock.token);
+      assert.equal((await aborted(lock.signal)).reason, "evicted");
+    });
+  }
+
+  scenario("follows its address to a new master", async ({ t, redis, relay, locks }) => {
+    const promoted = await server(t, { ...serverOptions, settings: ["repl-diskless-sync-delay 600"] });
+    relay.target = promoted.port;
+    await redis.command("REPLICAOF", "127.0.0.1", promoted.port);
+    await locks.acquire("moved");
+    assert.equal(await promoted.command("EXISTS", "holdfast:{moved}"), 1);
+  });
+
+  scenario("a waiter is served with a higher token", async ({ locks, others }) => {
+    const lock = await others.acquire("name");
+    const waiting = locks.acquire("name");
+    await eventually("it waits", async () => (await pending(locks, "name")) === 1);
+    await lock.release();
+    assert.ok((await waiting).token > lock.token);
+  });
+
+  if (typeof driver === "string") return;
+  scenario("a request that arrives after its release is withdrawn", async ({ redis, relay, locks }) => {
+    await locks.request("load the scripts", () => {});
+    relay.silence();
+    await locks.request("late", HOUR, () => {});
+    const calls = await scriptCalls(redis);
+    relay.resume();
+    await eventually("it arrives", async () => (await scriptCalls(redis)) > calls);
+    await eventually("it is withdrawn", async () => (await locks.query({ name: "late" })).held.length === 0);
+  });
+}

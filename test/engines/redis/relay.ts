@@ -1,0 +1,59 @@
+/** A loopback relay whose existing connections can go silent while new ones work, as after a NAT timeout. */
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
+
+export async function startRelay(t, port) {
+  const pairs = new Set();
+  const relay = {
+    url: "",
+    target: port,
+    accepted: 0,
+    /** Everything that clients have sent. */
+    sent: "",
+    /** Holds back all traffic of the connections whose commands so far match. */
+    silence(pattern = /^/) {
+      for (const pair of pairs) if (pattern.test(pair.sent)) pair.held ??= [];
+    },
+    resume() {
+      for (const pair of pairs) {
+        for (const [to, data] of pair.held ?? []) to.write(data);
+        pair.held = undefined;
+      }
+    },
+    reset() {
+      for (const pair of pairs) pair.end();
+    },
+  };
+  const listener = createServer({ noDelay: true }, (near) => {
+    const far = connect({ port: relay.target, host: "127.0.0.1", noDelay: true });
+    const end = () => {
+      pairs.delete(pair);
+      near.destroy();
+      far.destroy();
+    };
+    const pair = { sent: "", held: undefined, end };
+    pairs.add(pair);
+    relay.accepted++;
+    near.on("data", (data) => {
+      pair.sent += String(data);
+      relay.sent += String(data);
+    });
+    for (const [from, to] of [
+      [near, far],
+      [far, near],
+    ]) {
+      from
+        .on("data", (data) => pair.held?.push([to, data]) ?? to.write(data))
+        .on("error", end)
+        .on("close", end);
+    }
+  });
+  await once(listener.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    relay.reset();
+    listener.close();
+  });
+  relay.url = `redis://${REDIS_AUTH}127.0.0.1:${listener.address().port}`;
+  return relay;
+}

@@ -1,0 +1,166 @@
+/** Redis data of earlier releases. The server's clock is set to the time at which each fixture was written. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Redis } from "ioredis";
+import { startFaultProxy } from "../../servers/fault-proxy.ts";
+import { REDIS_AUTH } from "../../servers/redis.ts";
+import { connect, diagnose } from "../../src/index.ts";
+import { eventually, incident, locksOn, scriptCalls, server } from "../engines/redis/stage.ts";
+
+const HOUR_MS = 3_600_000;
+
+async function restore(t, commit) {
+  const { writtenAtMs, tokens, keys } = JSON.parse(
+    readFileSync(new URL(`fixtures/redis-${commit}.json`, import.meta.url), "utf8"),
+  );
+  const redis = await server(t, { clock: true });
+  const moveTo = (hours) => redis.setClockOffset(writtenAtMs + hours * HOUR_MS - Date.now());
+  // Earlier than the fixture, so that the clock alone does not produce a higher token.
+  await moveTo(-0.25);
+  const admin = new Redis(redis.adminUrl);
+  for (const { key, type, ttlMs, values } of keys) {
+    await admin.call(
+      { string: "set", hash: "hset", list: "rpush" }[type],
+      key,
+      ...values.map((value) => Buffer.from(value, "base64")),
+    );
+    await admin.pexpire(key, ttlMs);
+  }
+  admin.disconnect();
+  return { redis, moveTo, locks: await locksOn(t, redis), tokenOf: (name) => BigInt(tokens[name]) };
+}
+
+for (const commit of ["c7df3b7", "a60aa81"]) {
+  test(
+    `redis ${commit}: opens`,
+    incident(async (t) => {
+      const { locks, tokenOf } = await restore(t, commit);
+      const { held, pending } = await locks.query();
+      assert.deepEqual(held.map(({ name }) => name).sort(), [
+        "contended",
+        "crashed",
+        "held",
+        "kept",
+        "shared",
+        "shared",
+      ]);
+      assert.deepEqual(
+        pending.map(({ name, host }) => [name, host]),
+        [["contended", "fixture"]],
+      );
+      assert.deepEqual(
+        held.filter((each) => each.isReleased).map(({ token }) => token),
+        [tokenOf("kept")],
+      );
+    }),
+  );
+
+  test(
+    `redis ${commit}: held lock kept`,
+    incident(async (t) => {
+      const { redis, locks, moveTo } = await restore(t, commit);
+      const names = ["held", "shared", "contended"];
+      await moveTo(0.9);
+      for (const name of names) assert.equal(await locks.tryAcquire(name), null, name);
+      await moveTo(1.1);
+      for (const name of names) assert.ok(await locks.tryAcquire(name), name);
+      assert.deepEqual(await redis.command("KEYS", "*}:?"), []);
+    }),
+  );
+
+  test(
+    `redis ${commit}: minimum hold kept`,
+    incident(async (t) => {
+      const { locks, moveTo } = await restore(t, commit);
+      await moveTo(2.9);
+      for (const name of ["kept", "crashed"]) assert.equal(await locks.tryAcquire(name), null, name);
+      await moveTo(3.1);
+      for (const name of ["kept", "crashed"]) assert.ok(await locks.tryAcquire(name), name);
+    }),
+  );
+
+  test(
+    `redis ${commit}: tokens increase`,
+    incident(async (t) => {
+      const { locks, tokenOf } = await restore(t, commit);
+      assert.equal(await locks.evict("kept", tokenOf("kept")), true);
+      for (const name of ["released", "kept"]) assert.equal((await locks.acquire(name)).token, tokenOf(name) + 1n);
+      for (const name of ["held", "shared", "contended"]) {
+        assert.equal(await locks.request(name, { steal: true }, ({ token }) => token), tokenOf(name) + 1n);
+      }
+    }),
+  );
+}
+
+test(
+  "a waiter leaves a held format 1 key unchanged and is served when the lease ends",
+  incident(async (t) => {
+    const { redis, locks, moveTo } = await restore(t, "c7df3b7");
+    const before = await redis.command("GET", "holdfast:{held}");
+    const calls = await scriptCalls(redis);
+    const waiting = locks.acquire("held");
+    await eventually("it polls", async () => (await scriptCalls(redis)) > calls + 4);
+    assert.equal(await redis.command("GET", "holdfast:{held}"), before);
+    await moveTo(1.1);
+    await waiting;
+  }),
+);
+
+test(
+  "clients that convert a key concurrently produce one holder",
+  incident(async (t) => {
+    const { redis, moveTo } = await restore(t, "c7df3b7");
+    await moveTo(1.1);
+    const clients = await Promise.all(Array.from({ length: 6 }, () => locksOn(t, redis)));
+    assert.equal((await Promise.all(clients.map((locks) => locks.tryAcquire("contended")))).filter(Boolean).length, 1);
+  }),
+);
+
+// A conversion is one script, so a client can die only before it or after it.
+for (const direction of ["toServer", "toClient"]) {
+  test(
+    `a conversion whose client is cut off (${direction}) loses no holder`,
+    incident(async (t) => {
+      const { redis, locks, tokenOf } = await restore(t, "c7df3b7");
+      const proxy = await startFaultProxy(redis.port);
+      const doomed = await locksOn(t, `redis://${REDIS_AUTH}${proxy.address}`);
+      await doomed.evict("load the script", 1n);
+      proxy.set({ [direction]: "drop" });
+      doomed.evict("shared", tokenOf("shared")).catch(() => {});
+      if (direction === "toClient")
+        await eventually("converted", async () => (await redis.command("TYPE", "holdfast:{shared}")) === "hash");
+      await proxy.close();
+      assert.equal(await locks.evict("shared", tokenOf("shared")), direction === "toServer");
+      assert.equal((await locks.query({ name: "shared" })).held.length, 1);
+      assert.equal(await locks.tryAcquire("shared"), null);
+    }),
+  );
+}
+
+test(
+  "a newer format is refused, and unknown data is never a free lock",
+  incident(async (t) => {
+    const redis = await server(t);
+    const locks = await locksOn(t, redis);
+    const format = async () => (await diagnose(redis.url)).find(({ subject }) => subject === "format");
+    assert.match((await format()).found, /^version 2/);
+    const writes = [
+      ["SET", "Z3"],
+      ["SET", ""],
+      ["SET", "Free text of another program"],
+      ["HSET", "queue", "R3"],
+      ["HSET", "a", "b"],
+      ["LPUSH", "a"],
+    ];
+    for (const [n, [command, ...values]] of writes.entries()) {
+      await redis.command(command, `holdfast:{${n}}`, ...values);
+      const before = await redis.command("DUMP", `holdfast:{${n}}`);
+      await assert.rejects(locks.tryAcquire(String(n)), { code: "CONFIG", message: /unknown format/ });
+      assert.equal(await redis.command("DUMP", `holdfast:{${n}}`), before);
+    }
+    await redis.command("SET", "holdfast:format", "3");
+    await assert.rejects(connect(redis.url), { code: "CONFIG", message: /version 3.*upgrade Holdfast/ });
+    assert.equal((await format()).verdict, "broken");
+  }),
+);
