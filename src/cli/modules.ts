@@ -1,21 +1,36 @@
 /** Loads drivers and third-party engines from the current directory's project, which a global installation cannot see. */
-import { existsSync } from "node:fs";
+import { existsSync, lstatSync, statSync } from "node:fs";
 import { createRequire } from "node:module";
-import { join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { setDriverFallback } from "../runtime/driver.ts";
 import { quoted } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { redactArgument } from "./secrets.ts";
 
+const WORLD_WRITABLE = 0o002;
+
 function projectRequire(): NodeJS.Require {
   return createRequire(join(process.cwd(), "package.json"));
+}
+
+/** Throws if the search would pass through a directory such as /tmp/node_modules that another user created. */
+function resolveInProject(name: string): string {
+  const path = projectRequire().resolve(name);
+  for (const directory of projectRequire().resolve.paths(name) ?? []) {
+    const owner = existsSync(directory) ? lstatSync(directory).uid : 0;
+    if (owner !== 0 && owner !== process.getuid?.() && statSync(dirname(directory)).mode & WORLD_WRITABLE) {
+      throw new Error(`${directory} belongs to another user and is in a world-writable directory`);
+    }
+    if (path.startsWith(join(directory, "/"))) break;
+  }
+  return path;
 }
 
 export function useProjectDrivers(): void {
   setDriverFallback({
     load(name) {
-      const module = projectRequire()(name) as object;
+      const module = projectRequire()(resolveInProject(name)) as object;
       return { default: module, ...module };
     },
     installAdvice: (name) =>
@@ -40,7 +55,7 @@ export async function importModule(specifier: string): Promise<void> {
 function locate(specifier: string): string {
   const isFile = specifier.startsWith(".") || (/\.[cm]?[jt]s$/.test(specifier) && existsSync(specifier));
   try {
-    return pathToFileURL(projectRequire().resolve(isFile ? resolve(specifier) : specifier)).href;
+    return pathToFileURL(isFile ? projectRequire().resolve(resolve(specifier)) : resolveInProject(specifier)).href;
   } catch (error) {
     if (isFile) throw error;
     return specifier;

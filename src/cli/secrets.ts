@@ -26,6 +26,9 @@ export function redactArgument(word: string): string {
 
 /** Registers the passwords in `url`, in case a driver or a third-party engine quotes them. */
 export function hideUrl(url: string): void {
+  // Taken as one URL, Redlock's list would have host names in its password.
+  const nodes = url.replace(/^redlock:(?=\w+:\/\/)/i, "").split(/,\s*(?=\w+:\/\/)/);
+  if (nodes.length > 1 && nodes.every((node) => WELL_FORMED.test(node))) return nodes.forEach(hideUrl);
   const [, before, password, after] = WELL_FORMED.exec(url) ?? [];
   if (password === undefined && !/^sqlite:/i.test(url)) hidePossiblePassword(TRUNCATED.test(url) ? `${url}@` : url);
   // Masking a word that messages contain anyway, as in postgres://postgres:postgres@db, would give the password away.

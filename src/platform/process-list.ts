@@ -52,7 +52,8 @@ function entriesOfProc(): string[] | undefined {
   }
 }
 
-function fromProc(pid: number): ProcessEntry | undefined {
+/** Undefined if the process has exited or the system has no /proc. */
+export function fromProc(pid: number): ProcessEntry | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, "utf8");
     // After the command in parentheses, which may hold anything: state, parent, group, … and the start as the 20th field.

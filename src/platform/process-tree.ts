@@ -73,7 +73,7 @@ export class ProcessTree implements CommandProcesses {
 }
 
 /** Whether there is such a process or group. Signal 0 only asks. */
-function kill(pid: number, signal: NodeJS.Signals | 0): boolean {
+export function kill(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);
   } catch (error) {

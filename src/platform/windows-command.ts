@@ -18,6 +18,15 @@ export function isBatchFile(path: string): boolean {
   return /\.(bat|cmd)$/i.test(path);
 }
 
+/** The end of the shim that npm's cmd-shim writes for a Node script whose `#!` line has no options or variables. */
+const NODE_SHIM =
+  /\nCALL :find_dp0\s+IF EXIST "%dp0%\\node\.exe" \([^()]*\) ELSE \([^()]*\)\s+endLocal .*"%_prog%" +"%dp0%\\([^"%]+)" %\*\s*$/;
+
+/** If `text` is such a shim, returns its script's path relative to the shim. */
+export function nodeScriptOfShim(text: string): string | undefined {
+  return text.startsWith("@ECHO off\r\nGOTO start") ? NODE_SHIM.exec(text)?.[1] : undefined;
+}
+
 /** Why cmd.exe would change `words`. Quotes do not protect a percent sign, and every CALL in a script expands it again. */
 export function batchProblem(words: readonly string[]): string | undefined {
   if (words.some((word) => /[%\r\n]/.test(word))) return "must not contain % or a line break";

@@ -1,8 +1,9 @@
 /** Third-party engines in the CLI. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
 import { folder, holdfast } from "./command-line.ts";
 import { HOLDFAST, Terminal } from "./terminal.ts";
 
@@ -29,6 +30,17 @@ test("--import registers an engine, whose errors are recognized and redacted", a
   assert.deepEqual([code, stdout.trim()], [0, "ran"]);
   assert.match(stderr, /cannot reach flaky:\/\/\*\*\*@store with \*\*\*; retrying/);
   assert.equal((await holdfast(["ls", "--import", "./missing.mjs"], { cwd }).finished).code, 78);
+});
+
+test("a package of the current project is loaded, unless another user put it in a shared directory", async () => {
+  requireFacility("root");
+  mkdirSync(join(cwd, "node_modules"));
+  writeFileSync(join(cwd, "node_modules/local-engine.js"), 'console.log("loaded")');
+  const load = async () => (await holdfast(["ls", "--import", "local-engine"], { cwd }).finished).stdout;
+  chownSync(join(cwd, "node_modules"), 4242, 4242);
+  assert.equal(await load(), "loaded\n");
+  chmodSync(cwd, 0o1777);
+  assert.equal(await load(), "");
 });
 
 const env = { HOLDFAST_IMPORT: join(cwd, "engine.mjs"), HOLDFAST_URL: "slow:" };

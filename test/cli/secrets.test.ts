@@ -33,6 +33,8 @@ test("a password that a driver quotes is masked, but ordinary words and lock nam
     "mysql://***@host/db (***, ***)",
   );
   hideArguments(["run", "--url", "postgres://postgres:postgres@db:5432", "user:alice@example.com"]);
+  hideUrl("redlock:redis://:first-secret@db:5432,redis://:second-secret@other:1");
+  assert.equal(withoutSecrets("first-secret second-secret"), "*** ***");
   const text = "user:alice@example.com at db:5432: run 'holdfast sql postgres'";
   assert.equal(withoutSecrets(text), text);
 });

@@ -1,6 +1,6 @@
 /** The packed package, in set-ups that need no downloads; `consumers-long.test.ts` has the others. */
 import assert from "node:assert/strict";
-import { execFileSync, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -47,8 +47,13 @@ test("an engine of one's own passes the conformance kit", () => {
   cpSync(template, app, { recursive: true, verbatimSymlinks: true });
   cpSync(join(import.meta.dirname, "programs/engine"), app, { recursive: true });
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-  const output = execFileSync(process.execPath, ["--test", "own-engine.test.ts"], { cwd: app, env, encoding: "utf8" });
-  assert.match(output, /cases: \d\d+ run/);
+  const { status, stdout } = spawnSync(process.execPath, ["--test", "own-engine.test.ts"], {
+    cwd: app,
+    env,
+    encoding: "utf8",
+  });
+  assert.equal(status, 0, stdout.slice(-4_000));
+  assert.match(stdout, /cases: \d\d+ run/);
 });
 
 test("links between the pages work in the installed package, which is no larger than it has to be", () => {

@@ -1,8 +1,9 @@
 /** Resolves the command before the lock is requested, so that a typo neither waits nor uses up a period. */
-import { existsSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { DEFAULT_PATH, findExecutable, interpreterOf, isPath } from "../../platform/executable.ts";
 import { isIntactArgument } from "../../platform/raw-input.ts";
-import { batchProblem, cmdCommand, cmdLine, isBatchFile } from "../../platform/windows-command.ts";
+import { batchProblem, cmdCommand, cmdLine, isBatchFile, nodeScriptOfShim } from "../../platform/windows-command.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
 import { redactArgument } from "../secrets.ts";
 import type { LaunchOptions } from "./launched.ts";
@@ -42,6 +43,15 @@ function windowsCommand(given: readonly string[] | string): ResolvedCommand {
   const path = isEcho ? "echo" : locate(given[0] ?? "");
   const command = given.with(0, path);
   if (!isEcho && !isBatchFile(path)) return { command, isVerbatim: false };
+  // Running a shim's script directly avoids the limits of cmd.exe.
+  const script = isEcho ? undefined : nodeScriptOfShim(readFileSync(path, "utf8"));
+  if (script !== undefined) {
+    const node = findExecutable(join(path, "../node.exe"), {}) ?? findExecutable("node.exe", process.env);
+    return {
+      command: [node?.path ?? process.execPath, join(path, "..", script), ...given.slice(1)],
+      isVerbatim: false,
+    };
+  }
   const problem = batchProblem(command);
   if (problem === undefined) return { command: cmdCommand(cmdLine(command)), isVerbatim: true };
   const advice = "Run the underlying program directly, or pass the value in an environment variable.";

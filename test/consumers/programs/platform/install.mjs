@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { execFileSync, execSync } from "node:child_process";
+import { execFileSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -14,7 +14,16 @@ test("npm installs the tarball and links the CLI", () => {
     "--legacy-peer-deps",
     "./holdfast.tgz",
   ]);
-  assert.match(String(execSync(`${join("node_modules", ".bin", "holdfast")} --version`)), /^holdfast \d/);
+  // Wine's cmd.exe cannot run the shim that npm generates, so `holdfast run` starts it.
+  const linked = [join("node_modules", ".bin", "holdfast"), "show", "%PATH%"];
+  const output = execFileSync(process.execPath, [
+    "node_modules/holdfast/dist/cli/main.cjs",
+    "run",
+    "a",
+    "--",
+    ...linked,
+  ]);
+  assert.match(String(output), /^%PATH% is free/);
 });
 
 test("the prepare script starts the build, even if the path of Node contains a space", () => {
