@@ -209,7 +209,7 @@ export class Acquisition {
       this.#parts.add(grant);
       return grant;
     }
-    await grant.release();
+    await this.#orAborted(grant.release());
     if (++this.#slowTries >= SLOW_TRIES) {
       throw new EngineUnavailableError(
         `a majority of the nodes responds too slowly for a ttlMs of ${ttlMs}. Increase ttlMs.`,
