@@ -110,7 +110,7 @@ test("lengths and counts that lie are refused before anything is allocated", () 
     for (const number of numbers) writer.int32(number);
     return new JuteReader(writer.finish());
   };
-  assert.throws(() => reader(-2).nullableString(), /a length of -2/);
+  assert.throws(() => reader(-2).nullableString(), /length: -2/);
   assert.throws(() => reader(2 ** 31 - 1).nullableBuffer(), /2147483647 bytes wanted, 0 left/);
   assert.throws(() => reader(2 ** 31 - 1, 0, 0).vector(4, (item) => item.int32()), /a vector of 2147483647 items/);
   assert.throws(() => reader(3, 0, 0).vector(4, (item) => item.int32()), /a vector of 3 items/);

@@ -139,7 +139,7 @@ test("limits on the size and the number of requests", async () => {
   await assert.rejects(add(line, setData("/a", Buffer.alloc(90), -1)), (error) => {
     assert.ok(error instanceof ZooKeeperError);
     assert.equal(error.code, "PACKET_TOO_LARGE");
-    assert.match(error.message, /setData: the request has 112 bytes, the server takes 100/);
+    assert.match(error.message, /setData: a request must be at most 100 bytes.*received 112/);
     return true;
   });
   const waiting = [add(line, sync("/a")), add(line, sync("/b"))];

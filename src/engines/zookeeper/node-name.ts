@@ -65,10 +65,11 @@ export function indexOf(queue: readonly Place[], { name, sequence }: Place): num
   return -1;
 }
 
-/** The valid requests among `children`, in the order of the queue. */
-export function queueOf(children: readonly string[]): QueuedRequest[] {
-  const queue: QueuedRequest[] = [];
-  for (const child of children) {
+/** The valid requests among `children`, in queue order. Entries of `known` are reused, which saves most parsing and sorting. */
+export function queueOf(children: readonly string[], known: readonly QueuedRequest[] = []): QueuedRequest[] {
+  const unknown = new Set(children);
+  const queue = known.filter(({ name }) => unknown.delete(name));
+  for (const child of unknown) {
     const request = parseName(child);
     if (request !== undefined && isValid(request.sequence)) queue.push(request);
   }

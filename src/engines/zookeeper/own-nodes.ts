@@ -3,7 +3,7 @@ import { ProtocolError } from "../../clients/zookeeper/index.ts";
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { follows, type OnlyChild } from "./containers.ts";
-import { maybeApplied } from "./errors.ts";
+import { hasCode, maybeApplied } from "./errors.ts";
 import { clientData } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { isValid, namePrefix, parseName, type QueuedRequest } from "./node-name.ts";
@@ -81,7 +81,11 @@ export class OwnNodes {
     });
     // After a failed probe, the listing below reports the error.
     const probing = more ? view.probe().catch(() => undefined) : undefined;
-    const { path, stat } = await creating;
+    const { path, stat } = await creating.catch(async (error: unknown) => {
+      // The next attempt can be sent with a listing only once this one has returned.
+      if (hasCode(error, "NO_NODE")) await probing;
+      throw error;
+    });
     const node = (this.#node = ownNode(queue, path, stat.czxid, mark));
     if (!isValid(node.sequence)) return node;
     if (last !== undefined && follows(last, node)) view.addOnlyChild(node.request, mark);

@@ -103,7 +103,7 @@ export class QueueView {
     this.#inFlight = undefined;
     this.#applied = number;
     this.#containerCzxid = containerCzxid;
-    this.requests = queueOf(children);
+    this.requests = queueOf(children, this.requests);
     this.#lastSequence = this.requests.at(-1)?.sequence ?? Number.NaN;
     this.#onListed();
     return children;

@@ -72,6 +72,13 @@ test("further shared holders need no listing, yet none passes another session's 
   await Promise.all([...readers.map((reader) => reader.release()), writer]);
 });
 
+test("an unused name is listed together with each of its two attempts, and never separately", async (t) => {
+  const { locks, client } = await open(t);
+  const { mock } = t.mock.method(client, "exists");
+  for (let index = 0; index < 20; index++) await locks.request(`unused${index}`, () => {});
+  assert.equal(mock.callCount(), 0);
+});
+
 test("a waiter whose node is deleted queues again at the end", async (t) => {
   const { locks, client } = await open(t);
   const holder = await locks.acquire("deleted");
