@@ -111,7 +111,7 @@ test("lengths and counts that lie are refused before anything is allocated", () 
     return new JuteReader(writer.finish());
   };
   assert.throws(() => reader(-2).nullableString(), /length: -2/);
-  assert.throws(() => reader(2 ** 31 - 1).nullableBuffer(), /2147483647 bytes wanted, 0 left/);
+  assert.throws(() => reader(2 ** 31 - 1).nullableBuffer(), /expected 2147483647 bytes, found 0/);
   assert.throws(() => reader(2 ** 31 - 1, 0, 0).vector(4, (item) => item.int32()), /a vector of 2147483647 items/);
   assert.throws(() => reader(3, 0, 0).vector(4, (item) => item.int32()), /a vector of 3 items/);
   assert.deepEqual(
