@@ -6,7 +6,6 @@ import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import type { BallotPace } from "./ballot-pace.ts";
 import { Ballot, type BallotResult } from "./ballot.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./local-queue.ts";
@@ -19,7 +18,6 @@ export interface AcquisitionParts extends GrantParts {
   /** Where this process is told of releases. */
   readonly channel: string;
   readonly proposals: Proposals;
-  readonly pace: BallotPace;
   readonly wakeups: WakeupListener;
   /** Aborted when the engine withdraws its requests. */
   readonly withdrawing: AbortSignal;
@@ -174,8 +172,18 @@ export class Acquisition {
     // A new id for each ballot: a release for the former ballot that arrives late must not take the votes of this one.
     const requestId = `${channel}.${newRequestId(group.clock)}`;
     const askedNodes = new AskedNodes();
-    const request = { name, requestId, leaseMs, proposal: proposals.next(name), client: this.#client, askedNodes };
-    const untilMs = this.#now() + leaseMs;
+    const nowMs = this.#now();
+    const firstVoters = this.#contended || this.#silentTries > 0 ? undefined : pace.firstVoters(nowMs);
+    const request = {
+      name,
+      firstVoters,
+      requestId,
+      leaseMs,
+      proposal: proposals.next(name),
+      client: this.#client,
+      askedNodes,
+    };
+    const untilMs = nowMs + leaseMs;
     const ballot = Ballot.hold(group, request);
     void ballot.then(() => pace.end());
     const release = (wake: boolean): Promise<void> =>

@@ -4,8 +4,11 @@
  * would leave a vote behind that nobody takes back.
  */
 import type { RedlockNode } from "./node.ts";
+import type { VoteCall } from "./vote-runs.ts";
 
 interface Asked {
+  /** A vote that may not have been sent yet. */
+  readonly deferred: VoteCall | undefined;
   unanswered: number;
   whenAnswered: (() => void)[] | undefined;
 }
@@ -20,9 +23,9 @@ export class AskedNodes {
   }
 
   /** `node` is sent a command that may set the lock. */
-  asked(node: RedlockNode): void {
+  asked(node: RedlockNode, deferred?: VoteCall): void {
     const asked = this.#asked.get(node);
-    if (asked === undefined) this.#asked.set(node, { unanswered: 1, whenAnswered: undefined });
+    if (asked === undefined) this.#asked.set(node, { deferred, unanswered: 1, whenAnswered: undefined });
     else asked.unanswered++;
   }
 
@@ -38,6 +41,9 @@ export class AskedNodes {
   /** Returns the nodes that may have voted. */
   release(): RedlockNode[] {
     this.#released = true;
+    for (const [node, { deferred }] of this.#asked) {
+      if (deferred !== undefined && node.cancel(deferred)) this.#asked.delete(node);
+    }
     return [...this.#asked.keys()];
   }
 

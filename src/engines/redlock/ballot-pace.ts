@@ -3,11 +3,15 @@
  * servers: none would end in time, and renewals would come too late behind them.
  */
 const MOST_BALLOTS = 128;
+/** A hold this short, followed this quickly by another request, indicates a tight loop. */
+const BRIEF_MS = 1;
 
 export class BallotPace {
   readonly #waiting = new Set<() => void>();
   #underWay = 0;
   #averageMs = 1;
+  #briefVoters: ReadonlySet<number> | undefined;
+  #releasedAtMs = 0;
 
   /** Of the ballots that were won lately. */
   get averageMs(): number {
@@ -31,6 +35,20 @@ export class BallotPace {
     }
     this.#waiting.delete(next);
     next();
+  }
+
+  /** `voters`: the nodes that decided the ballot. */
+  released(voters: ReadonlySet<number>, grantedAtMs: number, nowMs: number): void {
+    this.#briefVoters = nowMs - grantedAtMs < BRIEF_MS ? voters : undefined;
+    this.#releasedAtMs = nowMs;
+  }
+
+  /**
+   * In a tight loop of brief holds, the majority that decided the previous ballot. The other nodes are then asked 2 ms later, or
+   * not at all if the lock has been released by then. The protocol treats that like a slow or lost message.
+   */
+  firstVoters(nowMs: number): ReadonlySet<number> | undefined {
+    return nowMs - this.#releasedAtMs < BRIEF_MS + 2 * this.#averageMs ? this.#briefVoters : undefined;
   }
 
   won(tookMs: number): void {

@@ -12,6 +12,7 @@ import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { VoteCount } from "./vote-count.ts";
+import type { VoteCall } from "./vote-runs.ts";
 
 export interface BallotRequest {
   readonly name: string;
@@ -22,6 +23,8 @@ export interface BallotRequest {
   readonly proposal: number;
   /** JSON, shown by `query()`. */
   readonly client: string;
+  /** See `BallotPace.firstVoters`. Undefined: all nodes are asked at once. */
+  readonly firstVoters: ReadonlySet<number> | undefined;
   /** Every node that is asked is added: it may have voted until it is told otherwise. */
   readonly askedNodes: AskedNodes;
 }
@@ -75,7 +78,7 @@ export class Ballot {
 
   #start(): void {
     const { nodes } = this.#group;
-    const { name, requestId, leaseMs, proposal, client, askedNodes } = this.#request;
+    const { name, requestId, leaseMs, proposal, client, askedNodes, firstVoters } = this.#request;
     const key = lockKey(name);
     const keepMs = leaseMs + this.#group.settings.rememberMs;
     const args = [`${requestId}|`, String(keepMs), counterText(proposal), `${leaseMs}||${client}`];
@@ -87,8 +90,7 @@ export class Ballot {
     }
     if (!this.#isOpen) return;
     for (const node of able) {
-      askedNodes.asked(node);
-      node.call({
+      const call: VoteCall = {
         key,
         args,
         done: (answer) => {
@@ -99,7 +101,11 @@ export class Ballot {
           askedNodes.answered(node);
           this.#withhold(node, messageOf(error));
         },
-      });
+      };
+      const isDeferred = able.length === nodes.length && firstVoters?.has(node.index) === false;
+      askedNodes.asked(node, isDeferred ? call : undefined);
+      if (isDeferred) node.callLater(call);
+      else node.call(call);
     }
     this.#wait();
   }
@@ -167,7 +173,11 @@ export class Ballot {
     this.#raise();
     if (!this.#isOpen) return;
     const { state, token } = this.#votes;
-    if (state === "open") return;
+    if (state === "open") {
+      const needsAll = this.#request.firstVoters !== undefined && this.#busy.size + this.#silent.size > 0;
+      if (needsAll) for (const node of this.#group.nodes) node.flush();
+      return;
+    }
     this.#isOpen = false;
     if (this.#timeout !== undefined) this.#group.timeouts.remove(this.#timeout);
     if (state === "won" && token !== undefined) {

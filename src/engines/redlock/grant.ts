@@ -5,6 +5,7 @@ import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { laterLease, remainingMs } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
+import type { BallotPace } from "./ballot-pace.ts";
 import { handedOverId, passOn } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renewals.ts";
@@ -15,6 +16,7 @@ export interface GrantParts {
   readonly group: NodeGroup;
   readonly releases: ReleaseRetries;
   readonly renewals: Renewals;
+  readonly pace: BallotPace;
   /** The grant is over. */
   forget(grant: RedlockGrant): void;
 }
@@ -39,6 +41,7 @@ export class RedlockGrant implements Grant {
   readonly name: string;
   readonly #parts: GrantParts;
   readonly #won: WonBallot;
+  readonly #grantedAtMs: number;
   #lease: Lease;
   #ttlMs: number;
   /** Nodes whose votes arrived while the lease was running. */
@@ -55,6 +58,7 @@ export class RedlockGrant implements Grant {
   constructor(parts: GrantParts, won: WonBallot) {
     this.#parts = parts;
     this.#won = won;
+    this.#grantedAtMs = parts.group.clock.monotonicMs();
     this.#lease = won.lease;
     this.#ttlMs = won.ttlMs;
     this.#takenUntilMs = won.lease.from.monoMs + won.leaseMs;
@@ -201,6 +205,7 @@ export class RedlockGrant implements Grant {
   #takeVotesBack(): Promise<void> {
     this.#parts.forget(this);
     const { name, requestId, askedNodes, contended } = this.#won;
+    if (!contended) this.#parts.pace.released(this.#voters, this.#grantedAtMs, this.#parts.group.clock.monotonicMs());
     const untilMs = this.#takenUntilMs;
     const release = { name, requestId, askedNodes, untilMs, wake: true, inParts: !contended };
     return releaseVotes(this.#parts.group, this.#parts.releases, release);

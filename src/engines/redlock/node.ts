@@ -169,6 +169,16 @@ export class RedlockNode {
     this.#runs.addLater(call);
   }
 
+  /** Withdraws a call unless it has been sent. Returns whether it did. */
+  cancel(call: VoteCall): boolean {
+    return this.#runs.cancel(call);
+  }
+
+  /** Sends deferred calls now. */
+  flush(): void {
+    this.#runs.flush();
+  }
+
   /** Runs a script whose reply starts {verdict, s, µs}; resolves to the reply. One round trip. */
   eval(script: Script, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
     this.#runs.flush();

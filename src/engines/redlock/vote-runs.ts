@@ -10,7 +10,7 @@ import { RedisReplyError } from "../../clients/redis/errors.ts";
 
 /** Enough to be worth a run, few enough that the node works on one while we make the next, and serves others in between. */
 const LARGEST_RUN = 16;
-/** After this long, a release that nobody waits for goes alone. */
+/** After this long, a deferred call is sent alone. */
 const PATIENCE_MS = 2;
 
 /** One vote or release: see vote.lua. */
@@ -35,6 +35,7 @@ export class VoteRuns {
   readonly #send: (calls: readonly VoteCall[]) => Promise<readonly string[]>;
   readonly #clock: Clock;
   #calls: VoteCall[] = [];
+  #sinceMs = 0;
   #underWay = 0;
   #endsWithTurn = false;
   /** While calls wait that nobody waits for, the process does not end. */
@@ -59,17 +60,32 @@ export class VoteRuns {
 
   /** For a call that nobody waits for. */
   addLater(call: VoteCall): void {
-    this.#calls.push(call);
+    if (this.#calls.push(call) === 1) this.#sinceMs = this.#clock.monotonicMs();
     if (this.#calls.length >= LARGEST_RUN) this.flush();
     else if (this.#alive === undefined) {
       this.#alive = this.#clock.stayAlive();
-      this.#clock.after(PATIENCE_MS, () => {
-        this.#alive?.cancel();
-        this.#alive = undefined;
-        this.flush();
-      });
+      this.#clock.after(PATIENCE_MS, this.#flushIfDue);
     }
   }
+
+  /** Removes a call that has not been sent yet. Returns whether it did. */
+  cancel(call: VoteCall): boolean {
+    const index = this.#calls.indexOf(call);
+    if (index >= 0) this.#calls.splice(index, 1);
+    return index >= 0;
+  }
+
+  /** The timer is not cancelled when calls are sent early, so it may find younger ones. */
+  readonly #flushIfDue = (): void => {
+    const leftMs = this.#sinceMs + PATIENCE_MS - this.#clock.monotonicMs();
+    if (this.#calls.length > 0 && leftMs >= 0.5) {
+      this.#clock.after(Math.round(leftMs), this.#flushIfDue);
+      return;
+    }
+    this.#alive?.cancel();
+    this.#alive = undefined;
+    this.flush();
+  };
 
   /** Sends now what has been gathered: also before a command that must not overtake it. */
   flush(): void {

@@ -134,6 +134,25 @@ describe("on real nodes", { concurrency: 3 }, () => {
     }
   });
 
+  test("a lock that follows a loop of brief holds still reaches every node", async (t) => {
+    const deployment = await threeNodes(t, { maxTtlMs: 3_600_000 });
+    const locks = await deployment.connect();
+    await locks.query();
+    for (let n = 0, previous = 0n; n < 200; n++) {
+      const token = await locks.request("name", (lock) => lock.token);
+      assert.ok(token > previous);
+      previous = token;
+    }
+    const lock = await locks.acquire("name");
+    const records = () =>
+      Promise.all(deployment.servers.map((server) => server.command("GET", "holdfast:redlock:lock:name")));
+    await eventually(SOON_MS, "every node has it", async () =>
+      (await records()).every((record) => record?.includes("|")),
+    );
+    await lock.release();
+    await eventually(SOON_MS, "no node has it", async () => (await records()).every((record) => !record.includes("|")));
+  });
+
   test("acquireAll and query are batched, however many names were released", async (t) => {
     const deployment = await threeNodes(t, { maxTtlMs: 3_600_000 });
     await deployment.servers[2].kill();
