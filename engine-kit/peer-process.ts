@@ -4,6 +4,7 @@ import * as modules from "node:module";
 import { connect, LockLostError, type LeaseOptions } from "../src/index.ts";
 import { threaded } from "../src/thread/index.ts";
 import { PeerHands } from "./peer-hands.ts";
+import { preload } from "./preload.ts";
 
 export type Command = readonly [id: number, method: string, ...parameters: unknown[]];
 export type Reply = readonly [id: number, result: unknown, error?: PeerFailure];
@@ -20,8 +21,7 @@ async function run(method: string, parameters: readonly unknown[]): Promise<unkn
   switch (method) {
     case "connect": {
       const [url, defaults, maxBlockedMs] = parameters as [string, LeaseOptions?, number?];
-      const [preload] = process.argv.slice(2);
-      if (preload !== undefined) await import(preload);
+      preload(process.argv[2]);
       const engine = maxBlockedMs === undefined ? url : threaded(url, { maxBlockedMs });
       hands = new PeerHands(await connect(engine, defaults));
       saveCompiledModules();

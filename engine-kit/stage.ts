@@ -16,6 +16,7 @@ import { eventually, within } from "./expect.ts";
 import { LatencyProxy } from "./latency-proxy.ts";
 import { LeaseWatch } from "./lease-watch.ts";
 import { standIn, startPeer, type Peer, type ProcessPeer } from "./peer.ts";
+import { preload } from "./preload.ts";
 import { StallWatch } from "./stalls.ts";
 import type { FaultHooks, HookName, Restore, Subject } from "./subject.ts";
 import { assumeTiming } from "./timing.ts";
@@ -90,8 +91,7 @@ export class Stage {
       return this.#closing(await subject.connectWithLatency(roundTripMs, defaults));
     const proxy = new LatencyProxy(roundTripMs);
     this.after(async () => proxy.close());
-    if (subject.preload !== undefined)
-      await import(/* webpackIgnore: true */ /* @vite-ignore */ String(subject.preload));
+    preload(subject.preload);
     const locks = this.#closing(await connect(await proxy.route(subject.url?.(defaults) ?? ""), defaults));
     await this.queue(locks);
     assert.ok(proxy.wasUsed, "the subject needs a url with host:port, or connectWithLatency");

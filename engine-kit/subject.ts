@@ -66,7 +66,7 @@ export interface Subject {
    * unless `traits.scope` is "process". `defaults` is as for `connect`.
    */
   url?(defaults?: LeaseOptions): string;
-  /** The file URL of a module that registers the scheme of `url`. The kit imports it in every process that uses `url`. */
+  /** The file URL of a module that registers the scheme of `url`. Every process loads it. It must not use top-level await. */
   readonly preload?: URL | string;
   /**
    * Like `connect`, with `roundTripMs` of extra latency. By default, an engine with `traits.scope: "network"` is reached through a

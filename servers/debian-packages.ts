@@ -4,26 +4,8 @@ import { existsSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { UnavailableError } from "./unavailable.ts";
 
 const run = promisify(execFile);
-
-export interface DebianPackage {
-  /** What is needed, for the message: "ZooKeeper". */
-  readonly what: string;
-  readonly packages: readonly string[];
-  /** Says whether it is there already (from whatever source). */
-  readonly present: () => boolean;
-}
-
-/** Installs the packages unless `present()`. Rejects with `UnavailableError` if they cannot be installed here. */
-export async function ensureDebianPackage({ what, packages, present }: DebianPackage): Promise<void> {
-  if (present()) return;
-  if (!canInstallDebianPackages()) {
-    throw new UnavailableError(what, `Install it with "sudo apt-get install ${packages.join(" ")}".`);
-  }
-  await installDebianPackages(packages);
-}
 
 export function canInstallDebianPackages(): boolean {
   return existsSync("/etc/debian_version") && process.getuid?.() === 0;

@@ -10,7 +10,6 @@ import { killAtExit } from "./exit-cleanup.ts";
 import { requireFacility } from "./facilities.ts";
 import { findProgram } from "./programs.ts";
 
-export { ensureDebianPackage } from "./debian-packages.ts";
 export { temporaryDirectory, type TemporaryDirectory } from "./exit-cleanup.ts";
 export { freePort } from "./free-port.ts";
 

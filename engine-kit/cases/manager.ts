@@ -15,7 +15,9 @@ const connecting: CaseDefinition[] = [
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
-      assert.deepEqual({ ...locks.traits }, { ...stage.subject.traits });
+      // The manager fills in traits that an engine written for an earlier release does not declare.
+      for (const [name, value] of Object.entries(stage.traits))
+        assert.equal(Reflect.get(locks.traits, name), value, name);
     },
   },
   {

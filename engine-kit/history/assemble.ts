@@ -127,7 +127,7 @@ class Assembly {
         this.#alive.get(operation.process)?.delete(operation);
         break;
       default:
-        throw new Error(`${event.kind} is no event of a request`);
+        throw new Error(`${event.kind} is not a request event`);
     }
   }
 

@@ -1,19 +1,19 @@
-/** A broken promise, with what a person needs in order to see it. */
+/** A violated guarantee and its evidence. */
 import type { Operation } from "./operation.ts";
 
-/** S1 … S4, L1 and L5 are the model's; "order" is first come, first served. */
+/** The guarantees that the checker covers. "order" is FIFO order. */
 export type Judged = "S1" | "S2" | "S3" | "S4" | "L1" | "L5" | "order";
 
 export interface Violation {
   readonly promise: Judged;
   /** One sentence. */
   readonly text: string;
-  /** Those concerned, the culprits first. */
+  /** The operations involved, offenders first. */
   readonly operations: readonly Operation[];
-  /** What the drawing has to show. */
+  /** The interval in which it occurred. */
   readonly fromMs: number;
   readonly toMs: number;
-  /** Set when a fault had broken an assumption under which exclusion is promised: then S1 may break. Which fault. */
+  /** The fault with `breaksExclusion` that excuses this S1 violation. */
   readonly excuse?: string | undefined;
 }
 

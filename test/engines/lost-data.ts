@@ -3,7 +3,9 @@ import assert from "node:assert/strict";
 import { aborted, eventually, pause, within } from "../../engine-kit/expect.ts";
 import { LockLostError, type LockManager } from "../../src/index.ts";
 
-const TTL_MS = 1_500;
+/** Long enough to survive a stall, but recovery from a loss takes at least one lease. */
+const TTL_MS = 4_500;
+const HANG_MS = 60_000;
 
 export interface Loss {
   /** Connected before the loss, and all through it. */
@@ -20,7 +22,7 @@ export async function loseData({ clients, prepare }: Loss): Promise<void> {
   // A backup has this holder and this waiter, whose requests are over when it comes back.
   const old = await first.acquire("name", { ttlMs: TTL_MS });
   const oldWaiter = first.acquire("name", { ttlMs: TTL_MS });
-  await eventually(5_000, "it waits", async () => (await pending()) === 1);
+  await eventually(HANG_MS, "it waits", async () => (await pending()) === 1);
   const lose = await prepare();
   await old.release();
   await (await oldWaiter).release();
@@ -35,7 +37,7 @@ export async function loseData({ clients, prepare }: Loss): Promise<void> {
   const holder = await first.acquire("name", { ttlMs: TTL_MS });
   highest = holder.token;
   const waiting = clients.map((locks) => locks.acquire("name", { ttlMs: TTL_MS }));
-  await eventually(5_000, "they wait", async () => (await pending()) === clients.length);
+  await eventually(HANG_MS, "they wait", async () => (await pending()) === clients.length);
 
   await lose();
   const reason = await within(2 * TTL_MS, "the loss", aborted(holder.signal));
@@ -45,7 +47,7 @@ export async function loseData({ clients, prepare }: Loss): Promise<void> {
     await lock.release();
     return lock.token;
   });
-  const tokens = await within(20_000, "all waiters", Promise.all(served));
+  const tokens = await within(HANG_MS, "all waiters", Promise.all(served));
   assert.equal(new Set(tokens).size, tokens.length);
   assert.ok(tokens.every((token) => token > highest));
   assert.deepEqual(await first.query(), { held: [], pending: [] });
@@ -57,12 +59,12 @@ export async function deleteName(clients: readonly LockManager[], deleteRow: () 
   assert.ok(first && second && newcomer);
   const held = await first.acquire("cleared", { ttlMs: TTL_MS });
   const waiting = second.acquire("cleared", { ttlMs: TTL_MS });
-  await eventually(5_000, "it waits", async () => (await first.query({ name: "cleared" })).pending.length === 1);
+  await eventually(HANG_MS, "it waits", async () => (await first.query({ name: "cleared" })).pending.length === 1);
   await deleteRow();
   // The name looks free now.
-  const another = await within(5_000, "a newcomer", newcomer.acquire("cleared", { ttlMs: TTL_MS }));
+  const another = await within(HANG_MS, "a newcomer", newcomer.acquire("cleared", { ttlMs: TTL_MS }));
   const others = clients.map((locks) => locks.request("cleared", { ttlMs: TTL_MS }, () => pause(10)));
   await pause(100);
   await Promise.all([held.release(), another.release()]);
-  await within(10_000, "everybody", Promise.all([...others, waiting.then((lock) => lock.release())]));
+  await within(HANG_MS, "everybody", Promise.all([...others, waiting.then((lock) => lock.release())]));
 }

@@ -41,8 +41,8 @@ function violation(late: Operation, met: Operation, others: number, atMs: number
   const excuse = broken.overlapping(met.grantedAtMs ?? atMs, atMs)?.what;
   const both = late.mode === "shared" && met.mode === "shared";
   const text = both
-    ? `${others + 1} at once inside ${JSON.stringify(late.name)}, one too many: ${describe(late)} came last`
-    : `two inside ${JSON.stringify(late.name)} for ${duration(untilMs - atMs)}: ${describe(met)} and ${describe(late)}`;
+    ? `${others + 1} concurrent holders of ${JSON.stringify(late.name)}, one too many: ${describe(late)} came last`
+    : `two holders of ${JSON.stringify(late.name)} for ${duration(untilMs - atMs)}: ${describe(met)} and ${describe(late)}`;
   return { promise: "S1", text, operations: [met, late], fromMs: atMs, toMs: untilMs, excuse };
 }
 

@@ -25,7 +25,7 @@ export function* progress(
   const judge = (waiter: Operation, sinceMs: number, toMs: number, why: string): void => {
     const calm = toMs - sinceMs > withinMs ? disturbed.longestCalm(sinceMs, toMs) : undefined;
     if (calm === undefined || calm.toMs - calm.fromMs <= withinMs) return;
-    const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} with room for it: ${why}`;
+    const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} although it was available: ${why}`;
     late.push({ promise: "L1", text, operations: [waiter], ...calm });
   };
   const all = steps(operations, absences, endMs);
@@ -91,7 +91,7 @@ export function* settled({ operations, absences, endMs }: History): Generator<Vi
     if (killedAtMs !== undefined || away.has(process)) continue;
     const waits = pendingEndMs(operation) === Infinity;
     if (!waits && (releasingAtMs === undefined || releasedAtMs !== undefined)) continue;
-    const text = `${process}'s ${waits ? "request for" : "release of"} ${JSON.stringify(name)} never came back`;
+    const text = `${process}'s ${waits ? "request for" : "release of"} ${JSON.stringify(name)} never settled`;
     yield { promise: "L5", text, operations: [operation], fromMs, toMs: endMs };
   }
 }

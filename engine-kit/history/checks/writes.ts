@@ -15,7 +15,7 @@ export function* writes(history: History): Generator<Violation> {
     if (history.resources.has(resource)) yield* asRemembered(list, resource);
   }
   for (const id of history.unknownWrites) {
-    const text = `a resource remembers the write ${id}, which nobody made, or made once and it took effect twice`;
+    const text = `a resource applied the write ${id}, which is unknown or was applied twice`;
     yield { promise: "S3", text, operations: [], fromMs: history.endMs, toMs: history.endMs };
   }
 }

@@ -21,7 +21,7 @@ void test("a violation is drawn as a time line", () => {
   const [violation] = violations;
   assert.ok(violation !== undefined);
   const expected = `
-S1: two inside "n" for 20.0 ms: a's exclusive lock with token 17 and b's exclusive lock with token 18
+S1: two holders of "n" for 20.0 ms: a's exclusive lock with token 17 and b's exclusive lock with token 18
          -7.5 ms                                                          97.5 ms
 a #17         .......[=================================D       x
 b #18            ........................[======W===================R

@@ -71,7 +71,7 @@ class OwnStore implements LeaseStore {
 
   async open(): Promise<void> {
     this.#database.open();
-    this.#database.exec("PRAGMA busy_timeout = 30000; PRAGMA synchronous = OFF");
+    this.#database.exec("PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF");
     this.#database.exec("CREATE TABLE IF NOT EXISTS locks (name TEXT PRIMARY KEY, state BLOB)");
   }
 
