@@ -104,7 +104,17 @@ test("after a conflict only the blocked name fails", async (t) => {
   assert.deepEqual(Object.fromEntries(outcomes), { a: "a", b: "conflict", c: "c" });
 });
 
-test("the timeout measures server silence, not time in the queue", async (t) => {
+test("names that wait for locked rows occupy at most half of the connections", async (t) => {
+  const { send, batches, pass, sent } = setUp(t, { open: 2, size: 2 });
+  await send("a b");
+  await pass(1_000);
+  batches[0].fail("conflict");
+  await pass(100);
+  await send("c");
+  assert.deepEqual([sent().length, sent().at(-1)], [3, "c"]);
+});
+
+test("incident 81: the timeout measures server silence, not time in the queue", async (t) => {
   const { send, batches, pass, outcomes } = setUp(t, { maxBatchSize: 1 });
   await send("a b c d e");
   for (let n = 0; n < 3; n++) {

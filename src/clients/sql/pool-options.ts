@@ -16,7 +16,7 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   readonly reserved: number;
   /** How long the server may stay silent while a command is queued or in flight. */
   readonly commandTimeoutMs: number;
-  readonly maxBatchSize: number;
+  readonly maxBatchSize: number | ((first: Command) => number);
   /** Whether `other` may join the batch that starts with `first`. Both have the same priority. */
   canShare(first: Command, other: Command): boolean;
   /** Resolves to one result per command, in order. Must be `async`, and must leave no transaction open. */

@@ -17,6 +17,8 @@ const IDLE_MS = 250;
 const SUSPECT_AFTER_MS = 500;
 /** How long the pool does not grow after the server refused an additional connection. */
 const GROWTH_PAUSE_MS = 2_000;
+/** A conflict that took this long was a lock timeout rather than a deadlock. */
+const BLOCKED_MS = 200;
 const FIRST_RETRY_MS = 4;
 const MAX_RETRY_MS = 100;
 /** How often queued commands are checked per `commandTimeoutMs`. */
@@ -30,7 +32,7 @@ interface Call<Connection, Command, Result> extends Queued {
   readonly reject: (error: Error) => void;
   wasResent: boolean;
   /** Set by the first conflict. From then on the call shares a batch only with calls of its own name. */
-  retry: { readonly untilMs: number; readonly backoff: Backoff } | undefined;
+  retry: { readonly untilMs: number; readonly backoff: Backoff; isBlocked?: boolean } | undefined;
 }
 
 interface Slot<Connection> {
@@ -138,9 +140,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
 
   #dispatch(): void {
     while (!this.#queue.isEmpty) {
-      let occupied = 0;
-      for (const { calls } of this.#flights) if (calls[0]?.priority !== "renewal") occupied++;
-      const mayRun = (call: Queued): boolean => occupied < this.#options.size || call.priority === "renewal";
+      const mayRun = this.#admission();
       const first = this.#queue.peek((call) => mayRun(call) && this.#slotFor(call) !== undefined);
       const slot = first && this.#slotFor(first);
       if (first === undefined || slot === undefined) {
@@ -148,9 +148,10 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
         this.#watchQueue();
         return;
       }
+      const { maxBatchSize } = this.#options;
       const calls = this.#queue.take(
         first,
-        this.#options.maxBatchSize,
+        typeof maxBatchSize === "number" ? maxBatchSize : maxBatchSize(first.command),
         (call) =>
           (call.key === first.key || (call.retry === undefined && first.retry === undefined)) &&
           (this.#pinnedSlot(call) ?? slot) === slot &&
@@ -160,7 +161,19 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     }
   }
 
-  #needsConnection(mayRun: (call: Queued) => boolean): boolean {
+  /** Retries that wait for a locked row may occupy only half of the connections. */
+  #admission(): (call: Call<Connection, Command, Result>) => boolean {
+    const { size } = this.#options;
+    let [occupied, retrying] = [0, 0];
+    for (const { calls } of this.#flights) {
+      if (calls[0]?.priority !== "renewal") occupied++;
+      if (calls[0]?.retry?.isBlocked === true) retrying++;
+    }
+    return (call) =>
+      call.priority === "renewal" || (occupied < size && (call.retry?.isBlocked !== true || retrying < size / 2));
+  }
+
+  #needsConnection(mayRun: (call: Call<Connection, Command, Result>) => boolean): boolean {
     if (this.#slots.size === 0 || [...this.#slots.values()].some((slot) => slot.isSuspect)) return true;
     if (this.#isFull || this.#options.clock.monotonicMs() < this.#growAtMs) return false;
     return this.#queue.peek((call) => mayRun(call) && this.#pinnedSlot(call) === undefined) !== undefined;
@@ -259,6 +272,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
       untilMs: sentAtMs + commandTimeoutMs,
       backoff: new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS),
     };
+    retry.isBlocked = clock.monotonicMs() - sentAtMs >= BLOCKED_MS;
     for (const call of calls) call.retry = retry;
     const alive = clock.stayAlive();
     this.#timeouts.add(retry.backoff.next(), () => {
