@@ -168,7 +168,9 @@ class PrivateMariadb implements MariadbServer {
   }
 
   urlFor(user: string, password: string, database = USER): string {
-    return `mysql://${user}:${password}@127.0.0.1:${this.port}/${database}`;
+    // The built-in accounts are already in MySQL's authentication cache.
+    const query = this.isMysql && user !== USER && user !== ADMIN ? "?allowPublicKeyRetrieval=true" : "";
+    return `mysql://${user}:${password}@127.0.0.1:${this.port}/${database}${query}`;
   }
 
   async query(sql: string, values: readonly unknown[] = []): Promise<Record<string, unknown>[]> {

@@ -1,26 +1,30 @@
-/** `holdfast sql mysql` and `holdfast sql postgres`: the tables and the least privileges, for a database in which the locks may not make tables. */
-import { type Arguments, UsageError } from "./arguments.ts";
+/** `holdfast sql`: prints the script that creates or migrates the tables, for accounts without DDL privileges. */
 import { nearest } from "../config/nearest.ts";
+import { type Arguments, quoted, UsageError } from "./arguments.ts";
 import { print } from "./output.ts";
 
-/** The engines whose tables may be made by hand, and what prints them. */
-const SCHEMAS: Readonly<Record<string, () => Promise<string>>> = {
-  mysql: async () => (await import("../engines/mysql/index.ts")).schemaSql(),
-  postgres: async () => (await import("../engines/postgres/index.ts")).schemaSql(),
-};
+const SCRIPTS: ReadonlyMap<string, () => Promise<string>> = new Map([
+  ["mysql", async () => (await import("../engines/mysql/index.ts")).schemaSql()],
+  ["postgres", async () => (await import("../engines/postgres/index.ts")).schemaSql()],
+]);
 
-const OTHER_NAMES: Readonly<Record<string, string>> = { mariadb: "mysql", postgresql: "postgres" };
+const ALIASES: ReadonlyMap<string, string> = new Map([
+  ["mariadb", "mysql"],
+  ["postgresql", "postgres"],
+  ["pg", "postgres"],
+]);
 
 export async function sql(given: Arguments): Promise<number> {
   const [database, ...more] = given.positionals;
-  if (database === undefined || more.length > 0)
-    throw new UsageError("say for which database, mysql or postgres", ["sql", "mysql"]);
-  const schema = Object.hasOwn(SCHEMAS, database) ? SCHEMAS[database] : undefined;
-  if (schema === undefined) {
-    const meant = nearest(database, Object.keys(SCHEMAS)) ?? OTHER_NAMES[database];
-    const problem = `no tables are needed for ${JSON.stringify(database)}`;
+  if (database === undefined || more.length > 0) {
+    throw new UsageError("sql requires one argument, mysql or postgres", ["sql", "mysql"]);
+  }
+  const script = SCRIPTS.get(ALIASES.get(database) ?? database);
+  if (script === undefined) {
+    const meant = nearest(database.toLowerCase(), [...SCRIPTS.keys()]);
+    const problem = `the database must be mysql or postgres; received ${quoted(database)}`;
     throw meant === undefined ? new UsageError(problem) : new UsageError(problem, ["sql", meant]);
   }
-  await print(await schema());
+  await print(await script());
   return 0;
 }

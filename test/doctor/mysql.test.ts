@@ -10,22 +10,27 @@ test("a good server before and after the first use, then one fault after the oth
   t.after(() => server.stop());
   await expectGood(server.url);
   assert.deepEqual(await server.query("SHOW TABLES"), [], "the doctor has made tables");
-  await expectFaults(`${server.url}?migrate=false`, { tables: ["broken", /not there yet.*holdfast sql mysql/] });
+  await expectFaults(`${server.url}?migrate=false`, { tables: ["broken", /are missing.*holdfast sql mysql/] });
   await (await connect(server.url)).close();
   await expectFaults(server.url, {});
+  assert.ok((await diagnose(server.url)).some(({ found }) => found.includes("format version 2")));
 
-  await server.query("CREATE USER weak@'%' IDENTIFIED BY 'secret'; CREATE DATABASE empty");
-  await server.query("GRANT SELECT ON holdfast.* TO weak@'%'; GRANT SELECT ON empty.* TO weak@'%'");
+  await server.query("CREATE USER weak@'%' IDENTIFIED BY 'secret'; CREATE DATABASE unused");
+  await server.query("GRANT SELECT ON holdfast.* TO weak@'%'; GRANT SELECT ON unused.* TO weak@'%'");
   await expectFaults(server.urlFor("weak", "secret"), { tables: ["broken", /lacks a privilege/] });
-  await expectFaults(server.urlFor("weak", "secret", "empty"), { tables: ["broken", /may not create/] });
+  await expectFaults(server.urlFor("weak", "secret", "unused"), { tables: ["broken", /may not create/] });
+  await server.query("CREATE ROLE builder; GRANT ALL ON unused.* TO builder; GRANT builder TO weak@'%'");
+  await server.query(`SET DEFAULT ROLE builder ${server.isMysql ? "TO" : "FOR"} weak@'%'`);
+  await expectFaults(server.urlFor("weak", "secret", "unused"), { tables: ["unknown", /are missing/] });
 
   await server.query("SET GLOBAL innodb_flush_log_at_trx_commit = 0, sync_binlog = 0, completion_type = 1");
   const persistence = ["unsafe", /innodb_flush_log_at_trx_commit = 0, sync_binlog = 0/] as const;
   await expectFaults(server.url, { persistence });
   const settings = (await diagnose(server.url)).find(({ subject }) => subject === "settings");
-  assert.match(settings?.found ?? "", /completion_type = CHAIN: Holdfast sets its own sessions right/);
+  assert.match(settings?.found ?? "", /completion_type = CHAIN: Holdfast overrides/);
 
   await server.query("SET GLOBAL binlog_format = 'STATEMENT'");
+  await assert.rejects(connect(server.url), { code: "CONFIG", message: /STATEMENT/ });
   await server.query("UPDATE holdfast_schema SET version = 7");
   const foreign = { persistence, settings: ["broken", /STATEMENT.*ROW/], tables: ["broken", /version 7/] } as const;
   await expectFaults(server.url, foreign);

@@ -1,8 +1,9 @@
-/** What we use of `mysql2`, typed by its shape: the package is imported only when a connection is made. */
-import { readFileSync } from "node:fs";
+/** The part of `mysql2` that the engine uses. It is typed structurally, because the package is an optional peer dependency. */
+import { isIP } from "node:net";
+import { type Driver, importFailure, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 
-/** The header of a statement without rows, or the rows. */
+/** The result of a statement without a result set. */
 export interface Header {
   readonly affectedRows: number;
   readonly insertId: number | string;
@@ -10,156 +11,105 @@ export interface Header {
 export type Row = Readonly<Record<string, unknown>>;
 export type Result = Header | readonly Row[];
 
-export interface Connection {
-  query(options: { sql: string }, callback: (error: Error | null, results: unknown) => void): unknown;
-  execute(
-    options: { sql: string; values: unknown[] },
-    callback: (error: Error | null, results: unknown) => void,
-  ): unknown;
-  on(event: "error" | "end", listener: (error?: Error) => void): unknown;
-  end(callback: () => void): void;
-  destroy(): void;
-  readonly stream: { ref?(): unknown; unref?(): unknown; destroy?(): unknown };
+interface Query {
+  on(event: "fields" | "result" | "error" | "end", listener: (value: unknown) => void): unknown;
 }
 
-/** Settings of `mysql2` that say where the server is and who we are. */
+export interface Connection {
+  query(options: { sql: string }): Query;
+  execute(options: { sql: string; values: unknown[] }): Query;
+  on(event: "error" | "end", listener: (error?: Error) => void): unknown;
+  on(event: "connect", listener: (handshake: { readonly serverVersion: string }) => void): unknown;
+  end(callback: () => void): void;
+  destroy(): void;
+  readonly threadId: number | null;
+  readonly stream: { ref?(): unknown; unref?(): unknown; destroy?(): unknown; _host?: string | null };
+}
+
+/** Connection options of `mysql2`. */
 export type ConnectionSettings = Readonly<Record<string, unknown>>;
 
-/** A pool of `mysql2`, or of `mysql2/promise`. It is read, never used up and never closed. */
+/** A pool from `mysql2` or `mysql2/promise`. Holdfast only reads its configuration. */
 export interface PoolLike {
   readonly config?: object;
   readonly pool?: object;
 }
 
-/** What we take over from a pool; how it reads values is its own affair. */
-const TAKEN_OVER = [
-  "host",
-  "port",
-  "localAddress",
-  "socketPath",
-  "stream",
-  "user",
-  "password",
-  "password2",
-  "password3",
-  "passwordSha1",
-  "database",
-  "ssl",
-  "connectTimeout",
-  "insecureAuth",
-  "compress",
-  "authPlugins",
-  "authSwitchHandler",
-  "enableCleartextPlugin",
-  "connectAttributes",
-];
-
-/** The settings of a pool's connections. */
-export function poolSettings(pool: PoolLike): ConnectionSettings {
-  const given = connectionConfig(pool.pool) ?? connectionConfig(pool);
-  if (given === undefined) throw new ConfigError("`pool` is not a pool made by createPool of mysql2 or mysql2/promise");
-  const settings = new Map(Object.entries(given));
-  return Object.fromEntries(
-    TAKEN_OVER.map((key) => [key, settings.get(key)] as const).filter(
-      ([, value]) => value !== undefined && value !== false,
-    ),
-  );
-}
-
-function connectionConfig(pool: object | undefined): object | undefined {
-  const config: unknown = pool !== undefined && "config" in pool ? pool.config : undefined;
-  if (typeof config !== "object" || config === null || !("connectionConfig" in config)) return undefined;
-  const { connectionConfig } = config;
-  return typeof connectionConfig === "object" && connectionConfig !== null ? connectionConfig : undefined;
-}
-
-/** What a URL says besides where the server is. */
-export interface UrlOptions {
-  readonly settings: ConnectionSettings;
-  readonly migrate: boolean | undefined;
-}
-
-/**
- * `mysql://user:password@host:port/database` (also `mariadb://`), with `?tls=true` (verified), `ca=FILE`, `insecureTls=true`,
- * `socket=/path/to/socket`, `migrate=false`. Errors never repeat the URL: it may hold a password.
- */
-export function urlOptions(url: string): UrlOptions {
-  const parsed = URL.parse(url);
-  if (parsed === null)
-    throw new ConfigError("this mysql: URL cannot be read; use mysql://user:password@host:3306/database");
-  const query = parsed.searchParams;
-  for (const key of query.keys()) {
-    if (!["tls", "ca", "insecureTls", "socket", "migrate"].includes(key))
-      throw new ConfigError(`mysql: URLs have no option ${key}`);
-  }
-  const database = decodeURIComponent(parsed.pathname.slice(1));
-  if (database === "")
-    throw new ConfigError("a mysql: URL names the database of the locks: mysql://host:3306/database");
-  const ssl = tlsOf(flag(query, "tls"), query.get("ca"), flag(query, "insecureTls"));
-  const socketPath = query.get("socket");
-  // An IPv6 address stands in brackets in a URL, and nowhere else.
-  const host = parsed.hostname.replace(/^\[|\]$/g, "");
-  return {
-    settings: {
-      ...(socketPath === null ? { host, port: Number(parsed.port || 3306) } : { socketPath }),
-      ...(parsed.username === "" ? {} : { user: decodeURIComponent(parsed.username) }),
-      ...(parsed.password === "" ? {} : { password: decodeURIComponent(parsed.password) }),
-      ...(ssl === undefined ? {} : { ssl }),
-      database,
-    },
-    migrate: flag(query, "migrate"),
+interface Mysql2 {
+  readonly default: {
+    createConnection(config: object): Connection;
+    readonly ConnectionConfig: new (options: object) => ConnectionSettings & {
+      readonly connectAttributes?: { readonly _client_version?: string };
+    };
   };
 }
 
-function flag(query: URLSearchParams, name: string): boolean | undefined {
-  const value = query.get(name);
-  if (value === null) return undefined;
-  if (value !== "true" && value !== "false") throw new ConfigError(`${name} in a mysql: URL is true or false`);
-  return value === "true";
+const MIN_VERSION = "3.9.0";
+const MYSQL2: Driver<Mysql2> = {
+  name: "mysql2",
+  minVersion: MIN_VERSION,
+  load: async () => {
+    try {
+      return await import("mysql2");
+    } catch (error) {
+      return importFailure(error);
+    }
+  },
+  isSupported: ({ default: { ConnectionConfig } }) => {
+    if (typeof ConnectionConfig !== "function") return false;
+    const [major = 0, minor = 0] = (new ConnectionConfig({}).connectAttributes?.["_client_version"] ?? "")
+      .split(".")
+      .map(Number);
+    return major > 3 || (major === 3 && minor >= 9);
+  },
+};
+
+/**
+ * Options that shape queries and rows, and fields that the driver derives. Everything else is inherited, so that the
+ * authentication options of future driver versions work too.
+ */
+const NOT_INHERITED = new Set(
+  `bigNumberStrings charsetNumber clientFlags dateStrings debug decimalNumbers infileStreamFactory jsonStrings maxPacketSize
+  maxPreparedStatements namedPlaceholders nestTables pipelining pool queryFormat rowsAsArray timezone typeCast`.split(
+    /\s+/,
+  ),
+);
+
+export function poolSettings(pool: PoolLike): ConnectionSettings {
+  const { config } = (pool.pool ?? pool) as { config?: { connectionConfig?: ConnectionSettings } };
+  if (config?.connectionConfig !== undefined) return config.connectionConfig;
+  throw new ConfigError("pool must be the result of createPool() from mysql2 or mysql2/promise");
 }
 
-function tlsOf(tls: boolean | undefined, ca: string | null, insecure: boolean | undefined): object | undefined {
-  if (tls !== true) {
-    if (ca !== null || insecure === true) throw new ConfigError("ca and insecureTls need tls=true beside them");
-    return undefined;
-  }
-  if (insecure === true) {
-    const code = "HOLDFAST_INSECURE_TLS";
-    process.emitWarning("insecureTls=true: the certificate of the MySQL server is not verified", { code });
-    return { rejectUnauthorized: false };
-  }
-  return ca === null ? { verifyIdentity: true } : { verifyIdentity: true, ca: readAuthority(ca) };
-}
-
-function readAuthority(file: string): string {
+/** Loads the driver and resolves the settings. The returned function starts a connection, which reports failures as events. */
+export async function prepareConnection(settings: ConnectionSettings): Promise<() => Connection> {
+  const { default: driver } = await loadDriver(MYSQL2);
+  const known = new driver.ConnectionConfig({});
+  const inherited = (from: ConnectionSettings): ConnectionSettings =>
+    Object.fromEntries(Object.entries(from).filter(([name]) => Object.hasOwn(known, name) && !NOT_INHERITED.has(name)));
+  const given = settings["password"] ?? settings["password1"];
+  const password: unknown = typeof given === "function" ? await given() : given;
+  let config: ConnectionSettings;
   try {
-    return readFileSync(file, "utf8");
+    // The driver expands `uri` here, so options in its query string are filtered as well.
+    config = inherited(new driver.ConnectionConfig({ ...inherited(settings), uri: settings["uri"], password }));
   } catch (error) {
-    throw new ConfigError(`the file of ca= in the mysql: URL cannot be read: ${file}`, { cause: error });
+    // The cause and any quoted value may contain a secret.
+    throw new ConfigError(`mysql2 rejected the connection options: ${(error as Error).message.replace(/ '.*/s, "")}`);
   }
-}
-
-/** Begins a connection. What goes wrong is told to the first query, or as an `error` event. */
-export async function beginConnection(settings: ConnectionSettings): Promise<Connection> {
-  const driver = await loadDriver();
-  return driver.createConnection({
-    ...settings,
-    multipleStatements: true,
-    supportBigNumbers: true,
-    charset: "utf8mb4",
-    flags: ["-FOUND_ROWS", "-LOCAL_FILES"],
-  });
-}
-
-interface Driver {
-  createConnection(config: object): Connection;
-}
-
-async function loadDriver(): Promise<Driver> {
-  try {
-    const loaded: { default: Driver } = (await import("mysql2")) as never;
-    return loaded.default;
-  } catch (error) {
-    throw new ConfigError("the mysql engine needs the package mysql2: npm install mysql2", { cause: error });
-  }
+  return () => {
+    const connection = driver.createConnection({
+      ...config,
+      connectTimeout: 0,
+      multipleStatements: true,
+      supportBigNumbers: true,
+      charset: "utf8mb4",
+      flags: ["-FOUND_ROWS", "-LOCAL_FILES"],
+    });
+    // mysql2 passes no host to tls.connect() for an IP address. Node then checks the certificate against this field,
+    // which it sets only for DNS names, or else against "localhost".
+    const host = String(config["host"]);
+    if (isIP(host) !== 0) connection.stream["_host"] = host;
+    return connection;
+  };
 }

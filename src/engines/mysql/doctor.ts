@@ -1,51 +1,51 @@
-/** What `holdfast doctor` finds on MySQL and MariaDB. Writes no row and makes no table. */
+/** The checks of `holdfast doctor` for MySQL and MariaDB. They change no row and no table. */
 import {
   clockDifference,
   configured,
   examine,
-  judgeWakeups,
   judgeRoundTrips,
+  judgeWakeups,
   measure,
 } from "../../core/diagnostics/examination.ts";
-import type { HoldfastError } from "../../runtime/errors.ts";
-import { broken, type Finding, good } from "../../core/diagnostics/finding.ts";
-import type { ConnectionsOptions } from "./connections.ts";
-import { failure } from "./failure.ts";
-import { hasTables, SCHEMA_VERSION } from "./schema.ts";
-import { ask, checkNamedLocks, checkWriting, judgeDurability, judgeVersion, readVariables } from "./server-info.ts";
-import { openSession, type Session } from "./session.ts";
+import { type Finding, good, unknown } from "../../core/diagnostics/finding.ts";
+import { openSession } from "./connector.ts";
+import { toError } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { describeFormat, FORMAT, readFormat, schemaError } from "./schema.ts";
+import {
+  checkNamedLocks,
+  checkWriting,
+  judgeBinaryLog,
+  judgeDurability,
+  judgeVersion,
+  readOnlyError,
+} from "./server-info.ts";
+import type { Session } from "./session.ts";
 
-const CONNECT_MS = 10_000;
-const toError = (error: unknown): HoldfastError => failure(error, "examining the server");
-
-export function diagnose(options: ConnectionsOptions): Promise<readonly Finding[]> {
-  return examine(options.clock, look(options), toError);
+export function diagnose(options: ResolvedOptions): Promise<readonly Finding[]> {
+  return examine(options.clock, check(options), toError);
 }
 
-async function* look({ clock, settings, migrate }: ConnectionsOptions): AsyncIterable<Finding> {
-  const open = (): Promise<Session> => openSession({ settings: settings(), clock, timeoutMs: CONNECT_MS });
-  const session = await open();
+async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
+  const { clock, migrate } = options;
+  const session = await openSession(options);
   try {
-    yield good("connection", "the server answers, and keeps the settings of our sessions");
-    yield await judgeVersion(session);
-    const variables = await readVariables(session);
-    yield judgeDurability(variables);
-    yield await judgeDefaults(session);
+    yield good("connection", "the server is reachable and applies Holdfast's session settings");
+    yield judgeVersion(session.variables);
+    yield judgeDurability(session.variables);
+    yield await judgeSettings(session);
     yield await configured("tables", () => judgeTables(session, migrate), toError);
-    const other = await open();
-    try {
-      yield judgeWakeups(await checkNamedLocks(session, other, clock, variables));
-    } finally {
-      other.destroy();
-    }
+    const other = await openSession(options);
+    const namedLocks = await checkNamedLocks(session, other).finally(() => other.end());
+    yield judgeWakeups(namedLocks, session.isGalera ? "" : undefined);
     yield await clockDifference(clock, () => readClock(session));
-    yield judgeRoundTrips(await measure(clock, () => ask(session, "SELECT 1")));
+    yield judgeRoundTrips(await measure(clock, () => session.query("SELECT 1")));
   } finally {
-    session.destroy();
+    session.end();
   }
 }
 
-/** Settings with which other programs' transactions behave in unexpected ways. Our sessions set their own. */
+/** Other values do not affect Holdfast, but may surprise the transactions that its locks protect. */
 const USUAL: Readonly<Record<string, string>> = {
   autocommit: "ON",
   completion_type: "NO_CHAIN",
@@ -53,56 +53,55 @@ const USUAL: Readonly<Record<string, string>> = {
   transaction_read_only: "OFF",
 };
 
-async function judgeDefaults(session: Session): Promise<Finding> {
-  const names = Object.keys(USUAL).map((name) => `'${name}'`);
-  const rows = await ask(
-    session,
-    `SHOW GLOBAL VARIABLES WHERE Variable_name IN (${names.join()}, 'binlog_format', 'log_bin')`,
+async function judgeSettings(session: Session): Promise<Finding> {
+  const finding = judgeBinaryLog(session.variables);
+  const rows = await session.query(
+    `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('${Object.keys(USUAL).join("','")}')`,
   );
-  const variables = new Map(rows.map((row) => [String(row["Variable_name"]), String(row["Value"])]));
-  if (variables.get("log_bin") === "ON" && variables.get("binlog_format") === "STATEMENT") {
-    return broken(
-      "settings",
-      "the binary log is in STATEMENT format, which refuses our transactions",
-      "set binlog_format to ROW",
-    );
-  }
-  const odd = Object.entries(USUAL).flatMap(([name, usual]) => {
-    const value = variables.get(name) ?? usual;
-    return value === usual ? [] : [`${name} = ${value}`];
-  });
-  if (odd.length === 0) return good("settings", "nothing unusual");
+  const unusual = rows
+    .filter((row) => USUAL[String(row["Variable_name"])] !== row["Value"])
+    .map((row) => `${String(row["Variable_name"])} = ${String(row["Value"])}`);
+  if (finding.verdict !== "good" || unusual.length === 0) return finding;
   return good(
     "settings",
-    `${odd.join(", ")}: Holdfast sets its own sessions right`,
-    "look at your own transactions: these defaults apply to them",
+    `${unusual.join(", ")}: Holdfast overrides this in its own sessions`,
+    "these defaults still apply to your application's transactions",
   );
 }
 
 async function judgeTables(session: Session, migrate: boolean): Promise<Finding> {
-  if (await hasTables(session)) {
+  const format = await readFormat(session);
+  if (format === FORMAT) {
     await checkWriting(session);
-    return good("tables", `version ${SCHEMA_VERSION}; this user may read and write them`);
+    return good("tables", `format version ${FORMAT}; the account may read and write them`);
   }
-  const found = "the tables of Holdfast are not there yet";
-  if (!migrate) return broken("tables", found, "`holdfast sql mysql` prints them");
-  if (await mayCreate(session)) return good("tables", found, "the first connection makes them");
-  return broken("tables", `${found}, and this user may not create tables here`, "`holdfast sql mysql` prints them");
+  const isAllowed = migrate && (await mayChange(session, format === undefined ? ["CREATE"] : ["CREATE", "ALTER"]));
+  if (isAllowed === false) throw schemaError(format, migrate);
+  const found = describeFormat(format);
+  if (isAllowed === undefined)
+    return unknown("tables", found, "if connecting fails, run the output of `holdfast sql mysql`");
+  return good("tables", found, `the first connection ${format === undefined ? "creates" : "migrates"} them`);
 }
 
-/** Rights that come with a role are not listed there. */
-async function mayCreate(session: Session): Promise<boolean> {
-  const rows = await ask(
-    session,
-    `SELECT privilege_type FROM (
-       SELECT privilege_type FROM information_schema.user_privileges
-       UNION ALL SELECT privilege_type FROM information_schema.schema_privileges WHERE DATABASE() LIKE table_schema
-     ) AS privileges WHERE privilege_type = 'CREATE' AND @@global.read_only IN ('0', 'OFF')`,
+/** Undefined if the answer depends on roles or table-level grants, which these views do not list. */
+async function mayChange(session: Session, ddl: readonly string[]): Promise<boolean | undefined> {
+  const [server] = await session.query(
+    "SELECT CONCAT(@@global.read_only) NOT IN ('0', 'OFF') AS read_only, CURRENT_ROLE() AS roles",
   );
-  return rows.length > 0;
+  if (server?.["read_only"] === 1) throw readOnlyError();
+  const mine = `REPLACE(grantee, '''', '') = CURRENT_USER()`;
+  const rows = await session.query(
+    `SELECT privilege_type AS name FROM information_schema.user_privileges WHERE ${mine};
+     SELECT privilege_type AS name FROM information_schema.schema_privileges WHERE ${mine} AND DATABASE() LIKE table_schema;
+     SELECT 'table' AS name FROM information_schema.table_privileges
+     WHERE ${mine} AND table_schema = DATABASE() AND privilege_type = 'CREATE'`,
+  );
+  const granted = new Set(rows.map((row) => row["name"]));
+  if (["SELECT", "INSERT", "UPDATE", "DELETE", ...ddl].every((name) => granted.has(name))) return true;
+  return granted.has("table") || (server?.["roles"] ?? "NONE") !== "NONE" ? undefined : false;
 }
 
 async function readClock(session: Session): Promise<number> {
-  const [row] = await ask(session, "SELECT UNIX_TIMESTAMP(NOW(6)) * 1000 AS now");
+  const [row] = await session.query("SELECT UNIX_TIMESTAMP(NOW(6)) * 1000 AS now");
   return Number(row?.["now"]);
 }

@@ -1,74 +1,102 @@
-/** What the server's error numbers mean to us. The numbers are the same in MySQL and MariaDB. */
-import { isNativeError } from "node:util/types";
+/** Classifies the errors of MySQL and MariaDB by their numbers. */
+import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
-/** Another transaction was in the way and this one was undone; it may be sent again at once. */
-const TRY_AGAIN = new Set([
-  1205, // lock wait timeout
-  1213, // deadlock; also a lost certification of a Galera or group replication cluster
-  1020, // record has changed since it was read (MariaDB, innodb_snapshot_isolation)
-  3101, // transaction rolled back by a plugin (group replication)
+const CONFLICTS = new Set([
+  1020, // record changed since it was read (MariaDB, innodb_snapshot_isolation)
+  1205, // lock wait timeout; NOWAIT on MariaDB
+  1213, // deadlock; failed certification on Galera
+  1412, // table definition changed
+  3101, // rollback by group replication
+  3572, // NOWAIT on MySQL
 ]);
-
 const READ_ONLY = new Set([1290, 1792, 1836]);
-
-/** Number -> what to do about it. */
-const CONFIGURATION: ReadonlyMap<number, string> = new Map([
-  [1044, "the user may not use this database"],
-  [1045, "user or password is wrong (MariaDB says the same when it takes only connections with TLS)"],
-  [1698, "this user may not log in this way"],
-  [1046, "no database is chosen: name one in the URL or in the pool's settings"],
-  [1049, "there is no such database: create it first"],
-  [1142, "the user lacks a privilege on the tables of Holdfast; `holdfast sql mysql` prints the least privileges"],
-  [1143, "the user lacks a privilege on a column; `holdfast sql mysql` prints the least privileges"],
-  [1227, "the user lacks a privilege"],
-  [1251, "the server wants another way to log in than this client offers"],
-  [1524, "the server does not know the user's way to log in"],
-  [1054, "the tables of Holdfast are of another version; `holdfast sql mysql` prints the right ones"],
-  [1146, "the tables of Holdfast are missing; `holdfast sql mysql` prints them"],
-  [1665, "the binary log must not be in STATEMENT format (binlog_format=ROW or MIXED)"],
-  [3159, "the server takes only connections with TLS: add ?tls=true to the URL"],
-  [4031, "the server takes only connections with TLS: add ?tls=true to the URL"],
+const DISCONNECTS = new Set([
+  1047, // Galera node not ready
+  1053, // server shutdown
+  1927, // connection killed (MariaDB)
+  4031, // idle timeout (MySQL)
 ]);
 
-export function errorNumber(error: unknown): number | undefined {
-  const number: unknown = typeof error === "object" && error !== null && "errno" in error ? error.errno : undefined;
-  return typeof number === "number" ? number : undefined;
+const PRINTS_GRANTS = "`holdfast sql mysql` prints the required privileges";
+const CONFIGURATION: ReadonlyMap<unknown, string> = new Map<number | string, string>([
+  [1044, "the account has no access to this database"],
+  [1045, "the user or password is wrong. MariaDB also reports this when it requires TLS"],
+  [1046, "no database is selected. Name one in the URL or in the pool's options"],
+  [1049, "the database does not exist. Create it first"],
+  [1054, "the Holdfast tables have a different format. Run `holdfast doctor` for details"],
+  [1142, `the account lacks a privilege on the Holdfast tables. ${PRINTS_GRANTS}`],
+  [1143, `the account lacks a privilege on a column. ${PRINTS_GRANTS}`],
+  [1146, "a Holdfast table is missing. Once all leases have expired, run the output of `holdfast sql mysql`"],
+  [1227, `the account lacks a privilege. ${PRINTS_GRANTS}`],
+  [1251, "mysql2 does not support the authentication method that the server requires"],
+  [1524, "the account's authentication plugin is not loaded on the server"],
+  [1665, "binlog_format must be ROW or MIXED"],
+  [1698, "the account does not allow this authentication method"],
+  [3159, "the server requires TLS. Add tls=true to the URL"],
+  ["HANDSHAKE_NO_SSL_SUPPORT", "TLS was requested, but the server does not offer it"],
+  [
+    "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED",
+    "password authentication requires TLS or the server's RSA key. Add tls=true to the URL, or allowPublicKeyRetrieval=true on a trusted network",
+  ],
+]);
+
+interface DriverError {
+  readonly message?: unknown;
+  readonly code?: unknown;
+  readonly errno?: unknown;
+  readonly fatal?: unknown;
 }
 
-export function maySendAgain(error: unknown): boolean {
-  return TRY_AGAIN.has(errorNumber(error) ?? 0);
+function driverError(error: unknown): DriverError {
+  return (error instanceof HoldfastError ? error.cause : error) ?? {};
+}
+
+/** The server's error number, also after `toError`. Zero for other errors. */
+export function errorNumber(error: unknown): number {
+  const { errno } = driverError(error);
+  return typeof errno === "number" && errno >= 1_000 ? errno : 0;
+}
+
+export function errorCode(error: unknown): unknown {
+  return driverError(error).code;
+}
+
+export function isConflict(error: unknown): boolean {
+  return CONFLICTS.has(errorNumber(error));
 }
 
 export function isReadOnly(error: unknown): boolean {
-  return READ_ONLY.has(errorNumber(error) ?? 0);
+  return READ_ONLY.has(errorNumber(error));
 }
 
+/** After DROP DATABASE, MySQL reports the database and MariaDB the table. */
 export function isMissingTable(error: unknown): boolean {
-  return errorNumber(error) === 1146;
+  return errorNumber(error) === 1146 || errorNumber(error) === 1049;
 }
 
-/** Whether the connection is over with it. */
-export function isFatal(error: unknown): boolean {
-  return typeof error === "object" && error !== null && "fatal" in error && error.fatal === true;
-}
-
-/** The error for our callers. `doing` completes "while …". */
-export function failure(error: unknown, doing: string): HoldfastError {
-  if (error instanceof HoldfastError) return error;
-  const options = { cause: withoutSql(error) };
+/** A read-only server counts as broken, because a new connection may reach the new primary. */
+export function classify(error: unknown): Failure {
   const number = errorNumber(error);
-  const advice = number === undefined ? undefined : CONFIGURATION.get(number);
-  if (advice !== undefined) return new ConfigError(`MySQL error ${number} while ${doing}: ${advice}`, options);
-  const what = isNativeError(error) ? error.message : "unknown error";
-  return new EngineUnavailableError(`the MySQL server failed while ${doing}: ${what}`, options);
+  if (number === 0 || driverError(error).fatal === true || DISCONNECTS.has(number) || isReadOnly(error))
+    return "broken";
+  return isConflict(error) ? "conflict" : "refused";
 }
 
-/** The driver attaches the statement to its errors, and statements hold request ids, which nobody may read in a log. */
-function withoutSql(error: unknown): unknown {
-  if (!isNativeError(error)) return error;
-  const bare = new Error(error.message);
-  bare.name = error.name;
-  const { code, errno } = error as { code?: unknown; errno?: unknown };
-  return Object.assign(bare, { code, errno });
+export function toError(error: unknown): HoldfastError {
+  if (error instanceof HoldfastError) return error;
+  const { message, code, errno } = driverError(error);
+  const text =
+    [message, code].find((each): each is string => typeof each === "string" && each !== "") ?? "unknown error";
+  // The driver attaches the statement to its error, and the request ids in it must not reach a log.
+  const options = { cause: Object.assign(new Error(text), { code, errno }) };
+  const number = errorNumber(error);
+  const prefix = number === 0 ? "the connection to MySQL failed" : `MySQL error ${number}`;
+  // The driver replaces the code of an error from an authentication plugin.
+  const advice = CONFIGURATION.get(
+    text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code,
+  );
+  if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
+  const reason = isConflict(error) ? "another transaction keeps a Holdfast row or table locked" : text;
+  return new EngineUnavailableError(`${prefix}: ${reason}`, options);
 }

@@ -1,114 +1,168 @@
-/** The requests of this process: the connection that each was sent through, its wake-up lock, and who has to be told what. */
-import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
+/** This client's requests: their wake-up locks, and how each one learns that it was granted or lost. */
+import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import { GrantPoller } from "../../core/lease/grant-poller.ts";
 import type { Row } from "./client.ts";
-import type { CommandQueue } from "./command-queue.ts";
-import { clientOf, millis, text, tokenOf } from "./rows.ts";
-import { type Packet, together } from "./statements.ts";
-import type { WakeupListener } from "./wakeup-listener.ts";
-import type { WakeupLocks } from "./wakeup-locks.ts";
+import type { Commands } from "./commands.ts";
+import { openSession } from "./connector.ts";
+import { isMissingTable } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { bytes, clientOf, millis, rowsOf, text, tokenOf } from "./rows.ts";
+import type { Session } from "./session.ts";
+import { packet, together } from "./statements.ts";
+import { WakeupListener } from "./wakeup-listener.ts";
 
 export interface Request {
   readonly name: string;
-  /** Its session holds the wake-up lock. */
-  commands: CommandQueue;
-  locks: WakeupLocks | undefined;
+  readonly ttlMs: number;
+  /** Exclusive and without a minimum hold, so that handoff.sql can release it. */
+  readonly isSimple: boolean;
+  /** The session that holds `wakeupLock`. */
+  session: Session | undefined;
   wakeupLock: string | null;
-  /** Known to stand in a queue; otherwise it may hold its lock in the name's row. */
-  queued: boolean;
-  /** It is alone when it holds the lock, and leaves no minimum hold behind: hand-over.sql will do. */
-  readonly simple: boolean;
+  /** Known to be in holdfast_requests rather than in the row of its name. */
+  isQueued: boolean;
+  /** A late answer must not start polling for it again. */
+  isLeaving: boolean;
 }
 
-/** So many names are remembered. */
-const MOST_NAMES = 10_000;
+/** A poll looks up this many holders. The others are found through holdfast_losses. */
+const MAX_POLLED_HOLDERS = 100;
 
 export class Requests {
-  /** By request id. */
   readonly #requests = new Map<string, Request>();
-  /** How we last left each name: it decides which statement asks for the lock first, never whether it is granted. */
-  readonly #lastSeen = new Map<string, "free" | "contended">();
+  readonly #commands: Commands;
   readonly #events: StoreEvents;
+  readonly #hasNamedLocks: boolean;
+  readonly #poller: GrantPoller;
   readonly #listener: WakeupListener;
 
-  constructor(events: StoreEvents, listener: WakeupListener) {
+  constructor(options: ResolvedOptions, commands: Commands, events: StoreEvents, hasNamedLocks: boolean) {
+    this.#commands = commands;
     this.#events = events;
-    this.#listener = listener;
+    this.#hasNamedLocks = hasNamedLocks;
+    this.#poller = new GrantPoller(options.clock, (waiters, holders) => this.#poll(waiters, holders));
+    this.#listener = new WakeupListener({
+      clock: options.clock,
+      poller: this.#poller,
+      maxSessions: hasNamedLocks ? options.waitingConnections : 0,
+      connect: async (controller) => await commands.register(await openSession(options, controller)),
+      isOurs: (lock) => commands.holds(lock),
+      poll: (waiters) => void this.#poll(waiters, []),
+      granted: (rows) => this.tellGranted(rows),
+      check: (requestId) => events.check(requestId),
+    });
   }
 
   get(requestId: string): Request | undefined {
     return this.#requests.get(requestId);
   }
 
-  add({ requestId, name, mode, minHoldMs }: LeaseRequest, commands: CommandQueue): Request {
-    const simple = mode === "exclusive" && minHoldMs === 0;
-    const request: Request = { name, commands, locks: undefined, wakeupLock: null, queued: false, simple };
+  add({ requestId, name, ttlMs, mode, minHoldMs }: LeaseRequest): Request {
+    const isSimple = mode === "exclusive" && minHoldMs === 0;
+    const request = { name, ttlMs, isSimple, session: undefined, wakeupLock: null, isQueued: false, isLeaving: false };
     this.#requests.set(requestId, request);
     return request;
   }
 
-  /** "free": the name's row is there, and nobody stood in it. "contended": others waited for the name. */
-  lastSeen(name: string): "free" | "contended" | undefined {
-    return this.#lastSeen.get(name);
-  }
-
-  remember(name: string, seen: "free" | "contended"): void {
-    this.#lastSeen.delete(name);
-    this.#lastSeen.set(name, seen);
-    if (this.#lastSeen.size > MOST_NAMES) this.#lastSeen.delete(this.#lastSeen.keys().next().value ?? "");
-  }
-
-  /** The request is over. Unless its wake-up lock was `released`, the lock serves another request. */
-  end(requestId: string, released: boolean): void {
-    const request = this.#requests.get(requestId);
-    this.#requests.delete(requestId);
-    this.#listener.end(requestId);
-    if (request?.locks === undefined || request.wakeupLock === null) return;
-    if (released) request.locks.released(request.wakeupLock);
-    else request.locks.reuse(request.wakeupLock);
-    this.#listener.released(request.wakeupLock);
-  }
-
-  /** How a request stands in its queue, from a row of state.sql. Begins or ends listening for its grant. */
-  stateOf(requestId: string, row: Row, ttl: { readonly ttlMs: number; readonly pendingTtlMs: number }): Answer {
-    const request = this.#requests.get(requestId);
-    if (request !== undefined) request.queued = true;
-    const token = tokenOf(row);
-    if (token !== null) {
-      this.#listener.end(requestId);
-      return { state: "held", token, ttlMs: ttl.ttlMs };
+  /** The request's wake-up lock. If it has none in a live session, it gets one from the session that is about to send it. */
+  wakeupLock(request: Request, session: Session): string | null {
+    if (this.#hasNamedLocks && !request.isLeaving && request.session?.ended !== false) {
+      request.wakeupLock = session.locks.take();
+      request.session = request.wakeupLock === null ? undefined : session;
     }
-    if (request !== undefined) this.#listener.wait(requestId, request.name, text(row["wakeup_lock"]));
+    return request.wakeupLock;
+  }
+
+  /** Stops watching the request. */
+  leave(requestId: string): Request | undefined {
+    const request = this.#requests.get(requestId);
+    if (request !== undefined) request.isLeaving = true;
+    this.#listener.end(requestId);
+    this.#poller.remove(requestId);
+    return request;
+  }
+
+  /** Forgets the request. Its wake-up lock was released, is still held and may have waiters, or was never visible to any. */
+  end(requestId: string, lock: "released" | "held" | "unseen"): void {
+    const { session, wakeupLock } = this.leave(requestId) ?? {};
+    this.#requests.delete(requestId);
+    if (session === undefined || !wakeupLock) return;
+    if (lock === "unseen") session.locks.reuse(wakeupLock);
+    else session.locks.released(wakeupLock);
+    if (lock === "held" && !session.ended) {
+      // If this fails, the session has ended, which releases the lock too.
+      this.#commands
+        .run("wake", { wakeup_lock: wakeupLock }, { connection: session, priority: "release", batch: "row" })
+        .catch(() => {});
+    }
+    this.#listener.released(wakeupLock);
+  }
+
+  /** MySQL cannot notify a holder, so the client polls for its eviction. */
+  held(requestId: string, token: bigint, ttlMs: number): Answer {
+    this.#listener.end(requestId);
+    if (this.#requests.get(requestId)?.isLeaving === false) this.#poller.addHolder(requestId, ttlMs);
+    return { state: "held", token, ttlMs };
+  }
+
+  /** Converts a row of state.sql, and starts watching for the next change. */
+  stateOf(requestId: string, row: Row, { ttlMs, pendingTtlMs }: Renewal): Answer {
+    const request = this.#requests.get(requestId);
+    if (request !== undefined) request.isQueued = true;
+    const token = tokenOf(row);
+    if (token !== null) return this.held(requestId, token, ttlMs);
+    if (request?.isLeaving === false) this.#listener.wait(requestId, request.name, text(row["wakeup_lock"]));
     const recheck = row["recheck_us"];
     const recheckMs = recheck === null ? null : Math.ceil(millis(recheck));
     const holder = row["holder"] === null ? undefined : clientOf(row["holder"]);
-    return { state: "pending", ttlMs: ttl.pendingTtlMs, recheckMs, holder };
+    return { state: "pending", ttlMs: pendingTtlMs, recheckMs, holder };
   }
 
-  /** Tells requests of this process that a transaction of ours granted them; those of others are woken by their lock. */
+  /** Reports the grants that belong to this client. */
   tellGranted(rows: readonly Row[], except?: string): void {
     for (const row of rows) {
       const requestId = text(row["request_id"]);
+      const request = this.#requests.get(requestId);
       const token = tokenOf(row);
-      if (requestId === except || token === null || !this.#requests.has(requestId)) continue;
-      this.#listener.end(requestId);
+      if (requestId === except || token === null || request === undefined) continue;
+      this.held(requestId, token, request.ttlMs);
       this.#events.granted(requestId, token);
     }
   }
 
-  /** Holders of this name were stolen from or evicted: those of this process ask how they stand. */
+  /** After a steal or eviction by this client, makes its other requests for the name refresh their state. */
   checkName(name: string, except?: string): void {
     for (const [requestId, request] of this.#requests) {
       if (request.name === name && requestId !== except) this.#events.check(requestId);
     }
   }
-}
 
-/** Builds a packet with the request's wake-up lock, taken from the session that is about to send it. */
-export function withWakeupLock(request: Request, locks: WakeupLocks, build: (lock: string | null) => Packet): Packet {
-  if (request.locks === locks) return build(request.wakeupLock);
-  const taken = locks.take();
-  request.locks = taken === undefined ? undefined : locks;
-  request.wakeupLock = taken?.lock ?? null;
-  const packet = build(request.wakeupLock);
-  return taken?.first === undefined ? packet : together(taken.first, packet);
+  close(): void {
+    this.#poller.stop();
+    this.#listener.close();
+  }
+
+  /** Looking holders up, rather than their losses, also detects tables that were emptied or recreated by another client. */
+  async #poll(waiters: readonly string[], holders: readonly string[]): Promise<void> {
+    const sample = holders.slice(0, MAX_POLLED_HOLDERS);
+    const names = sample.map((requestId) => bytes(this.#requests.get(requestId)?.name ?? ""));
+    const query = together(
+      ...(waiters.length > 0 ? [packet("granted", { request_ids: waiters.map(bytes) })] : []),
+      ...(sample.length > 0 ? [packet("still-held", { names, request_ids: sample.map(bytes) })] : []),
+      ...(holders.length > sample.length ? [packet("recent-losses")] : []),
+    );
+    try {
+      const results = await this.#commands.send(() => query, {
+        priority: sample.length > 0 ? "renewal" : "keep-alive",
+      });
+      const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));
+      this.tellGranted(rowsOf(results, "granted"));
+      const held = new Set(idsOf("held"));
+      for (const requestId of [...sample.filter((each) => !held.has(each)), ...idsOf("loss")]) {
+        if (this.#requests.get(requestId)?.isLeaving === false) this.#events.check(requestId);
+      }
+    } catch (error) {
+      if (isMissingTable(error)) this.#events.checkAll();
+    }
+  }
 }

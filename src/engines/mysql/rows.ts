@@ -27,9 +27,9 @@ export function rowsOf(results: readonly Result[], name: string): readonly Row[]
 
 /** What the server says of the only statement of a verb that returns no rows. */
 export function headerOf(results: readonly Result[]): Header {
-  const [result] = results;
+  const result = results.at(-1);
   if (result === undefined || isRows(result))
-    throw new Error("the MySQL server answered with rows where none were asked for");
+    throw new Error("the MySQL server returned rows for a statement that has no result set");
   return result;
 }
 

@@ -1,66 +1,67 @@
-/** What the engine has to know of the server, checked when it opens: its version, writing, durability, named locks. */
-import type { Clock } from "../../runtime/clock.ts";
+/** The checks of the server that `connect` and `holdfast doctor` share. */
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { broken, type Finding, good, heed, unsafe } from "../../core/diagnostics/finding.ts";
-import type { Row } from "./client.ts";
-import { isReadOnly } from "./failure.ts";
-import { allRows } from "./rows.ts";
+import { classify, isConflict, isReadOnly } from "./failure.ts";
 import type { Session } from "./session.ts";
-import { plainPacket } from "./statements.ts";
 
 export interface ServerInfo {
-  /** Waiters can be woken by named locks. */
   readonly namedLocks: boolean;
-  /** What the server has committed survives its restart. */
+  readonly isGalera: boolean;
+  /** Whether commits survive a crash of the server process. */
   readonly keepsCommits: boolean;
 }
 
-const OLDEST = { mysql: 8.0, mariadb: 10.06 };
+type Variables = ReadonlyMap<string, string>;
 
-/** `session` and `other` are two sessions of the same settings; the tables are there. Cost: about six round trips. */
-export async function checkServer(session: Session, other: Session, clock: Clock): Promise<ServerInfo> {
-  const variables = await readVariables(session);
-  await checkWriting(session);
-  heed([judgeDurability(variables)], "HOLDFAST_DURABILITY");
-  const namedLocks = await checkNamedLocks(session, other, clock, variables);
-  return { namedLocks, keepsCommits: variables.get("innodb_flush_log_at_trx_commit") !== "0" };
+const SUPPORTED = "use MySQL 8.0 or later, MariaDB 10.6 or later, or another engine";
+const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
+  [/tidb/i, "TiDB is not supported, because it does not evaluate UPDATE assignments from left to right"],
+  [
+    /vitess|planetscale/i,
+    "Vitess (PlanetScale) is not supported, because it does not apply the session settings that Holdfast requires",
+  ],
+];
+
+export function judgeVersion(variables: Variables): Finding {
+  const announced = variables.get("handshake_version") ?? "";
+  // MariaDB 10 announces itself with this prefix.
+  const version = variables.get("version") ?? announced.replace(/^5\.5\.5-/, "");
+  const [, reason] = UNSUPPORTED.find(([pattern]) => pattern.test(`${announced} ${version}`)) ?? [];
+  if (reason !== undefined) return broken("version", reason, SUPPORTED);
+  const [major = 0, minor = 0] = version.split(".").map(Number);
+  const isMariadb = /mariadb/i.test(version);
+  const found = `the server is ${isMariadb ? "" : "MySQL "}${version}`;
+  const isSupported = isMariadb ? major > 10 || (major === 10 && minor >= 6) : major >= 8;
+  return isSupported ? good("version", found) : broken("version", found, SUPPORTED);
 }
 
-/** Refuses servers that are too old. */
-export async function checkVersion(session: Session): Promise<void> {
-  heed([await judgeVersion(session)], "");
-}
-
-export async function judgeVersion(session: Session): Promise<Finding> {
-  const text = String((await ask(session, "SELECT VERSION() AS version"))[0]?.["version"]);
-  const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)/.exec(text) ?? [];
-  const oldest = /mariadb/i.test(text) ? OLDEST.mariadb : OLDEST.mysql;
-  const found = `this server is ${/mariadb/i.test(text) ? "" : "MySQL "}${text}`;
-  if (Number(major) + Number(minor) / 100 >= oldest) return good("version", found);
-  return broken("version", found, "the mysql engine needs MySQL 8.0 or MariaDB 10.6 or newer");
-}
-
-export function judgeDurability(variables: ReadonlyMap<string, string>): Finding {
-  const flush = variables.get("innodb_flush_log_at_trx_commit") ?? "1";
-  const sync = variables.get("log_bin") === "ON" ? (variables.get("sync_binlog") ?? "1") : "1";
-  if (flush === "1" && sync !== "0") return good("persistence", "each commit is flushed to the disk");
+export function judgeDurability(variables: Variables): Finding {
+  const flush = variables.get("innodb_flush_log_at_trx_commit");
+  const sync = variables.get("sync_binlog");
+  if (flush === undefined) return unknown("persistence", "the server does not report innodb_flush_log_at_trx_commit");
+  // MariaDB's 3 flushes at both prepare and commit.
+  if ((flush === "1" || flush === "3") && (variables.get("log_bin") !== "ON" || sync !== "0")) {
+    return good("persistence", "every commit is flushed to disk");
+  }
   return unsafe(
     "persistence",
-    "the MySQL server may forget locks that it granted when it or its machine crashes: " +
-      `innodb_flush_log_at_trx_commit = ${flush}, sync_binlog = ${variables.get("sync_binlog") ?? "?"}`,
+    `the MySQL server may forget locks in a crash (innodb_flush_log_at_trx_commit = ${flush}, sync_binlog = ${sync ?? "?"})`,
     "set both to 1",
   );
 }
 
-export async function readVariables(session: Session): Promise<Map<string, string>> {
-  const rows = await ask(
-    session,
-    "SHOW VARIABLES WHERE Variable_name IN ('innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'wsrep_on')",
+export function judgeBinaryLog(variables: Variables): Finding {
+  if (variables.get("log_bin") !== "ON" || variables.get("binlog_format") !== "STATEMENT") {
+    return good("settings", "no incompatible settings");
+  }
+  return broken(
+    "settings",
+    "binlog_format is STATEMENT, which InnoDB rejects under READ COMMITTED",
+    "set binlog_format to ROW or MIXED",
   );
-  return new Map(rows.map((row) => [String(row["Variable_name"]), String(row["Value"])]));
 }
 
-/** Statements that change nothing, but need every privilege that the engine needs, and a server that takes writes. */
+/** These statements change nothing, but require a writable server and every privilege that the engine uses. */
 const WRITES = ["holdfast_names", "holdfast_requests", "holdfast_losses"].flatMap((table) => [
   `INSERT INTO ${table} SELECT * FROM ${table} WHERE request_id = X'' AND 0 = 1`,
   `UPDATE ${table} SET request_id = X'' WHERE request_id = X'' AND 0 = 1`,
@@ -69,42 +70,31 @@ const WRITES = ["holdfast_names", "holdfast_requests", "holdfast_losses"].flatMa
 
 export async function checkWriting(session: Session): Promise<void> {
   try {
-    await session.run(plainPacket(WRITES.join(";")));
+    await session.query(WRITES.join(";"));
   } catch (error) {
-    if (!isReadOnly(error)) throw error;
-    throw new ConfigError("this MySQL server is read-only (a replica?): locks need the server that takes writes", {
-      cause: new Error(error instanceof Error ? error.message : "read-only"),
-    });
+    // A table lock, such as that of a backup, is temporary.
+    if (!isConflict(error)) throw isReadOnly(error) ? readOnlyError() : error;
   }
 }
 
-/**
- * Whether a named lock held by one session keeps another one out, and lets it in afterwards. It does not behind some
- * proxies, which move statements between sessions.
- */
-export async function checkNamedLocks(
-  session: Session,
-  other: Session,
-  clock: Clock,
-  variables: ReadonlyMap<string, string>,
-): Promise<boolean> {
-  // In a Galera cluster named locks are of one node alone, or refused.
-  if (variables.get("wsrep_on") === "ON") return false;
-  const lock = `hf:check-${Buffer.from(clock.randomBytes(9)).toString("hex")}`;
-  const answer = async (who: Session, sql: string): Promise<unknown> =>
-    (await ask(who, `SELECT ${sql} AS answer`))[0]?.["answer"];
+export function readOnlyError(): ConfigError {
+  return new ConfigError("the MySQL server is read-only (a replica?). Connect to the primary.");
+}
+
+/** Whether named locks exclude other sessions. They do not across Galera nodes, or behind a proxy that multiplexes sessions. */
+export async function checkNamedLocks(session: Session, other: Session): Promise<boolean> {
+  if (session.isGalera) return false;
+  const lock = `'${session.locks.prefix}-probe'`;
+  const returns = async (on: Session, sql: string, expected: number): Promise<boolean> =>
+    (await on.query(`SELECT ${sql} AS answer`))[0]?.["answer"] === expected;
   try {
-    const taken = await answer(session, `GET_LOCK('${lock}', 0)`);
-    const refused = await answer(other, `GET_LOCK('${lock}', 0)`);
-    const released = await answer(session, `RELEASE_LOCK('${lock}')`);
-    const passed = await answer(other, `GET_LOCK('${lock}', 0)`);
-    await answer(other, `RELEASE_LOCK('${lock}')`);
-    return taken === 1 && refused === 0 && released === 1 && passed === 1;
-  } catch {
+    return (
+      (await returns(session, `GET_LOCK(${lock}, 0)`, 1)) &&
+      (await returns(other, `GET_LOCK(${lock}, 0)`, 0)) &&
+      (await returns(session, `RELEASE_LOCK(${lock})`, 1))
+    );
+  } catch (error) {
+    if (classify(error) === "broken") throw error;
     return false;
   }
-}
-
-export async function ask(session: Session, sql: string): Promise<readonly Row[]> {
-  return allRows(await session.run(plainPacket(sql)));
 }

@@ -1,165 +1,156 @@
-/** One connection of ours to the server: set up, one packet at a time, never hanging, never keeping the process alive. */
-import { setImmediate as nextTurn } from "node:timers/promises";
-import type { Clock } from "../../runtime/clock.ts";
-import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import { beginConnection, type Connection, type ConnectionSettings, type Result } from "./client.ts";
-import { isFatal, maySendAgain } from "./failure.ts";
+/** One connection to the server. It runs one packet at a time, and keeps the process alive only while it does. */
+import { type Clock, setImmediate } from "../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
+import type { Connection, Result, Row } from "./client.ts";
+import { classify } from "./failure.ts";
 import { allRows } from "./rows.ts";
-import { packet, type Packet, type Prepared } from "./statements.ts";
-
-export interface SessionFactory {
-  readonly settings: ConnectionSettings;
-  readonly clock: Clock;
-  /** For connecting and setting up together, ms. */
-  readonly timeoutMs: number;
-}
-
-/** What exclusion depends on, as `session.sql` has set it. MySQL and MariaDB each know one of the two names of the last settings. */
-const RELIED_ON: ReadonlyMap<string, string> = new Map([
-  ["autocommit", "ON"],
-  ["completion_type", "NO_CHAIN"],
-  ["sql_mode", "STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION"],
-  ["sql_select_limit", "18446744073709551615"],
-  ["tx_isolation", "READ-COMMITTED"],
-  ["transaction_isolation", "READ-COMMITTED"],
-  ["tx_read_only", "OFF"],
-  ["transaction_read_only", "OFF"],
-]);
+import { packet, type Packet, plainPacket, type Prepared } from "./statements.ts";
+import { WakeupLocks } from "./wakeup-locks.ts";
 
 export class Session {
+  readonly locks: WakeupLocks;
+  /** The settings that session.sql reads, and `handshake_version`. */
+  readonly variables: Map<string, string> = new Map();
   readonly #connection: Connection;
+  readonly #clock: Clock;
+  readonly #timeoutMs: number;
+  readonly #endListeners: (() => void)[] = [];
   #reject: ((error: unknown) => void) | undefined;
   #ended = false;
+  #hasQuit = false;
   #textOnly = false;
-  #oneByOne = false;
-  #onEnd: (() => void) | undefined;
 
-  constructor(connection: Connection) {
+  /** `timeoutMs` applies to `query`. */
+  constructor(connection: Connection, clock: Clock, timeoutMs: number) {
+    this.locks = new WakeupLocks(clock);
     this.#connection = connection;
-    connection.on("error", (error) => this.#end(error));
-    connection.on("end", () => this.#end(undefined));
+    this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
+    connection.on("connect", ({ serverVersion }) => this.variables.set("handshake_version", serverVersion));
+    connection.on("error", (error) => this.destroy(error));
+    connection.on("end", () => this.destroy());
+  }
+
+  get id(): number | null {
+    return this.#connection.threadId;
   }
 
   get ended(): boolean {
     return this.#ended;
   }
 
-  /** Called once, when the connection is over for whatever reason; at once if it is over already. */
+  /** Whether the session was closed gracefully. */
+  get hasQuit(): boolean {
+    return this.#hasQuit;
+  }
+
+  get isGalera(): boolean {
+    return this.variables.get("wsrep_on") === "ON";
+  }
+
   onEnd(listener: () => void): void {
     if (this.#ended) listener();
-    else this.#onEnd = listener;
+    else this.#endListeners.push(listener);
   }
 
-  /** Sets the session up. Rejects with `ConfigError` when a setting that exclusion depends on did not stay as it was set. */
   async setUp(): Promise<void> {
-    const settings = allRows(await this.run(packet("session")));
-    for (const { Variable_name: name, Value: value } of settings) {
-      const expected = RELIED_ON.get(String(name));
-      if (expected === undefined || value === expected) continue;
-      throw new ConfigError(
-        `the session setting ${String(name)} is ${String(value)} although the mysql engine has set it to ${expected}: ` +
-          "a proxy between this program and the server seems to change statements; connect without it",
-      );
+    for (const row of allRows(await this.run(packet("session")))) {
+      this.variables.set(String(row["Variable_name"]), String(row["Value"]));
     }
-    this.#oneByOne = settings.some((each) => each["Variable_name"] === "wsrep_on" && each["Value"] === "ON");
   }
 
-  /**
-   * Sends one packet; the caller waits for its results before it sends the next. Rejects with the driver's error. An
-   * `idle` packet (one that may sleep in the server) does not keep the process alive.
-   */
-  async run(sent: Packet, idle = false): Promise<readonly Result[]> {
-    const { prepared, sql, statements } = sent;
-    if (this.#oneByOne && statements > 1) return await this.#runOneByOne(sql, idle);
-    if (prepared === undefined || this.#textOnly) return await this.#send(sql, undefined, statements, idle);
+  /** Runs constant SQL outside the pool, with a timeout. */
+  async query(sql: string, timeoutMs: number = this.#timeoutMs): Promise<readonly Row[]> {
+    return allRows(await this.runWithin(timeoutMs, plainPacket(sql)));
+  }
+
+  runWithin(timeoutMs: number, sent: Packet, isBackground = false): Promise<readonly Result[]> {
+    return withTimeout(this.#clock, timeoutMs, this.run(sent, isBackground), () => {
+      this.destroy();
+      return new EngineUnavailableError(`MySQL did not respond within ${timeoutMs} ms`);
+    });
+  }
+
+  /** Rejects with the driver's error. A background packet does not keep the process alive. */
+  async run(sent: Packet, isBackground = false): Promise<readonly Result[]> {
+    const { prepared, statements } = sent;
+    if (statements > 1 && this.isGalera) return await this.#runOneByOne(sent.sql, isBackground);
+    if (prepared === undefined || this.#textOnly)
+      return await this.#send(sent.sql, undefined, statements, isBackground);
     try {
-      return await this.#send(prepared.sql, prepared.values, 1, idle);
+      return await this.#send(prepared.sql, prepared.values, 1, isBackground);
     } catch (error) {
-      if (isFatal(error) || this.#ended || maySendAgain(error)) throw error;
-      // No prepared statements here: a proxy without them, or the server has no room for more. As text it may work.
-      const results = await this.#send(sql, undefined, statements, idle);
+      if (classify(error) !== "refused") throw error;
+      // A proxy may not support prepared statements, or the server may have reached max_prepared_stmt_count.
+      const results = await this.#send(sent.sql, undefined, statements, isBackground);
       this.#textOnly = true;
       return results;
     }
   }
 
   /**
-   * On a Galera cluster another node may undo our transaction at any moment. Between two statements of one packet that goes
-   * unnoticed, and the rest of the packet runs outside a transaction. A statement that comes alone is refused instead.
+   * Another Galera node can abort a transaction at any time. Between two statements of one packet that raises no error, and the
+   * rest of the packet runs outside the transaction. A statement that is sent separately fails instead.
    */
-  async #runOneByOne(all: string, idle: boolean): Promise<readonly Result[]> {
+  async #runOneByOne(all: string, isBackground: boolean): Promise<readonly Result[]> {
     const results: Result[] = [];
     for (const sql of all.split(";").filter((each) => each.trim() !== "")) {
-      results.push(...(await this.#send(sql, undefined, 1, idle)));
+      results.push(...(await this.#send(sql, undefined, 1, isBackground)));
     }
     return results;
   }
 
+  /** Listens to events because mysql2 delivers callbacks through `process.nextTick`, which fake timers replace. */
   #send(
     sql: string,
     values: Prepared["values"] | undefined,
     statements: number,
-    idle: boolean,
+    isBackground: boolean,
   ): Promise<readonly Result[]> {
     return new Promise((resolve, reject) => {
-      if (this.#ended) {
-        reject(new EngineUnavailableError("the connection to the MySQL server was lost"));
-        return;
-      }
+      if (this.#ended) throw connectionLost();
+      const connection = this.#connection;
       this.#reject = reject;
-      if (!idle) this.#connection.stream.ref?.();
-      const done = (error: Error | null, results: unknown): void => {
-        this.#connection.stream.unref?.();
-        this.#reject = undefined;
-        if (error === null || error === undefined) {
-          resolve((statements === 1 ? [results] : results) as Result[]);
-          return;
-        }
-        reject(error);
-        if (isFatal(error)) this.destroy();
-      };
-      if (values === undefined) this.#connection.query({ sql }, done);
-      else this.#connection.execute({ sql, values: [...values] }, done);
+      if (!isBackground) connection.stream.ref?.();
+      const results: Result[] = [];
+      let rows: unknown[] | undefined;
+      const query = values === undefined ? connection.query({ sql }) : connection.execute({ sql, values: [...values] });
+      query.on("fields", (fields) => {
+        rows = fields === undefined ? undefined : [];
+        if (rows !== undefined) results.push(rows as Row[]);
+      });
+      query.on("result", (result) => (rows ?? results).push(result));
+      query.on("error", reject);
+      query.on("end", () => {
+        connection.stream.unref?.();
+        if (results.length === statements) resolve(results);
+        else
+          reject(new EngineUnavailableError(`MySQL returned ${results.length} results for ${statements} statements`));
+      });
     });
   }
 
-  /** Ends the connection at once; what is under way is rejected and may or may not have happened. */
-  destroy(): void {
-    this.#connection.destroy();
-    // The driver only says goodbye: a server that is frozen or cut off never answers that, and the socket would stay.
-    this.#connection.stream.destroy?.();
-    this.#end(undefined);
-  }
-
-  /** Ends an idle connection. The server is told, so that it does not count the connection as aborted; its answer is not waited for. */
-  end(): void {
-    // The driver calls back just before it sends the message.
-    this.#connection.end(() => void nextTurn().then(() => this.destroy()));
-  }
-
-  #end(error: Error | undefined): void {
+  /** Closes the socket. A packet in flight is rejected, and may or may not have been applied. */
+  destroy(error?: unknown): void {
     if (this.#ended) return;
     this.#ended = true;
+    this.#reject?.(error ?? connectionLost());
     this.#connection.destroy();
-    this.#reject?.(error ?? new EngineUnavailableError("the connection to the MySQL server was lost"));
-    this.#onEnd?.();
+    // The driver only half-closes the socket, which then stays open if the server is unreachable.
+    this.#connection.stream.destroy?.();
+    for (const listener of this.#endListeners) listener();
+  }
+
+  /** Sends COM_QUIT on an idle connection, so that the server does not count it as aborted. */
+  end(): void {
+    if (this.#ended) return;
+    this.#hasQuit = true;
+    // The driver calls back just before it writes the message.
+    this.#connection.end(() => setImmediate(() => this.destroy()));
   }
 }
 
-/** Connects and sets up. Rejects with the driver's error, or with `EngineUnavailableError` when it takes too long. */
-export async function openSession(factory: SessionFactory): Promise<Session> {
-  const session = new Session(await beginConnection(factory.settings));
-  // After a busy event loop timers run first, while the server's greeting may have come long ago.
-  const timer = factory.clock.after(factory.timeoutMs, () => void nextTurn().then(() => late && session.destroy()));
-  let late = true;
-  try {
-    await session.setUp();
-    return session;
-  } catch (error) {
-    session.destroy();
-    throw error;
-  } finally {
-    late = false;
-    timer.cancel();
-  }
+function connectionLost(): Error {
+  return new EngineUnavailableError("the connection to MySQL was lost");
 }

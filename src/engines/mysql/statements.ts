@@ -29,20 +29,25 @@ export interface Prepared {
 /** The files in `sql/` that are sent by themselves. */
 export type Verb =
   | "evict"
+  | "find-blocked"
   | "find-unused"
   | "forget"
   | "forget-losses"
   | "granted"
-  | "hand-over"
+  | "handoff"
   | "inspect"
   | "lock"
   | "lock-known"
   | "losses"
   | "names"
+  | "nowait"
+  | "random-name"
+  | "recent-losses"
   | "release"
   | "renew"
   | "request"
   | "session"
+  | "still-held"
   | "take-over"
   | "unlock"
   | "wait"
@@ -50,20 +55,25 @@ export type Verb =
 
 const FILES: Readonly<Record<Verb, string>> = {
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
+  "find-blocked": readFileSync(new URL("./sql/find-blocked.sql", import.meta.url), "utf8"),
   "find-unused": readFileSync(new URL("./sql/find-unused.sql", import.meta.url), "utf8"),
   forget: readFileSync(new URL("./sql/forget.sql", import.meta.url), "utf8"),
   "forget-losses": readFileSync(new URL("./sql/forget-losses.sql", import.meta.url), "utf8"),
   granted: readFileSync(new URL("./sql/granted.sql", import.meta.url), "utf8"),
-  "hand-over": readFileSync(new URL("./sql/hand-over.sql", import.meta.url), "utf8"),
+  handoff: readFileSync(new URL("./sql/handoff.sql", import.meta.url), "utf8"),
   inspect: readFileSync(new URL("./sql/inspect.sql", import.meta.url), "utf8"),
   lock: readFileSync(new URL("./sql/lock.sql", import.meta.url), "utf8"),
   "lock-known": readFileSync(new URL("./sql/lock-known.sql", import.meta.url), "utf8"),
   losses: readFileSync(new URL("./sql/losses.sql", import.meta.url), "utf8"),
   names: readFileSync(new URL("./sql/names.sql", import.meta.url), "utf8"),
+  nowait: readFileSync(new URL("./sql/nowait.sql", import.meta.url), "utf8"),
+  "random-name": readFileSync(new URL("./sql/random-name.sql", import.meta.url), "utf8"),
+  "recent-losses": readFileSync(new URL("./sql/recent-losses.sql", import.meta.url), "utf8"),
   release: readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8"),
   renew: readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),
   request: readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
   session: readFileSync(new URL("./sql/session.sql", import.meta.url), "utf8"),
+  "still-held": readFileSync(new URL("./sql/still-held.sql", import.meta.url), "utf8"),
   "take-over": readFileSync(new URL("./sql/take-over.sql", import.meta.url), "utf8"),
   unlock: readFileSync(new URL("./sql/unlock.sql", import.meta.url), "utf8"),
   wait: readFileSync(new URL("./sql/wait.sql", import.meta.url), "utf8"),
@@ -73,6 +83,9 @@ const GRANT = readFileSync(new URL("./sql/grant.sql", import.meta.url), "utf8");
 const STATE = readFileSync(new URL("./sql/state.sql", import.meta.url), "utf8");
 /** Microseconds since 1970 by the server's clock when the statement began; no time zone takes part. */
 const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
+
+const START = "START TRANSACTION;";
+const COMMIT = "COMMIT;";
 
 interface Template {
   /** SQL and the names of values, alternating. */
@@ -156,13 +169,23 @@ export function plainPacket(sql: string): Packet {
   return { sql, statements: sql.split(";").filter((each) => each.trim() !== "").length };
 }
 
-/** One transaction of packets of one statement each. The first and the last result are those of its begin and its commit. */
-export function transaction(packets: readonly Packet[]): Packet {
-  const all = ["START TRANSACTION", ...packets.map((each) => each.sql.replace(/;\s*$/, "")), "COMMIT"];
-  return { sql: all.join(";"), statements: all.length };
+/** The statements of a packet without those that start and commit its transaction. */
+export function body(whole: Packet): Packet {
+  if (whole.statements === 1 || !whole.sql.startsWith(START)) return whole;
+  return { sql: whole.sql.slice(START.length).replace(COMMIT, ""), statements: whole.statements - 2 };
 }
 
-/** Both, one after the other. */
-export function together(left: Packet, right: Packet): Packet {
-  return { sql: `${left.sql};${right.sql}`.replace(/;\s*;/g, ";"), statements: left.statements + right.statements };
+/** One transaction. The first and last results belong to START TRANSACTION and COMMIT. */
+export function transaction(bodies: readonly Packet[]): Packet {
+  return together(plainPacket(START), ...bodies, plainPacket(COMMIT));
+}
+
+export function together(...packets: readonly Packet[]): Packet {
+  return {
+    sql: packets
+      .map((each) => each.sql.trim())
+      .map((sql) => (sql.endsWith(";") ? sql : `${sql};`))
+      .join(""),
+    statements: packets.reduce((sum, each) => sum + each.statements, 0),
+  };
 }

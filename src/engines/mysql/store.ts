@@ -1,58 +1,49 @@
-/**
- * The verbs of the queue on MySQL and MariaDB. Each is one file in `sql/`, sent in one packet, with one commit.
- *
- * A name that nobody waits for is locked and unlocked by one statement on its row: `lock.sql`, `unlock.sql`. As soon as somebody waits,
- * its requests stand in a queue. `request.sql` joins it. The waiter sleeps in `wait.sql` (`WakeupListener`). The holder leaves with
- * `hand-over.sql` or `release.sql`, which grant the next request and wake the waiter. `renew.sql` keeps both alive.
- */
+/** The lease store for MySQL and MariaDB. It opens and closes its parts, and guards every operation against vanished tables. */
 import type { Queue, Traits } from "../../core/contract/engine.ts";
-import { EngineUnavailableError } from "../../runtime/errors.ts";
-import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
+import { type Finding, heed } from "../../core/diagnostics/finding.ts";
+import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
+import { SchemaRecovery } from "../../core/lease/schema-recovery.ts";
 import { Sweeper } from "../../core/lease/sweeper.ts";
-import type { Header, Result, Row } from "./client.ts";
-import { Connections, type ConnectionsOptions } from "./connections.ts";
-import { type Request, Requests, withWakeupLock } from "./requests.ts";
-import { behind, bytes, entryOf, headerOf, micros, requestValues, rowsOf, text, tokenOf } from "./rows.ts";
-import type { ServerInfo } from "./server-info.ts";
-import { type Packet, packet, preparedPacket, type Values, type Verb } from "./statements.ts";
-import { sweepPage, type SweepTools } from "./sweep-page.ts";
-import { WakeupListener } from "./wakeup-listener.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { Commands } from "./commands.ts";
+import { openSession } from "./connector.ts";
+import { isMissingTable, toError } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { Queues } from "./queues.ts";
+import { Renewals } from "./renewals.ts";
+import { Requests } from "./requests.ts";
+import { behind, bytes, entryOf, rowsOf, text } from "./rows.ts";
+import { changeSchema, prepareSchema } from "./schema.ts";
+import { checkNamedLocks, checkWriting, judgeBinaryLog, judgeDurability, type ServerInfo } from "./server-info.ts";
+import type { Session } from "./session.ts";
+import { sweepOnOpen, sweepPage } from "./sweep-page.ts";
 
 const NAMES_PAGE = 500;
-/** Renewals of one transaction: it locks their names until it commits. */
-const RENEWED_AT_A_TIME = 200;
-/** What lock.sql answers instead of a token: somebody holds the name or waits for it; and no second request fits beside the holder. */
-const TAKEN = 0n;
-const NO_ROOM = 1n;
-const NO_WAKEUP_LOCK = "none";
 
-export interface StoreOptions extends ConnectionsOptions {
-  readonly waitingConnections: number;
-  readonly rememberMs: number;
+interface Parts {
+  readonly server: ServerInfo;
+  readonly commands: Commands;
+  readonly requests: Requests;
+  readonly queues: Queues;
+  readonly renewals: Renewals;
+  readonly recovery: SchemaRecovery;
 }
 
 export class MysqlStore implements LeaseStore {
-  readonly #options: StoreOptions;
-  readonly #connections: Connections;
+  readonly #options: ResolvedOptions;
   readonly #sweeper: Sweeper;
-  #server: ServerInfo | undefined;
-  #listener: WakeupListener | undefined;
-  #opened: Requests | undefined;
+  /** Destroys the sessions that are opening the store or repairing its tables. */
+  #setup: AbortController | undefined;
+  #opened: Parts | undefined;
 
-  constructor(options: StoreOptions) {
-    this.#options = options;
-    this.#connections = new Connections(options);
+  constructor(options: ResolvedOptions) {
     const { clock, rememberMs } = options;
-    const tools: SweepTools = {
-      rememberMs,
-      run: (verb, values) => this.#runBeside(verb, values, "forgetting unused names"),
-      lookAfter: (name) => this.#lookAfter(name),
-    };
-    this.#sweeper = new Sweeper(clock, rememberMs, (after) => sweepPage(tools, after));
+    this.#options = options;
+    this.#sweeper = new Sweeper(clock, rememberMs, (after) => sweepPage(this.#parts, rememberMs, after));
   }
 
-  /** What the server allows is known once the store is open. */
+  /** `wakeups` and `survivesRestart` reflect the server once the store is open. */
   get traits(): Traits {
     return {
       engine: "mysql",
@@ -63,29 +54,30 @@ export class MysqlStore implements LeaseStore {
       minHold: true,
       handOver: true,
       lease: "lease",
-      wakeups: this.#server?.namedLocks === false ? "recheck" : "push",
+      wakeups: this.#opened?.server.namedLocks === false ? "recheck" : "push",
       scope: "network",
-      survivesRestart: this.#server?.keepsCommits !== false,
+      survivesRestart: this.#opened?.server.keepsCommits !== false,
       survivesFailover: false,
       survivesClockJump: false,
     };
   }
 
   async open(events: StoreEvents): Promise<void> {
-    this.#server = await this.#connections.open();
-    this.#listener = new WakeupListener({
-      clock: this.#options.clock,
-      connect: () => this.#connections.connect(),
-      mostSessions: this.#server.namedLocks ? this.#options.waitingConnections : 0,
-      isOurs: (lock) => this.#connections.queues.hold(lock),
-      readGranted: async (requestIds) => {
-        const results = await this.#runBeside("granted", { request_ids: requestIds.map(bytes) }, "looking for grants");
-        return rowsOf(results, "granted");
-      },
-      events,
+    const options = this.#options;
+    await this.#withSessions(async (connect) => {
+      const session = await connect();
+      const { variables, isGalera } = session;
+      heed([judgeBinaryLog(variables), judgeDurability(variables)], "HOLDFAST_DURABILITY");
+      const [other] = await Promise.all([
+        connect(),
+        prepareSchema(session, options.migrate).then(() => checkWriting(session)),
+      ]);
+      const namedLocks = await checkNamedLocks(session, other);
+      const keepsCommits = variables.get("innodb_flush_log_at_trx_commit") !== "0";
+      const { commands } = (this.#opened = this.#assemble({ namedLocks, isGalera, keepsCommits }, events));
+      await Promise.all([commands.adopt(session), commands.adopt(other)]);
     });
-    this.#opened = new Requests(events, this.#listener);
-    this.#sweeper.start();
+    await this.#sweeper.start(() => sweepOnOpen(this.#parts, options.rememberMs));
   }
 
   async diagnose(): Promise<readonly Finding[]> {
@@ -93,177 +85,45 @@ export class MysqlStore implements LeaseStore {
   }
 
   async request(request: LeaseRequest): Promise<Answer> {
-    const { requestId, name, ttlMs } = request;
-    const known = this.#requests.get(requestId);
-    const own = known ?? this.#requests.add(request, this.#connections.queues.pick());
-    own.commands = this.#connections.queues.pick(own.commands);
-    const values = requestValues(request);
-    if (known === undefined && !request.steal && this.#requests.lastSeen(name) !== "contended") {
-      const token = await this.#lock(own, values, request.wait);
-      if (token > NO_ROOM) return { state: "held", token, ttlMs };
-      if (token === NO_ROOM && !request.wait) {
-        this.#requests.end(requestId, false);
-        return { state: "busy" };
-      }
+    const { recovery, queues } = this.#parts;
+    this.#sweeper.touch();
+    return await recovery.request(request, () => queues.request(request));
+  }
+
+  async renew(batch: readonly Renewal[]): Promise<readonly Answer[]> {
+    const { recovery, renewals, requests } = this.#parts;
+    this.#sweeper.touch();
+    const answers = await recovery.renew(batch, () => renewals.renew(batch));
+    for (const [index, { requestId }] of batch.entries()) {
+      if (answers[index]?.state === "gone" && requests.get(requestId)?.isLeaving === false)
+        requests.end(requestId, "held");
     }
-    return await this.#join(own, request, values);
+    return answers;
   }
 
-  /** Locks a name that nobody holds. Answers the token, or what lock.sql says instead: a request that waits need not know more. */
-  async #lock(own: Request, values: Values, waits: boolean): Promise<bigint> {
-    const run = async (verb: Verb): Promise<Header> => {
-      const results = await this.#connections.run(
-        own.commands,
-        (locks) => withWakeupLock(own, locks, (wakeup_lock) => preparedPacket(verb, { ...values, wakeup_lock })),
-        `locking ${JSON.stringify(own.name)}`,
-        bytes(own.name),
-      );
-      return headerOf(results.slice(-1));
-    };
-    if (this.#requests.lastSeen(own.name) === "free") {
-      const { affectedRows, insertId } = await run("lock-known");
-      if (affectedRows > 0) return BigInt(insertId);
-      if (waits) return TAKEN;
-    }
-    return BigInt((await run("lock")).insertId);
+  release(name: string, requestId: string): Promise<void> {
+    return this.#leave(name, requestId, true);
   }
 
-  /** Joins the queue of a name, or asks again how the request stands. */
-  async #join(own: Request, request: LeaseRequest, values: Values): Promise<Answer> {
-    const { requestId, name, steal } = request;
-    own.queued = true;
-    const results = await this.#connections.run(
-      own.commands,
-      (locks) => withWakeupLock(own, locks, (wakeup_lock) => packet("request", { ...values, wakeup_lock })),
-      `asking for ${JSON.stringify(name)}`,
-    );
-    if (steal) this.#requests.checkName(name, requestId);
-    this.#requests.tellGranted(rowsOf(results, "granted"), requestId);
-    const [state] = rowsOf(results, "request");
-    if (state !== undefined) return this.#requests.stateOf(requestId, state, request);
-    this.#requests.end(requestId, false);
-    return { state: "busy" };
-  }
-
-  async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const answers = new Map<string, Answer>();
-    for (const alike of Map.groupBy(renewals, (each) => `${each.ttlMs} ${each.pendingTtlMs}`).values()) {
-      for (let from = 0; from < alike.length; from += RENEWED_AT_A_TIME) {
-        await this.#renewAlike(alike.slice(from, from + RENEWED_AT_A_TIME), answers);
-      }
-    }
-    await this.#explainLosses(renewals, answers);
-    return renewals.map((each) => answers.get(each.requestId) ?? { state: "gone", reason: "expired" });
-  }
-
-  /** Renews requests that all have the same TTLs. */
-  async #renewAlike(alike: readonly Renewal[], answers: Map<string, Answer>, again = false): Promise<void> {
-    const [first] = alike;
-    if (first === undefined) return;
-    const values = {
-      names: [...new Set(alike.map((each) => each.name))].map(bytes),
-      request_ids: alike.map((each) => bytes(each.requestId)),
-      ttl_us: micros(first.ttlMs),
-      pending_ttl_us: micros(first.pendingTtlMs),
-    };
-    const results = await this.#runBeside("renew", values, "renewing locks");
-    for (const row of rowsOf(results, "holder")) {
-      answers.set(text(row["request_id"]), { state: "held", token: tokenOf(row) ?? 0n, ttlMs: first.ttlMs });
-    }
-    for (const row of rowsOf(results, "request")) {
-      const requestId = text(row["request_id"]);
-      answers.set(requestId, this.#requests.stateOf(requestId, row, first));
-    }
-    // A lease ahead is over: whoever sees that looks after the queue, and then asks again.
-    const overdue = alike.filter(({ requestId }) => {
-      const answer = answers.get(requestId);
-      return answer?.state === "pending" && answer.recheckMs !== null && answer.recheckMs <= 0;
-    });
-    if (again || overdue.length === 0) return;
-    for (const name of new Set(overdue.map((each) => each.name))) await this.#lookAfter(bytes(name));
-    for (const { requestId } of overdue) answers.delete(requestId);
-    await this.#renewAlike(overdue, answers, true);
-  }
-
-  /** Completes the answers for requests that are in no queue any more. */
-  async #explainLosses(renewals: readonly Renewal[], answers: Map<string, Answer>): Promise<void> {
-    const lost = renewals.map((each) => each.requestId).filter((requestId) => !answers.has(requestId));
-    if (lost.length === 0) return;
-    const results = await this.#runBeside("losses", { request_ids: lost.map(bytes) }, "renewing locks");
-    const reasons = new Map(rowsOf(results, "loss").map((row) => [text(row["request_id"]), text(row["reason"])]));
-    for (const requestId of lost) {
-      const reason = reasons.get(requestId);
-      answers.set(requestId, {
-        state: "gone",
-        reason: reason === "stolen" || reason === "evicted" ? reason : "expired",
-      });
-      this.#wakeWaiters(requestId);
-      this.#requests.end(requestId, true);
-    }
-  }
-
-  /** Others may wait for the wake-up lock of a request that was lost or handed over. */
-  #wakeWaiters(requestId: string): void {
-    const { commands, wakeupLock = null } = this.#requests.get(requestId) ?? {};
-    if (commands === undefined || wakeupLock === null) return;
-    const build = (): Packet => packet("wake", { wakeup_lock: wakeupLock });
-    // Should it fail, the session has ended, and its locks with it.
-    this.#connections.run(commands, build, "waking waiters").catch(() => {});
-  }
-
-  async release(name: string, requestId: string): Promise<void> {
-    await this.#leave(name, requestId, 1);
-  }
-
-  async withdraw(name: string, requestId: string): Promise<void> {
-    await this.#leave(name, requestId, 0);
-  }
-
-  /** `keep`: 1 when a minimum hold goes on. */
-  async #leave(name: string, requestId: string, keep: 0 | 1): Promise<void> {
-    const own = this.#requests.get(requestId);
-    const commands = this.#connections.queues.pick(own?.commands);
-    const run = (build: () => Packet, itsName?: Uint8Array): Promise<readonly Result[]> =>
-      this.#connections.run(commands, build, `releasing ${JSON.stringify(name)}`, itsName, true);
-    const values = { name: bytes(name), request_id: bytes(requestId), keep };
-    if (own?.queued !== true) {
-      const unlock = await run(() => preparedPacket("unlock", values), values.name);
-      if (headerOf(unlock).affectedRows > 0) {
-        this.#requests.remember(name, "free");
-        this.#requests.end(requestId, false);
-        return;
-      }
-    }
-    const leaving = { ...values, wakeup_lock: own?.wakeupLock ?? NO_WAKEUP_LOCK, ttl_us: 0 };
-    let granted: readonly Row[] = [];
-    let done = false;
-    if (keep === 1 && own?.simple === true) {
-      const handOver = await run(() => packet("hand-over", leaving));
-      granted = rowsOf(handOver, "next");
-      done = granted.every((row) => tokenOf(row) !== null);
-    }
-    if (!done) granted = rowsOf(await run(() => packet("release", leaving)), "granted");
-    this.#requests.tellGranted(granted);
-    this.#requests.remember(name, granted.length > 0 ? "contended" : "free");
-    this.#requests.end(requestId, true);
-  }
-
-  /** Removes what has expired from the queue of a name, and grants who is next. */
-  async #lookAfter(name: Uint8Array): Promise<void> {
-    const nobody = { request_id: Buffer.alloc(0), keep: 0, wakeup_lock: NO_WAKEUP_LOCK, ttl_us: 0 };
-    const results = await this.#runBeside("release", { name, ...nobody }, "looking after a queue");
-    this.#requests.tellGranted(rowsOf(results, "granted"));
+  withdraw(name: string, requestId: string): Promise<void> {
+    return this.#leave(name, requestId, false);
   }
 
   async inspect(name: string): Promise<Queue> {
-    const results = await this.#run("inspect", { name: bytes(name) }, `reading the queue of ${JSON.stringify(name)}`);
-    return rowsOf(results, "request").map(entryOf);
+    return (await this.inspectMany([name]))[0] ?? [];
+  }
+
+  async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {
+    if (names.length === 0) return [];
+    const results = await this.#guarded(({ commands }) => commands.run("inspect", { names: names.map(bytes) }));
+    const queues = Map.groupBy(rowsOf(results, "request"), (row) => text(row["name"]));
+    return names.map((name) => queues.get(name)?.map(entryOf) ?? []);
   }
 
   async *names(prefix: string): AsyncIterable<string> {
     const until = behind(prefix);
     for (let from = bytes(prefix); ;) {
-      const results = await this.#run("names", { from, until, page: NAMES_PAGE }, "listing names");
+      const results = await this.#guarded(({ commands }) => commands.run("names", { from, until, page: NAMES_PAGE }));
       const names = rowsOf(results, "name").map((row) => text(row["name"]));
       yield* names;
       if (names.length < NAMES_PAGE) return;
@@ -271,54 +131,85 @@ export class MysqlStore implements LeaseStore {
     }
   }
 
-  async evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
-    const results = await this.#run(
-      "evict",
-      { name: bytes(name), token, grace_us: micros(graceMs) },
-      `evicting the holder of ${JSON.stringify(name)}`,
+  evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {
+    return this.#guarded(({ queues }) =>
+      queues.evict(name, token, graceMs > 0 ? Math.max(graceMs, MIN_POLLED_GRACE_MS) : 0),
     );
-    if (rowsOf(results, "evicted").length === 0) return false;
-    await this.#lookAfter(bytes(name));
-    this.#requests.checkName(name);
-    return true;
   }
 
-  async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
-    const { requestId, name, ttlMs } = request;
-    const own = this.#requests.get(requestId) ?? this.#requests.add(request, this.#connections.queues.pick());
-    const values = { ...requestValues(request), token };
-    const results = await this.#connections.run(
-      own.commands,
-      (locks) => withWakeupLock(own, locks, (wakeup_lock) => packet("take-over", { ...values, wakeup_lock })),
-      `taking over ${JSON.stringify(name)}`,
-    );
-    const [holder] = rowsOf(results, "holder");
-    const newToken = holder === undefined ? null : tokenOf(holder);
-    if (newToken === null) {
-      this.#requests.end(requestId, false);
-      return { state: "gone", reason: "expired" };
-    }
-    own.queued = holder?.["queued"] === 1;
-    return { state: "held", token: newToken, ttlMs };
+  handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    return this.#guarded(({ queues }) => queues.evict(name, token, ttlMs, requestId));
+  }
+
+  takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
+    return this.#guarded(({ queues }) => queues.takeOver(request, token));
   }
 
   async close(): Promise<void> {
+    this.#setup?.abort(new EngineUnavailableError("the mysql engine is closed"));
     this.#sweeper.stop();
-    this.#listener?.close();
-    this.#connections.close();
+    this.#opened?.requests.close();
+    this.#opened?.commands.close();
   }
 
-  #run(verb: Verb, values: Values, doing: string): Promise<readonly Result[]> {
-    return this.#connections.run(this.#connections.queues.pick(), () => packet(verb, values), doing);
-  }
-
-  /** Over the connection for renewals, beside the commands of callers. */
-  #runBeside(verb: Verb, values: Values, doing: string): Promise<readonly Result[]> {
-    return this.#connections.run(this.#connections.queues.renewals, () => packet(verb, values), doing);
-  }
-
-  get #requests(): Requests {
+  get #parts(): Parts {
     if (this.#opened === undefined) throw new EngineUnavailableError("the mysql engine is not open");
     return this.#opened;
+  }
+
+  #assemble(server: ServerInfo, events: StoreEvents): Parts {
+    const { clock } = this.#options;
+    const commands = new Commands(this.#options, server);
+    const requests = new Requests(this.#options, commands, events, server.namedLocks);
+    const queues = new Queues(commands, requests);
+    const recovery = new SchemaRecovery({
+      clock,
+      engine: "mysql",
+      isMissing: isMissingTable,
+      repair: () => this.#repair(),
+      checkAll: () => events.checkAll(),
+    });
+    return { server, commands, requests, queues, recovery, renewals: new Renewals(clock, commands, requests, queues) };
+  }
+
+  async #guarded<T>(operation: (parts: Parts) => Promise<T>): Promise<T> {
+    return await this.#parts.recovery.run(() => operation(this.#parts));
+  }
+
+  async #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+    const { recovery, queues, requests } = this.#parts;
+    this.#sweeper.touch();
+    try {
+      await recovery.release(requestId, () => queues.leave(name, requestId, keepsMinHold));
+    } finally {
+      // A failed release may never be retried, and a retry does not need the request's state.
+      requests.end(requestId, "held");
+    }
+  }
+
+  #repair(): Promise<void> {
+    const { migrate } = this.#options;
+    return this.#withSessions(async (connect) => {
+      const session = await connect();
+      await prepareSchema(session, migrate);
+      await checkWriting(session).catch(async (error: unknown) => {
+        if (!isMissingTable(error)) throw error;
+        await changeSchema(session, migrate);
+      });
+      session.end();
+    });
+  }
+
+  /** The sessions are destroyed if `work` fails or the store is closed first. */
+  async #withSessions(work: (connect: () => Promise<Session>) => Promise<void>): Promise<void> {
+    const setup = (this.#setup = new AbortController());
+    try {
+      await work(() => openSession(this.#options, setup));
+    } catch (error) {
+      setup.abort(error);
+      throw toError(error);
+    } finally {
+      this.#setup = undefined;
+    }
   }
 }

@@ -1,32 +1,43 @@
-/** Forgets names that nobody uses any more, one page of the table at a time. */
-import type { Result, Row } from "./client.ts";
-import { micros, rowsOf } from "./rows.ts";
-import type { Values, Verb } from "./statements.ts";
+/** Deletes unused names, one page of the table at a time. */
+import type { Commands } from "./commands.ts";
+import type { Queues } from "./queues.ts";
+import { bytes, micros, rowsOf, text } from "./rows.ts";
 
 const PAGE = 1_000;
+/** Bounds the cost of choosing a random page. */
+const MAX_SAMPLED_NAMES = 50_000;
+/** Dead queues are removed one name at a time. The rest are left to later sweeps. */
+const MAX_DEAD_QUEUES = 250;
+const NO_RETRY = { skipsOnConflict: true };
 
-export interface SweepTools {
-  /** How long a name is remembered after its last use. */
-  readonly rememberMs: number;
-  readonly run: (verb: Verb, values: Values) => Promise<readonly Result[]>;
-  /** Removes what has expired from the queue of a name. */
-  readonly lookAfter: (name: Uint8Array) => Promise<void>;
+interface Tools {
+  readonly commands: Commands;
+  readonly queues: Queues;
 }
 
-/** `after` and the answer: the bytes of a name as hexadecimal digits. Null at the end of the table. */
-export async function sweepPage({ rememberMs, run, lookAfter }: SweepTools, after: string): Promise<string | null> {
+/** Sweeps the names after `after`. Resolves to the last name examined, or null at the end of the table. */
+export async function sweepPage(
+  { commands, queues }: Tools,
+  rememberMs: number,
+  after: string,
+): Promise<string | null> {
   const remember_us = micros(rememberMs);
-  const results = await run("find-unused", { after: Buffer.from(after, "hex"), page: PAGE, remember_us });
-  for (const name of namesOf(rowsOf(results, "expired"))) await lookAfter(name);
-  const names = namesOf(rowsOf(results, "unused"));
-  if (names.length > 0) await run("forget", { names, remember_us });
+  const results = await commands.run("find-unused", { after: bytes(after), page: PAGE, remember_us }, NO_RETRY);
+  const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
+  if (unused.length > 0) await commands.run("forget", { names: unused, remember_us }, NO_RETRY);
+  const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES);
+  await Promise.all(expired.map((row) => queues.advance(text(row["name"]))));
+  // Removing the queue has just marked these names as used.
+  const dead = expired.filter((row) => row["is_unused"] === 1).map((row) => row["name"] as Uint8Array);
+  if (dead.length > 0) await commands.run("forget", { names: dead, remember_us: 0 }, NO_RETRY);
+  if (rowsOf(results, "loss").length > 0) await commands.run("forget-losses", { page: 10 * PAGE }, NO_RETRY);
   const [page] = rowsOf(results, "page");
-  const last = page?.["last"];
-  if (Number(page?.["names"]) === PAGE && last instanceof Uint8Array) return Buffer.from(last).toString("hex");
-  await run("forget-losses", { page: PAGE });
-  return null;
+  return Number(page?.["names"]) === PAGE ? text(page?.["last"]) : null;
 }
 
-function namesOf(rows: readonly Row[]): Uint8Array[] {
-  return rows.map((row) => row["name"]).filter((name) => name instanceof Uint8Array);
+/** The share of a client that has just connected: the first page and, in a larger table, a random one. */
+export async function sweepOnOpen(tools: Tools, rememberMs: number): Promise<void> {
+  if ((await sweepPage(tools, rememberMs, "")) === null) return;
+  const [row] = rowsOf(await tools.commands.run("random-name", { page: MAX_SAMPLED_NAMES }, NO_RETRY), "name");
+  if (row !== undefined) await sweepPage(tools, rememberMs, text(row["name"]));
 }

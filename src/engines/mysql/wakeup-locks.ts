@@ -1,57 +1,55 @@
 /**
- * The wake-up locks of one session: named locks (`GET_LOCK`), one for each request that it has sent. Whoever waits for that
- * request blocks on the lock in another session, and wakes up when the lock is released or when this session ends. The lock is
- * taken before the request is in the queue: taken afterwards, a waiter could get it first, and nobody would wake it. So that an uncontended
- * request costs nothing more, locks are taken some at a time and used again, as long as nobody can have waited for them.
- * See docs/decisions/0005-mysql-wakeup-locks.md.
- *
- * Names are short, lower case and ASCII (64 characters at most in MySQL, where case does not count).
+ * The wake-up locks of one session: one named lock (`GET_LOCK`) per request. A waiter in another process blocks on the lock of
+ * the request ahead of it. Locks are acquired in bulk and reused, so an uncontended request costs no extra statement.
+ * See docs/design/sql.md.
  */
 import type { Clock } from "../../runtime/clock.ts";
 import { type Packet, plainPacket } from "./statements.ts";
 
-const TAKEN_AT_A_TIME = 16;
-/** Bounds what a session asks of the server. Requests beyond it have no lock, and their waiters look again by themselves. */
-const MOST_LOCKS = 4_096;
+const BULK_SIZE = 16;
+/** Further requests have no wake-up lock, and their waiters poll. */
+const MAX_LOCKS = 4_096;
 
 export class WakeupLocks {
-  /** All names begin with it. */
-  readonly #prefix: string;
+  /** Unique to the session. MySQL's lock names are case-insensitive and limited to 64 characters. */
+  readonly prefix: string;
   readonly #free: string[] = [];
+  readonly #unsent: string[] = [];
   readonly #inUse = new Set<string>();
   #named = 0;
 
   constructor(clock: Clock) {
-    this.#prefix = `hf:${Buffer.from(clock.randomBytes(9)).toString("hex")}.`;
+    this.prefix = `hf:${Buffer.from(clock.randomBytes(9)).toString("hex")}.`;
   }
 
-  /** A lock for a new request; `first` has to be sent in front of it. Undefined when the session holds too many. */
-  take(): { readonly lock: string; readonly first: Packet | undefined } | undefined {
-    const ready = this.#free.pop();
-    if (ready !== undefined) {
-      this.#inUse.add(ready);
-      return { lock: ready, first: undefined };
+  /** A lock for a new request, or null at the limit. The result of `flush` must be sent before the request. */
+  take(): string | null {
+    if (this.#free.length === 0 && this.#inUse.size + BULK_SIZE <= MAX_LOCKS) {
+      const names = Array.from({ length: BULK_SIZE }, () => `${this.prefix}${(this.#named++).toString(36)}`);
+      this.#free.push(...names);
+      this.#unsent.push(...names);
     }
-    if (this.#inUse.size + TAKEN_AT_A_TIME > MOST_LOCKS) return undefined;
-    const names = Array.from({ length: TAKEN_AT_A_TIME }, () => `${this.#prefix}${(this.#named++).toString(36)}`);
-    const [lock = "", ...others] = names;
-    this.#free.push(...others);
-    this.#inUse.add(lock);
-    return { lock, first: plainPacket(`DO ${names.map((name) => `GET_LOCK('${name}',0)`).join(",")}`) };
+    const lock = this.#free.pop() ?? null;
+    if (lock !== null) this.#inUse.add(lock);
+    return lock;
   }
 
-  /** Nobody can have waited for the lock: it serves another request. */
+  /** The statement that acquires the locks added since the last call. */
+  flush(): Packet | undefined {
+    if (this.#unsent.length === 0) return undefined;
+    const calls = this.#unsent.splice(0).map((name) => `GET_LOCK('${name}',0)`);
+    return plainPacket(`DO ${calls.join()}`);
+  }
+
+  /** For a lock whose name no waiter can have read. */
   reuse(lock: string): void {
-    this.#inUse.delete(lock);
-    this.#free.push(lock);
+    if (this.#inUse.delete(lock)) this.#free.push(lock);
   }
 
-  /** The lock was released to wake a waiter. */
   released(lock: string): void {
     this.#inUse.delete(lock);
   }
 
-  /** Whether a request has it, and will release it. */
   has(lock: string): boolean {
     return this.#inUse.has(lock);
   }

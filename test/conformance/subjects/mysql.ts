@@ -11,8 +11,6 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import type { Subject } from "../../../engine-kit/subject.ts";
 
 const TTL_MS = 2_000;
-/** Shorter than a lease, so that lost replies are noticed in time. */
-const COMMAND_TIMEOUT_MS = 1_200;
 
 export const MYSQL_TRAITS: Traits = {
   engine: "mysql",
@@ -60,7 +58,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
   };
   const open = (clock: Clock, defaults?: LeaseOptions): Promise<LockManager> => {
     if (reached === undefined) throw new Error("the server has not been started");
-    const store = mysqlStore({ ...reached.options, clock, commandTimeoutMs: COMMAND_TIMEOUT_MS });
+    const store = mysqlStore({ ...reached.options, clock });
     return connect(
       new LeaseEngine(
         deafWhile(store, () => wakeupsDropped),

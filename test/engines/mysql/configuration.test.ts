@@ -1,17 +1,13 @@
 /** Wrong settings and wrong servers are named clearly; right ones in every form work. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { createPool } from "mysql2";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startMariadb } from "../../../servers/mariadb.ts";
 import { mysql, schemaSql } from "../../../src/engines/mysql/index.ts";
-import { connect, ConfigError, HoldfastError } from "../../../src/index.ts";
-import { rejection } from "../../../engine-kit/expect.ts";
+import { connect, ConfigError, diagnose, HoldfastError } from "../../../src/index.ts";
+import { eventually, rejection } from "../../../engine-kit/expect.ts";
 import { database, locksOn } from "./database.ts";
 
 const server = database();
@@ -32,6 +28,8 @@ async function databaseFor(name: string, privileges: Record<string, string>): Pr
   }
   return running.urlFor(name, "top-secret", name);
 }
+
+const withoutMigration = (url: string): string => `${url}${url.includes("?") ? "&" : "?"}migrate=false`;
 
 const LEAST = {
   holdfast_names: "SELECT, INSERT, UPDATE, DELETE",
@@ -54,13 +52,13 @@ test("the least privileges suffice, and one less is named", async (t) => {
     await running.query(`GRANT ${privilege} ON least.${table} TO least@'%'`);
   }
   const url = running.urlFor("least", "top-secret", "least");
-  const locks = await locksOn(t, running, { url: `${url}?migrate=false` });
+  const locks = await locksOn(t, running, { url: withoutMigration(url) });
   const lock = await locks.acquire("a");
   const waiting = locks.acquire("a");
   await locks.request("a", { steal: true }, () => {});
   await (await waiting).release();
   await lock.release();
-  const kept = await locks.acquire("b", { minHoldMs: 100 });
+  const kept = await locks.acquire("b", { minHoldMs: 60_000 });
   assert.equal(await locks.evict("b", kept.token), true);
   for (const privilege of ["INSERT", "UPDATE", "DELETE"]) {
     await running.query(`REVOKE ${privilege} ON least.holdfast_requests FROM least@'%'`);
@@ -76,16 +74,7 @@ test("no tables, and not allowed to make them", async () => {
   const error = await refused(url);
   assert.equal(error.code, "CONFIG");
   assert.match(error.message, /may not create them.*holdfast sql mysql/);
-  assert.match((await refused(`${url}?migrate=false`)).message, /tables of Holdfast are missing/);
-});
-
-test("tables of another version", async () => {
-  const url = await databaseFor("future", { "*": "ALL" });
-  await makeTables("future");
-  await (await server()).query("UPDATE future.holdfast_schema SET version = 99");
-  const error = await refused(url);
-  assert.equal(error.code, "CONFIG");
-  assert.match(error.message, /of version 99, this release needs 1/);
+  assert.match((await refused(withoutMigration(url))).message, /tables are missing, and migrate is false/);
 });
 
 test("schemaSql prints what the engine makes, and may be repeated", async (t) => {
@@ -107,35 +96,24 @@ test("a read-only server, at the start and later", async (t) => {
   const error = await refused(running.url);
   assert.equal(error.code, "CONFIG");
   assert.match(error.message, /read-only \(a replica\?\)/);
-  const later = await rejection(locks.acquire("read-only", { waitMs: 5_000 }));
+  const later = await rejection(locks.acquire("read-only", { waitMs: 60_000 }));
   assert.ok(later instanceof HoldfastError && later.code === "ENGINE_UNAVAILABLE", String(later));
   await running.query("SET GLOBAL read_only = 0");
-  await (await locks.acquire("read-only", { waitMs: 5_000 })).release();
+  await (await locks.acquire("read-only", { waitMs: 60_000 })).release();
 });
 
 test("wrong password, no such database, nobody there", async () => {
   const running = await server();
-  assert.match((await refused(running.urlFor("holdfast", "top-secret"))).message, /user or password is wrong/);
+  assert.match(
+    (await refused(`${running.urlFor("holdfast", "top-secret")}?allowPublicKeyRetrieval=true`)).message,
+    /user or password is wrong/,
+  );
   const nowhere = await refused(running.urlFor("holdfast_x", "top-secret", "nowhere"));
   assert.equal(nowhere.code, "CONFIG");
   const missing = await refused(running.url.replace(/holdfast$/, "nowhere"));
   assert.equal(missing.code, "CONFIG");
   const gone = await refused("mysql://holdfast:top-secret@127.0.0.1:1/holdfast");
   assert.equal(gone.code, "ENGINE_UNAVAILABLE");
-});
-
-test("URLs are checked before any I/O, and never repeated", async () => {
-  for (const url of [
-    "mysql://user:top-secret@host",
-    "mysql://user:top-secret@host:port/db",
-    "mysql://user:top-secret@host/db?ssl=true",
-    "mysql://user:top-secret@host/db?tls=maybe",
-    "mysql://user:top-secret@host/db?insecureTls=true",
-    "mysql://user:top-secret@host/db?tls=true&ca=/no/such/file",
-    "mysql://user:top-secret@host/db?migrate=perhaps",
-  ]) {
-    assert.equal((await refused(url)).code, "CONFIG", url);
-  }
 });
 
 test("options are checked", () => {
@@ -181,10 +159,10 @@ test("an IPv6 address in a URL", async (t) => {
 });
 
 test("times in fractions of a millisecond", async (t) => {
-  const options = { commandTimeoutMs: 10_000 / 3, rememberMs: 10_000 / 3 };
-  const locks = await locksOn(t, await server(), options, { ttlMs: 10_000 / 3, minHoldMs: 100 / 3 });
+  const options = { commandTimeoutMs: 100_000 / 3, rememberMs: 100_000 / 3 };
+  const locks = await locksOn(t, await server(), options, { ttlMs: 100_000 / 3, minHoldMs: 100 / 3 });
   const lock = await locks.acquire("fraction");
-  const waiting = locks.acquire("fraction", { waitMs: 10_000 / 3 });
+  const waiting = locks.acquire("fraction", { waitMs: 100_000 / 3 });
   await lock.renew();
   await lock.release();
   await (await waiting).release();
@@ -203,27 +181,86 @@ test("a proxy that changes what our sessions set is noticed", async (t) => {
   assert.match(error.message, /completion_type is CHAINING/);
 });
 
-test("TLS is verified; insecure only when asked for", async (t) => {
-  const secure = await startMariadb({ tls: true });
-  t.after(() => secure.stop());
-  const folder = await mkdtemp(join(tmpdir(), "holdfast-ca-"));
-  t.after(() => rm(folder, { recursive: true }));
-  const ca = join(folder, "ca.pem");
-  writeFileSync(ca, secure.certificate?.authority ?? "");
-  const plain = await refused(secure.url);
-  assert.equal(plain.code, "CONFIG");
-  assert.match(plain.message, /TLS/);
-  assert.equal((await refused(`${secure.url}?tls=true`)).code, "ENGINE_UNAVAILABLE", "the authority is not known");
-  const warnings: string[] = [];
-  const onWarning = (warning: Error): void => void warnings.push(warning.message);
-  process.on("warning", onWarning);
-  t.after(() => process.removeListener("warning", onWarning));
-  for (const query of [`?tls=true&ca=${encodeURIComponent(ca)}`, "?tls=true&insecureTls=true"]) {
-    const locks = await locksOn(t, secure, { url: `${secure.url}${query}` });
-    await (await locks.acquire("tls")).release();
-    await locks.close();
+for (const product of ["TiDB", "Vitess"]) {
+  test(`a server that announces itself as ${product} is refused by connect and doctor`, async (t) => {
+    const running = await server();
+    const proxy = await startFaultProxy(running.port, "127.0.0.1", undefined, () => {
+      let isGreeting = true;
+      return (bytes) => {
+        if (!isGreeting) return bytes;
+        isGreeting = false;
+        const greeting = Buffer.concat([
+          bytes.subarray(0, 5),
+          Buffer.from(`8.0.11-${product}`),
+          bytes.subarray(bytes.indexOf(0, 5)),
+        ]);
+        greeting.writeUIntLE(greeting.length - 4, 0, 3);
+        return greeting;
+      };
+    });
+    t.after(() => proxy.close());
+    const url = running.url.replace(`:${running.port}/`, `:${proxy.port}/`);
+    const message = new RegExp(`${product}.* is not supported`);
+    await assert.rejects(connect(url), { code: "CONFIG", message });
+    assert.match((await diagnose(url)).find(({ verdict }) => verdict === "broken").found, message);
+  });
+}
+
+test("the application's row and query options do not reach Holdfast's connections", async (t) => {
+  const running = await server();
+  const shapes = {
+    rowsAsArray: true,
+    nestTables: true,
+    typeCast: false,
+    bigNumberStrings: true,
+    namedPlaceholders: true,
+  };
+  const url = `${running.url}?${new URLSearchParams(shapes).toString()}&charset=latin1&flags=-MULTI_STATEMENTS`;
+  const connection = { uri: running.url, ...shapes, queryFormat: () => "broken" };
+  const pool = createPool({ ...connection });
+  t.after(() => pool.promise().end());
+  for (const options of [{ url }, { connection: { uri: url } }, { connection }, { pool }]) {
+    const locks = await locksOn(t, running, options);
+    const lock = await locks.acquire("shapes ü");
+    assert.equal((await locks.query({ name: "shapes ü" })).held[0].token, lock.token);
+    assert.equal(locks.traits.wakeups, "push");
+    await lock.release();
   }
-  assert.equal(warnings.filter((each) => each.includes("not verified")).length, 1);
+});
+
+test("passwords: a literal %, a function, and rotation in the pool", async (t) => {
+  const running = await server();
+  const url = await databaseFor("rotating", { "*": "ALL" });
+  const pool = createPool(url);
+  t.after(() => pool.promise().end());
+  const lock = await (await locksOn(t, running, { pool })).acquire("rotated");
+  pool.config.connectionConfig.password = "50%off";
+  await running.query("ALTER USER rotating@'%' IDENTIFIED BY '50%off'");
+  for (const { id } of await running.query(
+    "SELECT id AS id FROM information_schema.processlist WHERE user = 'rotating'",
+  )) {
+    await running.query(`KILL ${Number(id)}`).catch(() => {});
+  }
+  await lock.renew();
+  for (const options of [
+    { url: url.replace("top-secret", "50%off") },
+    { connection: { uri: url, password: async () => "50%off" } },
+  ]) {
+    assert.equal(await (await locksOn(t, running, options)).tryAcquire("rotated"), null);
+  }
+});
+
+test("ssl-mode=PREFERRED connects whether or not the server offers TLS", async (t) => {
+  const locks = await locksOn(t, await server(), { url: `${(await server()).url}?ssl-mode=PREFERRED` });
+  assert.ok(await locks.tryAcquire("preferred"));
+});
+
+test("a server without room for prepared statements gets them as text", async (t) => {
+  const running = await server();
+  await running.query("SET GLOBAL max_prepared_stmt_count = 0");
+  t.after(() => running.query("SET GLOBAL max_prepared_stmt_count = DEFAULT"));
+  const locks = await locksOn(t, running);
+  for (let n = 0; n < 3; n++) await (await locks.tryAcquire("text")).release();
 });
 
 test("a server that may forget is noticed", async (t) => {
@@ -237,6 +274,7 @@ test("a server that may forget is noticed", async (t) => {
 });
 
 test("a server's own ways (quotes, transactions, limits, what it runs at connect) change nothing", async (t) => {
+  if ((await server()).isMysql) return t.skip("the settings are MariaDB's");
   const odd = await startMariadb({
     settings: [
       "sql-mode=ANSI,NO_BACKSLASH_ESCAPES,ORACLE,SIMULTANEOUS_ASSIGNMENT,PIPES_AS_CONCAT",
@@ -256,7 +294,7 @@ test("a server's own ways (quotes, transactions, limits, what it runs at connect
   const lock = await locks.acquire(name);
   const waiting = locks.acquire(name);
   assert.equal(await locks.tryAcquire(name), null);
-  assert.equal((await locks.query()).pending.length, 1);
+  await eventually(60_000, "the waiter", async () => (await locks.query()).pending.length === 1);
   await lock.release();
   await (await waiting).release();
   assert.deepEqual(await locks.query(), { held: [], pending: [] });

@@ -1,11 +1,18 @@
 /** A private MariaDB for the tests of one file, and connections that are closed after each test. */
 import { after, type TestContext } from "node:test";
+import { createConnection } from "mysql2/promise";
+import { eventually } from "../../../engine-kit/expect.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { startRelay } from "../../connection/relay.ts";
 import { startMariadb, type MariadbServer, type MariadbServerOptions } from "../../../servers/mariadb.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { newRequestId } from "../../../src/core/contract/name.ts";
 import type { LeaseRequest, LeaseStore, StoreEvents } from "../../../src/core/contract/lease-store.ts";
 import { mysql, mysqlStore, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
+
+/** Tests of timeouts set their own. */
+const PATIENT = { commandTimeoutMs: 60_000 };
 
 /** Starts the server once for the file, stops it after the last test. */
 export function database(options: MariadbServerOptions = {}): () => Promise<MariadbServer> {
@@ -22,7 +29,10 @@ export async function locksOn(
   defaults: LeaseOptions = {},
 ): Promise<LockManager> {
   const where = options.pool ?? options.url ?? options.connection;
-  const locks = await connect(mysql(where === undefined ? { ...options, url: server.url } : options), defaults);
+  const locks = await connect(
+    mysql({ ...PATIENT, ...options, ...(where === undefined && { url: server.url }) }),
+    defaults,
+  );
   t.after(() => locks.close());
   return locks;
 }
@@ -35,7 +45,7 @@ export interface OpenStore {
 
 /** A store without the engine above it: verbs at will, hints collected. */
 export async function storeOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}): Promise<OpenStore> {
-  const store = mysqlStore({ url: server.url, ...options });
+  const store = mysqlStore({ ...PATIENT, url: server.url, ...options });
   const granted = new Map<string, bigint>();
   const checked: string[] = [];
   const events: StoreEvents = {
@@ -54,8 +64,8 @@ export function ask(name: string, changes: Partial<LeaseRequest> = {}): LeaseReq
     requestId: newRequestId(systemClock),
     mode: "exclusive",
     limit: 1,
-    ttlMs: 30_000,
-    pendingTtlMs: 10_000,
+    ttlMs: 600_000,
+    pendingTtlMs: 600_000,
     minHoldMs: 0,
     wait: true,
     steal: false,
@@ -67,9 +77,54 @@ export function ask(name: string, changes: Partial<LeaseRequest> = {}): LeaseReq
 /** Connections of the user `holdfast`, with what they are doing. */
 export async function sessionsOf(server: MariadbServer): Promise<{ id: number; doing: string }[]> {
   const rows = await server.query(
-    "SELECT id, COALESCE(info, '') AS doing FROM information_schema.processlist WHERE user = 'holdfast'",
+    "SELECT id AS id, COALESCE(info, '') AS doing FROM information_schema.processlist WHERE user = 'holdfast'",
   );
   return rows.map((row) => ({ id: Number(row["id"]), doing: String(row["doing"]) }));
+}
+
+/** The sum of the server's status counters that match `pattern`. */
+export async function counter(server: MariadbServer, pattern: string): Promise<number> {
+  const rows = await server.query(`SHOW GLOBAL STATUS LIKE '${pattern}'`);
+  return rows.reduce((sum, row) => sum + Number(row["Value"]), 0);
+}
+
+/** An administrator's open transaction that has run `sql`. */
+export async function openTransaction(t: TestContext, server: MariadbServer, sql: string) {
+  const connection = await createConnection(server.adminUrl);
+  t.after(() => connection.end());
+  await connection.query("SET TRANSACTION ISOLATION LEVEL READ COMMITTED");
+  await connection.query("START TRANSACTION");
+  await connection.query(sql);
+  return connection;
+}
+
+/** Resolves once a transaction is waiting for a row lock. */
+export function rowLockWait(server: MariadbServer): Promise<void> {
+  return eventually(
+    60_000,
+    "a row lock wait",
+    async () => (await counter(server, "Innodb_row_lock_current_waits")) > 0,
+  );
+}
+
+/** Moves the leases and minimum holds of a name `ms` closer to their end, which replaces a real wait. */
+export async function age(server: MariadbServer, name: string, ms: number): Promise<void> {
+  const earlier = ["expires_us", "kept_until_us"]
+    .map((column) => `${column} = GREATEST(${column} - ${ms * 1_000}, 0)`)
+    .join();
+  await server.query(`UPDATE holdfast_names SET ${earlier} WHERE name = ? AND has_queue = 0`, [name]);
+  await server.query(`UPDATE holdfast_requests SET ${earlier} WHERE name = ?`, [name]);
+}
+
+/** A store on a manual clock, which sends only what the test asks for, behind a relay that counts round trips. */
+export async function quietStoreOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}) {
+  const clock = new ManualClock();
+  // Wake-up locks must be unique across stores.
+  clock.randomBytes = (size) => systemClock.randomBytes(size);
+  const relay = await startRelay({ url: server.url, servers: [server] });
+  const opened = await storeOn(t, server, { clock, url: relay.url, ...options });
+  t.after(() => relay.close());
+  return { ...opened, clock, relay };
 }
 
 /** How many deadlocks the server has counted. */

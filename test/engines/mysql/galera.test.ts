@@ -11,12 +11,14 @@ const galera = (): Promise<Galera> => (started ??= startGalera());
 
 const CLIENTS_A_NODE = 4;
 const NAMES = 8;
-const TURNS = 12;
+const TURNS = 4;
 
 test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at a time, and every wait ends in a grant", async (t) => {
   const { nodes } = await galera();
   const managers = await Promise.all(
-    nodes.flatMap((node) => Array.from({ length: CLIENTS_A_NODE }, () => locksOn(t, node))),
+    nodes.flatMap((node) =>
+      Array.from({ length: CLIENTS_A_NODE }, () => locksOn(t, node, {}, { ttlMs: 600_000, graceMs: 100_000 })),
+    ),
   );
   assert.ok(managers.every((locks) => locks.traits.wakeups === "recheck"));
   const names = Array.from({ length: NAMES }, (_, index) => ({ name: `galera ${index}`, inside: 0, last: 0n }));

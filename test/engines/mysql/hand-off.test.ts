@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { pause } from "../../../engine-kit/expect.ts";
-import { ask, database, storeOn } from "./database.ts";
+import { age, ask, database, quietStoreOn } from "./database.ts";
 
 const server = database();
 
@@ -19,8 +19,11 @@ function asking(name: string, clientId: string, changes: Partial<LeaseRequest> =
 }
 
 /** A queue of these, in this order. */
-async function queueOf(t: TestContext, asks: readonly LeaseRequest[]): Promise<Awaited<ReturnType<typeof storeOn>>> {
-  const opened = await storeOn(t, await server());
+async function queueOf(
+  t: TestContext,
+  asks: readonly LeaseRequest[],
+): Promise<Awaited<ReturnType<typeof quietStoreOn>>> {
+  const opened = await quietStoreOn(t, await server());
   for (const each of asks) await opened.store.request(each);
   // Now the first one knows that it stands in a row.
   await opened.store.renew(asks.slice(0, 1));
@@ -73,30 +76,30 @@ test("readers behind a writer come in together", async (t) => {
 });
 
 test("a waiter whose lease is over is passed over and removed", async (t) => {
-  const short = { ttlMs: 100, pendingTtlMs: 100 };
+  const short = { ttlMs: 60_000, pendingTtlMs: 60_000 };
   const asks = [asking("over", "a"), asking("over", "dead", short), asking("over", "c")];
   const { store } = await queueOf(t, asks);
-  await pause(200);
+  await age(await server(), "over", 60_000);
   await store.release("over", asks[0]?.requestId ?? "", 1n);
   assert.deepEqual(await states(store, "over"), ["c holds"]);
 });
 
 test("a minimum hold of the next one begins at its grant", async (t) => {
-  const asks = [asking("kept", "a"), asking("kept", "b", { minHoldMs: 600 }), asking("kept", "c")];
+  const asks = [asking("kept", "a"), asking("kept", "b", { minHoldMs: 60_000 }), asking("kept", "c")];
   const { store } = await queueOf(t, asks);
   await store.release("kept", asks[0]?.requestId ?? "", 1n);
   await store.release("kept", asks[1]?.requestId ?? "", 1n);
   assert.deepEqual(await states(store, "kept"), ["b holds", "c waits"]);
-  await pause(700);
+  await age(await server(), "kept", 60_000);
   await store.renew(asks.slice(2));
   assert.deepEqual(await states(store, "kept"), ["c holds"]);
 });
 
 test("releasing what was lost takes nothing from whoever has it, and nobody is forgotten", async (t) => {
-  const short = { ttlMs: 150, pendingTtlMs: 150 };
+  const short = { ttlMs: 60_000, pendingTtlMs: 60_000 };
   const asks = [asking("lost", "a", short), asking("lost", "b"), asking("lost", "c")];
   const { store } = await queueOf(t, asks);
-  await pause(250);
+  await age(await server(), "lost", 60_000);
   await store.renew(asks.slice(1, 2)); // sees that a's lease is over
   assert.deepEqual(await states(store, "lost"), ["b holds", "c waits"]);
   await store.release("lost", asks[0]?.requestId ?? "", 1n);

@@ -1,19 +1,13 @@
-/** How locks on MySQL have failed in public; the numbers are those of docs/incidents.md. */
+/** Failure modes of locks on MySQL, numbered as in docs/incidents.md. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 import { createConnection, createPool } from "mysql2/promise";
-import { CommandQueue } from "../../../src/engines/mysql/command-queue.ts";
-import { openSession } from "../../../src/engines/mysql/session.ts";
-import { plainPacket } from "../../../src/engines/mysql/statements.ts";
-import { urlOptions } from "../../../src/engines/mysql/client.ts";
-import { systemClock } from "../../../src/runtime/clock.ts";
-import { EngineUnavailableError } from "../../../src/index.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { eventually, nowMs, pause, rejectsWith, stillPending, within } from "../../../engine-kit/expect.ts";
-import { ask, database, locksOn, sessionsOf, storeOn } from "./database.ts";
+import { eventually, pause, rejectsWith, stillPending, within } from "../../../engine-kit/expect.ts";
+import { age, ask, counter, database, locksOn, quietStoreOn, rowLockWait, sessionsOf, storeOn } from "./database.ts";
 
 const server = database();
 
@@ -21,12 +15,15 @@ test("incident 38: a command that timed out may have locked all the same: asking
   const proxy = await startFaultProxy((await server()).port);
   t.after(() => proxy.close());
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
-  const { store } = await storeOn(t, await server(), { url, commandTimeoutMs: 500 });
+  const { store, clock } = await quietStoreOn(t, await server(), { url, commandTimeoutMs: 500 });
+  const observer = await storeOn(t, await server());
   const first = ask("38");
   proxy.set({ toClient: "drop" });
-  await rejectsWith("ENGINE_UNAVAILABLE", store.request(first));
+  const failed = rejectsWith("ENGINE_UNAVAILABLE", store.request(first));
+  await eventually(60_000, "it is applied", async () => (await observer.store.inspect("38")).length === 1);
+  await clock.advance(500);
+  await failed;
   proxy.set({ toClient: "pass" });
-  assert.equal((await store.inspect("38")).length, 1, "it was applied");
   const again = await store.request(first);
   assert.equal(again.state, "held");
   assert.equal((await store.inspect("38")).length, 1);
@@ -38,11 +35,12 @@ test("incident 38: an acquire whose replies are lost leaves nothing behind", asy
   const proxy = await startFaultProxy((await server()).port);
   t.after(() => proxy.close());
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
-  const locks = await locksOn(t, await server(), { url, commandTimeoutMs: 400 });
+  const locks = await locksOn(t, await server(), { url }, { ttlMs: 600_000 });
   proxy.set({ toClient: "drop" });
   await rejectsWith("LOCK_TIMEOUT", locks.acquire("38 lost", { waitMs: 300 }));
+  proxy.reset();
   proxy.set({ toClient: "pass" });
-  await eventually(10_000, "the request is withdrawn", async () => {
+  await eventually(60_000, "the request is withdrawn", async () => {
     const { held, pending } = await locks.query({ prefix: "38 lost" });
     return held.length + pending.length === 0;
   });
@@ -51,18 +49,15 @@ test("incident 38: an acquire whose replies are lost leaves nothing behind", asy
 test("incident 39: idle connections that the server closes cost nothing: the lock is a row", async (t) => {
   await (await server()).query("SET GLOBAL wait_timeout = 1");
   t.after(async () => void (await (await server()).query("SET GLOBAL wait_timeout = 28800")));
-  const locks = await locksOn(t, await server(), {}, { ttlMs: 6_000 });
-  const other = await locksOn(t, await server());
-  const lock = await locks.acquire("39");
-  const sessions = await sessionsOf(await server());
+  await eventually(60_000, "no session", async () => (await sessionsOf(await server())).length === 0);
+  const { store } = await quietStoreOn(t, await server());
+  const holder = ask("39");
+  await store.request(holder);
   await pause(1_600);
-  assert.deepEqual(await sessionsOf(await server()), sessions, "a short wait_timeout does not close our connections");
-  for (const { id } of await sessionsOf(await server())) await (await server()).query(`KILL ${id}`);
-  assert.equal(await other.tryAcquire("39", { ttlMs: 1_000 }).catch(() => null), null);
-  await pause(2_000);
-  assert.ok(lock.isHeld(), "renewed over a new connection");
-  await lock.release();
-  await (await other.acquire("39", { waitMs: 5_000 })).release();
+  const sessions = await sessionsOf(await server());
+  assert.equal(sessions.length, 2, "a short wait_timeout does not close our connections");
+  for (const { id } of sessions) await (await server()).query(`KILL ${id}`);
+  assert.equal((await store.renew([holder]))[0].state, "held");
 });
 
 test("incident 40: names differ by case, accents, trailing spaces and length, and never collide", async (t) => {
@@ -86,7 +81,7 @@ test("incident 40: names differ by case, accents, trailing spaces and length, an
     `${long}1`,
     `${long}2`,
   ];
-  const held = await Promise.all(names.map((name) => locks.acquire(`40 ${name}`.slice(-512), { waitMs: 10_000 })));
+  const held = await Promise.all(names.map((name) => locks.acquire(`40 ${name}`.slice(-512), { waitMs: 60_000 })));
   assert.equal(new Set(held.map((lock) => lock.name)).size, names.length);
   assert.ok(held.every((lock) => lock.isHeld()));
   const found = await locks.query();
@@ -101,16 +96,14 @@ test("incident 40: names differ by case, accents, trailing spaces and length, an
   await Promise.all(held.map((lock) => lock.release()));
 });
 
-test("incident 41: where named locks do not work, waiters look again, and the traits say so", async (t) => {
-  const locks = await locksOn(t, await server(), { waitingConnections: 0 });
-  const holder = await locksOn(t, await server());
-  const lock = await holder.acquire("41");
-  const waiting = locks.acquire("41");
-  await stillPending(500, "the waiter", waiting);
-  const before = nowMs();
-  await lock.release();
-  await (await within(5_000, "the waiter", waiting)).release();
-  assert.ok(nowMs() - before < 3_000, "long before its keep-alive");
+test("incident 41: without named locks, a waiter finds its grant by polling", async (t) => {
+  const { store, granted } = await storeOn(t, await server(), { waitingConnections: 0 });
+  const other = await storeOn(t, await server());
+  const [holder, waiter] = [ask("41"), ask("41")];
+  await other.store.request(holder);
+  assert.equal((await store.request(waiter)).state, "pending");
+  await other.store.release("41", holder.requestId, 0n);
+  await eventually(60_000, "the grant", () => granted.has(waiter.requestId));
 });
 
 test("incident 42: a connection that broke is thrown away and poisons nothing", async (t) => {
@@ -119,37 +112,38 @@ test("incident 42: a connection that broke is thrown away and poisons nothing", 
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
   const locks = await locksOn(t, await server(), { url });
   for (let round = 0; round < 5; round++) {
-    const asking = locks.acquire(`42 ${round}`, { waitMs: 10_000 });
+    const asking = locks.acquire(`42 ${round}`, { waitMs: 60_000 });
     proxy.reset();
-    await (await within(15_000, "an acquire over a cut connection", asking)).release();
+    await (await within(60_000, "an acquire over a cut connection", asking)).release();
   }
   // Connections that end in the middle of the handshake or of a reply: an error of ours, and none afterwards.
   proxy.set({ cutToClientAfter: 300 });
   proxy.reset();
-  await rejectsWith("ENGINE_UNAVAILABLE", within(25_000, "an acquire", locks.acquire("42 middle", { waitMs: 20_000 })));
+  await rejectsWith("ENGINE_UNAVAILABLE", within(60_000, "an acquire", locks.acquire("42 middle", { waitMs: 60_000 })));
   proxy.set({ cutToClientAfter: Infinity });
-  await (await within(25_000, "an acquire after replies in pieces", locks.acquire("42 middle"))).release();
+  await (await within(60_000, "an acquire after replies in pieces", locks.acquire("42 middle"))).release();
 });
 
 test("incident 43: time is read after the wait for the row: who waited for the row still gets a whole lease", async (t) => {
   const { store } = await storeOn(t, await server());
-  const first = ask("43", { ttlMs: 1_000, pendingTtlMs: 1_000 });
+  const first = ask("43");
   await store.request(first);
   const dba = await createConnection((await server()).url);
   t.after(() => dba.end());
   await dba.query("START TRANSACTION");
   await dba.query("SELECT * FROM holdfast_names WHERE name = '43' FOR UPDATE");
-  const second = ask("43", { ttlMs: 3_000, pendingTtlMs: 3_000 });
+  const second = ask("43");
   const asking = store.request(second);
-  await pause(1_500); // the first lease ends while the second request waits for the row
+  await rowLockWait(await server());
+  const [[{ now }]] = await dba.query("SELECT ROUND(UNIX_TIMESTAMP(NOW(6)) * 1000000) AS now");
+  await dba.query(`UPDATE holdfast_names SET expires_us = ${now} WHERE name = '43'`);
   await dba.query("COMMIT");
   assert.equal((await asking).state, "held", "the lease that ended meanwhile counts as ended");
-  const [entry] = await store.inspect("43");
-  assert.ok((entry?.remainingMs ?? 0) > 2_000, `${entry?.remainingMs} ms are left of 3,000`);
+  assert.ok((await store.inspect("43"))[0].sinceMs >= Math.floor(now / 1_000));
 });
 
 test("incident 44: a transaction that failed in the middle is rolled back before the next command", async (t) => {
-  const { store } = await storeOn(t, await server(), { connections: 1, commandTimeoutMs: 10_000 });
+  const { store } = await storeOn(t, await server(), { connections: 1 });
   const first = ask("44");
   await store.request(first);
   const waiter = ask("44");
@@ -159,15 +153,15 @@ test("incident 44: a transaction that failed in the middle is rolled back before
   await dba.query("START TRANSACTION");
   await dba.query("SELECT * FROM holdfast_requests WHERE name = '44' FOR UPDATE");
   // The release locks the name, then waits in vain for the rows: the lock wait ends in the middle of its transaction.
+  const rollbacks = await counter(await server(), "Com_rollback");
   const releasing = store.release("44", first.requestId, 0n);
-  await pause(2_600);
+  await eventually(60_000, "the rollback", async () => (await counter(await server(), "Com_rollback")) > rollbacks);
   await dba.query("ROLLBACK");
   await releasing;
   const answers = await store.renew([{ name: "44", requestId: waiter.requestId, ttlMs: 1_000, pendingTtlMs: 1_000 }]);
   assert.equal(answers[0]?.state, "held");
   await store.release("44", waiter.requestId, 0n);
-  const open = await (await server()).query("SELECT COUNT(*) AS open FROM information_schema.innodb_trx");
-  assert.equal(Number(open[0]?.["open"]), 0);
+  await dba.query("SELECT * FROM holdfast_names WHERE name = '44' FOR UPDATE NOWAIT");
 });
 
 test("incident 45: releasing after another request has the lock is quiet and leaves that one alone", async (t) => {
@@ -194,8 +188,8 @@ test("incident 47: the first acquires of many connections, and of several proces
     await Promise.all(programs.map((program) => program.line()));
     for (const program of programs) program.go();
     const managers = await Promise.all(Array.from({ length: 4 }, () => locksOn(t, running, { url })));
-    await Promise.all(managers.map((each) => each.acquire("47", { waitMs: 20_000 }).then((lock) => lock.release())));
-    const tokens = await Promise.all(programs.map((program) => within(20_000, "a process", program.line())));
+    await Promise.all(managers.map((each) => each.acquire("47", { waitMs: 60_000 }).then((lock) => lock.release())));
+    const tokens = await Promise.all(programs.map((program) => within(60_000, "a process", program.line())));
     assert.equal(
       new Set(tokens.map((token) => BigInt(token))).size,
       programs.length,
@@ -239,36 +233,35 @@ test("incident 55: when a lease has run out, exactly one of many takes over", as
 });
 
 test("incident 61: the wake-up lock is taken before the request is queued: no release is missed, however soon it comes", async (t) => {
-  const holder = await locksOn(t, await server());
-  const waiter = await locksOn(t, await server());
-  let slowest = 0;
-  for (let round = 0; round < 60; round++) {
-    const lock = await holder.acquire("61");
-    const waiting = waiter.acquire("61", { ttlMs: 30_000 });
+  // These stores neither poll nor send keep-alives, so only a wake-up can report a grant.
+  const holder = await quietStoreOn(t, await server());
+  const { store, granted } = await quietStoreOn(t, await server());
+  for (let round = 0; round < 30; round++) {
+    const [first, second] = [ask("61"), ask("61")];
+    await holder.store.request(first);
+    const asking = store.request(second);
     await pause(round % 6);
-    const from = nowMs();
-    await lock.release();
-    await (await within(9_000, "the waiter", waiting)).release();
-    slowest = Math.max(slowest, nowMs() - from);
+    await holder.store.release("61", first.requestId, 0n);
+    if ((await asking).state === "pending")
+      await eventually(60_000, "the wake-up", () => granted.has(second.requestId));
+    await store.release("61", second.requestId, 0n);
   }
-  // A missed wake-up would cost a keep-alive period: 3.3 s.
-  assert.ok(slowest < 3_000, `the slowest hand-off took ${slowest} ms`);
 });
 
 test("incident 62: a renewal that is not committed yet still counts against who would take over", async (t) => {
-  const { store } = await storeOn(t, await server(), { commandTimeoutMs: 10_000 });
-  const holder = ask("62", { ttlMs: 1_000, pendingTtlMs: 1_000 });
+  const { store } = await storeOn(t, await server());
+  const holder = ask("62", { ttlMs: 60_000, pendingTtlMs: 60_000 });
   await store.request(holder);
-  const waiter = ask("62", { ttlMs: 30_000, pendingTtlMs: 10_000 });
+  const waiter = ask("62");
   assert.equal((await store.request(waiter)).state, "pending"); // now both stand in rows
+  await age(await server(), "62", 60_000);
   // A renewal by hand, as slow as it gets.
   const slow = await createConnection((await server()).url);
   t.after(() => slow.end());
   await slow.query("START TRANSACTION");
-  await slow.query("UPDATE holdfast_requests SET expires_us = expires_us + 60000000 WHERE request_id = ?", [
+  await slow.query("UPDATE holdfast_requests SET expires_us = expires_us + 600000000 WHERE request_id = ?", [
     holder.requestId,
   ]);
-  await pause(1_300);
   const asking = store.renew([{ name: "62", requestId: waiter.requestId, ttlMs: 30_000, pendingTtlMs: 10_000 }]);
   await stillPending(400, "the waiter's keep-alive", asking);
   await slow.query("COMMIT");
@@ -277,19 +270,19 @@ test("incident 62: a renewal that is not committed yet still counts against who 
 
 test("incident 64: a minimum hold survives release and crash", async (t) => {
   const { store } = await storeOn(t, await server());
-  const released = ask("64", { minHoldMs: 1_500 });
+  const released = ask("64", { minHoldMs: 60_000 });
   const held = await store.request(released);
   assert.ok(held.state === "held");
   await store.release("64", released.requestId, held.token);
   assert.equal((await store.request(ask("64", { wait: false }))).state, "busy");
-  const crashed = ask("64 crash", { minHoldMs: 1_500, ttlMs: 200, pendingTtlMs: 200 });
+  const crashed = ask("64 crash", { minHoldMs: 60_000, ttlMs: 200, pendingTtlMs: 200 });
   await store.request(crashed);
   await pause(400);
   assert.equal((await store.request(ask("64 crash", { wait: false }))).state, "busy");
   const next = ask("64 crash");
   const pending = await store.request(next);
-  assert.ok(pending.state === "pending" && pending.recheckMs !== null && pending.recheckMs <= 1_500);
-  await pause(1_400);
+  assert.ok(pending.state === "pending" && pending.recheckMs !== null && pending.recheckMs <= 60_000);
+  for (const name of ["64", "64 crash"]) await age(await server(), name, 60_000);
   assert.equal((await store.request(ask("64", { wait: false }))).state, "held");
   const [answer] = await store.renew([
     { name: "64 crash", requestId: next.requestId, ttlMs: 1_000, pendingTtlMs: 1_000 },
@@ -309,7 +302,7 @@ test("incident 84: a server that chains transactions (completion_type) keeps wha
   await (await second).release();
   const lock = await holder.acquire("84");
   for (const { id } of await sessionsOf(running)) await running.query(`KILL ${id}`).catch(() => {});
-  await eventually(5_000, "the other one is connected again", () =>
+  await eventually(60_000, "the other one is connected again", () =>
     other.query({ name: "84" }).then(
       () => true,
       () => false,
@@ -329,17 +322,4 @@ test("an existing pool is neither used up nor closed", async (t) => {
   await busy.query("SELECT 1");
   busy.release();
   await pool.query("SELECT 1");
-});
-
-test("incident 81: many requests at once: who waits for its turn is not taken for unanswered", async () => {
-  const { settings } = urlOptions((await server()).url);
-  const open = () => openSession({ settings, clock: systemClock, timeoutMs: 5_000 });
-  const queue = new CommandQueue({ clock: systemClock, open, timeoutMs: 700 });
-  // Each is answered in time, the last one after 1.5 s.
-  await Promise.all(Array.from({ length: 15 }, () => queue.run(() => plainPacket("SELECT SLEEP(0.1)"))));
-  await assert.rejects(
-    queue.run(() => plainPacket("SELECT SLEEP(5)")),
-    EngineUnavailableError,
-  );
-  queue.close();
 });

@@ -1,8 +1,10 @@
 /** A database that loses its tables, or gets older ones back, while its clients stay connected. */
+import assert from "node:assert/strict";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { test, type TestContext } from "node:test";
 import type { LockManager } from "../../../src/index.ts";
 import { deleteName, loseData } from "../lost-data.ts";
-import { database, locksOn } from "./database.ts";
+import { ask, database, locksOn, quietStoreOn } from "./database.ts";
 
 const server = database();
 const TABLES = ["holdfast_names", "holdfast_requests", "holdfast_losses"];
@@ -31,4 +33,34 @@ void test("incident 76: an older backup came back: its holder is told, waiters a
 void test("incident 120: the row of a name was deleted by hand: everybody who waits or comes later is served", async (t) => {
   const mariadb = await server();
   await deleteName(await clients(t), async () => void (await mariadb.query("DELETE FROM holdfast_names")));
+});
+
+for (const dropped of [[...TABLES, "holdfast_schema"], ["holdfast_names"]]) {
+  void test(`after DROP TABLE ${dropped.join()}, the client warns and waits one lease before it recreates anything`, async (t) => {
+    const mariadb = await server();
+    const { store, clock } = await quietStoreOn(t, mariadb);
+    const warnings = t.mock.method(process, "emitWarning", () => {});
+    const request = () => ask(`dropped ${dropped.length}`, { ttlMs: 20_000, pendingTtlMs: 20_000, wait: false });
+    const holder = request();
+    await store.request(holder);
+    await mariadb.query(`DROP TABLE ${dropped.join()}`);
+    assert.equal((await store.renew([holder]))[0].state, "gone");
+    assert.equal(warnings.mock.calls[0].arguments[1].code, "HOLDFAST_TABLES_MISSING");
+    await clock.advance(19_999);
+    await assert.rejects(store.request(request()), { code: "ENGINE_UNAVAILABLE" });
+    assert.deepEqual(await mariadb.query("SHOW TABLES LIKE 'holdfast_names'"), []);
+    await clock.advance(1);
+    assert.equal((await store.request(request())).state, "held");
+  });
+}
+
+void test("a holder's next poll notices tables that a new client has recreated", async (t) => {
+  const mariadb = await server();
+  const { store, clock, checked } = await quietStoreOn(t, mariadb);
+  const holder = ask("recreated");
+  await store.request(holder);
+  await mariadb.query(`DROP TABLE ${TABLES.join()}, holdfast_schema`);
+  await locksOn(t, mariadb);
+  await clock.advance(500);
+  await eventually(60_000, "the hint", () => checked.includes(holder.requestId));
 });

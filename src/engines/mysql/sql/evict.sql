@@ -1,31 +1,32 @@
--- Ends the holder with this token, also a minimum hold that nobody is behind any more. release.sql then removes it and grants the next.
--- With :grace_us the name stays held for so long, as by a minimum hold, so that the evicted process can stop.
--- :name :token :grace_us
--- Result: `evicted`, a row for each holder that was ended.
+-- Ends the hold with this token, including a released minimum hold. release.sql then removes it and grants the next request.
+-- With :grace_us, the name stays held for that long so that the holder can stop, or a successor can take over.
+-- :name :token :grace_us :request_id (unless null, nothing happens if this request no longer holds the lock)
+-- Result: `evicted`, one row if a hold was ended.
 START TRANSACTION;
 
 UPDATE holdfast_names SET last_token = last_token + 1 WHERE name = :name;
 
-SELECT 'evicted' AS result FROM holdfast_names
-WHERE name = :name AND has_queue = 0 AND token = :token AND GREATEST(expires_us, kept_until_us) > :now
-UNION ALL
-SELECT 'evicted' FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND token = :token AND GREATEST(expires_us, kept_until_us) > :now;
+SET @now = :now;
 
--- Write down for the holder why it loses the lock.
-INSERT INTO holdfast_losses (request_id, reason, until_us)
-SELECT request_id, 'evicted', expires_us FROM holdfast_names
-WHERE name = :name AND has_queue = 0 AND token = :token AND expires_us > :now
-UNION ALL
-SELECT request_id, 'evicted', expires_us FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND token = :token AND expires_us > :now;
+SELECT MAX(token), MAX(IF(expires_us > @now, request_id, NULL)), MAX(expires_us)
+FROM (
+  SELECT token, request_id, expires_us, kept_until_us FROM holdfast_names WHERE name = :name AND has_queue = 0 AND token = :token
+  UNION ALL
+  SELECT token, request_id, expires_us, kept_until_us FROM holdfast_requests FORCE INDEX (PRIMARY) WHERE name = :name AND token = :token
+) AS hold
+WHERE IF(:request_id IS NULL, GREATEST(expires_us, kept_until_us) > @now, request_id = :request_id AND expires_us > @now)
+INTO @token, @holder, @expires_us;
+
+SELECT 'evicted' AS result FROM DUAL WHERE @token IS NOT NULL;
+
+INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us) SELECT @holder, 'evicted', @expires_us FROM DUAL WHERE @holder IS NOT NULL;
 
 UPDATE holdfast_names
-SET kept_until_us = IF(:grace_us > 0 AND expires_us > :now, :now + :grace_us, 0), expires_us = 0, since_us = :now, wakeup_lock = NULL
-WHERE name = :name AND has_queue = 0 AND token = :token;
+SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, @now + :grace_us, 0), expires_us = 0, since_us = @now, wakeup_lock = NULL
+WHERE name = :name AND has_queue = 0 AND token = @token;
 
 UPDATE holdfast_requests FORCE INDEX (PRIMARY)
-SET kept_until_us = IF(:grace_us > 0 AND expires_us > :now, :now + :grace_us, 0), expires_us = 0
-WHERE name = :name AND token = :token;
+SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, @now + :grace_us, 0), expires_us = 0
+WHERE name = :name AND token = @token;
 
 COMMIT;

@@ -1,7 +1,7 @@
 -- Looks at a page of names for some that can be forgotten. Locks nothing.
 -- :after :page :remember_us
 -- Results: `page`, its last name and how many it has; `unused`, names that nobody has used for long enough; `expired`, names
--- whose requests have all expired, but nobody came to see.
+-- whose requests have all expired, and whether that was long enough ago; `loss`, a row if there are losses to delete.
 SELECT 'page' AS result, MAX(page.name) AS last, COUNT(*) AS names
 FROM (SELECT name FROM holdfast_names WHERE name > :after ORDER BY name LIMIT :page) AS page;
 
@@ -12,8 +12,14 @@ FROM (
 ) AS page
 WHERE page.has_queue = 0 AND page.used_us < :now - :remember_us;
 
-SELECT 'expired' AS result, page.name
-FROM (SELECT name, has_queue FROM holdfast_names WHERE name > :after ORDER BY name LIMIT :page) AS page
-WHERE page.has_queue = 1 AND COALESCE((
-  SELECT MAX(GREATEST(holdfast_requests.expires_us, holdfast_requests.kept_until_us))
-  FROM holdfast_requests FORCE INDEX (PRIMARY) WHERE holdfast_requests.name = page.name), 0) < :now;
+SELECT 'expired' AS result, queue.name, queue.end_us < :now - :remember_us AS is_unused
+FROM (
+  SELECT page.name, COALESCE((SELECT MAX(GREATEST(request.expires_us, request.kept_until_us))
+    FROM holdfast_requests AS request FORCE INDEX (PRIMARY) WHERE request.name = page.name), 0) AS end_us
+  FROM (SELECT name, has_queue FROM holdfast_names WHERE name > :after ORDER BY name LIMIT :page) AS page
+  WHERE page.has_queue = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests AS living FORCE INDEX (by_expiry)
+    WHERE living.name = page.name AND living.expires_us > :now)
+) AS queue
+WHERE queue.end_us < :now;
+
+SELECT 'loss' AS result FROM holdfast_losses WHERE until_us < :now LIMIT 1;

@@ -1,36 +1,60 @@
--- The last steps of every change of a queue, part of request.sql and release.sql: remove what has expired, and grant whoever may
--- hold the name now. The rule: the held requests are the first ones of the queue, and the n-th may be held when n is at most the lowest
--- `max_holders` among the requests up to and including it. The same rule in TypeScript: `heldPrefix` in engine/queue.ts.
--- :name :request_id :ttl_us (a request that is granted by its own command gets its whole lease; the others renew themselves)
--- Reads @now, and LAST_INSERT_ID(): the number below the new tokens.
-DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
-WHERE name = :name AND expires_us <= @now AND kept_until_us <= @now;
+-- Removes expired requests and grants the next ones. Part of request.sql and release.sql.
+-- The n-th request of a queue is held if n is at most the lowest `max_holders` up to and including it (`heldPrefix` in TypeScript).
+-- :name :request_id :ttl_us (a request granted by its own command gets its full lease)
+-- Reads @now, and LAST_INSERT_ID(), which is below all new tokens. Sets @first and @last_held, the range of new grants.
+--
+-- To avoid reading every shared holder again, the rule resumes from the checkpoint in the name's row (see schema.sql). The
+-- checkpoint's limit is still exact if the first holder has that limit. Without a checkpoint, the rule starts at the front.
+SELECT
+  COALESCE(MAX(names.since_us) - (SELECT COUNT(expired.token) FROM holdfast_requests AS expired FORCE INDEX (by_expiry)
+    WHERE expired.name = :name AND expired.expires_us <= @now AND expired.kept_until_us <= @now), 0),
+  COALESCE(MAX(names.max_holders), 4294967295),
+  COALESCE(MAX(names.kept_until_us), -9223372036854775807),
+  EXISTS (SELECT 1 FROM holdfast_requests AS living FORCE INDEX (by_expiry) WHERE living.name = :name AND living.expires_us > @now)
+FROM holdfast_names AS names
+WHERE names.name = :name AND names.has_queue = 1 AND names.token IS NOT NULL AND names.max_holders = (
+  SELECT IF(head.token IS NULL, 0, head.max_holders) FROM holdfast_requests AS head FORCE INDEX (PRIMARY)
+  WHERE head.name = :name AND GREATEST(head.expires_us, head.kept_until_us) > @now ORDER BY head.position LIMIT 1)
+INTO @holders, @lowest_limit, @after, @has_lease;
 
--- Nobody behind the first exclusive request can be held, so the rule looks no further.
-SET @first_exclusive = (SELECT position FROM holdfast_requests FORCE INDEX (PRIMARY)
-  WHERE name = :name AND max_holders = 1 ORDER BY position LIMIT 1);
-SELECT MIN(position), MAX(IF(nth <= lowest_limit, position, NULL))
+-- A range scan also locks the row that ends it. If no lease is left, that row would belong to the next name.
+DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
+WHERE @has_lease = 1 AND name = :name AND expires_us <= @now AND kept_until_us <= @now;
+DELETE request FROM holdfast_requests AS request FORCE INDEX (PRIMARY)
+WHERE @has_lease = 0 AND name = :name AND GREATEST(expires_us, kept_until_us) <= @now;
+
+-- The rule need not look beyond the first request that leaves no room for another.
+-- SET would take row locks for this subquery.
+SELECT (SELECT position FROM holdfast_requests FORCE INDEX (PRIMARY)
+  WHERE name = :name AND position > @after AND LEAST(max_holders, @lowest_limit) <= @holders + 1 ORDER BY position LIMIT 1)
+INTO @until;
+
+SELECT MIN(position), MAX(position), @holders + COUNT(*), LEAST(@lowest_limit, COALESCE(MIN(lowest_limit), @lowest_limit))
 FROM (
   SELECT position, COUNT(*) OVER ahead AS nth, MIN(max_holders) OVER ahead AS lowest_limit
   FROM holdfast_requests FORCE INDEX (PRIMARY)
-  WHERE name = :name AND position <= COALESCE(@first_exclusive, 9223372036854775807)
+  WHERE name = :name AND position > @after AND position <= COALESCE(@until, 9223372036854775807)
   WINDOW ahead AS (ORDER BY position ROWS UNBOUNDED PRECEDING)
 ) AS front
-INTO @first, @last_held;
+WHERE @holders + nth <= LEAST(lowest_limit, @lowest_limit)
+INTO @first, @last_held, @new_holders, @new_limit;
 
--- Each request that is granted gets a token of its own, in the order of the queue.
+-- Each grant gets its own token, in queue order.
 UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET
   token = LAST_INSERT_ID() + 1 + position - @first,
   since_us = @now,
   kept_until_us = IF(min_hold_us > 0, @now + min_hold_us, 0),
   expires_us = IF(request_id = :request_id, GREATEST(expires_us, @now + :ttl_us), expires_us)
-WHERE name = :name AND position <= @last_held AND token IS NULL;
+WHERE name = :name AND position >= @first AND position <= @last_held AND token IS NULL;
 
--- Write down in the name's row what the queue has become. An empty one has no first request.
+-- Store the new checkpoint. A queue without holders is empty. If the last holder has left, its position may be used again.
 UPDATE holdfast_names SET
   last_token = LAST_INSERT_ID() + COALESCE(1 + @last_held - @first, 0),
-  has_queue = @first IS NOT NULL,
+  token = last_token,
+  has_queue = @new_holders > 0,
+  max_holders = @new_limit,
   expires_us = 0,
-  kept_until_us = 0,
-  since_us = @now
-WHERE name = :name AND (has_queue = 1 OR @first IS NOT NULL);
+  kept_until_us = COALESCE(@last_held,
+    (SELECT MAX(held.position) FROM holdfast_requests AS held WHERE held.name = :name AND held.position <= @after), 0),
+  since_us = IF(@new_holders > 0, @new_holders, @now)
+WHERE name = :name AND (has_queue = 1 OR @new_holders > 0);

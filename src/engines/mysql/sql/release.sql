@@ -5,7 +5,9 @@
 START TRANSACTION;
 
 -- Lock the name until the commit: nobody else changes its queue. LAST_INSERT_ID() keeps the number below the new tokens.
-UPDATE holdfast_names SET last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now)) WHERE name = :name;
+-- Discard a checkpoint that another transaction has made obsolete.
+UPDATE holdfast_names SET token = IF(has_queue = 1 AND token <> last_token, NULL, token),
+  last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now)) WHERE name = :name;
 
 -- The time is read behind the wait for that lock.
 SET @now = :now;
@@ -15,11 +17,11 @@ DO RELEASE_LOCK(:wakeup_lock);
 
 -- The request leaves: its lease is over. A row without a minimum hold is removed by the next step.
 UPDATE holdfast_requests SET expires_us = 0, kept_until_us = IF(:keep = 1, kept_until_us, 0), wakeup_lock = NULL
-WHERE request_id = :request_id;
+WHERE request_id = :request_id AND name = :name;
 
 :grant
 
 COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND position <= @last_held AND token > LAST_INSERT_ID();
+WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID();

@@ -5,8 +5,10 @@
 START TRANSACTION;
 
 -- Lock the name until the commit: nobody else changes its queue. LAST_INSERT_ID() keeps the number below the new tokens.
+-- Discard a checkpoint that another transaction has made obsolete.
 INSERT INTO holdfast_names (name, last_token) VALUES (:name, LAST_INSERT_ID(:now))
-ON DUPLICATE KEY UPDATE last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now));
+ON DUPLICATE KEY UPDATE token = IF(has_queue = 1 AND token <> last_token, NULL, token),
+  last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now));
 
 -- The time is read behind the wait for that lock.
 SET @now = :now;
@@ -20,20 +22,21 @@ FROM holdfast_names WHERE name = :name AND has_queue = 0 AND GREATEST(expires_us
 
 -- Steal, but not a second time when the command is repeated: end the holders, and write down for them why they lose the lock.
 SET @steals = :steal = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
-INSERT INTO holdfast_losses (request_id, reason, until_us)
+INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
 SELECT request_id, 'stolen', expires_us FROM holdfast_requests FORCE INDEX (PRIMARY)
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET expires_us = 0, kept_until_us = 0
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 
 -- Join at the end of the queue (steal: at the front). The unique request id finds a request that is there already.
+-- A repeated command must not revive a request that was evicted in the meantime.
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
 SELECT :name, COALESCE(IF(:steal = 1, MIN(queue.position) - 1, MAX(queue.position) + 1), 0), :request_id, NULL, :shared,
   :max_holders, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
 FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name
-ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = GREATEST(holdfast_requests.expires_us,
-  @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us));
+ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us = 0, 0, GREATEST(holdfast_requests.expires_us,
+  @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
 
 :grant
 
@@ -44,4 +47,4 @@ DELETE FROM holdfast_requests WHERE request_id = :request_id AND token IS NULL A
 COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND position <= @last_held AND token > LAST_INSERT_ID();
+WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID();

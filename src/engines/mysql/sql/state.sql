@@ -6,19 +6,23 @@
 --
 -- Thousands may wait in one queue, and all of them ask this now and then, so nothing here reads the whole queue. What is the same for
 -- all its requests is read once; without its LIMIT, which no list of names reaches, MariaDB would read it for each of them. The one just
--- ahead is looked for at the position below first: a search may have to pass many others.
+-- ahead is looked for at the position below first: a search may have to pass many others. A shared request far from the front
+-- does not search at all, and polls instead.
 SELECT 'request' AS result, mine.request_id, mine.token,
   IF(mine.token IS NOT NULL, NULL, LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us)) - @now) AS recheck_us,
-  IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL, below.wakeup_lock, (SELECT ahead.wakeup_lock
+  IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL, below.wakeup_lock,
+    IF(mine.max_holders > 1 AND mine.position > queue.first_position + 100, NULL, (SELECT ahead.wakeup_lock
     FROM holdfast_requests AS ahead FORCE INDEX (PRIMARY)
     WHERE ahead.name = mine.name AND ahead.position < mine.position AND (mine.max_holders = 1 OR ahead.max_holders = 1)
-    ORDER BY ahead.position DESC LIMIT 1))) AS wakeup_lock,
+    ORDER BY ahead.position DESC LIMIT 1)))) AS wakeup_lock,
   IF(mine.token IS NOT NULL, NULL, queue.holder) AS holder
 FROM holdfast_requests AS mine FORCE INDEX (by_request_id)
 LEFT JOIN holdfast_requests AS below FORCE INDEX (PRIMARY)
   ON below.name = mine.name AND below.position = mine.position - 1 AND (mine.max_holders = 1 OR below.max_holders = 1)
 LEFT JOIN (
   SELECT names.name,
+    (SELECT head.position FROM holdfast_requests AS head FORCE INDEX (PRIMARY)
+      WHERE head.name = names.name ORDER BY head.position LIMIT 1) AS first_position,
     (SELECT living.expires_us FROM holdfast_requests AS living FORCE INDEX (by_expiry)
       WHERE living.name = names.name AND living.expires_us > @now ORDER BY living.expires_us LIMIT 1) AS first_end_us,
     (SELECT IF(LENGTH(first.client) < 400, first.client, NULL) FROM holdfast_requests AS first FORCE INDEX (PRIMARY)

@@ -1,14 +1,11 @@
--- The short way out of a queue, for an exclusive holder without a minimum hold: it leaves, and the exclusive request behind it is
--- granted. Does what release.sql does, at half the cost, as long as that request is alive.
+-- Releases an exclusive holder without a minimum hold and grants the next request, if that one is exclusive and alive.
+-- It takes fewer statements than release.sql.
 -- :name :request_id :wakeup_lock
--- Result: `next`, the first request of the queue now, with its token if it was granted. Without one: release.sql does the rest.
+-- Result: `next`, the first remaining request, with its token if this transaction granted it. Otherwise release.sql must follow.
 START TRANSACTION;
 
 -- Lock the name until the commit: nobody else changes its queue. LAST_INSERT_ID() keeps the new token.
 UPDATE holdfast_names SET last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now)) WHERE name = :name;
-
--- Wake the waiter behind this request already: it wakes up while we go on, and wait.sql waits for the commit.
-DO RELEASE_LOCK(:wakeup_lock);
 
 DELETE FROM holdfast_requests WHERE request_id = :request_id;
 
@@ -19,7 +16,11 @@ UPDATE holdfast_requests SET
   kept_until_us = IF(token = LAST_INSERT_ID() AND min_hold_us > 0, :now + min_hold_us, kept_until_us)
 WHERE name = :name ORDER BY position LIMIT 1;
 
--- Nobody waits any more.
+-- Wake the waiter, unless release.sql has yet to grant it. wait.sql then waits for the commit.
+SELECT IF((SELECT token IS NULL FROM holdfast_requests FORCE INDEX (PRIMARY) WHERE name = :name ORDER BY position LIMIT 1),
+  0, RELEASE_LOCK(:wakeup_lock))
+INTO @released;
+
 UPDATE holdfast_names SET has_queue = 0, since_us = :now
 WHERE name = :name AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE holdfast_requests.name = :name);
 

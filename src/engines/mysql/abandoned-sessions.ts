@@ -1,0 +1,44 @@
+/**
+ * Removes this client's dead sessions from the server. A session whose socket was silently dropped would otherwise keep its
+ * connection slot and wake-up locks until `wait_timeout`.
+ */
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { classify } from "./failure.ts";
+import type { Session } from "./session.ts";
+
+/** A session that is stuck in a commit survives KILL. With this many survivors, the client sends no more work. */
+const MAX_SURVIVORS = 5;
+
+export class AbandonedSessions {
+  /** By marker: a named lock that only that session takes. After a restart or failover its id may belong to another client. */
+  readonly #abandoned = new Map<string, { readonly id: number | null; wasKilled: boolean }>();
+
+  /** Marks a new session, and uses it to kill abandoned ones. Requires working named locks. */
+  async register(session: Session): Promise<void> {
+    const marker = `${session.locks.prefix}-`;
+    const abandoned = [...this.#abandoned];
+    const lookups = abandoned.map(([lock], index) => `, IS_USED_LOCK('${lock}') AS owner${index}`);
+    const [row] = await session.query(`SELECT GET_LOCK('${marker}', 0), CONNECTION_ID() AS id${lookups.join("")}`);
+    // A proxy has its own connection ids, and manages the server's sessions itself.
+    if (Number(row?.["id"]) !== session.id) return;
+    const alive = abandoned
+      .filter(([, { id }], index) => Number(row?.[`owner${index}`]) === id)
+      .map(([, each]) => each);
+    for (const [lock, each] of abandoned) if (!alive.includes(each)) this.#abandoned.delete(lock);
+    if (alive.filter((each) => each.wasKilled).length >= MAX_SURVIVORS) {
+      throw new EngineUnavailableError(
+        "MySQL has not finished earlier commands. Check its disk and semi-synchronous replicas.",
+      );
+    }
+    for (const each of alive) {
+      if (each.wasKilled) continue;
+      await session.query(`KILL ${each.id}`).catch((error: unknown) => {
+        if (classify(error) === "broken") throw error;
+      });
+      each.wasKilled = true;
+    }
+    session.onEnd(() => {
+      if (!session.hasQuit) this.#abandoned.set(marker, { id: session.id, wasKilled: false });
+    });
+  }
+}

@@ -1,0 +1,119 @@
+/** Adapts the SQL pool to MySQL. Commands that are queued together share one packet, one transaction and one log flush. */
+import type { SendOptions } from "../../clients/sql/pool-options.ts";
+import { SqlPool } from "../../clients/sql/pool.ts";
+import { AbandonedSessions } from "./abandoned-sessions.ts";
+import type { Result } from "./client.ts";
+import { connectSession } from "./connector.ts";
+import { classify, isConflict, toError } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { bytes } from "./rows.ts";
+import type { ServerInfo } from "./server-info.ts";
+import type { Session } from "./session.ts";
+import { body, packet, type Packet, plainPacket, together, transaction, type Values, type Verb } from "./statements.ts";
+
+/** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
+const MAX_BATCH_SIZE = { row: 64, queue: 16 };
+const ROLLBACK = plainPacket("ROLLBACK");
+const PING = plainPacket("DO 0");
+
+export interface CommandOptions extends SendOptions<Session> {
+  /** Lets the command share a transaction. It must lock only the row of `name`, or that row and its queue. */
+  readonly batch?: "row" | "queue" | undefined;
+  /** After a conflict, the command resolves to no results instead of being retried. */
+  readonly skipsOnConflict?: boolean | undefined;
+}
+
+interface Command {
+  /** Called for every attempt. */
+  readonly build: (session: Session) => Packet;
+  readonly options: CommandOptions;
+}
+
+export class Commands {
+  readonly #pool: SqlPool<Session, Command, readonly Result[]>;
+  readonly #abandoned: AbandonedSessions | undefined;
+
+  constructor(options: ResolvedOptions, server: ServerInfo) {
+    // Long transactions on Galera are likely to be aborted by another node.
+    const sizes = server.isGalera ? { row: 16, queue: 1 } : MAX_BATCH_SIZE;
+    this.#abandoned = server.namedLocks ? new AbandonedSessions() : undefined;
+    this.#pool = new SqlPool({
+      clock: options.clock,
+      server: "MySQL",
+      size: options.connections,
+      reserved: 1,
+      commandTimeoutMs: options.commandTimeoutMs,
+      connectTimeoutMs: options.reconnectTimeoutMs,
+      maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : sizes[batch]),
+      connect: async (signal) => await this.register(await connectSession(options, signal)),
+      canShare: (first, other) => first.options.batch === other.options.batch,
+      run,
+      ping: (session) => session.run(PING),
+      classify,
+      toError,
+    });
+  }
+
+  /** Ensures that the session is removed from the server if its connection dies. */
+  async register(session: Session): Promise<Session> {
+    try {
+      await this.#abandoned?.register(session);
+      return session;
+    } catch (error) {
+      session.end();
+      throw error;
+    }
+  }
+
+  async adopt(session: Session): Promise<void> {
+    this.#pool.adopt(await this.register(session));
+  }
+
+  send(build: Command["build"], options: CommandOptions): Promise<readonly Result[]> {
+    return this.#pool.send({ build, options }, options);
+  }
+
+  run(verb: Verb, values: Values, options: CommandOptions = {}): Promise<readonly Result[]> {
+    const built = packet(verb, values);
+    return this.send(() => built, options);
+  }
+
+  /** Whether a request of this client has the wake-up lock. */
+  holds(lock: string): boolean {
+    return this.#pool.connections.some((session) => session.locks.has(lock));
+  }
+
+  close(): void {
+    this.#pool.close();
+  }
+}
+
+async function run(session: Session, commands: readonly Command[]): Promise<(readonly Result[])[]> {
+  const only = commands.length === 1 ? commands[0] : undefined;
+  try {
+    return only === undefined ? await runBatch(session, commands) : [await runPacket(session, only.build(session))];
+  } catch (error) {
+    // An error in the middle of a packet leaves its transaction open, and the next packet would commit it.
+    if (classify(error) !== "broken") await session.run(ROLLBACK).catch(() => session.destroy());
+    if (only?.options.skipsOnConflict === true && isConflict(error)) return [[]];
+    throw error;
+  }
+}
+
+async function runBatch(session: Session, commands: readonly Command[]): Promise<(readonly Result[])[]> {
+  // Every transaction locks names in byte order. The sort is stable, which keeps the order within a name.
+  const parts = commands
+    .map(({ build, options }, index) => ({ index, name: bytes(options.name ?? ""), body: body(build(session)) }))
+    .sort((left, right) => Buffer.compare(left.name, right.name));
+  const all = await runPacket(session, transaction(parts.map((part) => part.body)));
+  const results: (readonly Result[])[] = [];
+  let offset = 1;
+  for (const part of parts) results[part.index] = all.slice(offset, (offset += part.body.statements));
+  return results;
+}
+
+/** New wake-up locks come first in the packet, so the session has them even if a later statement fails. */
+async function runPacket(session: Session, sent: Packet): Promise<readonly Result[]> {
+  const locks = session.locks.flush();
+  return locks === undefined ? await session.run(sent) : (await session.run(together(locks, sent))).slice(1);
+}

@@ -1,0 +1,69 @@
+/** Opens sessions, and refuses those that the engine cannot rely on. */
+import { connectWithDeadline } from "../../clients/sql/connection.ts";
+import { heed } from "../../core/diagnostics/finding.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { type ConnectionSettings, prepareConnection } from "./client.ts";
+import { classify, errorCode } from "./failure.ts";
+import type { ResolvedOptions } from "./options.ts";
+import { judgeVersion } from "./server-info.ts";
+import { Session } from "./session.ts";
+
+/** The settings of session.sql that mutual exclusion depends on. MySQL and MariaDB use different names for some. */
+const REQUIRED: Readonly<Record<string, string>> = {
+  autocommit: "ON",
+  completion_type: "NO_CHAIN",
+  sql_mode: "STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION",
+  sql_select_limit: "18446744073709551615",
+  tx_isolation: "READ-COMMITTED",
+  transaction_isolation: "READ-COMMITTED",
+  tx_read_only: "OFF",
+  transaction_read_only: "OFF",
+};
+
+/** A session outside the pool, which applies its own deadline to `connectSession`. */
+export function openSession(options: ResolvedOptions, controller?: AbortController): Promise<Session> {
+  const { clock, connectTimeoutMs } = options;
+  const connect = (signal: AbortSignal): Promise<Session> => connectSession(options, signal);
+  return connectWithDeadline({ clock, connectTimeoutMs, server: "MySQL", connect }, controller);
+}
+
+/** The session is destroyed when `signal` aborts, also after this function has returned. */
+export async function connectSession(options: ResolvedOptions, signal: AbortSignal): Promise<Session> {
+  const settings = options.settings();
+  try {
+    return await attempt(options, settings, signal);
+  } catch (error) {
+    if (!options.isTlsOptional || errorCode(error) !== "HANDSHAKE_NO_SSL_SUPPORT") throw error;
+    return await attempt(options, { ...settings, ssl: undefined }, signal);
+  }
+}
+
+async function attempt(options: ResolvedOptions, settings: ConnectionSettings, signal: AbortSignal): Promise<Session> {
+  const connect = await prepareConnection(settings);
+  signal.throwIfAborted();
+  const session = new Session(connect(), options.clock, options.connectTimeoutMs);
+  signal.addEventListener("abort", () => session.destroy(signal.reason));
+  try {
+    await session.setUp().catch((error: unknown) => {
+      // An unsupported product may reject session.sql, and its name is the more useful error.
+      if (classify(error) === "refused" && session.variables.size > 0) heed([judgeVersion(session.variables)], "");
+      throw error;
+    });
+    heed([judgeVersion(session.variables)], "");
+    checkSettings(session.variables);
+    return session;
+  } catch (error) {
+    session.destroy();
+    throw error;
+  }
+}
+
+function checkSettings(variables: ReadonlyMap<string, string>): void {
+  for (const [name, expected] of Object.entries(REQUIRED)) {
+    const value = variables.get(name) ?? expected;
+    if (value === expected) continue;
+    throw new ConfigError(
+      `the session variable ${name} is ${value} after Holdfast set it to ${expected}. If a proxy rewrites statements, connect to the server directly.`,
+    );
+  }
+}

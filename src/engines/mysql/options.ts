@@ -1,0 +1,90 @@
+/** The options of the mysql engine. One table serves the factory and the URL. */
+import { booleanOption, factoryOption, numberOption, readOptions } from "../../config/option-table.ts";
+import { parseUrl } from "../../config/url.ts";
+import { type Clock, systemClock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { type ConnectionSettings, type PoolLike, poolSettings } from "./client.ts";
+import { EXAMPLE_URL, urlSettings } from "./url.ts";
+
+export interface MysqlOptions {
+  /** A `mysql2` or `mysql2/promise` pool. Holdfast opens its own connections with the pool's settings, and never uses or closes the pool. */
+  pool?: PoolLike | undefined;
+  /** `mysql://user:password@host:3306/database`. The boolean and numeric options can also be URL parameters. */
+  url?: string | URL | undefined;
+  /** Connection options of `mysql2`, instead of `pool` or `url`. */
+  connection?: ConnectionSettings | undefined;
+  /** Whether to create and migrate the tables. If false, run the script from `schemaSql()` yourself. Default: true. */
+  migrate?: boolean | undefined;
+  /** The maximum number of connections for requests and releases, from 1 to 32. One more is reserved for renewals. Default: 4. */
+  connections?: number | undefined;
+  /** The maximum number of connections that wait for a release in another process, from 0 to 64. Further waiters poll. Default: 4. */
+  waitingConnections?: number | undefined;
+  /** How long the server may stay silent while a command is pending, from 100 to 60,000 ms. Default: 5,000. */
+  commandTimeoutMs?: number | undefined;
+  /** The deadline for opening a connection, from 100 to 600,000 ms. Default: 10,000 at first, and `commandTimeoutMs` when reconnecting. */
+  connectTimeoutMs?: number | undefined;
+  /** How long an unused name keeps its last token, from 100 ms to 7 days. Tokens survive a smaller backward step of the server's clock. Default: one hour. */
+  rememberMs?: number | undefined;
+  /** Default: the system clock. */
+  clock?: Clock | undefined;
+}
+
+export interface ResolvedOptions {
+  readonly clock: Clock;
+  /** Called for every connection, because the application may rotate the password of its pool. */
+  readonly settings: () => ConnectionSettings;
+  readonly isTlsOptional: boolean;
+  readonly migrate: boolean;
+  readonly connections: number;
+  readonly waitingConnections: number;
+  readonly commandTimeoutMs: number;
+  readonly connectTimeoutMs: number;
+  readonly reconnectTimeoutMs: number;
+  readonly rememberMs: number;
+}
+
+const HOUR_MS = 3_600_000;
+/** Also the default of mysql2. */
+const CONNECT_TIMEOUT_MS = 10_000;
+
+const OPTIONS = {
+  pool: factoryOption<PoolLike>(),
+  url: factoryOption<string | URL>(),
+  connection: factoryOption<ConnectionSettings>(),
+  migrate: booleanOption,
+  connections: numberOption(1, 32),
+  waitingConnections: numberOption(0, 64),
+  commandTimeoutMs: numberOption(100, 60_000),
+  connectTimeoutMs: numberOption(100, 600_000),
+  rememberMs: numberOption(100, 168 * HOUR_MS),
+  clock: factoryOption<Clock>(),
+};
+
+export function resolveOptions(options: MysqlOptions): ResolvedOptions {
+  const url = options?.url === undefined ? undefined : parseUrl(options.url, EXAMPLE_URL);
+  const values = readOptions(OPTIONS, options, url?.parameters);
+  const { pool, connection, commandTimeoutMs = 5_000 } = values;
+  if ([pool, url, connection].filter((each) => each !== undefined).length !== 1) {
+    throw new ConfigError("mysql() requires exactly one of pool, url and connection");
+  }
+  if (connection !== undefined && (typeof connection !== "object" || "query" in connection)) {
+    throw new ConfigError("connection must be an object of mysql2 options. Pass a URL as url, or a pool as pool.");
+  }
+  const fromUrl = url && urlSettings(url, OPTIONS);
+  const settings = (): ConnectionSettings => fromUrl?.settings ?? connection ?? poolSettings(pool ?? {});
+  const driverMs = Number(settings()["connectTimeout"]);
+  const connectTimeoutMs =
+    values.connectTimeoutMs ?? (driverMs > 0 && driverMs !== CONNECT_TIMEOUT_MS ? driverMs : undefined);
+  return {
+    clock: values.clock ?? systemClock,
+    settings,
+    isTlsOptional: fromUrl?.isTlsOptional ?? false,
+    migrate: values.migrate ?? true,
+    connections: values.connections ?? 4,
+    waitingConnections: values.waitingConnections ?? 4,
+    commandTimeoutMs,
+    connectTimeoutMs: connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
+    reconnectTimeoutMs: connectTimeoutMs ?? commandTimeoutMs,
+    rememberMs: values.rememberMs ?? HOUR_MS,
+  };
+}

@@ -1,0 +1,154 @@
+/**
+ * The operations that change a queue. Each is one file in `sql/`, sent in one packet.
+ *
+ * An uncontended name is locked and unlocked by one statement on its row (lock.sql, unlock.sql). With a second request, all
+ * requests move to a queue (request.sql). A holder leaves it with handoff.sql or release.sql, which grant the next request.
+ */
+import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
+import type { Header, Row } from "./client.ts";
+import type { Commands } from "./commands.ts";
+import type { Request, Requests } from "./requests.ts";
+import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./rows.ts";
+import type { Session } from "./session.ts";
+import { packet, type Packet, preparedPacket, type Values, type Verb } from "./statements.ts";
+
+/** Results of lock.sql other than a token: the request must join the queue, or cannot be granted now. */
+const TAKEN = 0n;
+const NO_ROOM = 1n;
+const NO_WAKEUP_LOCK = "none";
+const MAX_REMEMBERED_NAMES = 10_000;
+
+export class Queues {
+  readonly #commands: Commands;
+  readonly #requests: Requests;
+  /** The state in which this client last left each name. It only selects the first statement to try. */
+  readonly #lastSeen = new Map<string, "free" | "contended">();
+
+  constructor(commands: Commands, requests: Requests) {
+    this.#commands = commands;
+    this.#requests = requests;
+  }
+
+  async request(request: LeaseRequest): Promise<Answer> {
+    const { requestId, name, ttlMs } = request;
+    const known = this.#requests.get(requestId);
+    const own = known ?? this.#requests.add(request);
+    const values = requestValues(request);
+    if (known === undefined && !request.steal && this.#lastSeen.get(name) !== "contended") {
+      const token = await this.#lock(own, values, request.wait);
+      if (token > NO_ROOM) return this.#requests.held(requestId, token, ttlMs);
+      if (token === NO_ROOM && !request.wait) {
+        this.#requests.end(requestId, "unseen");
+        return { state: "busy" };
+      }
+    }
+    return await this.#join(own, request, values);
+  }
+
+  async #lock(own: Request, values: Values, waits: boolean): Promise<bigint> {
+    let wasResent = false;
+    const run = async (verb: Verb): Promise<Header> => {
+      let attempts = 0;
+      const build = (session: Session): Packet => {
+        wasResent ||= ++attempts > 1;
+        return preparedPacket(verb, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) });
+      };
+      return headerOf(await this.#commands.send(build, { name: own.name, batch: "row" }));
+    };
+    if (this.#lastSeen.get(own.name) === "free") {
+      const { affectedRows, insertId } = await run("lock-known");
+      if (affectedRows > 0) return BigInt(insertId);
+      if (waits) return TAKEN;
+    }
+    const token = BigInt((await run("lock")).insertId);
+    // After a lost reply the holder may be this very request, which only request.sql recognizes.
+    return wasResent && token === NO_ROOM ? TAKEN : token;
+  }
+
+  async #join(own: Request, request: LeaseRequest, values: Values): Promise<Answer> {
+    const { requestId, name, steal } = request;
+    own.isQueued = true;
+    const results = await this.#commands.send(
+      (session) => packet("request", { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+      { name, batch: "queue" },
+    );
+    if (steal) this.#requests.checkName(name, requestId);
+    this.#requests.tellGranted(rowsOf(results, "granted"), requestId);
+    const [state] = rowsOf(results, "request");
+    if (state !== undefined) return this.#requests.stateOf(requestId, state, request);
+    this.#requests.end(requestId, request.wait ? "held" : "unseen");
+    return request.wait ? { state: "gone", reason: "evicted" } : { state: "busy" };
+  }
+
+  async leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+    const own = this.#requests.leave(requestId);
+    const values = { name: bytes(name), request_id: bytes(requestId), keep: Number(keepsMinHold) };
+    if (own?.isQueued !== true) {
+      const unlock = preparedPacket("unlock", values);
+      if (
+        headerOf(await this.#commands.send(() => unlock, { name, priority: "release", batch: "row" })).affectedRows > 0
+      ) {
+        this.#remember(name, "free");
+        this.#requests.end(requestId, "unseen");
+        return;
+      }
+    }
+    const leaving = { ...values, wakeup_lock: own?.wakeupLock ?? NO_WAKEUP_LOCK, ttl_us: 0 };
+    // Only the session that holds a named lock can release it.
+    const options = { name, priority: "release", batch: "queue", connection: own?.session } as const;
+    let granted: readonly Row[] | undefined;
+    if (keepsMinHold && own?.isSimple === true)
+      granted = rowsOf(await this.#commands.run("handoff", leaving, options), "next");
+    if (granted === undefined || granted.some((row) => tokenOf(row) === null)) {
+      granted = rowsOf(await this.#commands.run("release", leaving, options), "granted");
+    }
+    this.#requests.tellGranted(granted);
+    this.#remember(name, granted.length > 0 ? "contended" : "free");
+    this.#requests.end(requestId, "released");
+  }
+
+  /** Removes the expired requests of a name and grants the next ones. */
+  async advance(name: string): Promise<void> {
+    const values = { name: bytes(name), request_id: bytes(""), keep: 0, wakeup_lock: NO_WAKEUP_LOCK, ttl_us: 0 };
+    const results = await this.#commands.run("release", values, { name, priority: "keep-alive", batch: "queue" });
+    this.#requests.tellGranted(rowsOf(results, "granted"));
+  }
+
+  /** With `requestId`, it succeeds only while that request holds the lock. */
+  async evict(name: string, token: bigint, graceMs: number, requestId?: string): Promise<boolean> {
+    const request_id = requestId === undefined ? null : bytes(requestId);
+    const values = { name: bytes(name), token, grace_us: micros(graceMs), request_id };
+    // A second copy would end the grace period.
+    const results = await this.#commands.run("evict", values, { name, priority: "release", isIdempotent: false });
+    if (rowsOf(results, "evicted").length === 0) return false;
+    // If this fails, the next keep-alive of a waiter advances the queue.
+    if (requestId === undefined) await this.advance(name).catch(() => {});
+    else this.#requests.end(requestId, "held");
+    this.#requests.checkName(name);
+    return true;
+  }
+
+  async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
+    const { requestId, name, ttlMs } = request;
+    const own = this.#requests.get(requestId) ?? this.#requests.add(request);
+    const values = { ...requestValues(request), token };
+    const results = await this.#commands.send(
+      (session) => packet("take-over", { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+      { name },
+    );
+    const [holder] = rowsOf(results, "holder");
+    const newToken = holder === undefined ? null : tokenOf(holder);
+    if (newToken === null) {
+      this.#requests.end(requestId, "unseen");
+      return { state: "gone", reason: "expired" };
+    }
+    own.isQueued = holder?.["queued"] === 1;
+    return this.#requests.held(requestId, newToken, ttlMs);
+  }
+
+  #remember(name: string, state: "free" | "contended"): void {
+    this.#lastSeen.delete(name);
+    this.#lastSeen.set(name, state);
+    if (this.#lastSeen.size > MAX_REMEMBERED_NAMES) this.#lastSeen.delete(this.#lastSeen.keys().next().value ?? "");
+  }
+}

@@ -1,0 +1,148 @@
+/**
+ * Renews leases in batches. A batch never waits for a locked row, because one blocked name would cost the client all its locks.
+ * Names that are locked, usually just for a moment, are renewed separately.
+ */
+import type { Answer, Renewal } from "../../core/contract/lease-store.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
+import type { Result } from "./client.ts";
+import type { Commands } from "./commands.ts";
+import type { Queues } from "./queues.ts";
+import type { Requests } from "./requests.ts";
+import { bytes, micros, rowsOf, text, tokenOf } from "./rows.ts";
+import { body, packet, transaction, type Values } from "./statements.ts";
+
+/** Bounds how long a transaction keeps its names locked. */
+const MAX_BATCH_SIZE = 200;
+/** Keep-alives of one name, up to this number, may share a transaction with those of other names. */
+const MAX_SHARED_SIZE = 16;
+/** How long the answers for other names are held back for a locked one, as a fraction of the shortest lease. */
+const PATIENCE = 1 / 10;
+const MAX_PATIENCE_MS = 1_000;
+const BUSY: Answer = { state: "busy" };
+
+/** Renewals with the same TTLs. */
+type Batch = readonly [Renewal, ...Renewal[]];
+type Answers = Map<string, Answer>;
+
+export class Renewals {
+  readonly #clock: Clock;
+  readonly #commands: Commands;
+  readonly #requests: Requests;
+  readonly #queues: Queues;
+
+  constructor(clock: Clock, commands: Commands, requests: Requests, queues: Queues) {
+    this.#clock = clock;
+    this.#commands = commands;
+    this.#requests = requests;
+    this.#queues = queues;
+  }
+
+  async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
+    const answers: Answers = new Map();
+    const separate: Batch[] = [];
+    for (const batch of batches(renewals, (each) => `${each.ttlMs} ${each.pendingTtlMs}`)) {
+      await this.#renewUnlocked(batch, answers);
+      const unfinished = batch.filter(({ requestId }) => !answers.has(requestId) || isOverdue(answers.get(requestId)));
+      separate.push(...batches(unfinished, (each) => each.name));
+    }
+    const work = separate.map((batch) => this.#renewName(batch, answers));
+    if (hasOneName(renewals)) await Promise.all(work);
+    else if (work.length > 0) {
+      const patienceMs = Math.min(MAX_PATIENCE_MS, ...renewals.map((each) => each.ttlMs * PATIENCE));
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = startTimeout(this.#clock, patienceMs, resolve);
+      await Promise.race([Promise.allSettled(work), promise]);
+      timer.cancel();
+    }
+    return renewals.map((each) => answers.get(each.requestId) ?? BUSY);
+  }
+
+  /** Leaves the renewals of locked names unanswered. */
+  async #renewUnlocked(batch: Batch, answers: Answers): Promise<void> {
+    const { isWaiting = false } = batch[0];
+    if (isWaiting && hasOneName(batch)) return;
+    const options = { priority: isWaiting ? "keep-alive" : "renewal", skipsOnConflict: true } as const;
+    const values = valuesOf(batch);
+    const attempt = transaction([packet("nowait", values), body(packet("renew", values))]);
+    const results = await this.#commands.send(() => attempt, options);
+    if (results.length > 0) return await this.#read(batch, results, answers);
+    if (hasOneName(batch)) return;
+    const rows = await this.#commands.run("find-blocked", values, options);
+    const [present, unlocked] = ["present", "unlocked"].map((kind) =>
+      Map.groupBy(rowsOf(rows, kind), (row) => text(row["name"])),
+    );
+    const free = batch.filter(({ name }) => present?.get(name)?.length === unlocked?.get(name)?.length);
+    // Without NOWAIT, which could fail again and again on busy names.
+    for (const rest of batches(free, () => "")) {
+      const renewed = await this.#commands.run("renew", valuesOf(rest), options);
+      if (renewed.length > 0) await this.#read(rest, renewed, answers);
+    }
+  }
+
+  /** Waits for the row, and therefore does not use the reserved connection. */
+  async #renewName(batch: Batch, answers: Answers): Promise<void> {
+    const { name, isWaiting = false } = batch[0];
+    const renew = async (): Promise<void> => {
+      const results = await this.#commands.run("renew", valuesOf(batch), {
+        name,
+        priority: isWaiting ? "keep-alive" : "release",
+        batch: isWaiting && batch.length <= MAX_SHARED_SIZE ? "queue" : undefined,
+      });
+      await this.#read(batch, results, answers);
+    };
+    if (batch.some(({ requestId }) => !answers.has(requestId))) await renew();
+    if (!batch.some(({ requestId }) => isOverdue(answers.get(requestId)))) return;
+    await this.#queues.advance(name);
+    await renew();
+  }
+
+  async #read(batch: Batch, results: readonly Result[], answers: Answers): Promise<void> {
+    const [first] = batch;
+    const lost = new Set(batch.map((each) => each.requestId));
+    for (const row of rowsOf(results, "holder")) {
+      const requestId = text(row["request_id"]);
+      lost.delete(requestId);
+      answers.set(requestId, this.#requests.held(requestId, tokenOf(row) ?? 0n, first.ttlMs));
+    }
+    for (const row of rowsOf(results, "request")) {
+      const requestId = text(row["request_id"]);
+      lost.delete(requestId);
+      answers.set(requestId, this.#requests.stateOf(requestId, row, first));
+    }
+    if (lost.size === 0) return;
+    const losses = await this.#commands.run("losses", { request_ids: [...lost].map(bytes) }, { priority: "renewal" });
+    const reasons = new Map(rowsOf(losses, "loss").map((row) => [text(row["request_id"]), text(row["reason"])]));
+    for (const requestId of lost) {
+      const reason = reasons.get(requestId);
+      answers.set(requestId, {
+        state: "gone",
+        reason: reason === "stolen" || reason === "evicted" ? reason : "expired",
+      });
+    }
+  }
+}
+
+/** A lease ahead of the waiter has expired, and no transaction has removed it yet. */
+function isOverdue(answer: Answer | undefined): boolean {
+  return answer?.state === "pending" && answer.recheckMs !== null && answer.recheckMs <= 0;
+}
+
+function hasOneName(renewals: readonly Renewal[]): boolean {
+  return renewals.every((each) => each.name === renewals[0]?.name);
+}
+
+function* batches(renewals: readonly Renewal[], keyOf: (renewal: Renewal) => string): Iterable<Batch> {
+  for (const group of Map.groupBy(renewals, keyOf).values()) {
+    while (group.length > 0) yield group.splice(0, MAX_BATCH_SIZE) as [Renewal, ...Renewal[]];
+  }
+}
+
+function valuesOf(batch: Batch): Values {
+  return {
+    names: [...new Set(batch.map((each) => each.name))].map(bytes),
+    request_ids: batch.map((each) => bytes(each.requestId)),
+    ttl_us: micros(batch[0].ttlMs),
+    pending_ttl_us: micros(batch[0].pendingTtlMs),
+  };
+}

@@ -1,0 +1,123 @@
+/** Cost in rows and round trips, and isolation between names. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { eventually } from "../../../engine-kit/expect.ts";
+import { heldPrefix } from "../../../src/core/contract/queue.ts";
+import { age, ask, counter, database, deadlocksOf, openTransaction, quietStoreOn, storeOn } from "./database.ts";
+
+const server = database();
+const READER = { mode: "shared", limit: Infinity };
+const states = (answers) => answers.map((each) => each.state);
+
+for (const [name, kind] of Object.entries({ readers: READER, semaphore: { mode: "shared", limit: 150 }, mutex: {} })) {
+  test(`${name}: a request, renewal or release reads a bounded number of rows in a queue of 300`, async (t) => {
+    const running = await server();
+    const { store } = await quietStoreOn(t, running);
+    const queue = Array.from({ length: 300 }, () => ask(name, kind));
+    const steps = {
+      request: () => Promise.all(queue.map((each) => store.request(each))),
+      renew: () => store.renew(queue),
+      release: () => Promise.all(queue.map((each) => store.release(name, each.requestId, 0n))),
+    };
+    for (const [verb, step] of Object.entries(steps)) {
+      const before = await counter(running, "Handler_read%");
+      await step();
+      const rows = ((await counter(running, "Handler_read%")) - before) / queue.length;
+      t.diagnostic(`${verb}: ${rows.toFixed(1)} rows`);
+      assert.ok(rows < 80, `${verb} reads ${rows} rows`);
+    }
+  });
+}
+
+test("the checkpoint of shared holders follows the queue rule through releases, expiry and mixed limits", async (t) => {
+  const { store } = await quietStoreOn(t, await server());
+  let seed = 7;
+  const random = (below) => (seed = (seed * 48_271) % 2_147_483_647) % below;
+  let queue = [];
+  for (let step = 0; step < 400; step++) {
+    if (step % 25 === 0) {
+      await age(await server(), "mixed", 3_600_000);
+      queue = queue.filter((each) => each.ttlMs > 3_600_000);
+    }
+    if (random(12) >= queue.length) {
+      const ttlMs = random(4) === 0 ? 3_600_000 : 86_400_000;
+      const request = ask("mixed", {
+        mode: "shared",
+        limit: [5, 5, 5, 5, 5, 2, 7, Infinity][random(8)],
+        ttlMs,
+        pendingTtlMs: ttlMs,
+      });
+      queue.push(request);
+      await store.request(request);
+    } else await store.withdraw("mixed", queue.splice(random(queue.length), 1)[0].requestId);
+    const held = (await store.inspect("mixed")).map((each) => each.token !== null);
+    const expected = heldPrefix(queue);
+    assert.deepEqual(
+      held,
+      queue.map((_, index) => index < expected),
+      `step ${step}`,
+    );
+  }
+});
+
+test("20 requests, their inspection, their renewal and their release take one round trip each", async (t) => {
+  const { store, relay } = await quietStoreOn(t, await server());
+  const requests = Array.from({ length: 20 }, (_, n) => ask(`set ${n}`, { wait: false }));
+  const before = relay.activity;
+  await Promise.all(requests.map((each) => store.request(each)));
+  assert.equal((await store.inspectMany(requests.map((each) => each.name))).flat().length, 20);
+  await store.renew(requests);
+  await Promise.all(requests.map((each) => store.release(each.name, each.requestId, 0n)));
+  // The relay counts TCP chunks, and the first packet may arrive in two.
+  assert.ok(relay.activity - before <= 5, `${relay.activity - before} chunks`);
+});
+
+test("a holder's renewal overtakes a burst of requests and keep-alives", async (t) => {
+  const { store } = await quietStoreOn(t, await server(), { connections: 1 });
+  const [holder, blocked] = [ask("healthy"), ask("burst")];
+  await Promise.all([store.request(holder), store.request(blocked)]);
+  await openTransaction(t, await server(), "SELECT * FROM holdfast_names WHERE name = 'burst' FOR UPDATE");
+  let settled = 0;
+  const count = () => settled++;
+  for (let n = 0; n < 1_000; n++) {
+    store.request(ask("burst")).then(count, count);
+    store.renew([{ ...blocked, isWaiting: true }]).then(count, count);
+  }
+  assert.deepEqual([states(await store.renew([holder])), settled], [["held"], 0]);
+});
+
+for (const table of ["holdfast_names", "holdfast_requests"]) {
+  test(`a locked row in ${table} delays its own name only`, async (t) => {
+    const { store } = await storeOn(t, await server());
+    const holders = [0, 1, 2].map((n) => ask(`${table} ${n}`));
+    const waiters = new Map(holders.map(({ name }) => [name, ask(name)]));
+    for (const each of holders) await Promise.all([store.request(each), store.request(waiters.get(each.name))]);
+    const operator = await openTransaction(
+      t,
+      await server(),
+      `SELECT * FROM ${table} WHERE name = '${table} 1' FOR UPDATE`,
+    );
+    assert.deepEqual(states(await store.renew(holders)), ["held", "busy", "held"]);
+    for (const { name, requestId } of [holders[0], holders[2]]) {
+      const reader = ask(name, READER);
+      await store.request(reader);
+      for (const id of [requestId, waiters.get(name).requestId, reader.requestId]) await store.release(name, id, 0n);
+    }
+    await operator.query("COMMIT");
+    await eventually(60_000, "the renewal", async () => (await store.renew(holders))[1].state === "held");
+  });
+}
+
+test("readers that release in reverse order during renewals do not deadlock", async (t) => {
+  const { store } = await storeOn(t, await server());
+  const before = await deadlocksOf(await server());
+  for (let round = 0; round < 8; round++) {
+    const readers = Array.from({ length: 16 }, (_, n) => ask(`reversed ${n % 2}`, READER));
+    await Promise.all(readers.map((each) => store.request(each)));
+    await Promise.all([
+      store.renew(readers),
+      ...readers.toReversed().map((each) => store.release(each.name, each.requestId, 0n)),
+    ]);
+  }
+  assert.equal(await deadlocksOf(await server()), before);
+});

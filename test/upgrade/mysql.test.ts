@@ -1,0 +1,130 @@
+/** Tables written by earlier releases. write-mysql-fixture.ts produces the fixtures. */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Session } from "../../src/engines/mysql/session.ts";
+import { diagnose } from "../../src/index.ts";
+import { holdfast } from "../cli/command-line.ts";
+import { ask, database, locksOn, storeOn } from "../engines/mysql/database.ts";
+
+const server = database();
+const DAY_US = 86_400_000_000;
+const RESET = "DROP DATABASE holdfast; CREATE DATABASE holdfast; USE holdfast";
+
+/** Loads a fixture as if it had just been written. Tokens are a day ahead, so that the clock alone cannot exceed them. */
+async function load(commit) {
+  const { writtenAtMs, tables } = JSON.parse(
+    readFileSync(new URL(`fixtures/mysql-${commit}.json`, import.meta.url), "utf8"),
+  );
+  const mysql = await server();
+  const shiftUs = (Date.now() - writtenAtMs) * 1_000;
+  await mysql.query(RESET);
+  for (const [name, { create, rows }] of Object.entries(tables)) {
+    await mysql.query(create);
+    for (const row of rows) {
+      for (const column in row)
+        if (row[column] > 1e15) row[column] += shiftUs + (column.endsWith("token") ? DAY_US : 0);
+      const columns = Object.keys(row).map((column) => `\`${column}\``);
+      await mysql.query(`INSERT INTO ${name} (${columns.join()}) VALUES (?)`, [Object.values(row)]);
+    }
+  }
+  // Only a migration needs more than the default account.
+  return { mysql, names: tables.holdfast_names.rows, url: commit === "c7df3b7" ? mysql.adminUrl : mysql.url };
+}
+
+async function queueOf(store, name) {
+  return (await store.inspect(name))
+    .map((each) => (each.isReleased ? "released" : each.token ? "held" : "pending"))
+    .join();
+}
+
+async function assertWhole(store) {
+  const names = await Array.fromAsync(store.names(""));
+  assert.deepEqual(await Promise.all(names.map(async (name) => `${name}: ${await queueOf(store, name)}`)), [
+    "held: held",
+    "minimum: released",
+    "queued: held,pending",
+    "queued minimum: released,pending",
+    "semaphore: held,held",
+  ]);
+}
+
+for (const commit of ["c7df3b7", "a60aa81"]) {
+  const open = async (t) => {
+    const { mysql, names, url } = await load(commit);
+    return { names, ...(await storeOn(t, mysql, { url })) };
+  };
+
+  test(`mysql ${commit}: opens`, async (t) => await assertWhole((await open(t)).store));
+
+  test(`mysql ${commit}: held lock kept`, async (t) => {
+    const { store } = await open(t);
+    for (const name of ["held", "queued"]) assert.equal((await store.request(ask(name))).state, "pending");
+    for (const state of ["held", "pending"])
+      assert.equal((await store.request(ask("semaphore", { mode: "shared", limit: 3 }))).state, state);
+  });
+
+  test(`mysql ${commit}: minimum hold kept`, async (t) => {
+    const { store } = await open(t);
+    for (const name of ["minimum", "queued minimum"]) {
+      assert.equal((await store.request(ask(name))).state, "pending");
+      assert.ok((await store.inspect(name))[0].remainingMs > 3_000_000);
+    }
+  });
+
+  test(`mysql ${commit}: tokens increase`, async (t) => {
+    const { store, names } = await open(t);
+    for (const { name, last_token } of names)
+      assert.ok((await store.request(ask(name, { steal: name !== "free" }))).token > last_token, name);
+  });
+}
+
+test("a migration that is killed after any step is completed by the next client", async (t) => {
+  for (let steps = 0; steps <= 5; steps++) {
+    const { mysql, url } = await load("c7df3b7");
+    const { value: query } = Object.getOwnPropertyDescriptor(Session.prototype, "query");
+    let done = 0;
+    const killer = t.mock.method(Session.prototype, "query", function (sql, timeoutMs) {
+      if (/EXECUTE|DEALLOCATE/.test(sql) && done++ === steps) this.destroy();
+      return query.call(this, sql, timeoutMs);
+    });
+    await assert.rejects(storeOn(t, mysql, { url }), { code: "ENGINE_UNAVAILABLE" });
+    killer.mock.restore();
+    await assertWhole((await storeOn(t, mysql, { url })).store);
+  }
+});
+
+test("clients that start together migrate to the same tables as a new installation", async (t) => {
+  const { mysql, url } = await load("c7df3b7");
+  const definitions = () =>
+    Promise.all(["names", "requests", "losses"].map((name) => mysql.query(`SHOW CREATE TABLE holdfast_${name}`)));
+  for (const { store } of await Promise.all(Array.from({ length: 8 }, () => storeOn(t, mysql, { url }))))
+    await assertWhole(store);
+  const migrated = await definitions();
+  assert.deepEqual(
+    await mysql.query("SELECT version FROM holdfast_schema"),
+    [{ version: 1 }],
+    "a60aa81 accepts no other",
+  );
+  await mysql.query(RESET);
+  await storeOn(t, mysql);
+  assert.deepEqual(migrated, await definitions());
+});
+
+test("without the ALTER privilege, the output of `holdfast sql mysql` performs the migration", async (t) => {
+  const { mysql } = await load("c7df3b7");
+  const message = /format version 1 .*holdfast sql mysql/;
+  for (const url of [mysql.url, `${mysql.adminUrl}?migrate=false`]) {
+    await assert.rejects(locksOn(t, mysql, { url }), { code: "CONFIG", message });
+    assert.match((await diagnose(url)).find(({ verdict }) => verdict === "broken").found, message);
+  }
+  const { stdout } = await holdfast(["sql", "mysql"]).finished;
+  await mysql.query(stdout + stdout);
+  await assertWhole((await storeOn(t, mysql, { migrate: false })).store);
+});
+
+test("a newer format is refused", async (t) => {
+  const { mysql } = await load("a60aa81");
+  await mysql.query("INSERT INTO holdfast_schema VALUES (3)");
+  await assert.rejects(locksOn(t, mysql), { code: "CONFIG", message: /format version 3, which is newer/ });
+});
