@@ -1,7 +1,9 @@
 /** A process group that keeps locks held as long as it runs: the command of `holdfast run`, which may outlive its supervisor. */
-import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { readlinkSync } from "node:fs";
 import { ConfigError } from "../runtime/errors.ts";
 import { namespaceId } from "./boot.ts";
+import { allProcesses, fromProc, type ProcessEntry } from "./process-list.ts";
+import { kill } from "./process-tree.ts";
 
 export interface ProcessGroup {
   /** The process group's id, which is its leader's pid; or the pid of a process that leads no group. */
@@ -12,19 +14,12 @@ export interface ProcessGroup {
   readonly pidSpace: string;
 }
 
-interface ProcessState {
-  readonly group: number;
-  readonly startedAt: string;
-  /** False for zombies: they run nothing any more. */
-  readonly runs: boolean;
-}
-
 /** Describes the group led by `pid`, a child of this process. Throws `ConfigError` when there is no such process. */
 export function describeGroup(pid: number): ProcessGroup {
   if (!Number.isSafeInteger(pid) || pid < 2)
     throw new ConfigError(`guardedPid must be a process id of at least 2; received ${pid}`);
   if (!exists(pid)) throw new ConfigError(`guardedPid must be the id of a running process; received ${pid}`);
-  return { pid, startedAt: readProcess(pid)?.startedAt ?? "", pidSpace: pidSpace() };
+  return { pid, startedAt: fromProc(pid)?.start ?? "", pidSpace: pidSpace() };
 }
 
 /** Whether a process of the group still runs. Only for groups of this process's own PID namespace, of this boot. */
@@ -33,16 +28,12 @@ export function groupRuns(group: ProcessGroup): boolean {
   if (process.platform === "win32") return exists(group.pid);
   if (!exists(-group.pid) && !exists(group.pid)) return false;
   if (process.platform !== "linux") return true;
-  const leader = readProcess(group.pid);
+  const leader = fromProc(group.pid);
   // The number was given away again, and it is only given away when the old group has ended.
-  if (leader !== undefined && group.startedAt !== "" && leader.startedAt !== group.startedAt) return false;
+  if (leader !== undefined && group.startedAt !== "" && leader.start !== group.startedAt) return false;
   // A command in the terminal's process group leads none of its own: then it alone counts.
-  if (leader?.runs === true) return true;
-  return readdirSync("/proc").some((entry) => {
-    if (!/^\d+$/.test(entry)) return false;
-    const state = readProcess(Number(entry));
-    return state !== undefined && state.group === group.pid && state.runs;
-  });
+  if (leader !== undefined && runs(leader)) return true;
+  return allProcesses().some((each) => each.group === group.pid && runs(each));
 }
 
 /** Identifies the PID namespace of this process. Empty if unknown, as when /proc belongs to another namespace. */
@@ -56,22 +47,10 @@ export function pidSpace(): string {
 }
 
 function exists(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === "EPERM";
-  }
+  return kill(pid, 0);
 }
 
-/** See proc(5), /proc/PID/stat: the name in brackets may hold anything, the fields after it are numbers. */
-function readProcess(pid: number): ProcessState | undefined {
-  let text: string;
-  try {
-    text = readFileSync(`/proc/${pid}/stat`, "utf8");
-  } catch {
-    return undefined;
-  }
-  const [state, , group, ...rest] = text.slice(text.lastIndexOf(")") + 2).split(" ");
-  return { group: Number(group), startedAt: rest[16] ?? "", runs: state !== "Z" && state !== "X" };
+/** False for a zombie. */
+function runs({ state }: ProcessEntry): boolean {
+  return state !== "Z" && state !== "X";
 }
