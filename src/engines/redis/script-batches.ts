@@ -2,9 +2,11 @@
  * Lets the requests and releases of one turn of the event loop share commands. Calls on one key keep their order, whatever
  * their scripts. See docs/design/redis.md.
  */
+import type { Script } from "../../clients/redis/index.ts";
 import { Batcher } from "../../runtime/batcher.ts";
 import { nextTick } from "../../runtime/clock.ts";
-import type { Item, ScriptRunner } from "./script-runner.ts";
+import { toEngineError } from "./errors.ts";
+import type { Item, RunOptions, ScriptRunner } from "./script-runner.ts";
 
 /** Small enough that the server works on one command while the client prepares the next. */
 const MAX_BATCH = 16;
@@ -14,44 +16,62 @@ export interface BatchedItem extends Item {
   readonly head: string;
 }
 
-type Verb = "request" | "release";
-type Send = (items: readonly BatchedItem[]) => Promise<readonly unknown[]>;
-
-type Lane = Batcher<BatchedItem, unknown>;
+export interface Lane {
+  readonly script: Script;
+  readonly optionsFor: (items: readonly Item[]) => RunOptions;
+  readonly batcher: Batcher<BatchedItem, unknown>;
+}
 
 export class ScriptBatches {
   readonly #runner: ScriptRunner;
-  readonly #lanes: Record<Verb, Lane>;
-  #inFlight = 0;
+  readonly #lanes: Lane[] = [];
+  #unanswered = 0;
 
-  constructor(runner: ScriptRunner, senders: Record<Verb, Send>) {
+  constructor(runner: ScriptRunner) {
     this.#runner = runner;
-    const answered = (): void => void this.#inFlight--;
-    const laneOf = (verb: Verb): Lane => {
-      const send: Send = (items) => {
-        const answers = senders[verb](items);
-        this.#inFlight++;
-        answers.then(answered, answered);
-        return answers;
-      };
-      const schedule = (flush: () => void): void => (this.#inFlight === 0 ? flush() : nextTick(flush));
-      return new Batcher({ maxSize: MAX_BATCH, send, schedule, retrySeparately: runner.mayBeOneItem });
-    };
-    this.#lanes = { request: laneOf("request"), release: laneOf("release") };
   }
 
-  /** Sends the call immediately if nothing is in flight. Otherwise it waits for the end of the turn or a full batch. */
-  call(verb: Verb, item: BatchedItem): Promise<unknown> {
-    const own = this.#lanes[verb];
-    const other = this.#lanes[verb === "request" ? "release" : "request"];
-    if (other.some(({ key }) => key === item.key)) other.flush();
-    if (own.some(({ head, key }) => head !== item.head || (this.#runner.isSharded && key !== item.key))) own.flush();
-    return own.add(item);
+  /** Registers a script that takes several items. */
+  lane(script: Script, optionsFor: Lane["optionsFor"]): Lane {
+    const batcher = new Batcher<BatchedItem, unknown>({
+      maxSize: MAX_BATCH,
+      send: (items) => this.#runner.run(script, [items[0]?.head ?? ""], items, optionsFor(items)),
+      schedule: nextTick,
+      retrySeparately: this.#runner.mayBeOneItem,
+    });
+    const lane = { script, optionsFor, batcher };
+    this.#lanes.push(lane);
+    return lane;
+  }
+
+  /** Resolves to what `read` makes of the item's answer. Rejects with a Holdfast error. */
+  call<T>(lane: Lane, item: BatchedItem, read: (answer: unknown) => T | Promise<T>): Promise<T> {
+    const answered = (answer: unknown): T | Promise<T> => {
+      this.#unanswered--;
+      return read(answer);
+    };
+    // A lone call skips the batcher, whose promises are a measurable part of an uncontended lock.
+    if (this.#unanswered++ === 0) {
+      const options = lane.optionsFor([item]);
+      return this.#runner
+        .send(lane.script, [item.key], [item.head, ...item.args], options)
+        .then((reply) => answered(this.#runner.read(reply, 1, options)[0]), this.#failed);
+    }
+    const sameKey = ({ key }: BatchedItem): boolean => key === item.key;
+    const cannotShare = (other: BatchedItem): boolean =>
+      other.head !== item.head || (this.#runner.isSharded && !sameKey(other));
+    for (const { batcher } of this.#lanes)
+      if (batcher.some(batcher === lane.batcher ? cannotShare : sameKey)) batcher.flush();
+    return lane.batcher.add(item).then(answered, this.#failed);
   }
 
   /** Must precede any command that may not overtake earlier calls. */
   flush(): void {
-    this.#lanes.request.flush();
-    this.#lanes.release.flush();
+    for (const { batcher } of this.#lanes) batcher.flush();
   }
+
+  readonly #failed = (error: unknown): never => {
+    this.#unanswered--;
+    throw toEngineError(error);
+  };
 }

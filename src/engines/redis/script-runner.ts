@@ -6,6 +6,7 @@ import {
   sendAgain,
   type SendOptions,
 } from "../../clients/redis/index.ts";
+import type { Replicated } from "../../clients/redis/replicator.ts";
 import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Timer } from "../../runtime/clock.ts";
@@ -56,15 +57,32 @@ export class ScriptRunner {
     const keys = items.map((item) => item.key) as [string, ...string[]];
     const args = head.slice();
     for (const item of items) for (const arg of item.args) args.push(arg);
+    return this.send(script, keys, args, options).then((reply) => this.read(reply, items.length, options));
+  }
+
+  /** The first half of `run`. The result must be passed to `read`. */
+  send(
+    script: Script,
+    keys: readonly [string, ...string[]],
+    args: readonly string[],
+    options: RunOptions,
+  ): Promise<unknown> {
+    if (!this.#waitsForReplicas(options)) return this.#redis.run(script, keys, args, options);
     const { minReplicas, replicaTimeoutMs } = this.#settings;
-    const read = (reply: unknown) => readAnswers(reply, items.length, this.#events);
-    if (minReplicas === 0 || options.isReplicated !== true)
-      return this.#redis.run(script, keys, args, options).then(read);
-    return this.#redis
-      .runReplicated(script, keys, args, { replicas: minReplicas, waitMs: replicaTimeoutMs }, options)
-      .then(({ reply, replicas }) =>
-        read(reply).map((answer) => (replicas < minReplicas && Number(answer) > 0 ? UNCONFIRMED : answer)),
-      );
+    return this.#redis.runReplicated(script, keys, args, { replicas: minReplicas, waitMs: replicaTimeoutMs }, options);
+  }
+
+  read(result: unknown, count: number, options: RunOptions): readonly unknown[] {
+    if (!this.#waitsForReplicas(options)) return readAnswers(result, count, this.#events);
+    const { reply, replicas } = result as Replicated;
+    const isConfirmed = replicas >= this.#settings.minReplicas;
+    return readAnswers(reply, count, this.#events).map((answer) =>
+      !isConfirmed && Number(answer) > 0 ? UNCONFIRMED : answer,
+    );
+  }
+
+  #waitsForReplicas(options: RunOptions): boolean {
+    return this.#settings.minReplicas > 0 && options.isReplicated === true;
   }
 
   /**

@@ -8,7 +8,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf, patternOf } from "./keys.ts";
 import { describeClient, limitArgument, toAnswer, toQueue } from "./replies.ts";
-import { type BatchedItem, ScriptBatches } from "./script-batches.ts";
+import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
 import { checkServer, judgeMaster } from "./server-check.ts";
@@ -20,6 +20,8 @@ interface Opened {
   readonly runner: ScriptRunner;
   readonly scripts: Scripts;
   readonly batches: ScriptBatches;
+  readonly requests: Lane;
+  readonly releases: Lane;
   readonly wakeups: Wakeups;
 }
 
@@ -76,16 +78,16 @@ export class RedisStore implements LeaseStore {
 
   request(request: LeaseRequest): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs } = request;
-    const { runner, batches, wakeups } = this.#open;
+    const { runner, batches, requests, wakeups } = this.#open;
     const manner = request.steal ? "s" : request.wait ? "w" : "n";
     const limit = limitArgument(request.mode, request.limit);
     const args = [requestId, String(ttlMs), String(pendingTtlMs), String(request.minHoldMs), limit, manner];
-    const answered = batches.call("request", { head: this.#describe(request), key: this.#key(name), args });
-    wakeups.activate();
-    return answered.then((reply) => {
+    const answered = batches.call(requests, { head: this.#describe(request), key: this.#key(name), args }, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
-    }, fail);
+    });
+    wakeups.activate();
+    return answered;
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
@@ -183,14 +185,13 @@ export class RedisStore implements LeaseStore {
     const scripts = loadScripts({ rememberMs, cluster: isSharded });
     // An endpoint without pub/sub may be a sharding proxy, which would run the whole script on the shard of its first key.
     const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.obstacle === "missing");
-    const run = (script: Script, items: readonly BatchedItem[], options: RunOptions) =>
-      runner.run(script, [items[0]?.head ?? ""], items, options);
-    const batches = new ScriptBatches(runner, {
-      request: (items) =>
-        run(scripts.request, items, { isReplicated: true, late: () => this.#withdrawEnded(items, events) }),
-      release: (items) => run(scripts.release, items, PLAIN),
-    });
-    return { redis, runner, scripts, batches, wakeups };
+    const batches = new ScriptBatches(runner);
+    const requests = batches.lane(scripts.request, (items) => ({
+      isReplicated: true,
+      late: () => this.#withdrawEnded(items, events),
+    }));
+    const releases = batches.lane(scripts.release, () => PLAIN);
+    return { redis, runner, scripts, batches, requests, releases, wakeups };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */
@@ -227,8 +228,8 @@ export class RedisStore implements LeaseStore {
   }
 
   #remove(key: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
-    const { batches, wakeups } = this.#open;
-    return batches.call("release", { head: wakeups.channel, key, args: [requestId, keepsMinHold] }).then(ignore, fail);
+    const { batches, releases, wakeups } = this.#open;
+    return batches.call(releases, { head: wakeups.channel, key, args: [requestId, keepsMinHold] }, ignore);
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
@@ -253,16 +254,12 @@ export class RedisStore implements LeaseStore {
   }
 
   #check(reply: unknown): void {
-    if (isFailure(reply)) fail(reply === UNCONFIRMED ? this.#open.runner.tooFewReplicas() : reply);
+    if (isFailure(reply)) throw toEngineError(reply === UNCONFIRMED ? this.#open.runner.tooFewReplicas() : reply);
   }
 }
 
 function isFailure(reply: unknown): boolean {
   return reply === UNCONFIRMED || reply instanceof Error;
-}
-
-function fail(error: unknown): never {
-  throw toEngineError(error);
 }
 
 function ignore(): void {}
