@@ -77,11 +77,12 @@ export class RedisStore implements LeaseStore {
   }
 
   request(request: LeaseRequest): Promise<Answer> {
-    const { name, requestId, ttlMs, pendingTtlMs } = request;
+    const { name, requestId, ttlMs, pendingTtlMs, minHoldMs } = request;
     const { runner, batches, requests, wakeups } = this.#open;
     const manner = request.steal ? "s" : request.wait ? "w" : "n";
     const limit = limitArgument(request.mode, request.limit);
-    const args = [requestId, String(ttlMs), String(pendingTtlMs), String(request.minHoldMs), limit, manner];
+    const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#options.rememberMs);
+    const args = [requestId, String(ttlMs), String(expiryMs), `${minHoldMs} ${limit} ${pendingTtlMs} ${manner}`];
     const answered = batches.call(requests, { head: this.#describe(request), key: this.#key(name), args }, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));

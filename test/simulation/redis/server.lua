@@ -213,7 +213,7 @@ end
 -- Lua 5.1 has one type of numbers, and writes whole ones without a fraction.
 function struct.unpack(format, text, at)
   local values = { string.unpack((string.gsub(format, "Bc0$", "s1")), text, at) }
-  for index, value in ipairs(values) do values[index] = math.tointeger(value) or value end
+  for index, value in ipairs(values) do values[index] = type(value) == "number" and math.tointeger(value) or value end
   return table.unpack(values)
 end
 

@@ -6,7 +6,7 @@
 -- ARGV[2n..]  request id, and '1': a minimum hold that is not over keeps the lock taken, or '0': it does not
 -- Returns     0, or a 0 for each request followed by the wake-ups for the caller's process
 
-local NO_MIN_HOLD = '\0\0\0\0\0\0\0\0'
+local redis, KEYS, ARGV = redis, KEYS, ARGV
 local others, state
 
 -- Names with one holder and no waiters first, without the code of the queue. See queue/storage.lua. What comes behind another
@@ -15,15 +15,13 @@ for n = 1, #KEYS do
   local key, id = KEYS[n], ARGV[2 * n]
   -- MGET does not fail when the key is a hash.
   state = redis.call('MGET', key)[1] or redis.call('HGET', key, 'queue')
-  local kind = state and string.byte(state)
-  local done = not kind or kind == 70
-  if kind == 72 and not (others and others[key]) then
-    -- The request id stands behind five numbers and its length.
-    if string.byte(state, 42) ~= #id or string.sub(state, 43, 42 + #id) ~= id then
-      done = true
-    elseif ARGV[2 * n + 1] == '0' or string.sub(state, 26, 33) == NO_MIN_HOLD then
+  local done = not state
+  if state and #state >= 42 + #id and not (others and others[key]) then
+    -- Read as an 'H' string: the token is followed by two times, the minimum hold, the limit, and the length of the request id.
+    local kind, token, _, _, minHold, _, length = struct.unpack('<Bc8ddddB', state)
+    if kind == 72 and string.sub(state, 43, 42 + length) == id and (minHold == 0 or ARGV[2 * n + 1] == '0') then
       -- Refused when memory is full: then it is done below.
-      done = not redis.pcall('SET', key, 'F' .. string.sub(state, 2, 9), 'PX', REMEMBER_MS).err
+      done = not redis.pcall('SET', key, 'F' .. token, 'PX', REMEMBER_MS).err
     end
   end
   if not done then

@@ -2,41 +2,44 @@
 --
 -- KEYS[n]       the names' keys (in a Cluster all the same)
 -- ARGV[1]       the channel of the caller's process, a space, the description of the client: the same for all
--- ARGV[6n-4..]  request id, TTL in ms once held, TTL in ms while pending, minimum hold in ms, limit (0: exclusive), and 'w'
---               wait, 'n' do not wait, 's' steal
+-- ARGV[4n-2..]  request id; TTL in ms once held; expiry of the key in ms if the name is free; and the terms, separated by
+--               spaces: minimum hold in ms, limit (0: exclusive), TTL in ms while pending, and 'w' wait, 'n' do not wait or 's'
+--               steal. Every argument costs time, and so does every number that Redis converts from or to text.
 -- Returns       for each its token (held), 'p' .. in how many ms to ask again (pending) or 'b' (busy); behind the latter two a
 --               space and the description of a holder, if it is known. Then wake-ups for the caller's process. A single entry is
 --               returned without the list.
 
-local time = redis.call('TIME')
+local call, KEYS, ARGV = redis.call, KEYS, ARGV
+local time = call('TIME')
 local now = time[1] * 1000000 + time[2]
-local answers, others, state = {}, nil, nil
+local answers, others, state
 
 -- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.
 for n = 1, #KEYS do
-  local key, at = KEYS[n], 6 * n - 4
+  local key, at, token = KEYS[n], 4 * n - 2, nil
   -- MGET does not fail when the key is a hash.
-  state = redis.call('MGET', key)[1] or redis.call('HGET', key, 'queue')
-  if state and #state == 9 and string.byte(state) == 70 or not state and redis.call('EXISTS', key) == 0 then
-    local token = now
-    if state then
-      local last = struct.unpack('<d', state, 2)
-      if token <= last then token = last + 1 end
-    end
-    assert(token < 9007199254740991, 'the token would not be exact any more')
-    local id, ttl, minHold, limit = ARGV[at], tonumber(ARGV[at + 1]), tonumber(ARGV[at + 3]), tonumber(ARGV[at + 4])
-    local held = 'H' .. struct.pack('<dddddBc0', token, now + ttl * 1000, now, minHold, limit, #id, id) .. ARGV[1]
-    redis.call('SET', key, held, 'PX', math.ceil(math.max(ttl, minHold)) + REMEMBER_MS)
-    answers[n] = token
+  state = call('MGET', key)[1] or call('EXISTS', key) == 1 and (call('HGET', key, 'queue') or '')
+  if not state then
+    token = now
+  elseif #state == 9 then
+    local kind, last = struct.unpack('<Bd', state)
+    if kind == 70 then token = now > last and now or last + 1 end
+  end
+  if token then
+    if token >= 9007199254740991 then error('the token would not be exact any more') end
+    local id, terms, minHold, limit = ARGV[at], ARGV[at + 3], 0, 0
+    if string.sub(terms, 1, 4) ~= '0 0 ' then minHold, limit = string.match(terms, '(%S+) (%S+)') end
+    local held = struct.pack('<BdddddB', 72, token, now + ARGV[at + 1] * 1000, now, minHold, limit, #id) .. id .. ARGV[1]
+    call('SET', key, held, 'PX', ARGV[at + 2])
+    if #KEYS == 1 then return token end
   else
     others = others or {}
     others[#others + 1] = n
   end
+  answers = answers or {}
+  answers[n] = token or false
 end
-if not others then
-  if #answers == 1 then return answers[1] end
-  return answers
-end
+if not others then return answers end
 
 local callerChannel = string.match(ARGV[1], '^%S+')
 -- include: queue
@@ -72,11 +75,12 @@ local function addRequest(id, ttl, pendingTtl, minHold, limit, manner)
 end
 
 for _, n in ipairs(others) do
-  local at = 6 * n - 4
+  local at = 4 * n - 2
+  local minHold, limit, pendingTtl, manner = string.match(ARGV[at + 3], '(%S+) (%S+) (%S+) (%S+)')
   openQueue(KEYS[n], #KEYS == 1 and state)
   bringUpToDate()
   answers[n] = addRequest(
-    ARGV[at], tonumber(ARGV[at + 1]), tonumber(ARGV[at + 2]), tonumber(ARGV[at + 3]), tonumber(ARGV[at + 4]), ARGV[at + 5]
+    ARGV[at], tonumber(ARGV[at + 1]), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner
   )
   saveQueue()
 end
