@@ -123,7 +123,7 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
   const engines = new WeakMap<LockManager, ZooKeeperEngine>();
   // The lease is that of the session, so a longer lease needs a longer session.
   const sessionFor = ({ ttlMs = 0 }: LeaseOptions = {}): number =>
-    Math.min(Math.max(ttlMs + lagMs || 0, sessionMs), LONGEST_SESSION_MS);
+    Math.min(Math.max(Number.isFinite(ttlMs) ? ttlMs + lagMs : 0, sessionMs), LONGEST_SESSION_MS);
   const open = async (clock: Clock, defaults: LeaseOptions = {}): Promise<LockManager> => {
     const sessionTimeoutMs = sessionFor(defaults);
     const engine = zookeeperEngine({ auth, servers: stand.addresses, root, fair, sessionTimeoutMs, clock });
