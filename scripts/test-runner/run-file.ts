@@ -8,6 +8,7 @@ import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
 
 const FILE_TIMEOUT_MS = 900_000;
+const ABANDONED_AFTER_MS = 10_000;
 const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
 
 export interface Outcome {
@@ -25,9 +26,7 @@ export interface Outcome {
 /** With `requireAll`, a missing prerequisite is a failure instead of a skip. */
 export async function runFile(file: string, requireAll: boolean): Promise<Outcome> {
   const startMs = performance.now();
-  // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
-  const stream = run({ files: [file], signal: AbortSignal.timeout(FILE_TIMEOUT_MS) });
-  const all = ((await stream.toArray()) as TestEvent[]).filter(
+  const all = (await collectEvents(file)).filter(
     ({ type, data }) => type !== "test:diagnostic" || !FILE_COUNTS.test(data.message),
   );
   const events = requireAll ? all : skipUnavailable(file, all);
@@ -49,6 +48,33 @@ export async function runFile(file: string, requireAll: boolean): Promise<Outcom
   }
   const report = await text(Readable.from(events).pipe(new spec()));
   return { file, passed, failures, skips, retries, report, seconds: Math.ceil((performance.now() - startMs) / 1_000) };
+}
+
+/**
+ * If one of several servers is missing, the file's cleanup may never stop the others, and they keep its process alive. Such a process is
+ * ended once it has had no running test for a while.
+ */
+async function collectEvents(file: string): Promise<TestEvent[]> {
+  const abandoned = new AbortController();
+  // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
+  const timeout = AbortSignal.timeout(FILE_TIMEOUT_MS);
+  const stream = run({ files: [file], signal: AbortSignal.any([abandoned.signal, timeout]) });
+  const events: TestEvent[] = [];
+  const running = new Set<string>();
+  let lacksPrerequisite = false;
+  let timer: NodeJS.Timeout | undefined;
+  for await (const event of stream as AsyncIterable<TestEvent>) {
+    if (abandoned.signal.aborted && !timeout.aborted) continue;
+    events.push(event);
+    const { type, data } = event;
+    if (type === "test:dequeue" && resolve(data.name) !== resolve(file)) running.add(`${data.nesting} ${data.name}`);
+    if (type === "test:pass" || type === "test:fail") running.delete(`${data.nesting} ${data.name}`);
+    if (type === "test:fail" && missingPrerequisite(data) !== undefined) lacksPrerequisite = true;
+    clearTimeout(timer);
+    if (lacksPrerequisite && running.size === 0) timer = setTimeout(() => abandoned.abort(), ABANDONED_AFTER_MS);
+  }
+  clearTimeout(timer);
+  return events;
 }
 
 function failureType({ details }: EventData.TestFail): string | undefined {

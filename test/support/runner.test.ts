@@ -53,7 +53,8 @@ test("a missing server is a listed skip, wherever the test starts it", async () 
   const { status, stdout, counts } = await runProject({
     module: `await start();`,
     late: `test("a", () => {}); await start();`,
-    hook: `${hooks} test("a", () => {}); describe("suite", () => { test("b", () => {}); });`,
+    // The interval stands for another server that did start.
+    hook: `setInterval(() => {}, 1000); ${hooks} test("a", () => {}); describe("suite", () => { test("b", () => {}); });`,
     suite: `describe("outer", () => { ${hooks} describe("inner", () => { test("a", () => {}); }); }); test("b", () => {});`,
   });
   assert.deepEqual([status, counts], [0, "2 passed, 0 failed, 5 skipped"], stdout);
