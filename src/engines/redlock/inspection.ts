@@ -7,7 +7,7 @@ import { askQuorum } from "./quorum.ts";
 import { CHANNEL_PREFIX, EVICT, globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
 import { holderLeftMs } from "./settings.ts";
 
-/** A page blocks the node for some milliseconds, well below the default `nodeTimeoutMs`. */
+/** Larger pages would save round trips, but a page blocks the node and must stay below the default `nodeTimeoutMs`. */
 const SCAN_COUNT = 10_000;
 
 interface LockView {
