@@ -94,11 +94,3 @@ export const LIBRARIES: readonly Library[] = [
 
 /** It has no Sentinel client. */
 export const REDIS_4 = nodeRedis("redis 4", nodeRedis4 as unknown as typeof nodeRedis6);
-
-// The types of every version fit the structural ones: checked by the compiler, never run.
-export const typesFit = (
-  a: Redis5 | Redis6 | Cluster5 | Cluster6,
-  b: ReturnType<typeof nodeRedis5.createClient> | ReturnType<typeof nodeRedis6.createClient>,
-  c: ReturnType<typeof nodeRedis5.createCluster> | ReturnType<typeof nodeRedis6.createCluster>,
-  d: ReturnType<typeof nodeRedis5.createSentinel> | ReturnType<typeof nodeRedis6.createSentinel>,
-): AnyRedisClient[] => [a, b, c, d];

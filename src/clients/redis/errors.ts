@@ -41,8 +41,6 @@ export async function sendAgain<T>(send: () => Promise<T>): Promise<T> {
   }
 }
 
-export { ConfigError as RedisConfigError };
-
 /** Whether the server refuses the command itself: an ACL denies it, or a managed service has removed it. */
 export function isUnavailableCommand(error: unknown): boolean {
   const reply = translate(error, []);

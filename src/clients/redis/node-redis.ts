@@ -34,7 +34,7 @@ export interface NodeRedisClient extends Emitter {
   ref(): void;
   unref(): void;
   duplicate(overrides?: object): NodeRedisClient;
-  sendCommand(args: readonly string[], options?: object): Promise<unknown>;
+  sendCommand(args: readonly unknown[], options?: object): Promise<unknown>;
   subscribe(channel: string, listener: Listener): Promise<unknown>;
 }
 
