@@ -1,7 +1,7 @@
 /** The suite notices: engines with one planted mistake each, under the same faults and the same judge. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { runningTime } from "../../engine-kit/expect.ts";
 import { engineThrough, WRONG_ENGINES } from "../conformance/wrong-engines.ts";
 import { memoryDeployment } from "./suite/deployments/memory.ts";
 import { runFaults } from "./suite/run.ts";
@@ -26,7 +26,7 @@ void describe("the fault suite notices", { concurrency: 9 }, () => {
     let stall: Promise<void> | undefined;
     const engine = (inner) =>
       engineThrough(inner, async (spec, signal) => {
-        if (spec.name === "account-0" && signal === undefined && ++requests > 5) await (stall ??= sleep(22_000));
+        if (!spec.name.startsWith("burst") && ++requests > 50) await (stall ??= runningTime(22_000));
         return await inner.request(spec, signal);
       });
     const start = () => memoryDeployment({ engine });

@@ -30,7 +30,11 @@ export function lostTables({ names, query, drop, lock, unlock }: Tables): FaultK
     {
       name: "databases made anew",
       breaksExclusion: true,
-      run: () => until("the tables are gone", () => query(drop).then(() => true)),
+      async run() {
+        await until("the tables are gone", () => query(drop).then(() => true));
+        // Clients wait for one lease before they recreate the tables.
+        await until("the tables are back", () => query(`SELECT 1 FROM ${names.join(", ")} LIMIT 0`).then(() => true));
+      },
     },
     {
       name: "older backups restored",
