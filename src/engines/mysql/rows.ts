@@ -1,4 +1,4 @@
-/** What goes into the statements and what comes out of them, as the engine's own words. */
+/** Converts between the engine's types and the values and rows of SQL statements. */
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Header, Result, Row } from "./client.ts";
@@ -25,7 +25,7 @@ export function rowsOf(results: readonly Result[], name: string): readonly Row[]
   return allRows(results).filter((row) => row["result"] === name);
 }
 
-/** What the server says of the only statement of a verb that returns no rows. */
+/** The result of the last statement, which must have no result set. */
 export function headerOf(results: readonly Result[]): Header {
   const result = results.at(-1);
   if (result === undefined || isRows(result))

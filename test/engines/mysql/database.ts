@@ -116,7 +116,7 @@ export async function age(server: MariadbServer, name: string, ms: number): Prom
   await server.query(`UPDATE holdfast_requests SET ${earlier} WHERE name = ?`, [name]);
 }
 
-/** A store on a manual clock, which sends only what the test asks for, behind a relay that counts round trips. */
+/** A store on a manual clock, which sends only what the test asks for, behind a relay that counts traffic. */
 export async function quietStoreOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}) {
   const clock = new ManualClock();
   // Wake-up locks must be unique across stores.

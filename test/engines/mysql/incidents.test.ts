@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { test, type TestContext } from "node:test";
 import { createConnection, createPool } from "mysql2/promise";
+import { Session } from "../../../src/engines/mysql/session.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { eventually, pause, rejectsWith, stillPending, within } from "../../../engine-kit/expect.ts";
 import { age, ask, counter, database, locksOn, quietStoreOn, rowLockWait, sessionsOf, storeOn } from "./database.ts";
@@ -47,13 +48,14 @@ test("incident 38: an acquire whose replies are lost leaves nothing behind", asy
 });
 
 test("incident 39: idle connections that the server closes cost nothing: the lock is a row", async (t) => {
-  await (await server()).query("SET GLOBAL wait_timeout = 1");
+  await (await server()).query("SET GLOBAL wait_timeout = 3");
   t.after(async () => void (await (await server()).query("SET GLOBAL wait_timeout = 28800")));
   await eventually(60_000, "no session", async () => (await sessionsOf(await server())).length === 0);
   const { store } = await quietStoreOn(t, await server());
   const holder = ask("39");
   await store.request(holder);
-  await pause(1_600);
+  await (await server()).query("SET GLOBAL wait_timeout = 28800");
+  await pause(3_300);
   const sessions = await sessionsOf(await server());
   assert.equal(sessions.length, 2, "a short wait_timeout does not close our connections");
   for (const { id } of sessions) await (await server()).query(`KILL ${id}`);
@@ -322,4 +324,17 @@ test("an existing pool is neither used up nor closed", async (t) => {
   await busy.query("SELECT 1");
   busy.release();
   await pool.query("SELECT 1");
+});
+
+test("incident 81: a command that queues for longer than commandTimeoutMs succeeds while the server answers", async (t) => {
+  const { store, clock } = await quietStoreOn(t, await server(), { connections: 1, commandTimeoutMs: 700 });
+  const { value: run } = Object.getOwnPropertyDescriptor(Session.prototype, "run");
+  t.mock.method(Session.prototype, "run", async function (sent) {
+    const results = await run.call(this, sent);
+    await clock.advance(100);
+    return results;
+  });
+  const fromMs = clock.monotonicMs();
+  await Promise.all(Array.from({ length: 15 }, () => store.inspect("81")));
+  assert.equal(clock.monotonicMs() - fromMs, 1_500);
 });

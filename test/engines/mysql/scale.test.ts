@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { heldPrefix } from "../../../src/core/contract/queue.ts";
+import { Session } from "../../../src/engines/mysql/session.ts";
 import { age, ask, counter, database, deadlocksOf, openTransaction, quietStoreOn, storeOn } from "./database.ts";
 
 const server = database();
@@ -61,15 +62,14 @@ test("the checkpoint of shared holders follows the queue rule through releases, 
 });
 
 test("20 requests, their inspection, their renewal and their release take one round trip each", async (t) => {
-  const { store, relay } = await quietStoreOn(t, await server());
+  const { store } = await quietStoreOn(t, await server());
   const requests = Array.from({ length: 20 }, (_, n) => ask(`set ${n}`, { wait: false }));
-  const before = relay.activity;
+  const packets = t.mock.method(Session.prototype, "run");
   await Promise.all(requests.map((each) => store.request(each)));
   assert.equal((await store.inspectMany(requests.map((each) => each.name))).flat().length, 20);
   await store.renew(requests);
   await Promise.all(requests.map((each) => store.release(each.name, each.requestId, 0n)));
-  // The relay counts TCP chunks, and the first packet may arrive in two.
-  assert.ok(relay.activity - before <= 5, `${relay.activity - before} chunks`);
+  assert.equal(packets.mock.callCount(), 4);
 });
 
 test("a holder's renewal overtakes a burst of requests and keep-alives", async (t) => {
