@@ -44,6 +44,9 @@ async function subject(name, version, count) {
     .map(({ adminUrl }) => new Redis(adminUrl, { keyPrefix: `${name} ${count}:` }));
   opened.push(...clients);
   const make = (settings = { retryCount: 1_000, retryDelay: 30, retryJitter: 5 }) => new Redlock(clients, settings);
+  // Version 5 resends a missing script, and later commands to a slow server would overtake it.
+  for (const { value } of Object.values(make().scripts ?? {}))
+    await Promise.all(clients.map((client) => client.script("LOAD", value)));
   await make().release(await make().acquire(["first use"], 50_000));
   return { module, Redlock, clients, make, version };
 }

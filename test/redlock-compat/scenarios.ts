@@ -45,9 +45,11 @@ const BOTH = {
       await outcome(make().acquire([`${key}a`], LONG)),
     ];
   },
-  async "an expired lock is free, and cannot be extended or released"({ make, key }) {
+  async "an expired lock is free, and cannot be extended or released"({ make, clients, key }) {
     const lock = await make().acquire([key], 500);
     const { expiration } = lock;
+    // Version 5 never settles if the key has expired on exactly half of the servers.
+    await eventually(30_000, "the keys expire", () => isGone(clients, key));
     await make().acquire([key], LONG);
     return [
       Date.now() >= expiration,
@@ -192,7 +194,7 @@ const VERSION_5 = {
       {},
       { acquireScript: (script) => `redis.call("set", KEYS[1] .. "!", 1)\n${script}` },
     ).acquire([key], LONG);
-    return await onAll(clients, "get", `${key}!`);
+    return await isGone(clients, `${key}!`);
   },
 };
 
@@ -262,7 +264,7 @@ const VERSION_4 = {
   },
   async "a modified script"({ make, clients, key }) {
     await make({ lockScript: (script) => `redis.call("set", KEYS[1] .. "!", 1)\n${script}` }).lock(key, LONG);
-    return await onAll(clients, "get", `${key}!`);
+    return await isGone(clients, `${key}!`);
   },
 };
 

@@ -236,7 +236,7 @@ export class Redlock extends EventEmitter {
   }
 }
 
-export default Redlock;
+export { Redlock as default };
 
 function claimOf(lock: Lock): Claim {
   return claims.get(lock) ?? { keys: keysOf(lock.resources), value: lock.value };
