@@ -154,7 +154,9 @@ test("every statement finds its rows by an index, also where one queue of 300 is
   };
   const verbs: Verb[] = ["lock-known", "unlock", "request", "release", "renew", "losses", "evict", "wait", "granted"];
   const scans: string[] = [];
-  await running.query("SET @steals = 1, @has_lease = 1, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1");
+  await running.query(
+    "SET @steals = 1, @has_lease = 1, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1",
+  );
   for (const verb of [
     ...verbs,
     "nowait",
@@ -172,7 +174,7 @@ test("every statement finds its rows by an index, also where one queue of 300 is
         .trim()
         .replace(/^SET @\w+ = /, "SELECT ")
         .replace(/ INTO @.*/, "");
-      if (!/^(SELECT|UPDATE|DELETE|INSERT)/.test(explainable)) continue;
+      if (!/^(WITH|SELECT|UPDATE|DELETE|INSERT)/.test(explainable)) continue;
       for (const step of await running.query(`EXPLAIN FORMAT=TRADITIONAL ${explainable}`)) {
         const table = JSON.stringify(step["table"]);
         const derived = /^(null|"<)/.test(table);

@@ -122,8 +122,10 @@ export async function quietStoreOn(t: TestContext, server: MariadbServer, option
   // Wake-up locks must be unique across stores.
   clock.randomBytes = (size) => systemClock.randomBytes(size);
   const relay = await startRelay({ url: server.url, servers: [server] });
-  const opened = await storeOn(t, server, { clock, url: relay.url, ...options });
-  t.after(() => relay.close());
+  // The relay closes after the store, and also if the store fails to open.
+  const opened = await storeOn(t, server, { clock, url: relay.url, ...options }).finally(() =>
+    t.after(() => relay.close()),
+  );
   return { ...opened, clock, relay };
 }
 

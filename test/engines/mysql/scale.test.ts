@@ -30,6 +30,19 @@ for (const [name, kind] of Object.entries({ readers: READER, semaphore: { mode: 
   });
 }
 
+test("a release that grants 200 readers reads a bounded number of rows for each", async (t) => {
+  const { store, granted } = await quietStoreOn(t, await server());
+  const writer = ask("crowd");
+  await store.request(writer);
+  await Promise.all(Array.from({ length: 200 }, () => store.request(ask("crowd", READER))));
+  const before = await counter(await server(), "Handler_read%");
+  await store.release("crowd", writer.requestId, 0n);
+  const rows = ((await counter(await server(), "Handler_read%")) - before) / 200;
+  t.diagnostic(`${rows} rows`);
+  assert.equal(granted.size, 200);
+  assert.ok(rows < 40, `${rows} rows per reader`);
+});
+
 test("the checkpoint of shared holders follows the queue rule through releases, expiry and mixed limits", async (t) => {
   const { store } = await quietStoreOn(t, await server());
   let seed = 7;

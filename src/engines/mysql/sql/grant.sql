@@ -29,14 +29,16 @@ SELECT (SELECT position FROM holdfast_requests FORCE INDEX (PRIMARY)
   WHERE name = :name AND position > @after AND LEAST(max_holders, @lowest_limit) <= @holders + 1 ORDER BY position LIMIT 1)
 INTO @until;
 
-SELECT MIN(position), MAX(position), @holders + COUNT(*), LEAST(@lowest_limit, COALESCE(MIN(lowest_limit), @lowest_limit))
-FROM (
-  SELECT position, COUNT(*) OVER ahead AS nth, MIN(max_holders) OVER ahead AS lowest_limit
+-- MariaDB computes a running MIN() in quadratic time. The equivalent used here: the n-th request allows at most `max_holders`
+-- holders if it is among them, and n - 1 otherwise.
+WITH front AS (
+  SELECT position, max_holders, ROW_NUMBER() OVER (ORDER BY position) AS nth
   FROM holdfast_requests FORCE INDEX (PRIMARY)
   WHERE name = :name AND position > @after AND position <= COALESCE(@until, 9223372036854775807)
-  WINDOW ahead AS (ORDER BY position ROWS UNBOUNDED PRECEDING)
-) AS front
-WHERE @holders + nth <= LEAST(lowest_limit, @lowest_limit)
+)
+SELECT MIN(position), MAX(position), @holders + COUNT(*), LEAST(@lowest_limit, COALESCE(MIN(max_holders), @lowest_limit))
+FROM front, (SELECT MIN(GREATEST(max_holders, @holders + nth - 1)) AS holders FROM front) AS allowed
+WHERE @holders + nth <= LEAST(allowed.holders, @lowest_limit)
 INTO @first, @last_held, @new_holders, @new_limit;
 
 -- Each grant gets its own token, in queue order.
