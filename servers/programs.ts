@@ -11,7 +11,7 @@ const run = promisify(execFile);
 
 const HOMEBREW = [process.env["HOMEBREW_PREFIX"] ?? "/opt/homebrew", "/usr/local"];
 const PREFIXES = [...HOMEBREW, "/opt/local", "/usr", ""];
-const EXTENSIONS = process.platform === "win32" ? [".exe", ""] : [""];
+const EXTENSION = process.platform === "win32" ? ".exe" : "";
 
 /** Where to look for a program or file, and how to install it. */
 export interface Source {
@@ -38,7 +38,7 @@ export function findProgram(name: string, source: Source = {}): string | undefin
     ...PREFIXES.flatMap((prefix) => [`${prefix}/bin`, `${prefix}/sbin`]),
   ];
   return directories
-    .flatMap((directory) => EXTENSIONS.map((extension) => join(directory, name + extension)))
+    .map((directory) => join(directory, name + EXTENSION))
     .find((path) => isExecutable(path) && (source.accept?.(path) ?? true));
 }
 
