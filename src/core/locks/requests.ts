@@ -2,7 +2,8 @@
 import { hostname } from "node:os";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
-import { ClosedError, EngineUnavailableError, LockTimeoutError } from "../../runtime/errors.ts";
+import { ClosedError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import { slowStoreError } from "../contract/lease.ts";
 import { newRequestId } from "../contract/name.ts";
 import { acquiring, running, traced } from "./channels.ts";
 import type { HandedOver } from "./hand-over.ts";
@@ -144,7 +145,8 @@ export class Requests {
       await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
     } catch (error) {
       void hold.release();
-      throw error;
+      // The caller never received this lock, so it has not lost one.
+      throw error instanceof LockLostError && error.reason === "expired" ? slowStoreError(wanted.ttlMs) : error;
     }
   }
 
