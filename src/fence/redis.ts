@@ -1,6 +1,6 @@
 /** A fence in Redis: the check and the command or script run as one atomic operation. */
-import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { createScript, runScript, type Script } from "../clients/redis/script.ts";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
 import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark.ts";
@@ -55,11 +55,6 @@ const ONE_COMMAND = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 const REFUSED = /^(?:ReplyError: )?STALETOKEN (?<epoch>\d+):(?<token>\d+)/;
 /** Scripts whose text is kept, with its digest. */
 const MOST_SCRIPTS = 100;
-
-interface Script {
-  readonly source: string;
-  readonly sha: string;
-}
 
 class ScriptedFence implements RedisFence {
   readonly #client: IoredisScripting | NodeRedisScripting;
@@ -124,30 +119,20 @@ class ScriptedFence implements RedisFence {
     }
   }
 
-  async #send({ source, sha }: Script, keys: string[], args: string[]): Promise<unknown> {
+  #send(script: Script, keys: string[], args: string[]): Promise<unknown> {
     const client = this.#client;
-    const once = (known: boolean): Promise<unknown> => {
-      if (!("evalSha" in client)) {
-        const rest = [...keys, ...args];
-        return known ? client.evalsha(sha, keys.length, ...rest) : client.eval(source, keys.length, ...rest);
-      }
-      const options = { keys, arguments: args };
-      return known ? client.evalSha(sha, options) : client.eval(source, options);
-    };
-    try {
-      return await reply(once(true));
-    } catch (error) {
-      // The server has restarted, or never saw it. It was not run, so sending it again is harmless.
-      if (!(error instanceof Error && error.message.startsWith("NOSCRIPT"))) throw error;
-      return await once(false);
-    }
+    const send = (isCached: boolean, text: string): Promise<unknown> =>
+      "evalSha" in client
+        ? client[isCached ? "evalSha" : "eval"](text, { keys, arguments: args })
+        : client[isCached ? "evalsha" : "eval"](text, keys.length, ...keys, ...args);
+    return runScript(([name, text = ""]) => reply(send(name === "evalsha", text)), script, keys, args);
   }
 
   #script(body: string): Script {
     const known = this.#scripts.get(body);
     if (known !== undefined) return known;
     const source = TEMPLATE.replace(/^--@body$/m, () => body);
-    const script = { source, sha: createHash("sha1").update(source).digest("hex") };
+    const script = createScript(source);
     if (this.#scripts.size >= MOST_SCRIPTS) this.#scripts.clear();
     this.#scripts.set(body, script);
     return script;
