@@ -1,6 +1,6 @@
 /** Distributed locks with leases and fencing tokens. Start with `connect()`. */
 import { isUrl } from "./config/url.ts";
-import type { Engine } from "./core/locks/deprecated.ts";
+import type { CompatibleEngine } from "./core/locks/deprecated.ts";
 import { ConfigError, NotSupportedError } from "./runtime/errors.ts";
 import type { Finding } from "./core/diagnostics/finding.ts";
 import { nodeProblem } from "./runtime/node-version.ts";
@@ -21,7 +21,10 @@ import { type ConnectOptions, describe } from "./core/locks/options.ts";
  * await locks.request("invoice:42", async (lock) => console.log("token", lock.token));
  * await locks.close();
  */
-export async function connect(engine: string | URL | Engine, defaults?: ConnectOptions | null): Promise<LockManager> {
+export async function connect(
+  engine: string | URL | CompatibleEngine,
+  defaults?: ConnectOptions | null,
+): Promise<LockManager> {
   const problem = nodeProblem();
   if (problem !== undefined) throw new ConfigError(`Holdfast ${problem}`);
   return await openLockManager(await engineOf(engine), defaults ?? {});
@@ -39,7 +42,7 @@ export async function connect(engine: string | URL | Engine, defaults?: ConnectO
  *   if (verdict !== "good") console.error(`${subject}: ${found}. ${advice}`);
  * }
  */
-export async function diagnose(engine: string | URL | Engine): Promise<readonly Finding[]> {
+export async function diagnose(engine: string | URL | CompatibleEngine): Promise<readonly Finding[]> {
   const chosen = await engineOf(engine);
   if (chosen.diagnose !== undefined) return await chosen.diagnose();
   const { engine: name, scope } = chosen.traits;
@@ -47,13 +50,14 @@ export async function diagnose(engine: string | URL | Engine): Promise<readonly 
   throw new NotSupportedError(`the ${name} engine has nothing to examine${why}`);
 }
 
-async function engineOf(given: string | URL | Engine): Promise<Engine> {
+async function engineOf(given: string | URL | CompatibleEngine): Promise<CompatibleEngine> {
   if (isUrl(given)) return await engineForUrl(given);
   if (typeof given?.request === "function") return given;
   throw new ConfigError(`the first argument must be a URL or an engine; received ${describe(given)}`);
 }
 
-export { type Engine, LockStolenError, type Traits } from "./core/locks/deprecated.ts";
+export type { Engine, Traits } from "./core/contract/engine.ts";
+export { type CompatibleEngine, type CompatibleTraits, LockStolenError } from "./core/locks/deprecated.ts";
 export type { Client, Grant, Lease, OpenOptions, Queue, QueueEntry, RequestSpec } from "./core/contract/engine.ts";
 export type { Clock, Instant, Timer } from "./runtime/clock.ts";
 export type { Finding } from "./core/diagnostics/finding.ts";

@@ -16,16 +16,16 @@ export class LockStolenError extends LockLostError {
 
 type WithOptional<T, Key extends keyof T> = Omit<T, Key> & Partial<Pick<T, Key>>;
 
-/** The features and guarantees that an engine declares. New engines use the stricter type from `holdfast/engine`. */
-export interface Traits extends WithOptional<contract.Traits, "handOver" | "wakeups"> {}
+/** `Traits`, or those of an engine written for the first release. */
+export interface CompatibleTraits extends WithOptional<contract.Traits, "handOver" | "wakeups"> {}
 
-/** Any engine that `connect` accepts. New engines implement the stricter type from `holdfast/engine`. */
-export interface Engine extends WithOptional<Omit<contract.Engine, "traits">, "withdraw"> {
-  readonly traits: Traits;
+/** An `Engine`, or one written for the first release, which lacks `withdraw` and two traits. */
+export interface CompatibleEngine extends WithOptional<Omit<contract.Engine, "traits">, "withdraw"> {
+  readonly traits: CompatibleTraits;
 }
 
 /** Adds the traits that an older engine lacks and the one that an older program reads. */
-export function completeTraits(traits: Traits): Required<contract.Traits> {
+export function completeTraits(traits: CompatibleTraits): Required<contract.Traits> {
   const wakeups = traits.wakeups ?? traits.bells ?? "recheck";
   const complete = { ...traits, handOver: traits.handOver ?? false, wakeups, bells: wakeups };
   return Object.defineProperty(complete, "bells", { enumerable: false });

@@ -5,7 +5,7 @@ import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, Schedu
 import type { JobPeriod } from "../jobs/period.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
-import { type Engine, isListenerArgument } from "./deprecated.ts";
+import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecated.ts";
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";

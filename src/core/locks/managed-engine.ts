@@ -4,7 +4,7 @@ import { detached } from "../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import type { Markers } from "../contract/markers.ts";
-import { completeTraits, type Engine as GivenEngine } from "./deprecated.ts";
+import { completeTraits, type CompatibleEngine as GivenEngine } from "./deprecated.ts";
 
 /** A call that waits for the engine to open. */
 interface DeferredCall {
