@@ -54,7 +54,9 @@ function parse(path: string): Module {
   const module: Module = { exported: new Set(), declared: new Map(), foreign: new Map() };
   for (const { docs, statement } of statements) {
     const list = /^(import|export) (?:type )?\{([^}]*)\}(?: from "(.+)")?;/.exec(statement);
-    const own = /^(?:export )?(?:declare )?(?:abstract )?(?:function|class|interface|type|const) (\w+)/.exec(statement);
+    const own = /^(?:export )?(?:declare )?(?:abstract )?(?:function|class|interface|type|const|namespace) (\w+)/.exec(
+      statement,
+    );
     const all = /^export \* from "(.+)\.[jt]s";/.exec(statement)?.[1];
     if (all !== undefined) {
       const origin = join(dirname(path), `${all}.d.ts`);
@@ -95,7 +97,10 @@ class Surface {
   entry(name: string, path: string, source: string): Entry {
     // The compiler leaves it out where the import below it is not needed for the types.
     const docs = /^\/\*\*[\s\S]*?\*\/\n/.exec(readFileSync(source, "utf8"))?.[0] ?? "";
-    const exports = [...this.#module(path).exported].sort().map((each) => this.#add(path, each));
+    const exports = [...this.#module(path).exported]
+      .filter((each) => each !== "default")
+      .sort()
+      .map((each) => this.#add(path, each));
     return { name, docs, exports: exports.filter((each) => each !== undefined) };
   }
 
