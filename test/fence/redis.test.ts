@@ -19,7 +19,10 @@ let nodeRedis5: ReturnType<typeof createClient5>;
 let nodeCluster: ReturnType<typeof createCluster>;
 
 before(async () => {
-  [server, cluster] = await Promise.all([startRedis({ privileges: "allkeys allchannels +@all" }), startRedisCluster({ privileges: "allkeys +@all" })]);
+  [server, cluster] = await Promise.all([
+    startRedis({ privileges: "allkeys allchannels +@all" }),
+    startRedisCluster({ privileges: "allkeys +@all" }),
+  ]);
   ioredis = new Redis(server.url, { keyPrefix: "app:" });
   ioredis5 = new Redis5(server.url);
   nodeRedis = createClient({ url: server.url });

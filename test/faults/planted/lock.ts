@@ -2,7 +2,7 @@
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";
 
 export interface PlantedLock {
-  /** Resolves when it is granted; to nothing where the holder simply relies on the lock, as the articles' do. */
+  /** Resolves when it is granted; to nothing where the holder simply relies on the lock, as naive locks do. */
   acquire(): Promise<RecordedGrant | undefined>;
   release(): Promise<void>;
   /** What is left of it when its process is gone. */

@@ -1,4 +1,4 @@
-/** A lock that is a field of a row, and the monitor that frees it, as the article has them. */
+/** A naive lock in a table column, and the monitor that clears it. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Connection, createConnection, type ResultSetHeader, type RowDataPacket } from "mysql2/promise";
 import type { Doors, PlantedLock } from "./lock.ts";

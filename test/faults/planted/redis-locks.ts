@@ -1,4 +1,4 @@
-/** Locks on one Redis as the article writes them. */
+/** Naive locks on one Redis server. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import { REDIS_ADMIN_PASSWORD } from "../../../servers/redis.ts";

@@ -1,4 +1,4 @@
-/** Redlock as the article's five steps have it, on nodes that come back at once when they have crashed. */
+/** A naive Redlock, on nodes that come back at once when they have crashed. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";

@@ -1,4 +1,4 @@
-/** The article's two ways with ZooKeeper, each with the mistake that its words invite. */
+/** Two naive ZooKeeper locks, each with a common mistake. */
 import { ZooKeeper, ZooKeeperError } from "../../../src/clients/zookeeper/index.ts";
 import type { Doors, PlantedLock } from "./lock.ts";
 
