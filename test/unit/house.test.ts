@@ -104,6 +104,21 @@ test("arrows between the folders point down", () => {
   assert.deepEqual(wrong, []);
 });
 
+test("there are no import cycles, not even between types", () => {
+  const visited = new Set<string>();
+  const cycles: string[] = [];
+  const visit = (path: string, chain: readonly string[]): void => {
+    if (chain.includes(path)) cycles.push([...chain.slice(chain.indexOf(path)), path].join(" -> "));
+    if (visited.has(path)) return;
+    visited.add(path);
+    for (const { target } of importsOf(read(path))) {
+      if (target.startsWith(".")) visit(join(dirname(path), target), [...chain, path]);
+    }
+  };
+  for (const path of source) visit(path, []);
+  assert.deepEqual(cycles, []);
+});
+
 test("every folder of the source has its arrows", () => {
   const unknown = [...new Set(source.map(partOf))].filter((part) => !part.startsWith("engines/") && !(part in ARROWS));
   assert.deepEqual(unknown, []);
