@@ -96,8 +96,9 @@ export function decode(text: string): string {
 /** Hides everything between the first colon of the authority and the last `@`, whole and in the parts a parser may produce. */
 export function hidePossiblePassword(url: string): void {
   const password = /^(?:[a-z0-9+.:-]*\/\/)?[^:]*:(.*)@/is.exec(url)?.[1] ?? "";
-  for (const part of [password, ...password.split(/[^\p{L}\p{N}%._~-]+/u, 32)]) {
-    hideSecret(part);
-    hideSecret(decode(part));
+  // A query string is decoded even where its percent-encoding is invalid.
+  const asParameter = new URLSearchParams(`=${password.replaceAll("&", "%26")}`).get("") ?? "";
+  for (const form of new Set([password, decode(password), asParameter])) {
+    for (const part of [form, ...form.split(/[^\p{L}\p{N}%._~-]+/u, 32)]) hideSecret(part);
   }
 }

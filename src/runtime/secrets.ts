@@ -11,16 +11,24 @@ export function hideSecret(secret: string): void {
   if (secret.length < MIN_LENGTH || secret.length > MAX_LENGTH) return;
   const literal = secret.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   patterns.delete(secret);
+  // An escape sequence such as \n or %0A ends in a letter or digit but does not start a word.
+  const start = String.raw`(?:(?<![a-z0-9])|(?<=\\[a-z]|\\u[0-9a-f]{4}|%[0-9a-f]{2}))`;
   // Case-insensitive, because drivers convert what they take for a host name to lower case.
-  patterns.set(secret, new RegExp(`(?<![a-z0-9])${literal}(?![a-z0-9])`, "gi"));
+  patterns.set(secret, new RegExp(`${start}${literal}(?![a-z0-9])`, "gi"));
   const [oldest = ""] = patterns.keys();
   if (patterns.size > MAX_SECRETS) patterns.delete(oldest);
 }
 
 export function redact(text: string): string {
-  let result = text;
-  for (const pattern of patterns.values()) result = result.replace(pattern, "***");
-  return result;
+  // All matches come from the original text: replacing one secret first could hide an overlapping one from its pattern.
+  const matches = [...patterns.values()].flatMap((pattern) => [...text.matchAll(pattern)]);
+  let result = "";
+  let end = 0;
+  for (const match of matches.sort((left, right) => left.index - right.index)) {
+    if (match.index >= end) result += `${text.slice(end, match.index)}***`;
+    end = Math.max(end, match.index + match[0].length);
+  }
+  return result + text.slice(end);
 }
 
 /** Whether printing `value`, typically a driver's error with its causes, would reveal a secret. */

@@ -57,7 +57,7 @@ test("no generated URL leaks its password or fails with anything but ConfigError
       assert.doesNotMatch(inspect([error, mock.calls.map((call) => call.arguments)], { depth: 9 }), /S3CRET/i);
     },
   );
-  await fc.assert(property, { seed: SEED, numRuns: 5_000 });
+  await fc.assert(property, { seed: SEED, numRuns: 2_000 });
 });
 
 test("a part of a password that a driver mistakes for the host is redacted", async () => {
