@@ -1,7 +1,7 @@
 /** S4 and S5: only the request itself renews or releases; nobody is handed a lock that is over. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
-import { pause, rejectsWith, within } from "../expect.ts";
+import { eventually, pause, rejectsWith, within } from "../expect.ts";
 import { assumeTiming } from "../timing.ts";
 import { HoldfastError } from "../../src/index.ts";
 import { AdjustableClock } from "../../src/testing/pausable-clock.ts";
@@ -173,6 +173,10 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
       const outcome = await within(stage.takeoverMs + stage.hangMs, "acquiring from a slow engine", acquiring);
       if ("error" in outcome) {
         assert.ok(outcome.error instanceof HoldfastError && outcome.error.code === "ENGINE_UNAVAILABLE");
+        // The core withholds an expired grant, so an engine whose grants are always late shows only by never recovering.
+        await eventually(stage.hangMs, "a lock from the recovered server", () =>
+          locks.request(stage.name, () => true).catch(() => false),
+        );
       } else {
         assert.ok(outcome.held, "acquire resolved with a lock that is over");
         await outcome.lock.release();
