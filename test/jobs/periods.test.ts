@@ -1,5 +1,6 @@
 /** Periods, time zones and retention, on the manual clock. */
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { memory } from "../../src/engines/memory/index.ts";
@@ -100,3 +101,31 @@ test("invalid options are rejected and use up nothing", async (t) => {
   });
   assert.equal(await locks.jobStatus("job"), null);
 });
+
+for (const ending of ["closing", "handed-over", "evicted", "evicted while recording"]) {
+  test(`with retryFailed the result agrees with the record: ${ending}`, async () => {
+    const clock = new ManualClock();
+    const engine = memory({ clock, name: ending });
+    const [locks, other] = [await connect(engine), await connect(memory({ clock, name: ending }))];
+    const options = { period: "1d", retryFailed: true };
+    const run = locks.oncePer("job", options, async (lock) => {
+      const evict = () => other.evict("job", lock.token).then(() => clock.advance(10_000));
+      if (ending === "handed-over") await lock.handOver({ ttlMs: 100 });
+      else if (ending === "evicted") await evict();
+      else if (ending === "closing") await closeSoon();
+      else {
+        const request = engine.request.bind(engine);
+        engine.request = (spec) => evict().then(() => request(spec));
+      }
+    });
+    // Bound here, because close() does not wait for the callback that calls it.
+    const closeSoon = AsyncResource.bind(() => (void locks.close({ finishMs: 1_000 }), clock.advance(950)));
+    const outcome = await run.then(
+      ({ status }) => status,
+      ({ reason }) => reason,
+    );
+    await clock.advance(1_000);
+    const expected = ["closing", "evicted"].includes(ending) ? [ending, "due"] : ["ran", "done"];
+    assert.deepEqual([outcome, (await other.jobStatus("job")).status], expected);
+  });
+}

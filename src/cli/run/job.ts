@@ -20,7 +20,7 @@ export async function runJob(
     const failure = end instanceof Failure ? end : new QuietExit(end);
     const next = options.retryFailed
       ? "the next attempt will retry it"
-      : "it will not be retried without --retry-failed";
+      : "the period is used up; 'holdfast clear' allows a rerun";
     if (verbose) say(`${name}: ${describePeriod(period)} ran and failed with exit code ${failure.exitCode}; ${next}`);
     throw failure;
   });

@@ -1,7 +1,7 @@
 /** One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second run. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
-import { ConfigError, EngineUnavailableError, LockTimeoutError } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError, type LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { Client } from "../contract/engine.ts";
 import type { Marker } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
@@ -52,13 +52,17 @@ export class JobRun {
       const status = await this.status();
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
       let isGranted = false;
+      let result: JobResult<Awaited<T>> | undefined;
       try {
         this.#requests.checkOpen();
-        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, (lock) => {
+        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, async (lock) => {
           isGranted = true;
-          return this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
+          result = await this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
+          return result;
         });
       } catch (error) {
+        // The lock was lost while the success was being recorded. A rejection would promise a retry.
+        if (retryFailed && result !== undefined) return result;
         if (isGranted || !(error instanceof LockTimeoutError)) throw error;
         // A refusal does not prove that the job is running: after a split vote, every contender is refused.
         if (attempts === MAX_ATTEMPTS) throw new EngineUnavailableError(error.message, { cause: error });
@@ -97,8 +101,12 @@ export class JobRun {
     }
     lock.assertHeld();
     const value = await callback(lock, period);
-    // A callback that returns because its signal aborted has not necessarily finished its work.
-    if (retryFailed && !lock.signal.aborted) await this.#record(lock, client);
+    if (retryFailed) {
+      // A callback that returns after its signal aborted may have stopped early, so that is not a success.
+      const ending = lock.signal.reason as LockLostError | undefined;
+      if (ending !== undefined && ending.reason !== "handed-over") throw ending;
+      await this.#record(lock, client);
+    }
     return { status: "ran", period, value };
   }
 
