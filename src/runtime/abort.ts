@@ -9,3 +9,10 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefin
     void work.then(resolve, reject).then(() => signal?.removeEventListener("abort", onAbort));
   });
 }
+
+/** Whether `error` is how an aborted call fails: the reason itself (fetch), or an error that wraps it (Node). */
+export function isCausedBy(error: unknown, reason: unknown, depth = 8): boolean {
+  if (error === reason) return true;
+  const cause = (error as Partial<Error> | null | undefined)?.cause;
+  return cause !== undefined && depth > 0 && isCausedBy(cause, reason, depth - 1);
+}

@@ -2,6 +2,7 @@
  * Leader election on the queue of one name: the candidate that holds it leads, its fencing token is the number of its
  * term. A new leader is elected when the old one resigned or its deadline is over, never before (S1 of a mutex).
  */
+import { isCausedBy } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { ConfigError, EngineUnavailableError, LockLostError } from "../../runtime/errors.ts";
 import { valueProblem } from "../contract/name.ts";
@@ -110,9 +111,9 @@ export class QueueElection implements Election {
     } catch (error) {
       const lost = hold.loss !== undefined || (!hold.released && !hold.isHeld());
       if (lost) return signal.aborted;
-      if (signal.aborted && isDueTo(error, signal.reason)) return true;
+      if (signal.aborted && isCausedBy(error, signal.reason)) return true;
       // The manager is closing and has told the leader to end.
-      if (hold.notice !== undefined && isDueTo(error, hold.notice)) return true;
+      if (hold.notice !== undefined && isCausedBy(error, hold.notice)) return true;
       throw error;
     } finally {
       await hold.release();
@@ -127,9 +128,4 @@ export class QueueElection implements Election {
     }
     return { ...this.#requests.check(this.#name, { signal }, this.#defaults), isElection: true, value };
   }
-}
-
-/** Whether `error` is how an aborted call fails: the reason itself (fetch), or an error with it as cause (Node). */
-function isDueTo(error: unknown, reason: unknown): boolean {
-  return error === reason || (error instanceof Error && error.cause === reason);
 }

@@ -1,5 +1,6 @@
 /** How a request becomes a held lock: checks, wait, hand-over. The manager and every recipe go through here. */
 import { hostname } from "node:os";
+import { isCausedBy } from "../../runtime/abort.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
@@ -254,7 +255,7 @@ export class Requests {
     }
     const loss = hold.loss === undefined && hold.isHeld() ? undefined : await hold.lossAtEnd();
     if (loss !== undefined) {
-      if ("error" in outcome && outcome.error !== loss) loss.cause = outcome.error;
+      if ("error" in outcome && !isCausedBy(outcome.error, loss)) loss.cause = outcome.error;
       throw loss;
     }
     if ("error" in outcome) throw outcome.error;
