@@ -17,6 +17,8 @@ export function warnUnknown(options: object | null, known: readonly string[], fu
 function unknownOption(options: object | null, known: readonly string[]): string | undefined {
   for (const option in options) {
     if (known.includes(option) || options[option as keyof typeof options] === undefined) continue;
+    if (option === "_events")
+      return "expected options but received a client or pool. Pass it as { client } or { pool }.";
     return `there is no option ${JSON.stringify(option.slice(0, 40))} here; valid options are ${known.join(", ")}`;
   }
   return undefined;
