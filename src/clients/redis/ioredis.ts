@@ -53,6 +53,7 @@ interface Details {
     readonly enableOfflineQueue?: boolean;
   };
   readonly stream?: { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
+  readonly connector?: { readonly stream?: { on?(event: "error", listener: () => void): unknown } };
   readonly condition?: { readonly select?: number };
   readonly commandQueue?: { readonly length: number };
   sendCommand?(command: unknown): unknown;
@@ -237,6 +238,8 @@ class OwnConnection implements Connection {
   }
 
   close(): void {
+    // ioredis handles only the first error of a socket, and one that is closed during the TLS handshake can emit two.
+    this.#client.connector?.stream?.on?.("error", () => {});
     // On a client that has already ended, disconnect() starts a timer that keeps the process alive.
     if (this.#client.status !== "end") this.#client.disconnect();
   }
