@@ -78,3 +78,17 @@ export function readPem(name: string, path: string): string {
 export function serverName(host: string): { servername?: string } {
   return /^[\d.]+$|:/.test(host) ? {} : { servername: host };
 }
+
+const UNTRUSTED = /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/;
+
+/** The fix for a rejected certificate. It matches the message, because some drivers replace the error code. */
+export function certificateAdvice(message: string): string | undefined {
+  if (UNTRUSTED.test(message)) return "supply the server's CA certificate, for example with ca=FILE in the URL";
+  if (!message.includes("does not match certificate")) return undefined;
+  return "connect with a host name that the certificate lists; ca=FILE does not disable this check";
+}
+
+export function withCertificateAdvice(message: string): string {
+  const advice = certificateAdvice(message);
+  return advice === undefined ? message : `${message}; ${advice}`;
+}

@@ -8,12 +8,13 @@ import { expectFaults, expectGood } from "./expect.ts";
 test("a good server before and after the first use, then one fault after the other", async (t) => {
   const server = await startMariadb({ settings: ["log-bin=log", "sync-binlog=1"] });
   t.after(() => server.stop());
-  await expectGood(server.url);
+  const url = `${server.url}?allowPublicKeyRetrieval=true`;
+  await expectGood(url);
   assert.deepEqual(await server.query("SHOW TABLES"), [], "the doctor has made tables");
-  await expectFaults(`${server.url}?migrate=false`, { tables: ["broken", /are missing.*holdfast sql mysql/] });
-  await (await connect(server.url)).close();
-  await expectFaults(server.url, {});
-  assert.ok((await diagnose(server.url)).some(({ found }) => found.includes("format version 2")));
+  await expectFaults(`${url}&migrate=false`, { tables: ["broken", /are missing.*holdfast sql mysql/] });
+  await (await connect(url)).close();
+  await expectFaults(url, {});
+  assert.ok((await diagnose(url)).some(({ found }) => found.includes("format version 2")));
 
   await server.query("CREATE USER weak@'%' IDENTIFIED BY 'secret'; CREATE DATABASE unused");
   await server.query("GRANT SELECT ON holdfast.* TO weak@'%'; GRANT SELECT ON unused.* TO weak@'%'");
@@ -25,15 +26,15 @@ test("a good server before and after the first use, then one fault after the oth
 
   await server.query("SET GLOBAL innodb_flush_log_at_trx_commit = 0, sync_binlog = 0, completion_type = 1");
   const persistence = ["unsafe", /innodb_flush_log_at_trx_commit = 0, sync_binlog = 0/] as const;
-  await expectFaults(server.url, { persistence });
-  const settings = (await diagnose(server.url)).find(({ subject }) => subject === "settings");
+  await expectFaults(url, { persistence });
+  const settings = (await diagnose(url)).find(({ subject }) => subject === "settings");
   assert.match(settings?.found ?? "", /completion_type = CHAIN: Holdfast overrides/);
 
   await server.query("SET GLOBAL binlog_format = 'STATEMENT'");
-  await assert.rejects(connect(server.url), { code: "CONFIG", message: /STATEMENT/ });
+  await assert.rejects(connect(url), { code: "CONFIG", message: /STATEMENT/ });
   await server.query("UPDATE holdfast_schema SET version = 7");
   const foreign = { persistence, settings: ["broken", /STATEMENT.*ROW/], tables: ["broken", /version 7/] } as const;
-  await expectFaults(server.url, foreign);
+  await expectFaults(url, foreign);
   await server.query("UPDATE holdfast_schema SET version = 1; SET GLOBAL read_only = 1, binlog_format = 'ROW'");
-  await expectFaults(server.url, { persistence, tables: ["broken", /read-only \(a replica\?\)/] });
+  await expectFaults(url, { persistence, tables: ["broken", /read-only \(a replica\?\)/] });
 });

@@ -1,8 +1,10 @@
 /** `holdfast doctor` on the nodes of Redlock. */
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { REDIS_AUTH, REDIS_LOGIN, startRedis } from "../../servers/redis.ts";
 import { connect, diagnose } from "../../src/index.ts";
+import { holdfast } from "../cli/command-line.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
 test("new nodes, a good deployment, then one fault after the other", async (t) => {
@@ -54,4 +56,23 @@ test("durability is unknown without CONFIG, and the format version is reported",
   assert.equal(persistence.verdict, "unknown");
   assert.match(format.found, /version 2/);
   assert.equal((await examine("adminUrl")).persistence.verdict, "good");
+});
+
+test("the documented ACL allows locks and scheduled jobs, and doctor explains how to keep job records", async (t) => {
+  const page = readFileSync(new URL("../../docs/engines/redlock.md", import.meta.url), "utf8");
+  const documented = /ACL SETUSER app ([^`]+)/.exec(page)[1].replaceAll(/\s+/g, " ").trim();
+  const servers = await Promise.all([0, 1, 2].map(() => startRedis({ users: { documented } })));
+  t.after(() => Promise.all(servers.map((server) => server.stop())));
+  const url = `redlock:${servers.map(({ port }) => `redis://documented:secret@127.0.0.1:${port}/1`).join()}?nodeTimeoutMs=10000`;
+  const locks = await connect(`${url}&bootstrap=true`);
+  await locks.request("name", (lock) => Promise.all([lock.renew(), locks.query()]));
+  await locks.close();
+  const job = ["run", "job", "--once-per", "1d", "--", process.execPath, "--version"];
+  const { code, stdout } = await holdfast(job, { env: { HOLDFAST_URL: url } }).finished;
+  assert.deepEqual([code, stdout.trim()], [0, process.version]);
+  const findings = new Map((await diagnose(url)).map((finding) => [finding.subject, finding]));
+  assert.equal(findings.get("rights").verdict, "good");
+  assert.match(findings.get("persistence").advice, /scheduled jobs.*holdfast ls/);
+  for (const server of servers)
+    assert.doesNotMatch(JSON.stringify(await server.command("ACL", "LOG")), /holdfast:|lua/);
 });

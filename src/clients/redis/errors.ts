@@ -1,5 +1,6 @@
 /** What can go wrong with a command. None of these ever carries the arguments of a command or a secret. */
 import { isNativeError } from "node:util/types";
+import { withCertificateAdvice } from "../../config/tls.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 
 /** The server answered with an error: the command has had no effect. */
@@ -92,4 +93,12 @@ function messageOf(error: unknown): string {
   if (!isNativeError(error)) return String(error);
   if (error.message === "" && error instanceof AggregateError) return error.errors.map(messageOf).join("; ");
   return error.message === "" ? error.name : error.message;
+}
+
+/** A TLS port drops a plain-text connection without a reply. The drivers report that in several ways. */
+const DROPPED = /ECONNRESET|EPIPE|Connection is closed|Socket closed unexpectedly/;
+
+/** Adds the likely fix to the message of a connection failure. */
+export function withTlsAdvice(message: string): string {
+  return withCertificateAdvice(DROPPED.test(message) ? `${message}; if the port requires TLS, use rediss://` : message);
 }

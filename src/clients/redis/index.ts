@@ -7,3 +7,4 @@ export { type AnyRedisClient, fromUrl, overClient } from "./open.ts";
 export { createScript, type Script } from "./script.ts";
 export type { Subscription } from "./subscription.ts";
 export { checkRedisParameters, parseRedisUrl } from "./url.ts";
+export { withTlsAdvice } from "./errors.ts";

@@ -1,4 +1,5 @@
 /** What the engines' doctors have in common: how findings are collected, and what is measured in the same way. */
+import { certificateAdvice } from "../../config/tls.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { redact } from "../../runtime/secrets.ts";
@@ -18,10 +19,12 @@ export async function examine(
     for await (const finding of findings) found.push(finding);
   } catch (cause) {
     const error = toError(cause);
+    const message = error instanceof Error ? error.message : String(error);
     // Other messages say what to do.
-    const isAway = subject === "connection" && !(error instanceof ConfigError);
+    const isAway =
+      subject === "connection" && !(error instanceof ConfigError) && certificateAdvice(message) === undefined;
     const advice = isAway ? "check the address, port and firewall, and that the server is running" : "";
-    found.push(broken(subject, error instanceof Error ? error.message : String(error), advice));
+    found.push(broken(subject, message, advice));
   } finally {
     alive.cancel();
   }

@@ -81,22 +81,27 @@ export function poolSettings(pool: PoolLike): ConnectionSettings {
   throw new ConfigError("pool must be the result of createPool() from mysql2 or mysql2/promise");
 }
 
-/** Loads the driver and resolves the settings. The returned function starts a connection, which reports failures as events. */
-export async function prepareConnection(settings: ConnectionSettings): Promise<() => Connection> {
+/** The settings as the installed driver understands them, with its defaults. */
+export async function resolveSettings(settings: ConnectionSettings): Promise<ConnectionSettings> {
   const { default: driver } = await loadDriver(MYSQL2);
   const known = new driver.ConnectionConfig({});
   const inherited = (from: ConnectionSettings): ConnectionSettings =>
     Object.fromEntries(Object.entries(from).filter(([name]) => Object.hasOwn(known, name) && !NOT_INHERITED.has(name)));
   const given = settings["password"] ?? settings["password1"];
   const password: unknown = typeof given === "function" ? await given() : given;
-  let config: ConnectionSettings;
   try {
     // The driver expands `uri` here, so options in its query string are filtered as well.
-    config = inherited(new driver.ConnectionConfig({ ...inherited(settings), uri: settings["uri"], password }));
+    return inherited(new driver.ConnectionConfig({ ...inherited(settings), uri: settings["uri"], password }));
   } catch (error) {
     // The cause and any quoted value may contain a secret.
     throw new ConfigError(`mysql2 rejected the connection options: ${(error as Error).message.replace(/ '.*/s, "")}`);
   }
+}
+
+/** Loads the driver and resolves the settings. The returned function starts a connection, which reports failures as events. */
+export async function prepareConnection(settings: ConnectionSettings): Promise<() => Connection> {
+  const { default: driver } = await loadDriver(MYSQL2);
+  const config = await resolveSettings(settings);
   return () => {
     const connection = driver.createConnection({
       ...config,

@@ -7,9 +7,10 @@ import {
   judgeWakeups,
   measure,
 } from "../../core/diagnostics/examination.ts";
-import { type Finding, good, unknown } from "../../core/diagnostics/finding.ts";
+import { type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { resolveSettings } from "./client.ts";
 import { openSession } from "./connector.ts";
-import { toError } from "./failure.ts";
+import { classify, toError } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { describeFormat, FORMAT, readFormat, schemaError } from "./schema.ts";
 import {
@@ -32,6 +33,13 @@ async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
   try {
     yield good("connection", "the server is reachable and applies Holdfast's session settings");
     yield judgeVersion(session.variables);
+    if (await needsCachedLogin(session, options)) {
+      yield unsafe(
+        "authentication",
+        "the caching_sha2_password login works only while the server has it cached; after a restart, clients cannot reconnect and lose their locks",
+        "use tls=true, a Unix socket or serverPublicKey, or allowPublicKeyRetrieval=true on a trusted network",
+      );
+    }
     yield judgeDurability(session.variables);
     yield await judgeSettings(session);
     yield await configured("tables", () => judgeTables(session, migrate), toError);
@@ -42,6 +50,21 @@ async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
     yield judgeRoundTrips(await measure(clock, () => session.query("SELECT 1")));
   } finally {
     session.end();
+  }
+}
+
+/** Whether the driver would refuse the full authentication that follows a restart or FLUSH PRIVILEGES. */
+async function needsCachedLogin(session: Session, options: ResolvedOptions): Promise<boolean> {
+  const config = await resolveSettings(options.settings());
+  // Drivers without this option always retrieve the key.
+  if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return false;
+  if (["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name])) return false;
+  try {
+    const [account = {}] = await session.query("SHOW CREATE USER CURRENT_USER()");
+    return /IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]));
+  } catch (error) {
+    if (classify(error) === "broken") throw error;
+    return false;
   }
 }
 

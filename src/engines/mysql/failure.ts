@@ -1,4 +1,5 @@
 /** Classifies the errors of MySQL and MariaDB by their numbers. */
+import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
@@ -97,6 +98,8 @@ export function toError(error: unknown): HoldfastError {
     text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code,
   );
   if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
-  const reason = isConflict(error) ? "another transaction keeps a Holdfast row or table locked" : text;
+  const reason = isConflict(error)
+    ? "another transaction keeps a Holdfast row or table locked"
+    : withCertificateAdvice(text);
   return new EngineUnavailableError(`${prefix}: ${reason}`, options);
 }

@@ -1,4 +1,5 @@
 /** Classifies errors by SQLSTATE, because the server may translate its messages. */
+import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
@@ -8,8 +9,10 @@ const CONFLICT = /^(40001|40P01|55P03|57014)$/;
 const MISSING = /^(3F000|42883|42P01|42P10|42703)$/;
 /** Login, missing database, missing privilege. */
 const DENIED = /^(28...|3D000|42501)$/;
-/** PgBouncer reports a failed login as a protocol violation, and pg reports a missing password without a code. */
-const LOGIN_FAILED = /(SASL|password) authentication failed|client password must be/;
+/** PgBouncer reports a failed login as a protocol violation. */
+const LOGIN_FAILED = /(SASL|password) authentication failed/;
+/** pg reports this without a code. */
+const NO_PASSWORD = /client password must be/;
 
 export const PRIVILEGES_ADVICE = "run `holdfast sql postgres` to see the required privileges";
 
@@ -34,13 +37,15 @@ export function asHoldfastError(error: unknown): HoldfastError {
   const message = (error as Partial<Error> | null | undefined)?.message || code || "unknown error";
   const cause = { cause: error };
   if (code === "42501") return new ConfigError(`PostgreSQL denied access: ${message}; ${PRIVILEGES_ADVICE}`, cause);
+  if (NO_PASSWORD.test(message))
+    return new ConfigError(
+      "PostgreSQL refused the login: the server requires a password, as in postgres://USER:PASSWORD@HOST/DATABASE",
+      cause,
+    );
   if (DENIED.test(code) || LOGIN_FAILED.test(message))
     return new ConfigError(`PostgreSQL refused the login: ${message}`, cause);
   if (MISSING.test(code)) return new MissingSchemaError(`PostgreSQL failed: ${message}`, cause);
   if (code === "25006")
     return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", cause);
-  const advice = /SELF_SIGNED|UNABLE_TO_(VERIFY|GET_ISSUER)/.test(code)
-    ? ". Supply the server's CA certificate, for example with ca=FILE in the URL."
-    : "";
-  return new EngineUnavailableError(`PostgreSQL failed: ${message}${advice}`, cause);
+  return new EngineUnavailableError(`PostgreSQL failed: ${withCertificateAdvice(message)}`, cause);
 }

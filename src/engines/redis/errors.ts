@@ -1,5 +1,5 @@
 /** Converts the errors of the Redis client layer to Holdfast errors. */
-import { isUnavailableCommand, RedisReplyError } from "../../clients/redis/index.ts";
+import { isUnavailableCommand, RedisReplyError, withTlsAdvice } from "../../clients/redis/index.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 
 const PRIVILEGES = "docs/engines/redis.md lists the required commands";
@@ -9,6 +9,10 @@ export const USE_CLUSTER = "use a redis+cluster:// URL or a Cluster client";
 const PERMANENT: readonly (readonly [RegExp, string])[] = [
   [/^NOAUTH/, "the Redis server requires a password, as in redis://:PASSWORD@HOST"],
   [/^(WRONGPASS|ERR invalid password|ERR AUTH)/, "the Redis server rejected the user name or password"],
+  [
+    /(permissions to|can't) access .*\bkeys?\b/,
+    "the Redis ACL must allow the keys under the configured prefix (~holdfast:* by default, otherwise ~PREFIX*)",
+  ],
   [/^ERR (DB index|SELECT is not allowed)/, "the Redis server does not have the requested database"],
   [/cluster support disabled/, "the server is not a Cluster node, so the URL must not contain +cluster"],
 ];
@@ -30,5 +34,5 @@ export function toEngineError(error: unknown): HoldfastError {
       return new ConfigError(`the Redis server denied a command (${PRIVILEGES}): ${message}`, cause);
     if (error.code === "MOVED") return new EngineUnavailableError(`Redis: ${message}; ${USE_CLUSTER}`, cause);
   }
-  return new EngineUnavailableError(`Redis: ${message}`, cause);
+  return new EngineUnavailableError(`Redis: ${withTlsAdvice(message)}`, cause);
 }

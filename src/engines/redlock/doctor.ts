@@ -1,4 +1,6 @@
 /** What `holdfast doctor` finds on the nodes of Redlock. Writes no key: nodes without a vote stay without. */
+import { certificateAdvice } from "../../config/tls.ts";
+import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import {
   examine,
@@ -67,10 +69,10 @@ function judgeConnections(all: readonly RedlockNode[], { quorum }: Settings): Fi
     return broken("connection", wrong.problem.message, "clients cannot connect until this is fixed");
   const away = all.filter((node) => !node.connected).map((node) => `${node.address}: ${node.lastError}`);
   if (away.length === 0) return good("connection", `all ${all.length} nodes are reachable`);
-  const found = `${all.length - away.length} of ${all.length} nodes are reachable (${away.join("; ")})`;
-  if (all.length - away.length < quorum)
-    return broken("connection", found, `${quorum} are required; restart the unreachable nodes`);
-  return unsafe("connection", found, "restart the unreachable nodes; another failure may cause an outage");
+  const found = `${all.length - away.length} of ${all.length} nodes are reachable (${withTlsAdvice(away.join("; "))})`;
+  const fix = certificateAdvice(found) === undefined ? "restart the unreachable nodes" : "correct the TLS settings";
+  if (all.length - away.length < quorum) return broken("connection", found, `${quorum} are required; ${fix}`);
+  return unsafe("connection", found, `${fix}; another failure may cause an outage`);
 }
 
 function judgeHosts(all: readonly RedlockNode[]): Finding {
@@ -141,7 +143,12 @@ function judgeGuards({ restartGuard, clockGuard }: Settings): Finding {
 }
 
 async function judgePersistence(nodes: readonly RedlockNode[], { durableNodes }: Settings): Promise<Finding> {
-  if (!durableNodes) return good("persistence", "not required: a restarted node waits before it votes");
+  if (!durableNodes)
+    return good(
+      "persistence",
+      "optional for locks, because a restarted node waits before it votes",
+      "to keep the records of scheduled jobs, enable persistence, or run `holdfast ls` after each node restart and again after its quarantine",
+    );
   const forgetful: string[] = [];
   const unverified: string[] = [];
   for (const node of nodes) {

@@ -1,4 +1,5 @@
 /** The servers of a deployment as one client sees them: connected, with a vote or without, their clocks in step or not. */
+import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
@@ -226,7 +227,7 @@ export class NodeGroup {
     this.#checkSettings();
     if (connected >= quorum) return;
     throw new EngineUnavailableError(
-      `${connected} of ${nodes} nodes are reachable; ${quorum} are required (${failures.join("; ")})`,
+      `${connected} of ${nodes} nodes are reachable; ${quorum} are required (${withTlsAdvice(failures.join("; "))})`,
     );
   }
 

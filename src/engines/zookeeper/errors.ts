@@ -1,4 +1,5 @@
 /** What errors of the ZooKeeper client mean for a lock. */
+import { withCertificateAdvice } from "../../config/tls.ts";
 import { ClosedError, ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../clients/zookeeper/index.ts";
 
@@ -49,5 +50,5 @@ export function engineError(error: unknown): unknown {
   if (SETTINGS.has(error.code)) {
     return new ConfigError(`ZooKeeper: ${error.message}${ADVICE[error.code] ?? ""}`, { cause: error });
   }
-  return new EngineUnavailableError(`ZooKeeper: ${error.message}`, { cause: error });
+  return new EngineUnavailableError(`ZooKeeper: ${withCertificateAdvice(error.message)}`, { cause: error });
 }

@@ -38,7 +38,7 @@ test("plain text and an unknown authority are refused", async (t) => {
   for (const query of ["tls=true", "ssl={}", "sslaccept=strict", "ssl-mode=VERIFY_CA"]) {
     await assert.rejects(locksOn(t, secure, { url: `${secure.url}?${query}` }), {
       code: "ENGINE_UNAVAILABLE",
-      message: /certificate/,
+      message: /certificate.*ca=FILE/,
     });
   }
 });
@@ -53,6 +53,9 @@ test("a certificate for localhost is not valid for another address or name", asy
       stream,
       ssl: { ca: secure.certificate.authority, verifyIdentity: true },
     };
-    await assert.rejects(locksOn(t, secure, { connection }), /does not match certificate/);
+    await assert.rejects(
+      locksOn(t, secure, { connection }),
+      /does not match certificate.*host name that the certificate lists/,
+    );
   }
 });

@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { createPool } from "mysql2/promise";
 import { requireMysql } from "../../../servers/mariadb.ts";
+import { diagnose } from "../../../src/index.ts";
 import { driverEnvironment } from "../../support/driver-version.ts";
 import { database, locksOn, sessionsOf } from "./database.ts";
 
@@ -57,4 +58,13 @@ test("caching_sha2_password works with an empty cache, also when reconnecting", 
     await lock.renew();
     await locks.close();
   }
+});
+
+test("doctor reports a caching_sha2_password login that depends on the cache", async () => {
+  const { url } = await server();
+  const verdicts = [];
+  for (const query of ["?allowPublicKeyRetrieval=true", "?ssl-mode=REQUIRED", ""]) {
+    verdicts.push((await diagnose(url + query)).find(({ subject }) => subject === "authentication")?.verdict);
+  }
+  assert.deepEqual(verdicts, [undefined, undefined, "unsafe"]);
 });
