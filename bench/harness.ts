@@ -37,11 +37,12 @@ export function rounded(value: number): string {
     : "";
 }
 
-/** The median and range of the ratios between measurements of the same round. */
+/** The median and interquartile range of the ratios between measurements of the same round. */
 export function ratio(values: readonly number[], bases: readonly number[]): string {
   const ratios = values.map((value, round) => value / (bases[round] ?? NaN));
   if (!Number.isFinite(median(ratios))) return "";
-  const range = ratios.length > 1 ? ` (${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)})` : "";
+  const range =
+    ratios.length > 1 ? ` (${percentile(ratios, 0.25).toFixed(2)}–${percentile(ratios, 0.75).toFixed(2)})` : "";
   return median(ratios).toFixed(2) + range;
 }
 

@@ -19,7 +19,7 @@ import { uncontended } from "./uncontended.ts";
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    rounds: { type: "string", default: "7" },
+    rounds: { type: "string", default: "25" },
     previous: { type: "boolean", default: false },
     "uncontended-only": { type: "boolean", default: false },
   },

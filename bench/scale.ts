@@ -29,7 +29,12 @@ async function roundTrips({ program, store }: Side, workload: string, count: num
 }
 
 const ROWS: [title: string, engines: RegExp, measure: (side: Side) => Promise<number>][] = [
-  ["Heap per waiter with 2,000 waiters, kB", /./, ({ program, store }) => program.ask("waiters", store.url, 2_000)],
+  // Redlock lists only 100 waiters per process, so the client cannot tell when all are queued.
+  [
+    "Heap per waiter with 2,000 waiters, kB",
+    /^(?!redlock)/,
+    ({ program, store }) => program.ask("waiters", store.url, 2_000),
+  ],
   ["CPU time, 1,000 ÷ 100 shared holders", /^(?!redlock)/, (side) => growth(side, "shared", 100)],
   ["`acquireAll` and release of 20 names, round trips", /^(?!sqlite)/, (side) => roundTrips(side, "set", 20)],
   ["`query()` of 200 held names, round trips", /^(?!sqlite)/, (side) => roundTrips(side, "query", 200)],

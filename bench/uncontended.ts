@@ -7,7 +7,7 @@ import { nodeCommand, pin, startProgram } from "./program.ts";
 import type { Store } from "./store.ts";
 
 const WARM_UP_MS = 2_500;
-const ROUND_MS = 150;
+const ROUND_MS = 40;
 
 export async function uncontended(
   engine: string,
@@ -34,11 +34,11 @@ export async function uncontended(
   };
   await measure(store.url, 1, 1, 1);
   const columns = new Map([
-    ["Cold", await measure(store.url, 1, 1, 2 * ROUND_MS)],
+    ["Cold", await measure(store.url, 1, 1, 300)],
     ["Warm", await warm(store.url, 1, WARM_UP_MS)],
   ]);
-  if (store.distantUrl !== store.url) columns.set("1 ms latency", await warm(store.distantUrl, 1, ROUND_MS));
-  columns.set("64 names", await warm(store.url, 64, 3 * ROUND_MS));
+  if (store.distantUrl !== store.url) columns.set("1 ms latency", await warm(store.distantUrl, 1, 150));
+  columns.set("64 names", await warm(store.url, 64, 600));
   for (const { program } of clients) program.stop();
 
   const row = (title: string, cell: (rates: number[][]) => string): string[] => [

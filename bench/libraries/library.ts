@@ -21,6 +21,13 @@ export function load<T>(name: string): Promise<T> {
   return import(name) as Promise<T>;
 }
 
+/** On MySQL, verrou's polls deadlock with each other and it passes the error to its caller. */
+function retryDeadlocks<T>(work: () => Promise<T>): Promise<T> {
+  return work().catch((error: { code?: string }) =>
+    error.code === "ER_LOCK_DEADLOCK" ? retryDeadlocks(work) : Promise.reject(error),
+  );
+}
+
 export async function verrou(driver: string, options: object, delay: number | undefined): Promise<Lock> {
   interface Factory {
     createLock(name: string, ttl: number): { acquire(options: object): Promise<boolean>; release(): Promise<void> };
@@ -31,7 +38,8 @@ export async function verrou(driver: string, options: object, delay: number | un
   return async (name) => {
     const lock = locks.createLock(name, TTL_MS);
     // verrou ignores retry settings on the store; only acquire() takes them.
-    if (!(await lock.acquire({ retry: delay === undefined ? {} : { delay } }))) throw new Error("verrou gave up");
-    return () => lock.release();
+    const options = { retry: delay === undefined ? {} : { delay } };
+    if (!(await retryDeadlocks(() => lock.acquire(options)))) throw new Error("verrou gave up");
+    return () => retryDeadlocks(() => lock.release());
   };
 }
