@@ -22,6 +22,10 @@ export class AskedNodes {
     return this.#released;
   }
 
+  get size(): number {
+    return this.#asked.size;
+  }
+
   /** `node` is sent a command that may set the lock. */
   asked(node: RedlockNode, deferred?: VoteCall): void {
     const asked = this.#asked.get(node);

@@ -29,9 +29,12 @@ export function releaseVotes(
 ): Promise<void> {
   const { name, requestId, askedNodes, untilMs, wake, inParts } = release;
   const question = { key: lockKey(name), args: [`${requestId}|`, wake ? "wake" : ""], askedNodes };
+  const asked = askedNodes.size;
   /** Nodes that have not confirmed yet that they are free of the request. */
   const left = new Set(askedNodes.release());
-  const missing = (): number => settings.quorum - (nodes.length - left.size);
+  // A node whose deferred vote was cancelled may still have the vote of our previous request, so it does not count as free.
+  const cancelled = asked - left.size;
+  const missing = (): number => settings.quorum - (nodes.length - cancelled - left.size);
   return new Promise((resolve) => {
     const releaseAll = (): Promise<void> =>
       new Promise((released, failed) => {
