@@ -49,6 +49,8 @@ export const ELECTION: readonly CaseDefinition[] = [
       assert.equal((await election.leader())?.value, value);
       controller.abort();
       await standing;
+      // The withdrawal happens in the background.
+      await stage.pending(left, 0);
       await term.release();
       assert.equal(await election.leader(), null);
       const largest = "\u00e9".repeat(2_048);

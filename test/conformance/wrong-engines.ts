@@ -428,7 +428,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   {
     mistake: "a grant is handed over late",
     engine: granting(async (grant, spec) => {
-      await sleep(systemClock, spec.wait && spec.ttlMs < LONG_TTL_MS ? spec.ttlMs : 0);
+      await sleep(systemClock, spec.wait && spec.ttlMs < LONG_TTL_MS ? 1.2 * spec.ttlMs : 0);
       return grant;
     }),
     caughtBy: ["S5/stopped-waiter", "S5/slow-answer"],
