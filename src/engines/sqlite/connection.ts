@@ -103,7 +103,9 @@ export class Connection {
     this.#holdersLiveOn = options.holdersLiveOn === true;
     this.statements = new Statements(file.database);
     this.#transactions = new Transactions(file, this.statements);
-    this.peers = new Peers(options.bootId ?? bootId(clock), clock, this.#folder, this.statements);
+    this.peers = new Peers(options.bootId ?? bootId(clock), clock, this.#folder, this.statements, (run) =>
+      this.#transactions.afterCommit(run),
+    );
     const observations = new Observations(this.statements, lacksBootId(clock) ? undefined : this.peers.bootId);
     this.lifetimes = new Lifetimes(observations, this.peers, pidSpace());
     this.wakeups = new Wakeups(clock, this.#folder, this.peers.self, {

@@ -34,10 +34,18 @@ export class Peers {
   readonly #clock: Clock;
   readonly #folder: PresenceFolder;
   readonly #statements: Statements;
+  readonly #afterCommit: (run: () => void) => void;
   readonly #known = new Map<number, Peer>();
   readonly #suspects = new Set<number>();
 
-  constructor(bootId: string, clock: Clock, folder: PresenceFolder, statements: Statements) {
+  constructor(
+    bootId: string,
+    clock: Clock,
+    folder: PresenceFolder,
+    statements: Statements,
+    afterCommit: (run: () => void) => void,
+  ) {
+    this.#afterCommit = afterCommit;
     this.self = Buffer.from(clock.randomBytes(ID_BYTES)).readUIntBE(0, ID_BYTES);
     this.bootId = bootId;
     this.#clock = clock;
@@ -106,8 +114,10 @@ export class Peers {
     if (peer === undefined || peer.presence === null) return;
     if (this.#folder.probe(peer.presence, peer.presenceInode ?? "") !== "crashed") return;
     this.#statements.get("mark-crashed").run(id);
-    this.#folder.remove(peer.presence);
-    if (peer.socket !== null) this.#folder.remove(peer.socket);
+    // The unlocked presence file is the only proof of the crash until the mark is committed.
+    this.#afterCommit(() => {
+      for (const name of [peer.presence, peer.socket]) if (name !== null) this.#folder.remove(name);
+    });
   }
 
   /** Removes what crashed processes have left. Bounded: the rest is for the next connection. */
