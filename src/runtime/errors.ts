@@ -103,8 +103,9 @@ export class LockLostError extends HoldfastError {
   readonly lockName: string;
   readonly reason: LossReason;
 
-  constructor(lockName: string, reason: LossReason, options?: ErrorOptions) {
-    super("LOCK_LOST", `lock ${JSON.stringify(lockName)} was lost: ${LOSS_TEXT[reason]}`, options);
+  /** `detail` replaces the standard description of `reason` in the message. */
+  constructor(lockName: string, reason: LossReason, options?: ErrorOptions, detail?: string) {
+    super("LOCK_LOST", `lock ${JSON.stringify(lockName)} was lost: ${detail ?? LOSS_TEXT[reason]}`, options);
     this.lockName = lockName;
     this.reason = reason;
   }

@@ -111,7 +111,7 @@ export interface Grant {
   /** After `atMs` on the monotonic clock, only an explicit `renew` may extend the lease. */
   stopRenewingAt?(atMs: number): void;
   /** Calls `listener` when the engine says that the lock is lost. At most once; not after `release`. */
-  onLoss(listener: (reason: LossReason) => void): void;
+  onLoss(listener: (reason: LossReason, detail?: string) => void): void;
 }
 
 /** A request as `inspect` reports it. */

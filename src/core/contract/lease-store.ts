@@ -67,8 +67,8 @@ export type Answer =
   | ({ readonly state: "pending"; readonly recheckMs: number | null } & AnsweredLease & Held)
   /** From `request`: not granted and not queued. From `renew`: not renewed this time. */
   | ({ readonly state: "busy" } & Held)
-  /** Not in the queue. The reason for an unknown request is "expired". */
-  | { readonly state: "gone"; readonly reason: LossReason };
+  /** Not in the queue. The reason for an unknown request is "expired". `detail` names the cause in the error message. */
+  | { readonly state: "gone"; readonly reason: LossReason; readonly detail?: string | undefined };
 
 /** Notifications from the store. A lost one delays a waiter by at most one keep-alive interval. */
 export interface StoreEvents {

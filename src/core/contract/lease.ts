@@ -31,9 +31,9 @@ export function outageThresholdMs(ttlMs: number): number {
   return Math.min(ttlMs, SHORT_PENDING_TTL_MS);
 }
 
-/** When a waiter renews: early enough for its lease to stay fresh, and often enough to make up for a lost wake-up. */
-export function keepAliveDueMs({ from, ttlMs }: Lease): number {
-  return renewalDueMs({ from, ttlMs: Math.min(0.9 * ttlMs, SHORT_PENDING_TTL_MS) });
+/** When a waiter renews: early enough for its lease to stay fresh, and often enough to make up for a lost wake-up, if one can come. */
+export function keepAliveDueMs({ from, ttlMs }: Lease, isFarBack: boolean = false): number {
+  return renewalDueMs({ from, ttlMs: Math.min(0.9 * ttlMs, isFarBack ? Infinity : SHORT_PENDING_TTL_MS) });
 }
 
 /** Whether a caller that asked for `ttlMs` may receive the lock: at least two thirds of that must be left. */

@@ -12,6 +12,7 @@ import { PendingRequest } from "./pending-request.ts";
 import { ReleaseRetries } from "./release-retries.ts";
 import { RenewalBatches } from "./renewal-batches.ts";
 import { takeOver } from "./take-over.ts";
+import { WaiterRanks } from "./waiter-ranks.ts";
 
 /** How long `close` waits for what is being withdrawn; afterwards leases end the rest. */
 const CLOSE_PATIENCE_MS = 2_000;
@@ -37,6 +38,7 @@ export class LeaseEngine implements Engine {
       clock,
       alarms,
       renewals: new RenewalBatches(store),
+      ranks: new WaiterRanks(),
       releases: new ReleaseRetries(clock, alarms),
       requests: new Map(),
     };

@@ -2,10 +2,13 @@
 import { instant } from "../../runtime/clock.ts";
 import type { Grant, Lease } from "../contract/engine.ts";
 import { LockLostError, type LossReason } from "../../runtime/errors.ts";
-import { laterLease } from "../contract/lease.ts";
+import { laterLease, remainingMs } from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import type { LeaseRequest } from "../contract/lease-store.ts";
 import { busyError } from "./renewal-batches.ts";
+
+const VANISHED =
+  "the store no longer has it, although its lease had not expired. Data was deleted or lost, or the server's clock jumped.";
 
 export class LeaseGrant implements Grant {
   readonly token: bigint;
@@ -18,7 +21,8 @@ export class LeaseGrant implements Grant {
   #renewing: Promise<void> | undefined;
   #releasing: Promise<void> | undefined;
   #loss: LossReason | undefined;
-  #lossListener: ((reason: LossReason) => void) | undefined;
+  #lossDetail: string | undefined;
+  #lossListener: ((reason: LossReason, detail?: string) => void) | undefined;
 
   constructor(connection: LeaseConnection, request: LeaseRequest, token: bigint, lease: Lease) {
     this.#connection = connection;
@@ -34,7 +38,7 @@ export class LeaseGrant implements Grant {
 
   renew(ttlMs?: number): Promise<void> {
     if (this.#loss !== undefined || this.#releasing !== undefined) {
-      return Promise.reject(new LockLostError(this.#request.name, this.#loss ?? "closed"));
+      return Promise.reject(this.#lossError());
     }
     if (ttlMs !== undefined && this.#renewing !== undefined) {
       // The renewal in flight may set another length.
@@ -65,10 +69,10 @@ export class LeaseGrant implements Grant {
       return;
     }
     const reason = answer.state === "gone" ? answer.reason : "expired";
-    this.#lose(reason);
+    this.#lose(reason, answer.state === "gone" ? answer.detail : undefined);
     // It may be in the queue again: a request that was sent twice, a server that lost its last seconds.
     if (answer.state !== "gone") void this.discard();
-    throw new LockLostError(this.#request.name, reason);
+    throw this.#lossError();
   }
 
   /** The store has a hint that something happened to the request. */
@@ -90,7 +94,8 @@ export class LeaseGrant implements Grant {
   /** Looks for a loss without extending the lease. A store never shortens one. */
   async #probe(): Promise<void> {
     const answer = await this.#connection.renewals.renew({ ...this.#request, ttlMs: 1, pendingTtlMs: 1 });
-    if (answer.state === "gone" && this.#releasing === undefined && this.#loss === undefined) this.#lose(answer.reason);
+    if (answer.state === "gone" && this.#releasing === undefined && this.#loss === undefined)
+      this.#lose(answer.reason, answer.detail);
   }
 
   release(): Promise<void> {
@@ -112,8 +117,7 @@ export class LeaseGrant implements Grant {
 
   async handOver(ttlMs: number): Promise<void> {
     const { name, requestId } = this.#request;
-    if (this.#loss !== undefined || this.#releasing !== undefined)
-      throw new LockLostError(name, this.#loss ?? "closed");
+    if (this.#loss !== undefined || this.#releasing !== undefined) throw this.#lossError();
     const { clock, releases, renewals, requests, store } = this.#connection;
     requests.delete(requestId);
     const kept = store.handOver?.(name, requestId, this.token, ttlMs) ?? this.#renewAndEvict(ttlMs);
@@ -144,9 +148,9 @@ export class LeaseGrant implements Grant {
     return answer.state === "held" && (await store.evict(this.#request.name, this.token, ttlMs));
   }
 
-  onLoss(listener: (reason: LossReason) => void): void {
+  onLoss(listener: (reason: LossReason, detail?: string) => void): void {
     this.#lossListener = listener;
-    if (this.#loss !== undefined) listener(this.#loss);
+    if (this.#loss !== undefined) listener(this.#loss, this.#lossDetail);
   }
 
   #leave(send: () => Promise<void>): Promise<void> {
@@ -155,9 +159,15 @@ export class LeaseGrant implements Grant {
     return this.#connection.releases.release(send, untilMs);
   }
 
-  #lose(reason: LossReason): void {
+  #lossError(): LockLostError {
+    return new LockLostError(this.#request.name, this.#loss ?? "closed", undefined, this.#lossDetail);
+  }
+
+  #lose(reason: LossReason, detail: string | undefined): void {
+    const isEarly = reason === "expired" && remainingMs(this.#lease, instant(this.#connection.clock)) > 0;
+    this.#lossDetail = detail ?? (isEarly ? VANISHED : undefined);
     this.#loss = reason;
     this.#connection.requests.delete(this.#request.requestId);
-    this.#lossListener?.(reason);
+    this.#lossListener?.(reason, this.#lossDetail);
   }
 }

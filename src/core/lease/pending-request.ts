@@ -79,6 +79,7 @@ export class PendingRequest {
   /** When the first of the consecutive failures was seen. Monotonic. */
   #failingSinceMs: number | undefined;
   #alarm: Alarm | undefined;
+  #alarmAtMs = 0;
   #backoff: Backoff | undefined;
 
   constructor(connection: LeaseConnection, spec: RequestSpec, hasWaited: boolean) {
@@ -141,6 +142,13 @@ export class PendingRequest {
         answer.state === "busy" ? this.#checkFailed(busyError(this.request.name)) : this.#answered(answer, sentAt),
       (error: unknown) => this.#checkFailed(error),
     );
+  }
+
+  /** From now on it may be granted, so a lost wake-up must again cost at most the short keep-alive interval. */
+  movedUp(): void {
+    const now = this.#now();
+    const dueMs = keepAliveDueMs({ from: now, ttlMs: this.request.pendingTtlMs });
+    if (dueMs < this.#alarmAtMs) this.#after(dueMs - now.monoMs, () => this.check());
   }
 
   #ask(tries: number): void {
@@ -237,8 +245,9 @@ export class PendingRequest {
     this.#hasWaited = true;
     const wokenWith = this.#wokenWith;
     this.#wokenWith = undefined;
-    const { clock } = this.#connection;
-    const keepAliveMs = this.#lease === undefined ? 0 : keepAliveDueMs(this.#lease) - clock.monotonicMs();
+    const { clock, ranks } = this.#connection;
+    const keepAliveMs =
+      this.#lease === undefined ? 0 : keepAliveDueMs(this.#lease, ranks.rank(this)) - clock.monotonicMs();
     this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
     if (wokenWith !== undefined) this.granted(wokenWith);
     else if (this.#checkAgain) {
@@ -284,6 +293,7 @@ export class PendingRequest {
   #finish(outcome: Outcome | undefined): void {
     const settle = this.#settle;
     this.#alarm?.cancel();
+    if (this.#hasWaited) this.#connection.ranks.remove(this);
     this.#settle = undefined;
     this.#fail = undefined;
     if (outcome === undefined || outcome === "busy") this.#connection.requests.delete(this.request.requestId);
@@ -294,7 +304,8 @@ export class PendingRequest {
   #after(delayMs: number, run: () => void): void {
     const { alarms, clock } = this.#connection;
     this.#alarm?.cancel();
-    this.#alarm = alarms.set(clock.monotonicMs() + delayMs, run);
+    this.#alarmAtMs = clock.monotonicMs() + delayMs;
+    this.#alarm = alarms.set(this.#alarmAtMs, run);
   }
 
   /** How long to wait before the next try; grows until an answer comes. */

@@ -10,7 +10,11 @@ import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
 /** The delay of a client that has not requested a lock. */
 const DEFAULT_DELAY_MS = 30_000;
 const RETRY_MS = 1_000;
-const GONE: Answer = { state: "gone", reason: "expired" };
+const GONE: Answer = {
+  state: "gone",
+  reason: "expired",
+  detail: "Holdfast's tables were dropped or are being restored",
+};
 
 export interface RecoverySettings {
   readonly clock: Clock;
@@ -118,7 +122,7 @@ export class SchemaRecovery {
 
   #message(): string {
     return (
-      "Holdfast's tables were dropped or are being restored, and all locks in them are lost. This client waits one lease (ttlMs) " +
+      "Holdfast's tables were dropped or emptied, or are being restored, and all locks in them are lost. This client waits one lease (ttlMs) " +
       "before it recreates or uses them. Exclude the tables from schema tools; " +
       `\`holdfast sql ${this.#settings.engine}\` prints their definition.`
     );

@@ -89,7 +89,7 @@ export class Hold {
     this.#autoRenews = keeper.renews;
     keeper.add(this);
     if (held.hasSubscribers) held.publish(this.event);
-    grant.onLoss((reason) => this.#lose(reason === "expired" ? this.#expiry() : reason, true));
+    grant.onLoss((reason, detail) => this.#lose(reason === "expired" ? this.#expiry() : reason, true, detail));
     if (this.#loss === undefined) this.#schedule();
   }
 
@@ -309,9 +309,9 @@ export class Hold {
     return this.#keeper.clock.monotonicMs() >= this.#endsAtMs ? "max-hold" : "expired";
   }
 
-  #lossFor(reason: LossReason): LockLostError {
+  #lossFor(reason: LossReason, detail?: string): LockLostError {
     const cause = reason === "expired" ? this.#whyExpired() : undefined;
-    return new LockLostError(this.name, reason, cause === undefined ? {} : { cause });
+    return new LockLostError(this.name, reason, cause === undefined ? {} : { cause }, detail);
   }
 
   /** What the last renewal met with, or that nothing could run here. */
@@ -340,12 +340,12 @@ export class Hold {
     this.#keeper.remove(this);
   }
 
-  #lose(reason: LossReason, gone: boolean): void {
+  #lose(reason: LossReason, gone: boolean, detail?: string): void {
     if (this.#released !== undefined) return;
     this.#gone ||= gone;
     if (this.#gone) this.#stop();
     if (this.#loss !== undefined) return;
-    this.#loss = this.#notice?.reason === reason ? this.#notice : this.#lossFor(reason);
+    this.#loss = this.#notice?.reason === reason ? this.#notice : this.#lossFor(reason, detail);
     // A loss is final, even if a session, a thread or a late reply extends the lease afterwards.
     this.#endsAtMs = Math.min(this.#endsAtMs, deadlineMs(this.#grant.lease()));
     this.#grant.stopRenewingAt?.(0);
