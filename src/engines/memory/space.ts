@@ -37,6 +37,8 @@ export class MemorySpace {
   readonly #queues = new Map<string, NameQueue>();
   /** The requests that are not released, by request id. */
   readonly #byId = new Map<string, MemoryRequest>();
+  /** The shared holders. An exclusive holder is the first of its queue. */
+  readonly #byToken = new Map<bigint | undefined, MemoryRequest>();
   readonly #watchers = new Map<string, Set<() => void>>();
   readonly #endings = new Map<string, Ending>();
   #lastToken = 0n;
@@ -98,7 +100,7 @@ export class MemorySpace {
 
   evict(name: string, token: bigint, now: Moment, graceMs = 0): boolean {
     const queue = this.#queueFor(name, now);
-    const victim = holderOf(queue, token);
+    const victim = this.#holderOf(name, token);
     const events = victim?.events;
     if (victim !== undefined) {
       this.#remember(victim, "evicted", now);
@@ -119,7 +121,7 @@ export class MemorySpace {
     const queue = this.#queueFor(asked.name, now);
     const present = this.#byId.get(asked.requestId);
     if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
-    const kept = holderOf(queue, token);
+    const kept = this.#holderOf(asked.name, token);
     if (kept === undefined || kept.events !== undefined) {
       this.#forgetIfEmpty(asked.name, queue);
       return { state: "gone", reason: "expired" };
@@ -128,7 +130,7 @@ export class MemorySpace {
     kept.asked = { ...asked, mode, limit };
     kept.events = events;
     kept.expiresAtMs = now.monoMs;
-    kept.token = this.#nextToken(now);
+    this.#assignToken(kept, now);
     kept.sinceMs = now.wallMs;
     kept.holdUntilMs = now.monoMs + asked.minHoldMs;
     queue.kept--;
@@ -210,6 +212,7 @@ export class MemorySpace {
 
   #remove(queue: NameQueue, request: MemoryRequest): void {
     queue.remove(request);
+    if (request.mode === "shared") this.#byToken.delete(request.token);
     if (request.events === undefined) queue.kept--;
     else this.#byId.delete(request.asked.requestId);
     this.#tellWatchers(request.asked.name);
@@ -229,20 +232,27 @@ export class MemorySpace {
     let request = queue.grantNext();
     if (request === undefined) return;
     for (; request !== undefined; request = queue.grantNext()) {
-      request.token = this.#nextToken(now);
+      const token = this.#assignToken(request, now);
       request.sinceMs = now.wallMs;
       request.holdUntilMs = now.monoMs + request.asked.minHoldMs;
       this.#tellWatchers(request.asked.name);
-      if (request !== asking) request.events?.granted(request.asked.requestId, request.token);
+      if (request !== asking) request.events?.granted(request.asked.requestId, token);
     }
     this.#checkFirstPending(queue);
   }
 
   /** Tokens grow as a counter and never fall behind the wall clock, so they grow even when a name was forgotten. */
-  #nextToken(now: Moment): bigint {
+  #assignToken(request: MemoryRequest, now: Moment): bigint {
     const clockToken = BigInt(Math.floor(now.wallMs * MICROS_PER_MS));
     this.#lastToken = clockToken > this.#lastToken ? clockToken : this.#lastToken + 1n;
-    return this.#lastToken;
+    if (request.mode === "shared") this.#byToken.set(this.#lastToken, request).delete(request.token);
+    request.token = this.#lastToken;
+    return request.token;
+  }
+
+  #holderOf(name: string, token: bigint): MemoryRequest | undefined {
+    const holder = this.#byToken.get(token) ?? this.#queues.get(name)?.first;
+    return holder?.token === token && holder.asked.name === name ? holder : undefined;
   }
 
   /** Nobody is woken when `minHoldMs` ends: the first pending request asks now, and learns from the answer when that is. */
@@ -272,9 +282,4 @@ export class MemorySpace {
   #forgetIfEmpty(name: string, queue: NameQueue): void {
     if (queue.first === undefined) this.#queues.delete(name);
   }
-}
-
-function holderOf(queue: NameQueue, token: bigint): MemoryRequest | undefined {
-  for (const request of queue) if (request.token === token) return request;
-  return undefined;
 }

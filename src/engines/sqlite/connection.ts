@@ -241,8 +241,11 @@ export class Connection {
     const swept = this.statements.get("swept-name").get() as { name: Uint8Array | null } | undefined;
     const after = swept?.name ?? BEFORE_ALL_NAMES;
     const rows = this.statements.get("names-after").all(after, SWEPT_NAMES) as unknown as { name: Uint8Array }[];
-    for (const { name } of rows) new QueueFront(this, name, now).settleAll();
+    // Additional holders of a name postpone the next sweep, so that the cost per hold stays constant.
     this.#unsweptHolds = 0;
+    for (const { name } of rows) {
+      this.#unsweptHolds -= Math.max(0, new QueueFront(this, name, now).settleAll().length - 1) / 2;
+    }
     this.statements.get("prune-ended-requests").run(now.wallMs);
     this.statements.get("prune-foreign-requests").run();
     const last = rows.length < SWEPT_NAMES ? undefined : rows.at(-1)?.name;

@@ -168,7 +168,7 @@ export class NameQueue {
    * `graceMs` the name stays held for so long, so that the evicted process can stop.
    */
   evict(token: bigint, graceMs: number): boolean {
-    const victim = this.#holderOf(token);
+    const victim = this.#front.holder(token);
     if (victim === undefined) return false;
     this.#end(victim, "evicted", graceMs);
     this.#passOn(victim.position);
@@ -177,7 +177,7 @@ export class NameQueue {
 
   /** Like `evict`, but only while the request still holds the lock, so that it cannot end an eviction's grace period. */
   handOver(requestId: string, token: bigint, ttlMs: number): boolean {
-    const holder = this.#holderOf(token);
+    const holder = this.#front.holder(token, this.#positionOf(requestId));
     if (holder?.requestId !== requestId || holder.endsMs <= this.#now.monoMs) return false;
     this.#end(holder, "evicted", ttlMs);
     this.#connection.note(requestId, undefined);
@@ -185,13 +185,9 @@ export class NameQueue {
     return true;
   }
 
-  #holderOf(token: bigint): Row | undefined {
-    return this.#front.settleAll().find((row) => row.token !== null && BigInt(row.token) === token);
-  }
-
   /** The hold with this token, which only its minimum hold keeps, becomes one of `request`. */
   takeOver(request: LeaseRequest, token: bigint): Answer {
-    const kept = this.#holderOf(token);
+    const kept = this.#front.holder(token);
     const own = this.#connection.requests.get(request.requestId);
     if (own !== undefined) return this.#renewAt(own.position, request);
     if (kept?.requestId !== "") return { state: "gone", reason: "expired" };

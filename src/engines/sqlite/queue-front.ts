@@ -18,8 +18,11 @@ export interface QueueContext {
   wake(peer: number, requestId: string, token?: bigint): void;
 }
 
-/** How the holders beyond the first page are taken into account: by an upper bound, by a count in SQL, or row by row. */
-type Precision = "estimate" | "count" | "read";
+/**
+ * How the holders beyond the first page are counted, from cheapest to most expensive: by the distance between their
+ * positions, by their rows, by their valid leases, or by reading each. The first two are upper bounds.
+ */
+type Precision = "distance" | "rows" | "leases" | "read";
 
 interface Position {
   readonly position: number;
@@ -53,9 +56,22 @@ export class QueueFront {
    * waiter, or else `newcomer`, from being granted.
    */
   settle(newcomer?: Wish): void {
-    this.#settle("estimate");
-    const next = this.firstWaiter ?? newcomer;
-    if (this.#isEstimated && next?.mode === "shared" && !this.hasRoomFor(next)) this.#settle("count");
+    for (const precision of ["distance", "rows", "leases"] as const) {
+      this.#settle(precision);
+      const next = this.firstWaiter ?? newcomer;
+      if (!this.#isEstimated || next?.mode !== "shared" || this.hasRoomFor(next)) return;
+    }
+  }
+
+  /** The holder with this token, unless it has expired. `position` saves the search for it. */
+  holder(token: bigint, position?: number): Row | undefined {
+    this.settle();
+    const { statements } = this.#connection;
+    const at =
+      position ??
+      (statements.get("position-of-token").get(this.#name, Number(token)) as Position | undefined)?.position;
+    const [row] = at === undefined ? [] : this.all(at - 1);
+    return row?.token != null && BigInt(row.token) === token && this.leftMs(row) > 0 ? row : undefined;
   }
 
   /** Like `settle`, but reads and returns every holder. */
@@ -116,9 +132,11 @@ export class QueueFront {
     const { statements, peers } = this.#connection;
     const last = this.#findLastHolder(after);
     if (last === after) return false;
-    if (precision === "estimate") {
+    if (precision !== "leases") {
       const { limit } = statements.get("lowest-limit").get(this.#name) as { limit: number | null };
-      this.#addHolders(last - after, limit, Infinity, last);
+      const rows =
+        precision === "rows" ? statements.get("count-rows").get(this.#name, after, last)?.["count"] : last - after;
+      this.#addHolders(Number(rows), limit, Infinity, last);
       this.#isEstimated = true;
       return true;
     }

@@ -55,6 +55,10 @@ SELECT position, token FROM request WHERE name = ? ORDER BY position DESC LIMIT 
 SELECT min(max_holders) AS "limit" FROM request INDEXED BY request_limit
  WHERE name = ? AND mode = 'shared' AND max_holders < 9007199254740991
 
+-- name: count-rows
+-- Arguments: name, after position, last position.
+SELECT count(*) AS count FROM request WHERE name = ? AND position > ? AND position <= ?
+
 -- name: count-holders
 -- `live` counts those whose lease is certainly valid. Arguments: boot, now, now, name, after position, last position.
 SELECT count(*) AS count, min(max_holders) AS "limit", min(ends_ms) AS endsMs,
@@ -70,6 +74,10 @@ SELECT id FROM connection
 -- name: position-of
 -- Arguments: name, request id.
 SELECT position FROM request WHERE name = ? AND request_id = ?
+
+-- name: position-of-token
+-- Arguments: name, token.
+SELECT position FROM request WHERE name = ? AND token = ? LIMIT 1
 
 -- name: insert-request
 INSERT INTO request (name, position, request_id, connection, mode, max_holders, token, ends_ms, ttl_ms, min_hold_ms,

@@ -347,3 +347,16 @@ function driftedBy(driftMs: number): Clock {
     randomBytes: (size: number) => systemClock.randomBytes(size),
   };
 }
+
+test(
+  "an ownership transfer does not read the other shared holders",
+  incident(async (t) => {
+    const redis = await server(t);
+    const locks = await locksOn(t, redis, {}, { ttlMs: 600_000 });
+    const readers = await Promise.all(Array.from({ length: 20 }, () => locks.acquire("name", { mode: "shared" })));
+    await redis.command("CONFIG", "RESETSTAT");
+    const successor = await locks.takeOver(await readers[10].handOver());
+    assert.ok(successor.token > readers[19].token);
+    assert.doesNotMatch(String(await redis.command("INFO", "commandstats")), /hgetall/);
+  }),
+);

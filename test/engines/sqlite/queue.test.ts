@@ -31,6 +31,26 @@ for (const limit of [Infinity, 5_000]) {
   });
 }
 
+test("transfers and minimum holds among ten times the shared holders read at most twelve times the rows", async (t) => {
+  const { mock } = t.mock.method(StatementSync.prototype, "all");
+  const rowsRead = async (length) => {
+    const file = new LockFile(t);
+    const { store } = await file.open();
+    const ask = () => file.ask({ mode: "shared", limit: Infinity, minHoldMs: 60_000 });
+    const requests = Array.from({ length }, ask);
+    const tokens = (await Promise.all(requests.map((request) => store.request(request)))).map(tokenOf);
+    mock.resetCalls();
+    for (const [index, token] of tokens.entries()) {
+      assert.equal(await store.handOver("x", requests[index].requestId, token, 60_000), true);
+      const successor = ask();
+      await store.release("x", successor.requestId, tokenOf(await store.takeOver(successor, token)));
+    }
+    return mock.calls.reduce((sum, { result }) => sum + result.length, 0);
+  };
+  const [few, many] = [await rowsRead(50), await rowsRead(500)];
+  assert.ok(many <= 12 * few, `${few} rows, then ${many}`);
+});
+
 test("random operations on many holders, some of which expire, follow the queue rule", async (t) => {
   const file = new LockFile(t, new ManualClock({ seed: SEED }));
   const { store, granted } = await file.open();

@@ -15,7 +15,9 @@ local callerChannel = ARGV[2]
 openQueue(KEYS[1])
 bringUpToDate()
 local token, graceEnd, found, callNumber = tonumber(ARGV[1]), now + ARGV[3] * 1000, 0, tonumber(ARGV[4])
-for _, request in ipairs(allRequests()) do
+-- A transfer names its request, so the other holders need not be read. A resent call may find only the hold that it left.
+local candidates = ARGV[5] == '' and allRequests() or { findRequest(ARGV[5]) or findRequest('!' .. ARGV[1]) or nil }
+for _, request in ipairs(candidates) do
   if request.position == callNumber then
     found = 1
   elseif request.token > 0 and request.token == token and (ARGV[5] == '' or ARGV[5] == request.id) then
