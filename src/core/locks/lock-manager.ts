@@ -92,7 +92,7 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /**
    * Acquires all of `names` (at most 1,000) or none, under one `waitMs` and one `signal`. Names are ordered by their
    * bytes, so sets cannot deadlock each other. While waiting for a name, the set holds those before it.
-   * Errors: as for `acquire`; `LockLostError` if a lock is lost before the set is complete.
+   * Errors: as for `acquire`; `LockLostError` if a lock is evicted or stolen before the set is complete.
    * @example
    * const accounts = await locks.acquireAll(["account:9", "account:7"]);
    * console.log(accounts.tokens.get("account:7"));

@@ -1,11 +1,10 @@
-/** Acquires several locks, all or none. */
-import { unlessAborted } from "../../runtime/abort.ts";
-import { ConfigError, LockTimeoutError } from "../../runtime/errors.ts";
+/** The handle of several locks that are acquired together, and the validation of their names. */
+import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { handleFor, type HeldLock, signalKeeping } from "./held-lock.ts";
-import type { Hold } from "./hold.ts";
 import { checkName, type RenewOptions, type Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
+import { SetAcquisition } from "./set-acquisition.ts";
 
 /** Locks that are held together. The set is lost as soon as one of them is. */
 export interface LockSet extends AsyncDisposable {
@@ -85,9 +84,6 @@ class HeldLockSet implements LockSet {
 }
 
 const MAX_NAMES = 1_000;
-const MAX_CONCURRENT_ATTEMPTS = 128;
-/** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
-const MAX_CONFLICTS = 2;
 
 /** Removes duplicates and sorts by UTF-8 bytes, an order that is the same in every process and language. */
 export function inByteOrder(names: readonly string[]): string[] {
@@ -100,81 +96,11 @@ export function inByteOrder(names: readonly string[]): string[] {
   return keyed.sort((left, right) => Buffer.compare(left.bytes, right.bytes)).map(({ name }) => name);
 }
 
-/**
- * Acquires `names`, which are sorted. The set waits for a name only while it holds exactly the names before it, so sets cannot
- * deadlock. On failure it releases everything, without a minimum hold.
- */
+/** Acquires all of `names`, which are sorted, or none. */
 export async function acquireSet(requests: Requests, names: readonly string[], wanted: Wanted): Promise<LockSet> {
-  const holds: Hold[] = [];
-  const lost = new AbortController();
-  const onLoss = (event: Event): void => lost.abort((event.target as AbortSignal).reason);
-  const keep = (hold: Hold): void => {
-    holds.push(hold);
-    hold.signal.addEventListener("abort", onLoss, { once: true });
-  };
-  try {
-    await requests.inTime("", wanted, async (timeout) => {
-      const signal = timeout === undefined ? lost.signal : AbortSignal.any([timeout, lost.signal]);
-      const each = { ...wanted, waitMs: wanted.waitMs === 0 ? 0 : Infinity, signal };
-      // Two sets that may not wait could both fail on each other's speculative grants. In strict order, one of them wins.
-      let conflicts = wanted.waitMs === 0 ? MAX_CONFLICTS : 0;
-      for (let name = names[0]; name !== undefined; name = names[holds.length]) {
-        if (wanted.obstacle !== undefined) wanted.obstacle.holder = undefined;
-        const hold = await requests.nesting.waiting(name, requests.hold(name, each));
-        if (hold === null) throw requests.timeout(name, wanted);
-        keep(hold);
-        if (conflicts === MAX_CONFLICTS) continue;
-        const batch = names.slice(holds.length, holds.length + MAX_CONCURRENT_ATTEMPTS);
-        if (batch.length > 1 && !(await acquireFreePrefix(requests, batch, each, keep))) conflicts++;
-      }
-      await refreshAll(holds, signal);
-    });
-    return new HeldLockSet(
-      wanted.mode,
-      holds.map((hold) => handleFor(hold)),
-    );
-  } catch (error) {
-    // Not awaited: the caller gets its error in time, however slow the store is.
-    for (const hold of holds) void hold.release();
-    const busy = names[holds.length] ?? names[0] ?? "";
-    throw error instanceof LockTimeoutError && error.lockName === "" ? requests.timeout(busy, wanted) : error;
-  } finally {
-    for (const hold of holds) hold.signal.removeEventListener("abort", onLoss);
-  }
-}
-
-/** Tries all `names` concurrently and keeps those before the first busy one. Resolves to whether it kept them all. */
-async function acquireFreePrefix(
-  requests: Requests,
-  names: readonly string[],
-  wanted: Wanted,
-  keep: (hold: Hold) => void,
-): Promise<boolean> {
-  // A failed attempt counts as busy: the ordinary request that follows reports the error if it persists.
-  const attempts = names.map((name) => ({ name, result: requests.attempt(name, wanted).catch(() => null) }));
-  let used = 0;
-  try {
-    for (const { name, result } of attempts) {
-      const grant = await unlessAborted(result, wanted.signal);
-      if (grant === null) return false;
-      used++;
-      keep((await requests.hold(name, wanted, grant)) as Hold);
-    }
-    return true;
-  } finally {
-    for (const { result } of attempts.slice(used))
-      void requests.keeper.during(result.then((grant) => grant?.discard()));
-  }
-}
-
-/** The first locks have aged while the set waited for the last. All are renewed together, so none ages during the renewal. */
-async function refreshAll(holds: readonly Hold[], signal: AbortSignal): Promise<void> {
-  if (!holds.every((hold) => hold.isFresh() && hold.isHeld())) {
-    const refreshed = holds.map(async (hold) => {
-      await hold.renew({}).catch(() => {});
-      await hold.refresh(undefined);
-      if (!hold.isHeld()) throw hold.notHeld();
-    });
-    await unlessAborted(Promise.all(refreshed), signal);
-  }
+  const holds = await new SetAcquisition(requests, names, wanted).run();
+  return new HeldLockSet(
+    wanted.mode,
+    holds.map((hold) => handleFor(hold)),
+  );
 }

@@ -1,8 +1,6 @@
 /**
- * Which locks the code that runs now is inside of: scopes follow the async context (`AsyncLocalStorage`). Two uses.
- * A mistake is noticed: awaiting a request for a name inside the callback that holds it; nested requests are legal (not
- * awaited, they are served later), so this only warns, once, when one is still waiting after a while. And re-entrant
- * requests find the hold that they enter again.
+ * Tracks the locks that the current async context holds. Reentrant requests use it to find their hold. Any other request for a
+ * name inside the callback that holds it is legal unless it is awaited there, so a long wait only causes a warning.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { warn } from "../../runtime/warning.ts";
@@ -17,8 +15,8 @@ const WARN_AFTER_MS = 1_000;
 export class Scope {
   readonly hold: Hold;
   readonly handle: HeldLock;
-  /** Whether re-entrant requests may enter it again. */
-  readonly reentrant: boolean;
+  /** Whether reentrant requests may enter it. False once the callback has ended. */
+  reentrant: boolean;
   readonly outer: Scope | undefined;
   open = true;
   /** Tells a graceful shutdown not to wait for this callback any longer. */
@@ -29,7 +27,7 @@ export class Scope {
     this.hold = hold;
     this.handle = handle;
     this.reentrant = reentrant;
-    // Closed scopes are left out, or a callback that starts its own successor would grow the chain for ever.
+    // Closed scopes are left out, or a callback that starts its own successor would grow the chain without bound.
     let outer = around;
     while (outer?.open === false) outer = outer.outer;
     this.outer = outer;
@@ -42,6 +40,8 @@ export class Scope {
 
   /** The branches share the hold, even those that are not awaited. Returns a promise only if there are any to wait for. */
   close(): Promise<void> | undefined {
+    // Otherwise a timer that the callback started could add branches, and keep the lock, indefinitely.
+    this.reentrant = false;
     if (this.#branches?.busy === true) return this.#branches.idle().then(() => this.close());
     this.open = false;
     this.endWork?.();
@@ -84,7 +84,7 @@ export class NestingWatch {
     this.#scopes.disable();
   }
 
-  /** Passes `wait` on; warns when it lasts inside a scope that holds `name`. */
+  /** Settles like `wait`. Warns if it is still pending after a second inside a scope that holds `name`. */
   waiting<T>(name: string, wait: Promise<T>): Promise<T> {
     const scope = this.#warned ? undefined : this.holding(name);
     return scope === undefined ? wait : this.#watched(scope, wait);
@@ -107,7 +107,7 @@ export class NestingWatch {
   /** The nearest open reentrant scope around the caller that holds `name`. */
   entered(name: string): Scope | undefined {
     let scope = this.#scopes.getStore();
-    while (scope !== undefined && !(scope.open && scope.reentrant && scope.hold.name === name)) scope = scope.outer;
+    while (scope !== undefined && !(scope.reentrant && scope.hold.name === name)) scope = scope.outer;
     return scope;
   }
 

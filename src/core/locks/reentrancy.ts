@@ -1,5 +1,5 @@
 /**
- * Re-entrancy for the scoped form: a request inside a callback that holds the name goes on under the same hold.
+ * Reentrancy: a request inside a callback that holds the name runs under the same hold.
  * Ownership follows the async context, not a thread or process, which an asynchronous program shares between many tasks.
  */
 import type { HeldLock } from "./held-lock.ts";
@@ -8,7 +8,7 @@ import type { Requests } from "./requests.ts";
 import type { Wanted } from "./options.ts";
 
 /**
- * Runs `run` inside the hold of `scope`, behind the branches that entered it before. The hold is released when the
+ * Runs `run` inside the hold of `scope`, after the earlier branches. The hold is released when the
  * outermost callback and all branches have ended.
  */
 export async function reenter<T>(
@@ -21,11 +21,16 @@ export async function reenter<T>(
   wanted.signal?.throwIfAborted();
   if (wanted.ifAvailable && scope.branches.busy) return await run(null);
   if (wanted.waitMs === 0 && scope.branches.busy) throw requests.timeout(hold.name, wanted);
+  const hasToWait = scope.branches.busy;
   const turn = scope.branches.turn.bind(scope.branches);
-  const end = await requests.inTime(hold.name, wanted, turn);
+  const untilMs = hasToWait ? requests.clock.monotonicMs() + wanted.waitMs : Infinity;
+  const end = await requests.inTime(hold.name, wanted, turn, untilMs);
   try {
     if (hold.remainingMs() === 0) await hold.lossAtEnd();
     if (hold.loss !== undefined || hold.released) throw hold.notHeld();
+    // The previous branch may have blocked the event loop for most of the lease.
+    if (hasToWait && !hold.isFresh())
+      await requests.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
     return await requests.runInside(hold, handle, true, run);
   } finally {
     end();

@@ -24,7 +24,7 @@ import {
 } from "./options.ts";
 
 /** How long a request without `waitMs` keeps waiting while the store is unavailable. */
-const MAX_OUTAGE_MS = 60_000;
+export const MAX_OUTAGE_MS = 60_000;
 const MAX_PENDING_REQUESTS = 1_000_000;
 const CLOSING = "this lock manager is closing and grants no more locks";
 

@@ -1,0 +1,158 @@
+/** Acquires the locks of a set. A set waits for a name only while it holds exactly the names before it, so sets cannot deadlock. */
+import { unlessAborted } from "../../runtime/abort.ts";
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import { newRequestId } from "../contract/name.ts";
+import type { Hold } from "./hold.ts";
+import type { Wanted } from "./options.ts";
+import { MAX_OUTAGE_MS, type Requests } from "./requests.ts";
+import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
+
+/** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
+const MAX_CONFLICTS = 2;
+/** About a second in total. A grant looks provisional indefinitely if its holder crashed or released part of its set. */
+const MAX_PROVISIONAL_RETRIES = 12;
+/** Ends a set that can never complete, for example because `ttlMs` is too short for its size. */
+const MAX_RESTARTS = 10;
+
+export class SetAcquisition {
+  readonly #requests: Requests;
+  readonly #names: readonly string[];
+  readonly #wanted: Wanted;
+  /** The prefix of the names that the latest pass acquired. */
+  #holds: Hold[] = [];
+  /** When the store last interrupted a pass that held locks. Monotonic. */
+  #interruptedAtMs: number | undefined;
+
+  /** `names` must be sorted. */
+  constructor(requests: Requests, names: readonly string[], wanted: Wanted) {
+    this.#requests = requests;
+    this.#names = names;
+    this.#wanted = wanted;
+  }
+
+  /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
+  async run(): Promise<readonly Hold[]> {
+    try {
+      await this.#requests.inTime("", this.#wanted, (signal) => this.#acquireThroughOutages(signal));
+      return this.#holds;
+    } catch (error) {
+      if (!(error instanceof LockTimeoutError && error.lockName === "")) throw error;
+      const { obstacle } = this.#wanted;
+      // A request that was made during an outage does not know how long it has lasted.
+      if (this.#interruptedAtMs !== undefined && this.#holds.length === 0 && obstacle?.reason !== undefined)
+        obstacle.isOutage = true;
+      throw this.#requests.timeout(this.#names[this.#holds.length] ?? this.#names[0] ?? "", this.#wanted);
+    }
+  }
+
+  /** Like a single waiter, a set that has reached the store outlasts an outage. Its locks may expire, so it starts again. */
+  async #acquireThroughOutages(signal: AbortSignal | undefined): Promise<void> {
+    const { clock, keeper } = this.#requests;
+    const { waitMs } = this.#wanted;
+    const backoff = new Backoff(clock, 20, 1_000);
+    for (let restarts = 0; ;) {
+      try {
+        return await this.#pass(signal);
+      } catch (error) {
+        if (waitMs === 0 || signal?.aborted || !isStoreFailure(error)) throw error;
+        if (this.#holds.length > 0) {
+          if (restarts++ === MAX_RESTARTS) throw error;
+          this.#interruptedAtMs = clock.monotonicMs();
+        }
+        if (this.#interruptedAtMs === undefined) throw error;
+        if (waitMs === Infinity && clock.monotonicMs() - this.#interruptedAtMs >= MAX_OUTAGE_MS) throw error;
+      }
+      this.#holds = [];
+      await keeper.during(sleep(clock, backoff.next(), signal));
+    }
+  }
+
+  async #pass(timeout: AbortSignal | undefined): Promise<void> {
+    const names = this.#names;
+    const holds = this.#holds;
+    const lost = new AbortController();
+    const onLoss = (event: Event): void => lost.abort((event.target as AbortSignal).reason);
+    const keep = (hold: Hold): void => {
+      holds.push(hold);
+      hold.signal.addEventListener("abort", onLoss, { once: true });
+    };
+    const signal = timeout === undefined ? lost.signal : AbortSignal.any([timeout, lost.signal]);
+    const each = { ...this.#wanted, waitMs: this.#wanted.waitMs === 0 ? 0 : Infinity, signal };
+    try {
+      let conflicts = 0;
+      for (let name = names[0]; name !== undefined; name = names[holds.length]) {
+        keep(await this.#acquireOne(name, each));
+        if (conflicts === MAX_CONFLICTS || names.length - holds.length < 2) continue;
+        if (!(await this.#acquireFreePrefix(each, keep))) conflicts++;
+      }
+      await refreshAll(holds, signal);
+    } catch (error) {
+      // Not awaited: the caller gets its error in time, however slow the store is.
+      for (const hold of holds) void hold.release();
+      throw error;
+    } finally {
+      for (const hold of holds) hold.signal.removeEventListener("abort", onLoss);
+    }
+  }
+
+  async #acquireOne(name: string, wanted: Wanted): Promise<Hold> {
+    const { clock, engine, keeper, nesting } = this.#requests;
+    const backoff = new Backoff(clock, 4, 250);
+    for (let retries = 0; ; retries++) {
+      if (wanted.obstacle !== undefined) wanted.obstacle.holder = undefined;
+      const hold = await nesting.waiting(name, this.#requests.hold(name, wanted));
+      if (hold !== null) return hold;
+      // A set that holds nothing has obstructed no other set, so it can fail without a check.
+      const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;
+      if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, name)), wanted.signal)))
+        throw this.#requests.timeout(name, wanted);
+      if (retries > 0) await keeper.during(sleep(clock, backoff.next(), wanted.signal));
+    }
+  }
+
+  /** Tries the next batch concurrently and keeps the names before the first busy one. Resolves to whether it kept them all. */
+  async #acquireFreePrefix(wanted: Wanted, keep: (hold: Hold) => void): Promise<boolean> {
+    const requests = this.#requests;
+    const names = this.#names.slice(this.#holds.length, this.#holds.length + MAX_BATCH_NAMES);
+    const batch: BatchMember[] =
+      wanted.waitMs === 0 ? describeBatch(names, newRequestId(requests.clock)) : names.map((name) => ({ name }));
+    // A failed attempt counts as busy: the ordinary request that follows reports the error if it persists.
+    const attempts = batch.map(({ name, value }) => ({
+      name,
+      result: requests.attempt(name, { ...wanted, value }).catch(() => null),
+    }));
+    let used = 0;
+    try {
+      for (const { name, result } of attempts) {
+        const grant = await unlessAborted(result, wanted.signal);
+        if (grant === null) return false;
+        used++;
+        keep((await requests.hold(name, wanted, grant)) as Hold);
+      }
+      return true;
+    } finally {
+      for (const { result } of attempts.slice(used))
+        void requests.keeper.during(result.then((grant) => grant?.discard()));
+    }
+  }
+}
+
+/** An eviction or a steal is deliberate, and ends the set. */
+function isStoreFailure(error: unknown): boolean {
+  if (error instanceof LockLostError) return error.reason === "expired" || error.reason === "session";
+  return error instanceof EngineUnavailableError;
+}
+
+/** The first locks have aged while the set waited for the last. All are renewed together, so none ages during the renewal. */
+async function refreshAll(holds: readonly Hold[], signal: AbortSignal): Promise<void> {
+  if (!holds.every((hold) => hold.isFresh() && hold.isHeld())) {
+    const refreshed = holds.map(async (hold) => {
+      await hold.renew({}).catch(() => {});
+      await hold.refresh(undefined);
+      if (!hold.isHeld()) throw hold.notHeld();
+    });
+    await unlessAborted(Promise.all(refreshed), signal);
+  }
+}
