@@ -7,9 +7,14 @@ const SEGMENT_CHARACTER = /[\w.~!$&'()*+,;=:@-]/;
 /** Characters that `encodeURIComponent` leaves unescaped. */
 const COMPONENT_CHARACTER = /[\w.~!'()*-]/;
 
-/** The path with normalized percent-encoding, and without empty or dot segments. Letter case and `%2F` stay significant. */
-export function canonicalPath(url: string): string {
-  return spell(url, SEGMENT_CHARACTER);
+/**
+ * The paths that `url` can denote, sorted, with normalized percent-encoding and without empty or dot segments. Letter case and
+ * `%2F` stay significant. There are several only if parsers disagree: `new URL(url, base)` reads "//a/b" as a host and a path,
+ * and a backslash as a slash, whereas Express does neither.
+ */
+export function canonicalPaths(url: string): string[] {
+  const readings = new Set([url, url.replaceAll("\\", "%5C"), URL.parse(url, ORIGIN)?.pathname ?? url]);
+  return [...new Set([...readings].map((reading) => spell(reading, SEGMENT_CHARACTER)))].sort();
 }
 
 /**
@@ -17,9 +22,8 @@ export function canonicalPath(url: string): string {
  * request's own spelling and that of `encodeURIComponent`. Sorted, so that concurrent requests lock them in the same order.
  */
 export function storedPaths(url: string): string[] {
-  const normalized = [canonicalPath(url), spell(url, COMPONENT_CHARACTER)];
-  const storable = normalized.filter((path, index) => index === 0 || path.length <= LONGEST_NAME_BYTES);
-  return [...new Set([...storable, URL.parse(url, ORIGIN)?.pathname ?? "/"])].sort();
+  const storable = [spell(url, COMPONENT_CHARACTER)].filter((path) => path.length <= LONGEST_NAME_BYTES);
+  return [...new Set([...canonicalPaths(url), ...storable, URL.parse(url, ORIGIN)?.pathname ?? "/"])].sort();
 }
 
 function spell(url: string, unescaped: RegExp): string {

@@ -4,8 +4,9 @@
  */
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
+import { serializable } from "../runtime/json.ts";
 import { warnUnknown } from "../config/known-options.ts";
-import { canonicalPath, storedPaths } from "./http-path.ts";
+import { canonicalPaths, storedPaths } from "./http-path.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export const FENCING_HEADER = "fencing-token";
@@ -32,7 +33,7 @@ export interface HttpFenceOptions {
   key?: ((request: { readonly method: string; readonly url: string }) => string) | undefined;
   /**
    * Stores marks externally and throws `StaleTokenError` for a stale token; required if several processes serve one key.
-   * Without `key`, it is called for up to three spellings of the path. Default: marks are kept in memory.
+   * Without `key`, it is called for several spellings of the path. Default: marks are kept in memory.
    */
   enter?: ((key: string, fencing: Mark) => void | Promise<void>) | undefined;
   /** The maximum number of keys in memory. Requests for further keys get status 503. Default: 100,000. */
@@ -111,7 +112,7 @@ class HeaderFence implements HttpFence {
       const { method = "GET", url = "/" } = request;
       const header = request.headers[FENCING_HEADER];
       const value = Array.isArray(header) ? header.join(", ") : header;
-      this.#guard({ method, url }, value, (fencing) => listener(request, response, fencing))
+      this.#guard({ method, url }, value, (fencing) => completion(listener(request, response, fencing), response))
         .catch((error: unknown) => refuse(response, error))
         // The listener failed, or its status line is out already. Closing the connection is the only way left to report it.
         .catch((error: unknown) => response.destroy(error instanceof Error ? error : undefined));
@@ -127,17 +128,18 @@ class HeaderFence implements HttpFence {
       if (SAFE_METHODS.has(request.method)) return await handle(undefined);
       throw new Refusal(428, "TOKEN_REQUIRED", `send the fencing token of your lock in the header ${FENCING_HEADER}`);
     }
-    const mark = parse(header);
+    const mark = serializable(parse(header));
     if (this.#enterElsewhere === undefined) {
-      return await this.#inTurn(this.#key ? this.#key(request) : canonicalPath(request.url), mark, handle);
+      return await this.#inTurn(this.#key ? [checkKey(this.#key(request))] : canonicalPaths(request.url), mark, handle);
     }
     for (const key of this.#key ? [this.#key(request)] : storedPaths(request.url))
       await this.#enterElsewhere(key, mark);
     return await handle(mark);
   }
 
-  /** Waits for the requests before, checks, and only then lets the handler run. */
-  async #inTurn<T>(key: string, mark: Mark, handle: (fencing: Mark) => Promise<T>): Promise<T> {
+  /** For each key, waits for the earlier requests and checks the token. The keys are sorted, which prevents deadlock. */
+  async #inTurn<T>([key, ...rest]: readonly string[], mark: Mark, handle: (fencing: Mark) => Promise<T>): Promise<T> {
+    if (key === undefined) return await handle(mark);
     const guarded = this.#guarded.get(key) ?? this.#remember(key, mark);
     const ended = Promise.withResolvers<void>();
     const before = guarded.last;
@@ -146,7 +148,7 @@ class HeaderFence implements HttpFence {
       await before;
       if (isStale(mark, guarded.seen)) throw new StaleTokenError(key, mark.token, guarded.seen.token);
       guarded.seen = mark;
-      return await handle(mark);
+      return await this.#inTurn(rest, mark, handle);
     } finally {
       ended.resolve();
     }
@@ -161,6 +163,28 @@ class HeaderFence implements HttpFence {
     this.#guarded.set(key, guarded);
     return guarded;
   }
+}
+
+/** A promise or another object would be a new key on every request, so no token would ever be stale. */
+function checkKey(key: string): string {
+  if (Object(key) !== key) return key;
+  throw new TypeError("the key function of httpFence must return a string synchronously; received an object");
+}
+
+/** A callback-style listener returns before it has written anything, so the end of its response counts instead. */
+function completion(result: Promise<void>, response: ServerResponse): Promise<void> {
+  const isPromise = typeof (result as Partial<Promise<void>> | undefined)?.then === "function";
+  if (isPromise || response.writableEnded || response.req.socket.destroyed) return result;
+  // A pipelined response that has no socket yet emits nothing when the connection closes.
+  const { socket } = response.req;
+  return new Promise((resolve) => {
+    const done = (): void => {
+      socket.off("close", done);
+      resolve();
+    };
+    response.once("close", done);
+    socket.once("close", done);
+  });
 }
 
 function parse(header: string): Mark {

@@ -1,7 +1,7 @@
 /** A fence admits a holder only on proof, whatever the driver returns and however the resource is spelled. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { createServer } from "node:http";
+import { createServer, request } from "node:http";
 import { test } from "node:test";
 import { Redis } from "ioredis";
 import {
@@ -120,4 +120,54 @@ test("every fence warns about a misspelled option", (t) => {
   redisFence({ eval() {} }, options);
   zookeeperFence({}, options);
   assert.equal(mock.calls.filter((call) => call.arguments[0].includes('"epoc"')).length, 6);
+});
+
+/** Sends paths verbatim, which `fetch` does not. */
+async function nodeService(t, listener) {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  t.after(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  async function put(path, token) {
+    const options = { host: "127.0.0.1", port: server.address().port, method: "PUT", headers: fencingHeaders(token) };
+    const [response] = await once(request({ ...options, path }).end(), "response");
+    return response.resume().statusCode;
+  }
+  return { server, put };
+}
+
+test("HTTP: a target that parsers read differently is checked under every reading", async (t) => {
+  for (const options of [{}, external()]) {
+    const { put } = await nodeService(
+      t,
+      httpFence(options).node(async (_, response) => void response.end()),
+    );
+    for (const path of ["/a/b", "/c%5Cd"]) assert.equal(await put(path, 9n), 200);
+    for (const path of ["//x/a/b", "//y/a/%62", "/\\z/a/b", "/a\\b", "/c\\d", "/a/b#c"])
+      assert.equal(await put(path, 1n), 412, path);
+  }
+});
+
+test("HTTP: a key function that returns a promise or an object admits no request", async () => {
+  for (const key of [async () => "a", ({ url }) => new URL(url), ({ url }) => /a/.exec(url)])
+    await assert.rejects(service({ key })("/a", 1n), /must return a string/);
+});
+
+test("HTTP: the requests of a callback-style listener run in sequence, and their marks are serializable", async (t) => {
+  const admitted = [];
+  const { server, put } = await nodeService(
+    t,
+    httpFence().node((_, response, mark) => void admitted.push({ response, mark })),
+  );
+  const statuses: Promise<number>[] = [];
+  for (const token of [1n, 2n]) {
+    statuses.push(put("/a", token));
+    await once(server, "request");
+    await new Promise(setImmediate);
+  }
+  assert.equal(admitted.length, 1);
+  await once(admitted[0].response.end(), "close");
+  await new Promise(setImmediate);
+  admitted[1].response.end();
+  assert.deepEqual(await Promise.all(statuses), [200, 200]);
+  assert.equal(JSON.stringify(admitted[1].mark), '{"epoch":0,"token":"2"}');
 });

@@ -118,3 +118,12 @@ test("wrong arguments are refused", () => {
   assert.throws(() => redisFence({} as never), { code: "CONFIG" });
   assert.throws(() => redisFence(nodeRedis, { rememberMs: -1 }), { code: "CONFIG" });
 });
+
+test("enter inside MULTI, where the server only queues the check, is rejected", async (t) => {
+  const client = new Redis(server.url);
+  t.after(() => client.disconnect());
+  const fence = redisFence(client);
+  await fence.enter("queued", 10n);
+  await client.multi({ pipeline: false });
+  await assert.rejects(fence.enter("queued", 5n), { code: "CONFIG" });
+});
