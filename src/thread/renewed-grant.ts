@@ -19,6 +19,8 @@ export interface RenewalRules {
   readonly maxBlockedMs: number;
   /** False where the session with the server renews all leases. */
   readonly renews: boolean;
+  /** Whether the grant came from `takeOver`, which cannot be repeated, so it must wait for a blocked main thread. */
+  readonly isTransfer: boolean;
 }
 
 export class RenewedGrant {
@@ -40,7 +42,8 @@ export class RenewedGrant {
     this.#lost = lost;
     this.#lease = grant.lease();
     this.shared.write(this.#lease);
-    this.#takeByMs = rules.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs);
+    this.#takeByMs =
+      rules.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs) + (rules.isTransfer ? rules.maxBlockedMs : 0);
     this.#schedule();
     grant.onLoss((reason) => this.#lose(reason));
   }

@@ -80,22 +80,22 @@ export class ServedEngine implements Verbs {
     this.#pending.set(request, withdrawal);
     try {
       const grant = await this.#open.engine.request(this.#telling(request, spec), withdrawal.signal);
-      return this.#keep(request, grant);
+      return this.#keep(request, grant, false);
     } finally {
       this.#pending.delete(request);
     }
   }
 
   async takeOver(request: number, spec: RequestSpec, token: bigint): Promise<Granted | null> {
-    return this.#keep(request, (await this.#open.engine.takeOver?.(spec, token)) ?? null);
+    return this.#keep(request, (await this.#open.engine.takeOver?.(spec, token)) ?? null, true);
   }
 
-  #keep(request: number, grant: Grant | null): Granted | null {
+  #keep(request: number, grant: Grant | null, isTransfer: boolean): Granted | null {
     if (grant === null) return null;
     const { engine, alarms } = this.#open;
     const { maxBlockedMs, signOfLife, tell } = this.#service;
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
-    const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews };
+    const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
     const renewed = new RenewedGrant(grant, rules, (reason) => tell(["lost", request, reason]));
     this.#grants.set(request, renewed);
     return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };

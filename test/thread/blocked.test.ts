@@ -76,6 +76,17 @@ function testBlocked(subject: Subject): void {
       await (await waiting).release();
     });
 
+    test("a takeover in flight keeps the lock, because it cannot be repeated", async (t) => {
+      if (!others.traits.handOver) return t.skip("not applicable to the engine");
+      const name = `blocked ${names++}`;
+      const locks = await threadedLocks(t);
+      const lease = { ttlMs: subject.name === "sqlite" ? 4_000 : ttlMs };
+      const taking = locks.takeOver(await others.request(name, lease, (lock) => lock.handOver()), lease);
+      await new Promise((resolve) => process.nextTick(resolve));
+      assert.equal(blockWhileContending(name, 1.1 * lease.ttlMs), "LOCK_TIMEOUT");
+      assert.equal((await taking)?.isHeld(), true);
+    });
+
     test("the whole process is stopped: the lock is lost, and that is said at once", async (t) => {
       requireFacility("posix");
       const name = `blocked ${names++}`;
