@@ -1,19 +1,19 @@
 /** `holdfast clear NAME`: allows a scheduled job to run again in the current period. */
-import type { JobSchedule } from "../core/jobs/job.ts";
 import type { JobPeriod } from "../core/jobs/period.ts";
 import { type LockManager, LockTimeoutError } from "../index.ts";
 import { type Arguments, readName } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
+import { hasEndedHere } from "./last-runs.ts";
 import { printJson, printMessage } from "./output.ts";
 import { describePeriod, readSchedule } from "./schedule.ts";
-import { chooseStore, scopeOf, withLocks } from "./store.ts";
+import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
 type Cleared = JobPeriod | "hold" | "busy" | null;
 
 export async function clear(given: Arguments): Promise<number> {
   const name = readName(given, 1);
   const store = chooseStore(given, process.env);
-  const cleared = await withLocks(store, (locks) => clearName(locks, name, readSchedule(given)));
+  const cleared = await withLocks(store, (locks) => clearName(locks, store, name, given));
   if (cleared === "busy")
     throw new Failure(EXIT.busy, `cannot clear ${name} while it is held. Wait for the run to finish.`);
   if (given.has("json")) {
@@ -27,17 +27,24 @@ export async function clear(given: Arguments): Promise<number> {
   return EXIT.ok;
 }
 
-async function clearName(locks: LockManager, name: string, schedule: JobSchedule | undefined): Promise<Cleared> {
+async function clearName(locks: LockManager, store: Store, name: string, given: Arguments): Promise<Cleared> {
+  const schedule = readSchedule(given);
+  const { held } = await locks.query({ name });
+  if (held.some(({ isReleased }) => !isReleased)) return "busy";
+  // --once and --at-least leave a minimum hold. The store reports an eviction's grace period and an ownership transfer in the
+  // same way, and ending one of those would admit a second holder.
+  const mayEnd = held.every(({ token }) => schedule === undefined && hasEndedHere(store, name, token));
+  if (!mayEnd && !given.has("force")) {
+    throw new Failure(
+      EXIT.busy,
+      `${name} is kept by a minimum hold, an eviction or an ownership transfer. If its holder has stopped, add --force.`,
+    );
+  }
+  const evicted = await Promise.all(held.map(({ token }) => locks.evict(name, token ?? 0n, { graceMs: 0 })));
   try {
-    const period = await locks.clearJob(name, schedule);
-    if (period !== null) return period;
+    return (await locks.clearJob(name, schedule)) ?? (evicted.includes(true) ? "hold" : null);
   } catch (error) {
     if (error instanceof LockTimeoutError) return "busy";
     throw error;
   }
-  // --once and --at-least leave a minimum hold instead of a record.
-  const { held } = await locks.query({ name });
-  if (held.some(({ isReleased }) => !isReleased)) return "busy";
-  const evicted = await Promise.all(held.map(({ token }) => locks.evict(name, token ?? 0n, { graceMs: 0 })));
-  return evicted.includes(true) ? "hold" : null;
 }

@@ -202,7 +202,10 @@ export const COMMANDS: readonly CommandSpec[] = [
     name: "clear",
     usage: ["clear NAME"],
     summary: "allow the job NAME to run again in the current period",
-    groups: [PERIOD, ...reporting()],
+    groups: [
+      PERIOD,
+      ...reporting({ long: "force", help: "also end a kept hold that no finished run on this host left" }),
+    ],
   },
   {
     name: "evict",

@@ -44,12 +44,17 @@ export function describeLastRun(store: Store, name: string): string | undefined 
   return `last run here: ended ${isoTime(endedMs)} with exit code ${exitCode}, after ${describeMs(endedMs - beganMs)}`;
 }
 
-function lastRun(store: Store, name: string): FinishedRun | undefined {
+/** Whether the command that held `name` with `token` ran on this host and has ended. */
+export function hasEndedHere(store: Store, name: string, token: bigint | null): boolean {
+  return lastRun(store, name, String(token)) !== undefined;
+}
+
+function lastRun(store: Store, name: string, token?: string): FinishedRun | undefined {
   const ids = idsOf(store);
   for (const suffix of ["", OLD]) {
     const found = linesOf(suffix).findLast((line) => {
       const run = parse(line);
-      return run?.name === name && ids.includes(run.store);
+      return run?.name === name && ids.includes(run.store) && (token === undefined || run.token === token);
     });
     if (found !== undefined) return parse(found);
   }

@@ -8,6 +8,12 @@ import { redactArgument } from "./secrets.ts";
 /** How long a run key is remembered without --once-per. */
 const DEFAULT_KEY_PERIOD = "1d";
 
+const OUTCOMES = {
+  succeeded: "is already done",
+  failed: "ran and failed",
+  unknown: "was started, but its outcome is unknown",
+};
+
 /** Undefined without --once-per or --run-key. Throws `UsageError`. */
 export function readSchedule(given: Arguments): JobSchedule | undefined {
   const runKey = given.text("run-key");
@@ -39,7 +45,7 @@ export function describeStatus(job: JobStatus): string {
   const period = describePeriod(job.period);
   if (job.status === "due") return `${period} has not run`;
   const since = isoTime(job.sinceMs);
-  if (job.status === "done") return `${period} is already done (${job.by.label} at ${since})`;
+  if (job.status === "done") return `${period} ${OUTCOMES[job.outcome ?? "succeeded"]} (${job.by.label} at ${since})`;
   if (job.skipped) return `${period} is skipped: another run is still in progress (${job.by.label} since ${since})`;
   return `${period} is running elsewhere (${job.by.label} since ${since})`;
 }
@@ -50,6 +56,7 @@ export function statusToJson(name: string, job: JobStatus): Record<string, unkno
   return {
     name,
     state: job.status === "running" && job.skipped ? "skipped" : job.status,
+    outcome: job.status === "done" ? job.outcome : null,
     period: key,
     periodStarts: iso(startMs),
     periodEnds: iso(endMs),

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
+import { connect } from "../../src/index.ts";
 import { folder, holdfast } from "./command-line.ts";
 
 requireFacility("posix");
@@ -10,14 +11,14 @@ requireFacility("posix");
 const { path } = await folder("jobs");
 let hosts = 0;
 
-function start(line, script) {
-  const env = { HOLDFAST_URL: `sqlite:${join(path, "locks.db")}`, XDG_STATE_HOME: join(path, `host-${hosts++}`) };
+function start(line, script, host = hosts++) {
+  const env = { HOLDFAST_URL: `sqlite:${join(path, "locks.db")}`, XDG_STATE_HOME: join(path, `host-${host}`) };
   return holdfast([...line.split(" "), ...(script === undefined ? [] : ["-c", script])], { env });
 }
 
 /** "EXITCODE STDOUT STDERR" */
-async function call(line, script) {
-  const { code, stdout, stderr } = await start(line, script).finished;
+async function call(line, script, host) {
+  const { code, stdout, stderr } = await start(line, script, host).finished;
   return `${code} ${stdout}${stderr}`.trim();
 }
 
@@ -37,7 +38,13 @@ test("a period runs once; any host can show and clear it", async () => {
 
 test("a failed or crashed run uses up its period unless --retry-failed is given", async () => {
   assert.equal(await call("run strict --run-key 1", "exit 3"), "3");
-  assert.equal(await call("run strict --run-key 1", "echo ran"), "0");
+  assert.match(await call("run strict --run-key 1 -v", "echo ran"), /^0 holdfast: strict: run key 1 ran and failed/);
+  assert.match(await call("show strict"), /^run key 1 ran and failed/m);
+  const [{ state, outcome }] = JSON.parse((await start("show strict --json").finished).stdout);
+  assert.deepEqual([state, outcome], ["done", "failed"]);
+  await call("clear strict");
+  assert.equal(await call("run strict --run-key 1", "kill -KILL $PPID"), "null");
+  assert.match(await call("run strict --run-key 1 --wait 1m -v", "echo ran"), /its outcome is unknown/);
   const run = "run retried --run-key 1 --retry-failed --wait 1m";
   assert.match(await call(`${run} -v`, "exit 3"), /^3 [^]*failed with exit code 3; the next attempt will retry it$/);
   assert.match(await call(`${run} --max-hold 100ms`, "trap 'exit 0' TERM; sleep 90 & wait"), /^124 /);
@@ -60,7 +67,21 @@ test("runs do not overlap, and a skipped period is reported without -v", async (
 
 test("clear also ends the minimum hold of --once", async () => {
   assert.equal(await call("clear old --json"), "0 []");
+  assert.equal(await call("run old --once 1h", "echo ran", "same"), "0 ran");
+  assert.match(await call("clear old --run-key 1", undefined, "same"), /^75 /);
+  assert.match(await call("clear old", undefined, "same"), /^0 cleared the minimum hold of old/);
   assert.equal(await call("run old --once 1h", "echo ran"), "0 ran");
-  assert.match(await call("clear old"), /^0 cleared the minimum hold of old/);
-  assert.equal(await call("run old --once 1h", "echo ran"), "0 ran");
+  assert.match(await call("clear old", undefined, "same"), /^75 .*--force/);
+  assert.match(await call("clear old --force"), /^0 cleared the minimum hold of old/);
+});
+
+test("clear ends neither an ownership transfer nor the grace period of an eviction", async (t) => {
+  const locks = await connect(`sqlite:${join(path, "locks.db")}`, { ttlMs: 600_000 });
+  t.after(() => locks.close());
+  const text = await locks.request("moving", (lock) => lock.handOver());
+  const evicted = await locks.acquire("evicted");
+  await locks.evict("evicted", evicted.token, { graceMs: 600_000 });
+  for (const name of ["moving", "evicted"]) assert.match(await call(`clear ${name}`), /^75 /);
+  assert.notEqual(await locks.takeOver(text), null);
+  assert.equal(await locks.tryAcquire("evicted"), null);
 });

@@ -30,6 +30,7 @@ export async function runJob(
   }
   // Cron mails any output, so only dropped work is reported by default.
   const isSkipped = result.status === "running" && result.skipped;
-  if (verbose || (isSkipped && !quiet)) throw new Failure(busyCode, `${name}: ${describeStatus(result)}`);
-  throw new QuietExit(busyCode);
+  if (!verbose && (!isSkipped || quiet)) throw new QuietExit(busyCode);
+  const detailed = result.status === "done" ? await locks.jobStatus(name, options).catch(() => null) : null;
+  throw new Failure(busyCode, `${name}: ${describeStatus(detailed?.status === "done" ? detailed : result)}`);
 }

@@ -1,7 +1,8 @@
 /**
- * The stored format of a scheduled job. It uses two kinds of marker:
+ * The stored format of a scheduled job. It uses three kinds of marker:
  *
  * - `holdfast:job:["NAME","RUN"]` exists once a period is used up. RUN is `LENGTH@START` or `#RUNKEY`.
+ * - `holdfast:job:["NAME","RUN","outcome"]` has the label `succeeded` or `failed`. It is informational and may be missing.
  * - `holdfast:job:["NAME"]` holds the latest schedule in its label, as `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`, so that any
  *   host can report the current period.
  *
@@ -12,6 +13,8 @@ import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Marker, type Markers } from 
 import { nameProblem } from "../contract/name.ts";
 import { labelled, withLabel } from "../locks/label.ts";
 import { checkSchedule, DAY_MS, type JobPeriod, maxLengthMs, type Schedule } from "./period.ts";
+
+export type RunOutcome = "succeeded" | "failed";
 
 export function runId({ length, runKey }: Schedule, { key }: JobPeriod): string {
   return runKey === undefined ? `${length}@${key}` : `#${runKey}`;
@@ -39,8 +42,20 @@ export class JobRecords {
     return this.#markers.set(this.#name(id), Math.ceil(ttlMs), client);
   }
 
-  deleteRun(id: string): Promise<void> {
-    return this.#markers.delete(this.#name(id));
+  async readOutcome(id: string): Promise<RunOutcome | "unknown"> {
+    const marker = await this.#markers.get(this.#name(id, "outcome"));
+    const label = marker && labelled(marker.client).label;
+    return label === "succeeded" || label === "failed" ? label : "unknown";
+  }
+
+  writeOutcome(id: string, outcome: RunOutcome, ttlMs: number, client: Client): Promise<void> {
+    return this.#markers.set(this.#name(id, "outcome"), Math.ceil(ttlMs), withLabel(client, outcome));
+  }
+
+  /** Deletes the outcome first, so that a rerun cannot inherit it. */
+  async deleteRun(id: string): Promise<void> {
+    await this.#markers.delete(this.#name(id, "outcome"));
+    await this.#markers.delete(this.#name(id));
   }
 
   async readSchedule(): Promise<Schedule | null> {

@@ -1,4 +1,5 @@
 /** One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second run. */
+import { unlessAborted } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError, type LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
@@ -10,7 +11,7 @@ import type { Wanted } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { JobCallback, JobDone, JobResult, JobStatus } from "./job.ts";
-import { JobRecords, retentionMs, runId } from "./job-records.ts";
+import { JobRecords, retentionMs, runId, type RunOutcome } from "./job-records.ts";
 import { type JobPeriod, maxLengthMs, periodAt, type Schedule } from "./period.ts";
 
 const MAX_ATTEMPTS = 12;
@@ -22,6 +23,10 @@ export class JobRun {
   readonly #schedule: Schedule;
   readonly #id: string;
   readonly #records: JobRecords;
+  /** When the record that this run wrote expires. Monotonic. */
+  #recordExpiresAtMs = 0;
+  /** Whether the result is settled, so that a loss of the lock while it is being recorded no longer changes it. */
+  #isFinal = false;
 
   constructor(requests: Requests, name: string, schedule: Schedule, atMs: number) {
     this.period = periodAt(schedule, atMs);
@@ -33,6 +38,11 @@ export class JobRun {
   }
 
   async status(): Promise<JobStatus> {
+    const status = await this.#state();
+    return status.status === "done" ? { ...status, outcome: await this.#records.readOutcome(this.#id) } : status;
+  }
+
+  async #state(): Promise<JobStatus> {
     const queue = await this.#requests.engine.inspect(this.#name);
     const holder = queue.find(({ token }) => token !== null);
     // A run publishes its id with its lock.
@@ -49,21 +59,18 @@ export class JobRun {
     for (let attempts = 1; ; attempts++) {
       const waitMs = attempts === 1 ? wanted.waitMs : 0;
       // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
-      const status = await this.status();
+      const status = await unlessAborted(this.#state(), wanted.signal);
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
-      let isGranted = false;
-      let result: JobResult<Awaited<T>> | undefined;
+      let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
         this.#requests.checkOpen();
-        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, async (lock) => {
-          isGranted = true;
-          result = await this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
+        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, (lock) => {
+          result = this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
           return result;
         });
       } catch (error) {
-        // The lock was lost while the success was being recorded. A rejection would promise a retry.
-        if (retryFailed && result !== undefined) return result;
-        if (isGranted || !(error instanceof LockTimeoutError)) throw error;
+        if (this.#isFinal && result !== undefined) return await result;
+        if (result !== undefined || !(error instanceof LockTimeoutError)) throw error;
         // A refusal does not prove that the job is running: after a split vote, every contender is refused.
         if (attempts === MAX_ATTEMPTS) throw new EngineUnavailableError(error.message, { cause: error });
       }
@@ -86,6 +93,7 @@ export class JobRun {
   ): Promise<JobResult<Awaited<T>>> {
     const { period } = this;
     const record = await this.#records.readRun(this.#id);
+    this.#isFinal = record !== null;
     if (record !== null) return { status: "done", ...this.#describe(record) };
     const nowMs = this.#requests.clock.wallMs();
     if (nowMs > (period.endMs ?? Infinity) + retentionMs(this.#schedule)) {
@@ -100,19 +108,37 @@ export class JobRun {
       await this.#persist(lock, () => lock.renew());
     }
     lock.assertHeld();
-    const value = await callback(lock, period);
+    let value: Awaited<T>;
+    try {
+      value = await callback(lock, period);
+    } catch (error) {
+      if (!retryFailed) await this.#recordOutcome(lock, client, "failed");
+      throw error;
+    }
     if (retryFailed) {
       // A callback that returns after its signal aborted may have stopped early, so that is not a success.
       const ending = lock.signal.reason as LockLostError | undefined;
       if (ending !== undefined && ending.reason !== "handed-over") throw ending;
       await this.#record(lock, client);
+      // A rejection would promise a retry.
+      this.#isFinal = true;
     }
+    await this.#recordOutcome(lock, client, "succeeded");
     return { status: "ran", period, value };
+  }
+
+  /** Makes one attempt, because only status reports depend on it. The outcome expires with the record of its run. */
+  async #recordOutcome(lock: HeldLock, client: Client, outcome: RunOutcome): Promise<void> {
+    if (!lock.isHeld() || lock.signal.aborted) return;
+    this.#isFinal = true;
+    const ttlMs = this.#recordExpiresAtMs - this.#requests.clock.monotonicMs();
+    if (ttlMs > 0) await this.#records.writeOutcome(this.#id, outcome, ttlMs, client).catch(() => {});
   }
 
   #record(lock: HeldLock, client: Client): Promise<void> {
     const remainingMs = (this.period.endMs ?? 0) - this.#requests.clock.wallMs();
     const ttlMs = Math.max(remainingMs, maxLengthMs(this.#schedule)) + retentionMs(this.#schedule);
+    this.#recordExpiresAtMs = this.#requests.clock.monotonicMs() + ttlMs;
     return this.#persist(lock, () => this.#records.writeRun(this.#id, ttlMs, client));
   }
 

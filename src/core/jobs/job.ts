@@ -39,6 +39,8 @@ export interface JobDone {
   readonly by: LockHolder;
   /** When the run was recorded, in milliseconds since the Unix epoch. */
   readonly sinceMs: number;
+  /** How the run ended; "unknown" after a crash or an aborted `lock.signal`. Only `jobStatus` reports it. */
+  readonly outcome?: "succeeded" | "failed" | "unknown";
 }
 
 /** Another caller holds the job's lock. */
