@@ -4,6 +4,7 @@ import { exclusion } from "./checks/exclusion.ts";
 import { order } from "./checks/order.ts";
 import { ownership } from "./checks/ownership.ts";
 import { progress, settled } from "./checks/progress.ts";
+import { type Period, starvation } from "./checks/starvation.ts";
 import { tokens } from "./checks/tokens.ts";
 import { writes } from "./checks/writes.ts";
 import { draw } from "./drawing.ts";
@@ -15,6 +16,11 @@ import type { Judged, Violation } from "./violation.ts";
 export interface HistoryOptions {
   /** How long a lock may stay free while a request waits, in milliseconds without a fault. Default: L1 is not checked. */
   readonly passesOnWithinMs?: number | undefined;
+  /**
+   * For FIFO engines: the periods in which a waiter must not be overtaken repeatedly for longer than `passesOnWithinMs`.
+   * Default: none.
+   */
+  readonly fifoPeriods?: readonly Period[] | undefined;
   /** Whether every request and release must have settled by the end. Default: false. */
   readonly complete?: boolean | undefined;
 }
@@ -45,7 +51,7 @@ export function checkHistory(events: readonly HistoryEvent[], options: HistoryOp
   };
 }
 
-function* judge(history: History, { passesOnWithinMs, complete = false }: HistoryOptions): Generator<Violation> {
+function* judge(history: History, { passesOnWithinMs, fifoPeriods = [], complete = false }: HistoryOptions): Generator<Violation> {
   const disturbed = new Timeline(history.disturbances);
   const broken = new Timeline(history.disturbances.filter(({ breaksExclusion }) => breaksExclusion));
   for (const operations of byName(history.operations).values()) {
@@ -53,7 +59,9 @@ function* judge(history: History, { passesOnWithinMs, complete = false }: Histor
     yield* tokens(operations, broken);
     yield* ownership(operations, disturbed);
     yield* order(operations);
-    if (passesOnWithinMs !== undefined) yield* progress(operations, history, disturbed, passesOnWithinMs);
+    if (passesOnWithinMs === undefined) continue;
+    yield* progress(operations, history, disturbed, passesOnWithinMs);
+    for (const period of fifoPeriods) yield* starvation(operations, history, period, passesOnWithinMs);
   }
   yield* writes(history);
   if (complete) yield* settled(history);

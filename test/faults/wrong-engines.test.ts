@@ -20,7 +20,7 @@ const NOTICED: Readonly<Record<string, string>> = {
 
 const MOST_SEEDS = 30;
 
-void describe("the fault suite notices", { concurrency: 9 }, () => {
+void describe("the fault suite notices", { concurrency: 10 }, () => {
   void test("an engine that stalls during fault injection and then recovers", async () => {
     let requests = 0;
     let stall: Promise<void> | undefined;
@@ -32,6 +32,24 @@ void describe("the fault suite notices", { concurrency: 9 }, () => {
     const start = () => memoryDeployment({ engine });
     const { violations } = await runFaults({ engine: "memory", start, seed: 3, minutes: 0.4, pace: 2.5 });
     assert.ok((violations.L1 ?? 0) > 0, `found only ${JSON.stringify(violations)}`);
+  });
+
+  void test("an engine that starves one writer for as long as other requests keep arriving", async () => {
+    let requests = 0;
+    let hasVictim = false;
+    const engine = (inner) =>
+      engineThrough(inner, async (spec, signal) => {
+        requests++;
+        if (!hasVictim && spec.name === "page" && spec.mode === "exclusive" && spec.wait && signal === undefined) {
+          hasVictim = true;
+          for (let seen = 0; seen < requests; await runningTime(3_000)) seen = requests;
+        }
+        return await inner.request(spec, signal);
+      });
+    // The run ends before the first fault, which could kill the victim. A short lease shortens the longest holds.
+    const start = async () => ({ ...(await memoryDeployment({ engine })), ttlMs: 400, roundingMs: 4_000 });
+    const { pictures } = await runFaults({ engine: "memory", start, seed: 3, minutes: 0.03, pace: 0.01 });
+    assert.match(pictures.join(), /waited for "page" .* later requests were granted/);
   });
 
   for (const [mistake, broken] of Object.entries(NOTICED)) {

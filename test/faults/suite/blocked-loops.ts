@@ -22,7 +22,7 @@ export function inThread(deployment: Deployment): Deployment {
 export class BlockedLoops {
   readonly counts: Record<string, number> = { [NAME]: 0 };
   readonly complaints: readonly string[] = [];
-  readonly quietPeriods = 0;
+  readonly quietPeriods = [];
   readonly hadBursts = false;
   readonly now = NAME;
   readonly #crowd: Crowd;

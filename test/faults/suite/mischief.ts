@@ -52,8 +52,8 @@ export class Mischief {
     this.#clientDice = new Dice(2 * seed + 1);
   }
 
-  get quietPeriods(): number {
-    return this.#quiet.count;
+  get quietPeriods(): QuietPeriods["periods"] {
+    return this.#quiet.periods;
   }
 
   get hadBursts(): boolean {
@@ -68,6 +68,7 @@ export class Mischief {
   /** Lets faults happen until then, and resolves when the last one has been undone. */
   async until(endMs: number): Promise<void> {
     await Promise.all([this.#disturbServers(endMs), this.#disturbClients(endMs)]);
+    if (this.#deployment.traits.fair) await this.#quiet.finish();
   }
 
   /** The servers serve again: from now on everybody has to be served in time. */

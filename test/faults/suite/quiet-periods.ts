@@ -3,6 +3,7 @@
  * full quiet period at regular intervals, and another whenever a request is overdue, so that a stall cannot hide between two of them.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Period } from "../../../engine-kit/history/checks/starvation.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Crowd } from "./crowd.ts";
 import type { Deployment } from "./deployment.ts";
@@ -17,7 +18,8 @@ export const settleMs = ({ ttlMs, roundingMs }: Deployment): number => ttlMs + r
 export const livenessBoundMs = ({ ttlMs, roundingMs }: Deployment): number => 3 * ttlMs + roundingMs + 4_000;
 
 export class QuietPeriods {
-  count = 0;
+  /** No client fault overlaps these either, not even a burst, which legitimately delays one client. */
+  readonly periods: Period[] = [];
   readonly #deployment: Deployment;
   readonly #crowd: Crowd;
   readonly #faults = new Set<Promise<void>>();
@@ -42,12 +44,19 @@ export class QuietPeriods {
     await running.finally(() => this.#faults.delete(running));
   }
 
+  /** Keeps the workers running until the current waiters are served. A starved waiter would be served once the others stop. */
+  finish(): Promise<void> {
+    const nowMs = systemClock.monotonicMs();
+    return this.#keepQuiet(() => this.#crowd.waitingSinceMs < nowMs);
+  }
+
   async #keepQuiet(isNeeded: () => boolean): Promise<void> {
-    this.count++;
     await Promise.allSettled(this.#faults);
+    const fromMs = systemClock.monotonicMs();
     let leftMs = settleMs(this.#deployment) + livenessBoundMs(this.#deployment) + 1_000;
     for (; leftMs > 0 && isNeeded(); leftMs -= POLL_INTERVAL_MS) await sleep(POLL_INTERVAL_MS);
     if (leftMs <= 0) this.#lastFullMs = systemClock.monotonicMs();
+    this.periods.push({ fromMs, toMs: systemClock.monotonicMs() });
     this.#current = undefined;
   }
 }

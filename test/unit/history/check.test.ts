@@ -239,3 +239,21 @@ void describe("order", () => {
 function grantOf(id: string, token = 999_999): { kind: "granted"; id: string; token: string; untilMs: number } {
   return { kind: "granted", id, token: String(token), untilMs: 99_999 };
 }
+
+void test("L1: a waiter that later requests keep overtaking is reported on a FIFO engine", () => {
+  const overtaken = (times, ask?) => {
+    const story = new Story().asks("victim", 5).until(2_000);
+    for (let n = 1; n <= times; n++) story.holds(`p${n}`, [n * 100, n * 100 + 90], { ask });
+    return story;
+  };
+  const options = { passesOnWithinMs: 1_000, fifoPeriods: [{ fromMs: 0, toMs: Infinity }] };
+  assert.deepEqual(overtaken(17).verdict(options), { L1: 1 });
+  assert.deepEqual(overtaken(17).verdict({ passesOnWithinMs: 1_000 }), {});
+  for (const story of [
+    overtaken(16),
+    overtaken(17, 0),
+    overtaken(17).disturbed(900, 1_100),
+    overtaken(17).tell("judge", 500, { kind: "stopped", victim: "victim" }),
+  ])
+    assert.deepEqual(story.verdict(options), {});
+});
