@@ -5,6 +5,7 @@ import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { EngineUnavailableError, LockLostError } from "../runtime/errors.ts";
+import { LONGEST_LABEL } from "../core/locks/label.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
@@ -172,10 +173,15 @@ function requestOptions({ options, signals, launched }: Run): Omit<AcquireOption
   return {
     waitMs,
     ttlMs,
-    // COMMAND's process id rather than that of holdfast: COMMAND is what people look for, and may outlive holdfast.
-    label: `${process.env["HOLDFAST_LABEL"] || hostname()}:${launched.pid}`,
+    label: labelFor(launched.pid),
     // Time for TERM and KILL before the lease ends. It begins a little before the watchdog would act.
     graceMs: killAfterMs + 2 * slackMs,
     signal: AbortSignal.any([signals.waiting, endedEarly.signal]),
   };
+}
+
+/** Ends with the command's process id, because the command may outlive this process. A long label is truncated to fit it. */
+function labelFor(pid: Launched["pid"]): string {
+  const suffix = `:${pid}`;
+  return (process.env["HOLDFAST_LABEL"] || hostname()).slice(0, LONGEST_LABEL - suffix.length).toWellFormed() + suffix;
 }

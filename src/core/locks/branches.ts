@@ -1,7 +1,8 @@
 /** Serializes the reentrant requests of one scope. */
 import { unlessAborted } from "../../runtime/abort.ts";
+import { checkPending } from "./pending-limit.ts";
 
-/** The branches of one scope that enter its hold again: they run one after the other, in the order in which they came. */
+/** A branch is a reentrant request. The branches of a scope run one at a time, in FIFO order. */
 export class Branches {
   #last: Promise<void> = Promise.resolve();
   #count = 0;
@@ -11,9 +12,10 @@ export class Branches {
     return this.#count > 0;
   }
 
-  /** Resolves when it is this branch's turn, to what ends it. Rejects with the signal's reason; the turn is then skipped. */
+  /** Waits for the earlier branches and returns a function that ends this one. Rejects with the signal's reason. */
   async turn(signal: AbortSignal | undefined): Promise<() => void> {
     signal?.throwIfAborted();
+    checkPending(this.#count + 1);
     const before = this.#last;
     const ended = Promise.withResolvers<void>();
     this.#last = ended.promise;

@@ -6,7 +6,7 @@ import type { Client } from "../contract/engine.ts";
 import { ConfigError, type LockHolder } from "../../runtime/errors.ts";
 
 const SEPARATOR = "\t";
-const LONGEST_LABEL = 100;
+export const LONGEST_LABEL = 100;
 
 /** A holder or waiter, as reported by `query()` and `leader()`. */
 export interface LabelledClient extends LockHolder {

@@ -22,10 +22,10 @@ import {
   type RequestOptions,
   type Wanted,
 } from "./options.ts";
+import { checkPending } from "./pending-limit.ts";
 
 /** How long a request without `waitMs` keeps waiting while the store is unavailable. */
 export const MAX_OUTAGE_MS = 60_000;
-const MAX_PENDING_REQUESTS = 1_000_000;
 const CLOSING = "this lock manager is closing and grants no more locks";
 
 export class Requests {
@@ -295,11 +295,7 @@ export class Requests {
   #granted(name: string, wanted: Wanted): Promise<Grant | null> {
     wanted.signal?.throwIfAborted();
     this.checkOpen();
-    if (this.#pending > MAX_PENDING_REQUESTS) {
-      throw new EngineUnavailableError(
-        `a lock manager allows at most ${MAX_PENDING_REQUESTS} pending requests. Set waitMs or limit concurrency.`,
-      );
-    }
+    checkPending(this.#pending);
     const spec = this.#specOf(name, wanted);
     if (!spec.wait || wanted.waitMs === Infinity) return this.engine.request(spec, wanted.signal);
     return this.inTime(spec.name, wanted, (signal) => this.engine.request(spec, signal));

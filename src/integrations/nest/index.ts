@@ -1,6 +1,7 @@
 /** `holdfast/nest`: a Nest module and a method decorator. See docs/integrations/nest.md. */
 import { type DynamicModule, type FactoryProvider, Inject, type ModuleMetadata } from "@nestjs/common";
 import { warnUnknown } from "../../config/known-options.ts";
+import { checkFinish } from "../../core/locks/options.ts";
 import { connect, type Engine, type LeaseOptions, type LockManager } from "../../index.ts";
 import { Shutdown, shutdownModules } from "./shutdown.ts";
 import { LOCKS } from "./tokens.ts";
@@ -58,6 +59,7 @@ export class HoldfastModule {
           inject: [OPTIONS],
           useFactory: (options: HoldfastModuleOptions) => {
             warnUnknown(options, ["engine", "lazy", "defaults", "finishMs"], "HoldfastModule.forRoot");
+            checkFinish({ finishMs: options.finishMs });
             return connect(options.engine, { lazy: options.lazy, ...options.defaults });
           },
         },
