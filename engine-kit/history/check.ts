@@ -51,7 +51,10 @@ export function checkHistory(events: readonly HistoryEvent[], options: HistoryOp
   };
 }
 
-function* judge(history: History, { passesOnWithinMs, fifoPeriods = [], complete = false }: HistoryOptions): Generator<Violation> {
+function* judge(
+  history: History,
+  { passesOnWithinMs, fifoPeriods = [], complete = false }: HistoryOptions,
+): Generator<Violation> {
   const disturbed = new Timeline(history.disturbances);
   const broken = new Timeline(history.disturbances.filter(({ breaksExclusion }) => breaksExclusion));
   for (const operations of byName(history.operations).values()) {

@@ -1,4 +1,4 @@
-/** Every export, member and factory option of every release exists in the packed package. See scripts/record-release.ts. */
+/** Every export, member and factory option of every release exists in the packed package, with a compatible type. See scripts/record-release.ts. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { globSync, readFileSync, writeFileSync } from "node:fs";
@@ -7,6 +7,8 @@ import { basename, join } from "node:path";
 import { before, test } from "node:test";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { install, pack, ROOT } from "../consumers/packed.ts";
+import { typeBreaks } from "./type-compatibility.ts";
+import { KNOWN_DIFFERENCES } from "./type-differences.ts";
 
 const cwd = (await temporaryDirectory("api")).path;
 const load = createRequire(join(cwd, "main.js"));
@@ -49,6 +51,18 @@ for (const fixture of fixtures) {
       encoding: "utf8",
     });
     assert.equal(status, 0, stdout);
+  });
+
+  test(`the types of ${release} are compatible, apart from the known differences`, () => {
+    const breaks = typeBreaks(cwd, release, released);
+    const known = KNOWN_DIFFERENCES[release] ?? [];
+    const unexpected = [...breaks].filter(([check]) => !known.includes(check));
+    assert.ok(unexpected.length === 0, unexpected.flat().join("\n"));
+    assert.deepEqual(
+      known.filter((check) => !breaks.has(check)),
+      [],
+      "these differences no longer exist",
+    );
   });
 
   test(`the values of ${release} are still exported`, () => {

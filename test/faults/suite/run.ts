@@ -186,7 +186,11 @@ class Run {
     const files = (await readdir(this.#directory)).filter((file) => file.endsWith(".jsonl"));
     const { engine, what } = this.#deployment;
     const events = readHistory(files.map((file) => join(this.#directory, file)));
-    const report = checkHistory(events, { passesOnWithinMs: livenessBoundMs(this.#deployment), fifoPeriods: this.#deployment.traits.fair ? this.#mischief.quietPeriods : [], complete: true });
+    const report = checkHistory(events, {
+      passesOnWithinMs: livenessBoundMs(this.#deployment),
+      fifoPeriods: this.#deployment.traits.fair ? this.#mischief.quietPeriods : [],
+      complete: true,
+    });
     if (this.#options.blockedLoops === true) this.#complaints.push(...needlessLosses(events));
     const trouble = troubleFile(this.#directory);
     if (existsSync(trouble)) this.#complaints.push(readFileSync(trouble, "utf8").trim());
