@@ -52,8 +52,8 @@ export interface Needs {
   readonly traits?: readonly NeededTrait[];
   readonly hooks?: readonly HookName[];
   /**
-   * "sharing": other processes (or, for an engine of one process, stand-ins for them) use the same locks.
-   * "alone": another process uses locks of its own.
+   * "sharing": peers use the same locks; an in-process engine gets simulated peers. "alone": a peer process has separate
+   * locks.
    */
   readonly peers?: "sharing" | "alone";
   /** A client with extra network latency. */
@@ -124,7 +124,7 @@ export function disturbs(needs: Needs): boolean {
   return needs.alone ?? needs.hooks?.some((hook) => !PRIVATE_HOOKS.has(hook)) ?? false;
 }
 
-/** What `subject` lacks for a case with these needs; undefined when the case can run. */
+/** Returns the reason why `subject` cannot run a case with these needs, or undefined if it can. */
 export function missing(subject: Subject, needs: Needs): string | undefined {
   const hook = needs.hooks?.find((name) => subject.hooks?.[name] === undefined);
   if (hook !== undefined) return because(subject, hook);

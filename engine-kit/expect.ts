@@ -43,7 +43,7 @@ export async function stillPending(ms: number, what: string, promise: Promise<un
   await Promise.race([early, pause(ms)]);
 }
 
-/** Waits until `condition` says true; fails after `ms`. */
+/** Polls until `condition` returns true. Fails after `ms`. */
 export async function eventually(ms: number, what: string, condition: () => Promise<boolean> | boolean): Promise<void> {
   let leftMs = ms;
   for (let startMs = nowMs(); !(await condition()); startMs = nowMs()) {

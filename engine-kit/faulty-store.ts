@@ -143,7 +143,7 @@ export class FaultyStore implements LeaseStore {
     }
   }
 
-  /** A wake-up reaches a stopped process when it goes on. */
+  /** A paused process receives the wake-up when it resumes. */
   #whenRunning(wake: () => void): void {
     if (this.#clock instanceof PausableClock && this.#clock.paused) void this.#clock.running().then(wake);
     else wake();

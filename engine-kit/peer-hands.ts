@@ -1,4 +1,4 @@
-/** What a peer does when told: the same commands in a process of its own and in a stand-in inside this one. */
+/** The commands of a peer, shared by child processes and simulated peers. */
 import assert from "node:assert/strict";
 import { appendFile, mkdir, readdir, readFile, rename, unlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { LockLostError } from "../src/index.ts";
 /** The options that can be sent to a peer: all but the signal. `permits` asks for a semaphore. */
 export type PeerOptions = Omit<AcquireOptions, "signal"> & { readonly permits?: number };
 
-/** What a handle says of itself at one instant. */
+/** A snapshot of a handle's state. */
 export interface Look {
   readonly token: bigint;
   readonly mode: LockMode;
@@ -22,21 +22,21 @@ export interface Look {
   readonly reason: LossReason | undefined;
 }
 
-/** A program that locks again and again, and watches from inside the lock whether anybody else is there. */
+/** A workload that acquires a lock repeatedly and checks for conflicting holders while it holds it. */
 export interface Contention {
   readonly name: string;
   /** One entry a turn. */
   readonly turns: readonly PeerOptions[];
-  /** A directory that all contenders of the name share: `counter`, and one file for everybody who is inside. */
+  /** A directory shared by all contenders. It contains `counter` and one file per current holder. */
   readonly directory: string;
-  /** Shared turns: how many may be inside at once. */
+  /** The maximum number of concurrent shared holders. */
   readonly limit: number;
 }
 
 export interface Contended {
-  /** Of the exclusive turns, in order. */
+  /** The tokens of the exclusive turns, in order. */
   readonly tokens: readonly bigint[];
-  /** What was seen inside that should not have been. */
+  /** The violations observed while holding the lock. */
   readonly violations: readonly string[];
 }
 
@@ -56,11 +56,11 @@ export interface PeerHandsInterface {
    */
   forget(key: string, patienceMs: number, listening?: boolean): Promise<readonly string[]>;
   contend(program: Contention): Promise<Contended>;
-  /** Blocks the event loop; what the handle says before any timer has run, and after the loop has turned. */
+  /** Blocks the event loop, then reports the handle's state before and after timers have run. */
   block(key: string, ms: number): Promise<{ readonly first: Look; readonly afterwards: Look }>;
   /**
-   * Takes `name` again and again, in three loops, and appends "begin" and "end" to `file` in each callback. Ends when the process
-   * is told to end, and gives the callbacks a minute to finish.
+   * Acquires `name` repeatedly in three loops; each callback appends "begin" and "end" to `file`. On a termination signal,
+   * the callbacks get a minute to finish.
    */
   workUntilTold(name: string, file: string): Promise<void>;
   close(): Promise<void>;
@@ -211,7 +211,7 @@ export function lookAt(lock: HeldLock): Look {
   };
 }
 
-/** Other holders that must not be inside now. Everybody checks after entering, so of two that overlap the later one sees it. */
+/** The conflicting holders. Each holder checks after entering, so the later of two overlapping holders detects the overlap. */
 function intruders(present: readonly string[], own: string, mode: LockMode, limit: number): string[] {
   const others = present.filter((each) => each !== own);
   if (mode === "exclusive") return others.map((each) => `${own} met ${each}`);
@@ -219,7 +219,7 @@ function intruders(present: readonly string[], own: string, mode: LockMode, limi
   return present.length > limit ? [...exclusive, `${present.length} inside: ${present.join(", ")}`] : exclusive;
 }
 
-/** A read, a moment, a write: two at once lose an increment. */
+/** A non-atomic increment, which loses an update if two holders overlap. */
 async function increment(file: string, own: string): Promise<void> {
   const before = Number(await readFile(file, "utf8").catch(() => "0"));
   await nextTurn();

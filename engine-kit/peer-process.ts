@@ -28,7 +28,7 @@ async function run(method: string, parameters: readonly unknown[]): Promise<unkn
       return undefined;
     }
     case "detach":
-      // From here on the channel keeps nobody alive: the process ends when its work does.
+      // The channel no longer keeps the process alive, so it exits when its work is done.
       setImmediate(() => process.channel?.unref?.());
       return undefined;
     default: {
@@ -46,8 +46,8 @@ function failure(error: unknown): PeerFailure {
 }
 
 /**
- * With NODE_COMPILE_CACHE, Node keeps compiled modules for the next process, but saves them at its exit only. A peer is killed: without
- * this each one compiled everything anew, for three times the processor time. Bun, Deno and older versions of Node have no such function.
+ * Node saves its compile cache only at exit, and peers are killed, so each would compile every module again. Bun, Deno and
+ * older Node versions lack this function.
  */
 function saveCompiledModules(): void {
   (modules as { flushCompileCache?: () => void }).flushCompileCache?.();

@@ -9,7 +9,7 @@ import { PeerHands, type PeerHandsInterface } from "./peer-hands.ts";
 import type { Command, PeerFailure, Reply } from "./peer-process.ts";
 
 export interface Peer extends PeerHandsInterface {
-  /** Stops it in the middle of whatever it does (SIGSTOP). What it is told meanwhile waits. */
+  /** Pauses the peer with SIGSTOP. Commands wait until it resumes. */
   pause(): void;
   resume(): void;
   /**
@@ -83,7 +83,7 @@ function peerProgram(): string {
   return join(dirname(file), `peer-process${extname(file)}`);
 }
 
-/** Of this process's own flags, those that say how modules are found and read. */
+/** The flags of this process that control module resolution and loading. */
 const LOADING = /^--(import|require|loader|experimental-(strip|transform)-types|conditions|no-warnings)\b/;
 
 function loadingFlags(): string[] {
@@ -140,7 +140,7 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
     exited,
     connect: async (...parameters) => void (await call("connect", parameters)),
     detach: async () => void (await call("detach", [])),
-    // Not child.kill: Deno then believes that the child has ended.
+    // After child.kill, Deno would consider the child to have exited.
     pause: () => signal("SIGSTOP"),
     resume: () => signal("SIGCONT"),
     suspend: async (directory) => {
@@ -164,7 +164,7 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
   };
 }
 
-/** For an engine that lives in one process: a manager whose timers stop, as those of a stopped or killed process do. */
+/** Simulates a peer for an in-process engine: a manager whose timers can stop, like those of a paused or killed process. */
 export async function standIn(connect: (clock: PausableClock) => Promise<LockManager>): Promise<Peer> {
   const clock = new PausableClock();
   const hands = new PeerHands(await connect(clock));

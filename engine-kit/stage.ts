@@ -45,7 +45,7 @@ export class Stage {
   readonly hangMs: number;
   readonly #stalls = new StallWatch();
   readonly #endings: (() => Promise<unknown>)[] = [];
-  /** What the subject gave for each of the managers that the case has. */
+  /** Maps each wrapped manager to the one that the subject returned. */
   readonly #managers = new WeakMap<LockManager, LockManager>();
 
   constructor(subject: Subject, id: string, scale: number) {
@@ -75,7 +75,7 @@ export class Stage {
     return this.ttlMs + (this.subject.roundingMs ?? 0) + this.lateMs;
   }
 
-  /** A connection of its own, closed after the case. */
+  /** Opens a separate connection, which is closed after the case. */
   async connect(defaults?: LeaseOptions): Promise<LockManager> {
     return this.#closing(await this.subject.connect({ ttlMs: LONG_TTL_MS, ...defaults }));
   }
@@ -118,7 +118,7 @@ export class Stage {
     return peer;
   }
 
-  /** A process of its own; for an engine of one process it has locks of its own. */
+  /** Starts a child process. With an in-process engine, it has separate locks. */
   async processPeer(defaults: LeaseOptions = { ttlMs: LONG_TTL_MS }): Promise<ProcessPeer> {
     const url = this.subject.url?.(defaults);
     assert.ok(url !== undefined, "the subject has no url");
@@ -175,7 +175,7 @@ export class Stage {
     return { held: held.filter((each) => each.name === name), pending: pending.filter((each) => each.name === name) };
   }
 
-  /** Waits until so many requests for this case's name are pending. */
+  /** Waits until the given number of requests is pending. */
   async pending(locks: LockManager, count: number, name: string = this.name): Promise<void> {
     await eventually(this.hangMs, `${count} requests pending`, async () => {
       return (await this.queue(locks, name)).pending.length === count;
@@ -191,7 +191,7 @@ export class Stage {
     });
   }
 
-  /** Waits until nothing of this case's name is left in the engine: at once, or when leases have ended. */
+  /** Waits until the name's queue is empty, which may require leases to expire. */
   async gone(locks: LockManager, withinMs: number = this.takeoverMs): Promise<void> {
     await eventually(withinMs, `nothing left of ${this.name}`, async () => {
       const { held, pending } = await this.queue(locks);
@@ -227,8 +227,8 @@ export class Stage {
 }
 
 /**
- * The same manager, except that a promise which nobody looks at any more may reject: when a case has failed, its
- * requests under way end with the connection, and that is no further failure.
+ * Wraps a manager to suppress unhandled rejections. After a failed case, its pending requests reject when the connection
+ * closes, which is not a second failure.
  */
 function withoutStrays(locks: LockManager): LockManager {
   return new Proxy(locks, {

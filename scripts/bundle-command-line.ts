@@ -39,7 +39,7 @@ const commandsAtStart: Plugin = {
   },
 };
 
-/** For `main.cjs`: an engine that is loaded when a URL asks for it. */
+/** In `main.cjs`, an engine is loaded only when a URL requires it. */
 const enginesApart: Plugin = {
   name: "engines-apart",
   setup(build) {
@@ -50,7 +50,7 @@ const enginesApart: Plugin = {
   },
 };
 
-/** For the engines: one copy of each class, or `instanceof` would not know an error again. */
+/** The engines share one copy of each error class, so that `instanceof` works. */
 const sharedWithMain: Plugin = {
   name: "shared-with-main",
   setup(build) {

@@ -5,7 +5,7 @@ import { npmCommand } from "../servers/npm.ts";
 
 const CHECKS = ["types", "lint:code", "lint:format", "package"];
 
-/** Prints what the script says once it has ended. Returns whether it passed. */
+/** Prints the script's output after it exits. Returns whether it passed. */
 async function passes(script: string): Promise<boolean> {
   const from = performance.now();
   const child = spawn(...npmCommand(["run", "--silent", script]), {

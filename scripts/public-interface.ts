@@ -8,7 +8,7 @@ import { entryPoints } from "./entry-points.ts";
 export interface Entry {
   /** `holdfast/fence` */
   readonly name: string;
-  /** What the first comment of its file says. */
+  /** The header comment of its file. */
   readonly docs: string;
   /** In the order of their names. */
   readonly exports: readonly Declaration[];
@@ -32,7 +32,7 @@ export function withoutDocs(code: string): string {
   return code.replaceAll(/^\s*\/\*\*[\s\S]*?\*\/\n/gm, "");
 }
 
-/** Of a member of a union: the compiler writes it into the first column too. */
+/** Matches the comment of a union member, which the compiler also writes in the first column. */
 const COMMENT_INSIDE = /^\/\*\*(?:(?!\*\/)[\s\S])*\*\/\n(?![a-z/])/gm;
 
 /** The compiler begins each statement, and the comments above it, in the first column. */

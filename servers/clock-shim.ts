@@ -1,4 +1,4 @@
-/** A wall clock of its own for one server process (see clockshim.c). */
+/** An adjustable wall clock for one server process; see clockshim.c. */
 import { execFile } from "node:child_process";
 import { existsSync, statSync } from "node:fs";
 import { copyFile, mkdir, rename, writeFile } from "node:fs/promises";
@@ -16,7 +16,7 @@ const COMPILED = join(CACHE, "clockshim.so");
 export interface ClockShim {
   /** To be added to the environment of the process. */
   readonly env: Readonly<Record<string, string>>;
-  /** Moves the wall clock of the process to this far from the true one; negative is the past. Takes effect at once. */
+  /** Sets the offset of the process's wall clock, with immediate effect. A negative offset is in the past. */
   setOffset(offsetMs: number): Promise<void>;
 }
 

@@ -1,4 +1,4 @@
-/** What must be gone when this program ends, however it ends. */
+/** Removes child processes and temporary files when this program exits. */
 import type { ChildProcess } from "node:child_process";
 import { rmSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -3,7 +3,7 @@ import { connect, createServer, type Server, type Socket } from "node:net";
 import { freePort } from "./free-port.ts";
 
 export interface Faults {
-  /** What happens to bytes on their way to the server. "drop": read and thrown away; "stall": not read, kept for later. */
+  /** The treatment of bytes sent to the server: "drop" discards them, and "stall" delays them until "pass". */
   readonly toServer?: "pass" | "drop" | "stall";
   /** The same on the way back: with "drop" a request is applied and its reply lost. */
   readonly toClient?: "pass" | "drop" | "stall";
@@ -11,11 +11,11 @@ export interface Faults {
   readonly delayMs?: number;
   /** New connections are reset. */
   readonly refuse?: boolean;
-  /** Each connection is reset when so many bytes have come from the server: in the middle of a packet, if one likes. */
+  /** Resets each connection after this many bytes from the server, even within a packet. */
   readonly cutToClientAfter?: number;
   /** The same for bytes from the client. */
   readonly cutToServerAfter?: number;
-  /** Chunks from the server for which this says true are thrown away; the rest passes. */
+  /** Discards the chunks from the server for which it returns true. */
   readonly lose?: (bytes: Buffer) => boolean;
 }
 
@@ -36,7 +36,7 @@ export interface FaultProxy {
 type Settings = Required<Faults>;
 type Direction = "toServer" | "toClient";
 
-/** What becomes of the bytes that come from the server; one per connection. */
+/** Transforms the bytes from the server. Each connection has its own filter. */
 export type Filter = (bytes: Buffer) => Buffer;
 
 /** `newFilter` is called for each connection. */
@@ -151,7 +151,7 @@ class Pair {
 
   reset(): void {
     for (const { from } of Object.values(this.#sockets)) {
-      // One that is not connected, or has sent its end, cannot send a reset: trying leaves Node's handle open for ever.
+      // Resetting a socket that is unconnected or half-closed would leak Node's handle.
       if (from.connecting || from.writableEnded) from.destroy();
       else from.resetAndDestroy();
     }

@@ -46,9 +46,9 @@ export interface MariadbServer {
   readonly socketPath: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
-  /** What the server wrote. */
+  /** The server's log output. */
   output(): string;
-  /** Runs statements as a user with all rights, on a connection of its own that is kept; the rows of the last one. */
+  /** Runs statements as a superuser on a persistent connection. Returns the rows of the last one. */
   query(sql: string, values?: readonly unknown[]): Promise<Record<string, unknown>[]>;
   /** The same URL for another user or database. */
   urlFor(user: string, password: string, database?: string): string;

@@ -48,7 +48,7 @@ export interface PostgresServer {
   readonly adminUrl: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
-  /** What the server wrote. */
+  /** The server's log output. */
   output(): string;
   /** Runs statements as the superuser on a new connection, and returns the rows of the last one. */
   query(sql: string): Promise<Record<string, unknown>[]>;
@@ -193,7 +193,7 @@ class PrivatePostgres implements PostgresServer {
   }
 
   async kill(): Promise<void> {
-    // The first process ends the others when it is killed, but not at once: a restart would find them.
+    // Backends briefly outlive a killed postmaster, and would block a restart.
     const sessions = childrenOf(this.#running.pid);
     await this.#running.kill();
     for (const pid of sessions) signal(pid, "SIGKILL");
@@ -292,7 +292,7 @@ class PrivatePostgres implements PostgresServer {
   }
 }
 
-/** Every session of PostgreSQL is a process of its own. */
+/** PostgreSQL runs one process per session. */
 function childrenOf(pid: number): number[] {
   if (!existsSync("/proc/self")) {
     return spawnSync("pgrep", ["-P", String(pid)], { encoding: "utf8" })

@@ -8,13 +8,13 @@ import { promisify } from "node:util";
 
 const run = promisify(execFile);
 
-/** What comes before the command of a program that makes a network. Needs root. */
+/** The command prefix for a program that creates a network. Requires root. */
 export const PRIVATE_NETWORK: readonly string[] = ["unshare", "--net", "--mount", "--"];
 
 export interface Host {
   /** Reached from this program and from the other hosts. */
   readonly address: string;
-  /** What comes before a command that is to run there. */
+  /** The prefix that runs a command in this namespace. */
   readonly enter: readonly string[];
   /** Drops every packet between this host and `others`, both ways, from now on. This program still reaches all. */
   cutFrom(others: readonly Host[]): Promise<void>;
@@ -23,7 +23,7 @@ export interface Host {
 const SUBNET = "10.77.0";
 const BRIDGE = "bridge0";
 
-/** Rejects where namespaces cannot be made; the error says what was tried. */
+/** Rejects if namespaces cannot be created. The error names the failed command. */
 export async function startNetwork(size: number): Promise<Host[]> {
   const { stdout } = await run("ip", ["-json", "address"]);
   if (stdout.includes('"local":'))

@@ -91,7 +91,7 @@ export async function startSentinelRedis({
 export interface RedisCluster {
   /** The masters; the first has the lowest slots. */
   readonly nodes: readonly RedisServer[];
-  /** Resolves when every node says that the Cluster is up: some time after a restart of a node. */
+  /** Resolves when every node reports that the cluster is up, which takes a while after a restart. */
   serving(): Promise<void>;
   stop(): Promise<void>;
 }

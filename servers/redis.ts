@@ -12,12 +12,12 @@ import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 export const REDIS_LOGIN = { username: "holdfast", password: "lock-s3cret" } as const;
 /** The password of the default user, who may do everything. */
 export const REDIS_ADMIN_PASSWORD = "admin-s3cret";
-/** For a URL with another address or scheme: `redis://${REDIS_AUTH}${proxy.address}`. */
+/** The credentials, for building a URL such as `redis://${REDIS_AUTH}${proxy.address}`. */
 export const REDIS_AUTH: string = `${REDIS_LOGIN.username}:${REDIS_LOGIN.password}@`;
 
 export const REDIS_PACKAGE: Source = { what: "Redis", debian: ["redis-server"], brew: "redis" };
 
-/** What the Redis and Redlock engines need. */
+/** The privileges that the Redis and Redlock engines require. */
 const PRIVILEGES = [
   "resetkeys ~holdfast* resetchannels &holdfast* -@all",
   "+evalsha +eval +time +exists +mget +set +del +pexpire +pttl +hget +hset +hdel +hgetall",
@@ -60,9 +60,9 @@ export interface RedisServer {
   readonly bareUrl: string;
   /** With `tls`: what a client has to trust. */
   readonly certificate: Certificate | undefined;
-  /** What the server wrote. */
+  /** The server's log output. */
   output(): string;
-  /** Runs one command as the default user, on a connection of its own that is kept. */
+  /** Runs one command as the default user on a persistent connection. */
   command(...args: readonly (string | number)[]): Promise<unknown>;
   /** SIGKILL. */
   kill(): Promise<void>;

@@ -21,7 +21,7 @@ export interface ProcessOptions {
   /** Added to the environment of this program. */
   readonly env?: Readonly<Record<string, string>> | undefined;
   readonly cwd?: string | undefined;
-  /** Asked every 20 ms until it says true; a rejection counts as false. */
+  /** Polled every 20 ms until it returns true. A rejection counts as false. */
   readonly ready: () => Promise<boolean>;
   /** Default 120,000 ms. */
   readonly readyTimeoutMs?: number | undefined;
@@ -45,7 +45,7 @@ export interface ServerProcess {
   stop(): Promise<void>;
 }
 
-/** Starts the process and waits until `ready` says true. Rejects with the process's output when it does not come up. */
+/** Starts the process and waits for `ready`. Rejects with the process's output if it fails to start. */
 export async function startProcess(options: ProcessOptions): Promise<ServerProcess> {
   const server = new RunningProcess(options);
   await server.start();
@@ -100,7 +100,7 @@ class RunningProcess implements ServerProcess {
     await this.#waitUntilReady(child);
   }
 
-  /** Not by child.kill: in Deno a child that was stopped by it counts as ended. */
+  /** After child.kill, Deno would consider a paused child to have exited. */
   #signal(name: "SIGSTOP" | "SIGCONT"): void {
     if (this.running && this.#child?.pid !== undefined) process.kill(this.#child.pid, name);
   }
@@ -157,7 +157,7 @@ class RunningProcess implements ServerProcess {
   }
 }
 
-/** Whether no thread of the process runs any more. True where there is no /proc to tell. */
+/** Whether all threads of the process have stopped. Always true without /proc. */
 function hasStopped(pid: number): boolean {
   const tasks = `/proc/${pid}/task`;
   try {

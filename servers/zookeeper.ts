@@ -103,14 +103,14 @@ export interface ZooKeeperServer {
   stop(): Promise<void>;
 }
 
-/** Where a member of an ensemble runs and what it says to the others. */
+/** The addresses and peer configuration of an ensemble member. */
 export interface Member {
   readonly id: number;
   /** The addresses of all members, `server.N=…` lines. */
   readonly lines: readonly string[];
-  /** Where it listens. Default 127.0.0.1. */
+  /** The listening address. Default: 127.0.0.1. */
   readonly host?: string | undefined;
-  /** What comes before `java`: `ip netns exec NAME`. */
+  /** A prefix for the `java` command, such as `ip netns exec NAME`. */
   readonly enter?: readonly string[] | undefined;
 }
 
@@ -189,7 +189,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
   }
 
   async start(): Promise<void> {
-    // Written anew each time: the server itself may change it.
+    // Rewritten at each start, because the server may modify it.
     await writeFile(this.#file, this.#settings().join("\n") + "\n");
     const { java, classPath } = await ensureZooKeeper();
     const [command = "java", ...args] = [...(this.#member?.enter ?? []), java, ...this.#arguments(classPath)];

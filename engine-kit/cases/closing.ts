@@ -1,4 +1,4 @@
-/** close, with and without time to finish, and closing when the process is told to end. */
+/** Immediate close, graceful shutdown, and shutdown on a signal. */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

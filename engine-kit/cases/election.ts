@@ -1,4 +1,4 @@
-/** `election`: one leader, its term, its value, and who looks on. */
+/** `election`: the leader, its term and value, and observers. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { aborted, eventually, pause, rejection, within } from "../expect.ts";

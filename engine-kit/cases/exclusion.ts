@@ -1,4 +1,4 @@
-/** S1: at any moment at most one exclusive holder is before its deadline, and never beside a shared one. */
+/** S1 (mutual exclusion): before its deadline, an exclusive holder overlaps no other holder. */
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import type { CaseDefinition } from "../case.ts";

@@ -1,4 +1,4 @@
-/** The handle: what it says, and when. */
+/** The state that a handle reports. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { nowMs, pause, rejectsWith, within } from "../expect.ts";
@@ -124,7 +124,7 @@ export const HANDLE: readonly CaseDefinition[] = [
     incidents: [13],
     needs: {},
     body: async (stage) => {
-      // A request that the renewal had queued again would stay for so long.
+      // A request that the renewal had queued again would remain for this long.
       const locks = await stage.connect({ ttlMs: 60_000 });
       const lock = await locks.acquire(stage.name);
       const renewing = rejectsWith("CLOSED", lock.renew());

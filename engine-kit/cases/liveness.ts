@@ -7,7 +7,7 @@ import { AdjustableClock } from "../../src/testing/pausable-clock.ts";
 import { refusesLimits } from "./semaphore.ts";
 import { refusesMinHold, refusesShared } from "./refusals.ts";
 
-/** How many commands one waiter may cost in a while, beside what the case itself sends. */
+/** The command budget of an idle waiter, excluding the commands of the case itself. */
 const FEW_COMMANDS = 15;
 
 export const LIVENESS: readonly CaseDefinition[] = [

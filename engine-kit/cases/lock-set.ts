@@ -1,4 +1,4 @@
-/** `acquireAll`: several names at once. */
+/** `acquireAll`: sets of locks. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { aborted, rejection, rejectsWith, within } from "../expect.ts";

@@ -1,4 +1,4 @@
-/** Deadline and loss: a holder is told in time that its lock is lost, and never by a crash. */
+/** Deadline and loss: a holder is notified in time, and a loss never crashes its process. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import {
@@ -21,7 +21,7 @@ function assertLost(reason: unknown, why: LossReason, name: string): void {
   assert.deepEqual([reason.code, reason.reason, reason.lockName], ["LOCK_LOST", why, name]);
 }
 
-/** What a session engine calls a lease that ran out. */
+/** The expected reason for an expiry, which a session engine may report as "session". */
 function expiry(stage: Stage, reason: unknown): LossReason {
   const session = stage.traits.lease === "session" && reason instanceof LockLostError && reason.reason === "session";
   return session ? "session" : "expired";
@@ -343,7 +343,7 @@ const silent: CaseDefinition[] = [
       await pause(400);
       await thaw();
       const lock = await within(stage.hangMs, "a slow answer", acquiring);
-      // The engine's clients may have asked again meanwhile; the lease then counts from the last asking.
+      // The client may have retried, in which case the lease starts at the last attempt.
       assert.ok(lock.remainingMs() <= ttlMs * 0.99, "the lease was counted from the reply");
       await lock.release();
     },

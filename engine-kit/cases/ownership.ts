@@ -1,4 +1,4 @@
-/** S4 and S5: only the request itself renews or releases; nobody is handed a lock that is over. */
+/** S4 and S5: only the owner renews or releases a lock, and no caller receives an expired one. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, pause, rejectsWith, within } from "../expect.ts";

@@ -1,4 +1,4 @@
-/** What a lock does to the process around it. */
+/** The effects of a lock on its process. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { pause, stillPending, within } from "../expect.ts";

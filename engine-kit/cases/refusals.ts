@@ -1,4 +1,4 @@
-/** For engines without a trait: they refuse clearly, before anything happens. */
+/** An engine that lacks a trait rejects its use, without side effects. */
 import type { CaseDefinition } from "../case.ts";
 import { neverThrows, rejectsWith } from "../expect.ts";
 import type { LockManager } from "../../src/index.ts";

@@ -1,4 +1,4 @@
-/** `semaphore`: at most so many at once. */
+/** `semaphore`: the limit on concurrent holders. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, nowMs, pause, stillPending, within } from "../expect.ts";

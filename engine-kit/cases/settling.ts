@@ -120,7 +120,7 @@ export const SETTLING: readonly CaseDefinition[] = [
     incidents: [23],
     needs: { hooks: ["loseReplies"] },
     body: async (stage) => {
-      // With so long a lease an orphan would block the name until the case gives up.
+      // With this lease, an orphaned request would block the name until the case times out.
       const ttlMs = ORPHAN_TTL_MS;
       const [left, right] = await Promise.all([stage.connect({ ttlMs }), stage.connect({ ttlMs })]);
       const restore = await stage.loseReplies();

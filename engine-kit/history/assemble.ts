@@ -17,7 +17,7 @@ class Assembly {
   readonly #disturbances = new Map<string, Disturbance>();
   readonly #absences: Absence[] = [];
   readonly #absent = new Map<string, Absence>();
-  /** What may still be going on, by process. */
+  /** The unfinished operations of each process. */
   readonly #alive = new Map<string, Set<Operation>>();
   readonly #dead = new Map<string, number>();
 
@@ -89,7 +89,7 @@ class Assembly {
       releasingAtMs: undefined,
       releasedAtMs: undefined,
       refused: undefined,
-      // Between the announcement of a kill and the kill itself a process may still tell something.
+      // A kill is recorded before it happens, so the process may still record events.
       killedAtMs: this.#dead.get(process),
     };
     this.#operations.set(id, operation);

@@ -1,4 +1,4 @@
-/** What a history says of each request, each write and each disturbance. */
+/** The requests, writes and faults of an assembled history. */
 import type { LockMode } from "../../src/index.ts";
 
 export type Ending = "released" | "lost" | "deadline" | "killed" | "open";
@@ -11,11 +11,11 @@ export interface Operation {
   /** `Infinity` for readers, 1 for exclusive ones. */
   readonly limit: number;
   readonly requestedAtMs: number;
-  /** When somebody saw it in the queue. */
+  /** When it was first observed in the queue. */
   queuedAtMs: number | undefined;
   grantedAtMs: number | undefined;
   token: bigint | undefined;
-  /** The deadline as the holder last knew it; `Infinity` when it relied on the lock for ever. */
+  /** The holder's last known deadline, or `Infinity` if it had none. */
   untilMs: number;
   lost: { readonly atMs: number; readonly why: string } | undefined;
   releasingAtMs: number | undefined;
@@ -53,7 +53,7 @@ export interface Absence {
 export interface History {
   readonly operations: readonly Operation[];
   readonly writes: readonly Write[];
-  /** Resources that told what they remember. */
+  /** The resources that reported their applied writes. */
   readonly resources: ReadonlySet<string>;
   /** Writes that a resource remembers and this history does not have. */
   readonly unknownWrites: readonly string[];
@@ -76,7 +76,7 @@ export function endingOf(operation: Operation): Ending {
   return endMs === Infinity ? "open" : "deadline";
 }
 
-/** Until when somebody waited for it; `Infinity`: to the end of the history. */
+/** When the wait ended, or `Infinity` if the request is still pending at the end of the history. */
 export function pendingEndMs({ grantedAtMs, refused, killedAtMs }: Operation): number {
   return Math.min(grantedAtMs ?? Infinity, refused?.atMs ?? Infinity, killedAtMs ?? Infinity);
 }

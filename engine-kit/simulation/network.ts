@@ -22,7 +22,7 @@ export interface Weather {
 const COMMAND_TIMEOUT_MS = 80;
 const FAST_MS = 5;
 
-/** The server, with a clock of its own. */
+/** The server, which has a separate clock. */
 export class SimulatedServer {
   readonly process: SimulatedProcess;
   /** Called after every verb that it has carried out. */

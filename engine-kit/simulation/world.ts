@@ -12,7 +12,7 @@ interface Event {
 }
 
 const START_WALL_MS = 1_750_000_000_000;
-/** Time goes on before any timer fires. Otherwise whoever waits for a rounding error's rest waits for ever. */
+/** Time advances before any timer fires. Otherwise a wait for the remainder of a rounding error would never end. */
 const SHORTEST_TIMER_MS = 0.001;
 
 export class World {
@@ -94,7 +94,7 @@ function before(left: Event, right: Event): boolean {
   return left.atMs < right.atMs || (left.atMs === right.atMs && left.order < right.order);
 }
 
-/** A process of the world: a clock that runs a little fast or slow, and may be stopped while time goes on. */
+/** A simulated process. Its clock drifts, and it can be paused. */
 export class SimulatedProcess implements Clock {
   readonly name: string;
   readonly world: World;
@@ -118,20 +118,20 @@ export class SimulatedProcess implements Clock {
     return this.world.nowMs < this.#pausedUntilMs;
   }
 
-  /** For how long it has run so far, pauses left out, on its own clock. */
+  /** Its running time on its own clock, excluding pauses. */
   get runMs(): number {
     const leftMs = Math.max(0, this.#pausedUntilMs - this.world.nowMs);
     return (this.world.nowMs - this.#pausedMs + leftMs) * this.#rate;
   }
 
-  /** Like SIGSTOP: nothing runs, the clocks go on. */
+  /** Like SIGSTOP: no code runs, but the clocks advance. */
   pause(ms: number): void {
     const untilMs = Math.max(this.#pausedUntilMs, this.world.nowMs + ms);
     this.#pausedMs += untilMs - Math.max(this.#pausedUntilMs, this.world.nowMs);
     this.#pausedUntilMs = untilMs;
   }
 
-  /** Somebody sets its wall clock. */
+  /** Steps its wall clock. */
   stepClock(ms: number): void {
     this.#steppedMs += ms;
   }
@@ -141,7 +141,7 @@ export class SimulatedProcess implements Clock {
     this.#dead = true;
   }
 
-  /** Runs `work` now, or when the pause is over, or never. */
+  /** Runs `work` now or when the process resumes. A killed process never runs it. */
   deliver(work: () => void): void {
     if (this.#dead) return;
     if (this.paused) this.world.after(this.#pausedUntilMs - this.world.nowMs, () => this.deliver(work));

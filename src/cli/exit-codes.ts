@@ -1,4 +1,4 @@
-/** What the command line ends with, and the errors that carry it. */
+/** The CLI's exit codes and the errors that carry them. */
 import type { ErrorCode } from "../runtime/errors.ts";
 
 export const EXIT = {
@@ -28,7 +28,7 @@ export class Failure extends Error {
   }
 }
 
-/** Ends the program quietly: everything has been said, or nothing is to be said. */
+/** Exits without printing a message. */
 export class QuietExit extends Failure {
   override readonly name: string = "QuietExit";
 

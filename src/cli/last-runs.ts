@@ -6,7 +6,7 @@ import { describeMs } from "./duration.ts";
 import { isoTime } from "./lock-table.ts";
 import { makeDirectories, type Store } from "./store.ts";
 
-/** Then a new file is begun, and the old one is kept beside it. */
+/** The size at which the file is rotated. One old file is kept. */
 const LARGEST_BYTES = 1_000_000;
 const OLD = ".1";
 

@@ -15,7 +15,7 @@ export function inOrder({ held, pending }: QueryResult): LockInfo[] {
   return [...names.entries()].sort(([left], [right]) => (left < right ? -1 : 1)).flatMap(([, infos]) => infos);
 }
 
-/** For programs: tokens as strings (they do not fit a JSON number of every reader), times in ISO 8601. */
+/** Tokens are strings, because they can exceed the precision of a JSON number. Times are in ISO 8601. */
 export function toJson(info: LockInfo, nowMs: number): Record<string, unknown> {
   const { name, mode, limit, token, label, host, pid, clientId, sinceMs, remainingMs } = info;
   return {
@@ -93,7 +93,7 @@ function cells(info: LockInfo, nowMs: number): Row {
   return [printable(name), stateOf(info), ageOf(info, nowMs), modeOf(info), tokenText, printable(who), lease];
 }
 
-/** For how long it has been held or has waited. */
+/** How long the request has been held or pending. */
 export function ageOf({ sinceMs }: LockInfo, nowMs: number): string {
   return describeMs(Math.max(0, nowMs - sinceMs));
 }
@@ -115,7 +115,7 @@ export function holderOf({ label }: LockInfo): string {
   return printable(label);
 }
 
-/** To the second: more would only look exact. */
+/** Uses whole seconds, because the times are not more accurate than that. */
 export function isoTime(ms: number): string {
   return new Date(ms).toISOString().replace(/\.\d+Z$/, "Z");
 }
@@ -140,7 +140,7 @@ function padded(cell: string, width: number): string {
 const EAST_ASIAN_OR_EMOJI =
   /[\p{Emoji_Presentation}\p{Script=Han}\p{Script=Hangul}\p{Script=Hiragana}\p{Script=Katakana}\u3000-\u303f\uff01-\uff60]/gu;
 
-/** How many columns of a terminal it takes: two for each character of East Asia and for emoji, none for an accent of its own. */
+/** The width in terminal columns: two for East Asian characters and emoji, zero for combining marks. */
 function widthOf(text: string): number {
   if (/^[ -~]*$/.test(text)) return text.length;
   const sameWidth = text.replaceAll(/\p{Mark}/gu, "").replaceAll(EAST_ASIAN_OR_EMOJI, "  ");

@@ -11,7 +11,7 @@ import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 
 const STDERR = 2;
-/** How long the last line may wait for room. No lock has to be renewed any more. */
+/** How long the final message may block on a full pipe. No lock needs renewal by then. */
 const LAST_LINE_MS = 1_000;
 const RETRY_MS = 20;
 
@@ -26,7 +26,7 @@ function open(): number {
   }
 }
 
-/** One line, whatever a name or a server's message holds. False when there was no room. Never throws, also when nobody reads (EPIPE). */
+/** Writes exactly one line, whatever the text contains. Returns false if the pipe is full. Never throws, even on EPIPE. */
 function write(line: string): boolean {
   return writeRaw(`holdfast: ${printable(withoutSecrets(line))}\n`);
 }
@@ -61,7 +61,7 @@ export function say(line: string): void {
   write(line);
 }
 
-/** Writes `holdfast: line`; waits a second for room. For when nothing is held any more. */
+/** Writes `holdfast: line`, blocking for up to a second. Use it only when no lock is held. */
 export async function sayLast(line: string): Promise<void> {
   const until = systemClock.monotonicMs() + LAST_LINE_MS;
   while (!write(line) && systemClock.monotonicMs() < until) await new Promise((done) => setTimeout(done, RETRY_MS));

@@ -26,19 +26,19 @@ import { busyOr, explainWait } from "./run/waiting.ts";
 import { launchWindows } from "./run/windows/launch.ts";
 import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
-/** Between two tries while the store cannot be used. */
+/** The backoff while the store is unavailable. */
 const FIRST_RETRY_MS = 100;
 const LONGEST_RETRY_MS = 2_000;
 /** How long to try to release a lock that ends with this process anyway. */
 const RELEASE_MS = 1_000;
 const STDIN = 0;
 
-/** What is known before anything is started. */
+/** The validated inputs of a run. */
 export interface Prepared {
   readonly options: RunOptions;
   readonly resolved: ResolvedCommand;
   readonly store: Store;
-  /** What the runs around this one hold. */
+  /** The locks that enclosing runs hold. */
   readonly outer: HeldNames;
   /** File descriptors that the command inherits. */
   readonly descriptors: readonly number[];

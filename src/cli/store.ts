@@ -105,7 +105,7 @@ export async function withLocks<T>(
   }
 }
 
-/** What `connect` and `diagnose` take. Makes the directory of the default store. */
+/** Returns the argument for `connect` and `diagnose`. Creates the directory of the default store. */
 export async function engineOf(store: Store, embedded: Omit<SqliteOptions, "path"> = {}): Promise<string | Engine> {
   useProjectDrivers();
   for (const specifier of store.imports) await importModule(specifier);

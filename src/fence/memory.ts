@@ -4,7 +4,7 @@ import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
 export interface MemoryFenceOptions extends FenceOptions {
-  /** For messages. Default "memory". */
+  /** The resource name in error messages. Default: "memory". */
   name?: string | undefined;
 }
 

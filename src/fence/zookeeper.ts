@@ -34,7 +34,7 @@ export interface ZooKeeperFence {
 /** The methods that the fence uses on the client. */
 export type ZooKeeperTransactions = Pick<ZooKeeper, "create" | "getData" | "setData" | "multi">;
 
-/** Others that enter at the same moment make an attempt fail; so many in a row are no accident. */
+/** Bounds the retries after concurrent updates. */
 const TRIES = 100;
 
 class VersionFence implements ZooKeeperFence {
@@ -62,7 +62,7 @@ class VersionFence implements ZooKeeperFence {
     );
   }
 
-  /** The version of the fence while `mark` is the latest; undefined: somebody else changed it meanwhile. */
+  /** Returns the znode's version once it contains `mark`, or undefined after a concurrent update. */
   async #attempt(path: string, resource: string, mark: Mark): Promise<number | undefined> {
     try {
       const { data, stat } = await this.#client.getData(path);

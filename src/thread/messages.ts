@@ -1,11 +1,11 @@
-/** What the main thread and the lock thread say to each other. */
+/** The protocol between the main thread and the lock thread. */
 import type { Client, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import type { PlainError } from "./plain-error.ts";
 
-/** What the lock thread is started with. */
+/** The `workerData` of the lock thread. */
 export interface ThreadData {
   /** A URL that `connect` knows, or the `file:` URL of a module that exports an engine. */
   readonly source: string;
@@ -19,7 +19,7 @@ export interface Opened {
   /** Whether the engine has `watch`. */
   readonly watches: boolean;
   readonly hasMarkers: boolean;
-  /** What the clock of the engine says. Monotonic. */
+  /** The engine's monotonic time. */
   readonly nowMs: number;
 }
 
@@ -30,7 +30,7 @@ export interface Granted {
   readonly maxTtlMs: number;
 }
 
-/** What the main thread can ask for. Requests, lists and watches have numbers, which it chooses and never uses twice. */
+/** The calls that the main thread can make. It assigns a unique number to each request, listing and watch. */
 export interface Verbs {
   /** Loads the engine without opening it. */
   describe(): Promise<Opened>;
@@ -40,7 +40,7 @@ export interface Verbs {
   /** A grant keeps the number of its request. */
   request(request: number, spec: RequestSpec): Promise<Granted | null>;
   takeOver(request: number, spec: RequestSpec, token: bigint): Promise<Granted | null>;
-  /** Withdraws one request, also when it has been granted meanwhile. */
+  /** Withdraws a request, or discards its grant. */
   abort(request: number): Promise<void>;
   /** Withdraws all pending ones, as `Engine.withdraw` does. */
   withdraw(why: string): Promise<void>;
@@ -52,7 +52,7 @@ export interface Verbs {
   setMarker(name: string, ttlMs: number, client: Client): Promise<void>;
   getMarker(name: string): Promise<Marker | null>;
   deleteMarker(name: string): Promise<void>;
-  /** The next names of a list; none when it is over. */
+  /** Returns the next page of a listing; an empty page marks the end. */
   names(list: number, prefix: string): Promise<readonly string[]>;
   endNames(list: number): Promise<void>;
   evict(name: string, token: bigint, graceMs: number | undefined): Promise<boolean>;

@@ -13,13 +13,13 @@ export interface PlainError {
   readonly code: string;
   readonly message: string;
   readonly cause: string | undefined;
-  /** Of a lost lock. */
+  /** Present for a `LockLostError`. */
   readonly lost: { readonly name: string; readonly reason: LossReason } | undefined;
 }
 
 export function toPlain(error: unknown): PlainError {
   const { message, cause } = error instanceof Error ? error : new Error(String(error));
-  // Not `instanceof`: a module of the user's may bring a copy of the library of its own.
+  // The user's module may load another copy of the library, so errors are identified by their fields.
   const { code, lockName, reason } = error as Partial<LockLostError>;
   return {
     code: String(code),

@@ -30,7 +30,7 @@ export class RenewedGrant {
   readonly #lost: (reason: LossReason) => void;
   /** A main thread that has not taken the grant by then is blocked. Monotonic. */
   readonly #takeByMs: number;
-  /** What the main thread relies on. */
+  /** The lease that was last published to the main thread. */
   #lease: Lease;
   #alarm: Alarm | undefined;
   #isRenewing = false;
@@ -76,13 +76,13 @@ export class RenewedGrant {
   #wake(): void {
     const now = this.#rules.clock.monotonicMs();
     if (now >= this.#takeByMs && this.shared.withdraw()) {
-      // Nobody has seen it: others need not wait until the main thread runs again.
+      // The caller has not received the grant, so it can pass to the next waiter.
       void this.leave("discard");
       return;
     }
     if (now >= deadlineMs(this.#lease)) {
       this.#lose("expired");
-      // Nobody relies on it any more, and a session would keep it.
+      // On a session engine, the lock would otherwise outlive its deadline.
       void this.#grant.release();
       return;
     }
@@ -99,7 +99,7 @@ export class RenewedGrant {
     try {
       await this.renew();
     } catch {
-      // Tried again until the lease is over. That the lock is lost has been told through `onLoss`.
+      // Retried until the lease expires. A loss is reported through `onLoss`.
     }
     this.#isRenewing = false;
   }

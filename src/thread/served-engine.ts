@@ -10,21 +10,21 @@ import { RenewedGrant } from "./renewed-grant.ts";
 import { ToldObstacle } from "./told-obstacle.ts";
 import type { SignOfLife } from "./shared-lease.ts";
 
-/** At most so many names travel in one message. */
+/** The maximum number of names per message. */
 const MOST_NAMES = 1_000;
 
 export interface Service {
   readonly loadEngine: () => Promise<Engine>;
   readonly signOfLife: SignOfLife;
   readonly maxBlockedMs: number;
-  /** Tells the main thread. */
+  /** Sends a message to the main thread. */
   readonly tell: (message: FromThread) => void;
 }
 
 interface Watch {
   readonly name: string;
   readonly stop: () => void;
-  /** The main thread has been told of a change, and has not looked since. */
+  /** The main thread has been notified of a change and has not inspected the name since. */
   isTold: boolean;
 }
 
@@ -101,7 +101,7 @@ export class ServedEngine implements Verbs {
     return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
   }
 
-  /** The same request, but what the engine notes about its obstacle is told to the main thread. */
+  /** Returns `spec` with an obstacle that forwards its updates to the main thread. */
   #telling(request: number, spec: RequestSpec): RequestSpec {
     if (spec.obstacle === undefined) return spec;
     const tell = (obstacle: Obstacle): void => this.#service.tell(["obstacle", request, obstacle]);

@@ -1,6 +1,6 @@
 /**
- * What both threads see without a message, also while the main thread is blocked. Every access is atomic: plain ones may be
- * reordered by the processor.
+ * State in shared memory, which the main thread can read while its event loop is blocked. Every access is atomic to
+ * prevent reordering.
  */
 import type { Lease } from "../core/contract/engine.ts";
 import type { LossReason } from "../runtime/errors.ts";
@@ -42,7 +42,7 @@ const TTL = 2;
 const RENEW_UNTIL = 9;
 const CELLS = 10;
 
-/** Where the lease of a version stands. */
+/** The index of the first cell of a lease version. */
 const leaseAt = (version: bigint): number => LEASES + 3 * Number(version % 2n);
 
 const WITHDRAWN = -1n;
@@ -59,7 +59,7 @@ const LOSS_NUMBERS: Record<LossReason, bigint> = {
   "handed-over": 10n,
 };
 
-/** The lease of one grant. The lock thread writes it; the main thread reads it, and says that it has taken the grant. */
+/** The lease of one grant. The lock thread writes it; the main thread reads it and claims the grant. */
 export class SharedLease {
   readonly buffer: SharedArrayBuffer;
   readonly #cells: BigInt64Array;
@@ -77,7 +77,7 @@ export class SharedLease {
       const monoMs = millis(Atomics.load(cells, at + FROM_MONOTONIC));
       const wallMs = millis(Atomics.load(cells, at + FROM_WALL));
       const ttlMs = millis(Atomics.load(cells, at + TTL));
-      // Otherwise newer ones were written meanwhile, and these may be parts of two leases.
+      // A changed version means that the read may be torn.
       if (Atomics.load(cells, VERSION) === version) return { from: { monoMs, wallMs }, ttlMs };
     }
   }

@@ -14,8 +14,8 @@ import { Outbox } from "./outbox.ts";
 import { fromPlain } from "./plain-error.ts";
 
 /**
- * Flags of the process that the thread gets too: how modules are read, and which warnings are hidden. Not `--import` and `--require`, which
- * would load a tracing agent a second time.
+ * The thread inherits the flags for module loading and warnings. `--import` and `--require` are excluded, because they
+ * would load a tracing agent twice.
  */
 const FLAG_FOR_THREAD = /^--(experimental-(strip|transform)-types$|conditions=|no-warnings$|disable-warning=)/;
 
@@ -23,7 +23,7 @@ export interface ThreadEvents {
   lost(request: number, reason: LossReason): void;
   obstacle(request: number, obstacle: Obstacle): void;
   changed(watch: number): void;
-  /** The thread has ended although nobody ended it. */
+  /** The thread exited unexpectedly. */
   died(cause: Error): void;
 }
 
@@ -32,11 +32,11 @@ interface Call {
   reject(error: unknown): void;
 }
 
-/** The program of the thread lies beside this file, also where both were bundled. */
+/** The thread's entry point is in the same directory as this file, even after bundling. */
 function startWorker(options: WorkerOptions): Worker {
   // An ES module that was bundled into CommonJS has no `import.meta`.
   if (import.meta.url === undefined) return new Worker(new URL("./lock-thread.js", pathToFileURL(__filename)), options);
-  // Bundlers look for exactly this.
+  // Bundlers recognize only this exact form.
   return new Worker(new URL("./lock-thread.ts", import.meta.url), options);
 }
 
@@ -52,7 +52,7 @@ function endedBy(cause: Error): HoldfastError {
 
 export class ThreadConnection {
   readonly #worker: Worker;
-  /** Sent to a thread that has ended, they are lost: their callers are told by its end. */
+  /** Messages to a thread that has exited are dropped; the exit handler rejects their calls. */
   readonly #questions = new Outbox<ToThread>((messages) =>
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread has no origin
     this.#worker.postMessage(messages),

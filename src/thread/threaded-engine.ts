@@ -1,4 +1,4 @@
-/** The engine as the main thread sees it. All work is done in the lock thread, which is started anew when it has died. */
+/** The main thread's proxy for the engine in the lock thread. A thread that has died is restarted on demand. */
 import { unlessAborted } from "../runtime/abort.ts";
 import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
@@ -11,7 +11,7 @@ import { SignOfLife } from "./shared-lease.ts";
 import { ThreadConnection } from "./thread-connection.ts";
 import { ThreadedGrant } from "./threaded-grant.ts";
 
-/** While something is held, the main thread gives a sign of life so often: a share of `maxBlockedMs`, but at least once a second. */
+/** The heartbeat interval while locks are held: a fraction of `maxBlockedMs`, and at most a second. */
 const SIGN_SHARE = 1 / 10;
 const LONGEST_SILENCE_MS = 1_000;
 
@@ -28,16 +28,16 @@ export class ThreadedEngine implements Engine {
   readonly #source: string;
   readonly #maxBlockedMs: number;
   readonly #signOfLife = new SignOfLife();
-  /** What is held, by the number of its request. */
+  /** The held grants, by request number. */
   readonly #grants = new Map<number, ThreadedGrant>();
-  /** What stands in the way of pending requests, for the message of a time-out. */
+  /** Why each pending request is waiting, for timeout errors. */
   readonly #obstacles = new Map<number, Obstacle>();
   readonly #watches = new Map<number, Watch>();
   #traits: Traits | undefined;
   #thread: Promise<ThreadConnection> | undefined;
   /** Its engine is not open yet. */
   #starting: ThreadConnection | undefined;
-  /** Of requests, lists of names and watches. */
+  /** Shared by requests, listings and watches. */
   #lastNumber = 0;
   #nextSign: Timer | undefined;
   readonly #withdrawing = new AbortController();
@@ -144,7 +144,7 @@ export class ThreadedEngine implements Engine {
   }
 
   async #close(): Promise<void> {
-    // It has nothing to give back, and may wait for a server that is away.
+    // A starting thread holds no locks, and may be waiting for an unreachable server.
     await this.#starting?.end();
     const thread = await this.#thread?.catch(() => undefined);
     await thread?.call("close").catch(() => {});
@@ -214,7 +214,7 @@ export class ThreadedEngine implements Engine {
     );
   }
 
-  /** Rejects at once when `signal` aborts; the thread then withdraws the request, or gives its grant back. */
+  /** Rejects as soon as `signal` aborts. The thread then withdraws the request or discards its grant. */
   #ask(
     thread: ThreadConnection,
     request: number,
@@ -241,7 +241,7 @@ export class ThreadedEngine implements Engine {
     });
   }
 
-  /** Undefined: the event loop was blocked when the grant came. Nobody has seen it, so the request is made again. */
+  /** Returns undefined if the grant was withdrawn or expired while the event loop was blocked. */
   #take(thread: ThreadConnection, request: number, granted: Granted, graceMs: number): Grant | undefined {
     this.#sign();
     const grant = new ThreadedGrant(thread, request, granted, this.#grants);
@@ -251,7 +251,7 @@ export class ThreadedEngine implements Engine {
     return undefined;
   }
 
-  /** Gives a sign of life, and goes on while something is held. */
+  /** Records a heartbeat, and repeats while any lock is held. */
   #sign(): void {
     this.#signOfLife.give(this.clock.monotonicMs());
     this.#nextSign ??= this.clock.after(Math.min(LONGEST_SILENCE_MS, this.#maxBlockedMs * SIGN_SHARE), () => {
@@ -263,7 +263,7 @@ export class ThreadedEngine implements Engine {
   #watch(name: string, changed: () => void): () => void {
     const watch = ++this.#lastNumber;
     this.#watches.set(watch, { name, changed });
-    // Who watches looks now and then all the same.
+    // A failure is harmless, because observers also poll.
     this.#thread?.then((thread) => thread.call("watch", watch, name)).catch(() => {});
     return () => {
       this.#watches.delete(watch);

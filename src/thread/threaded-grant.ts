@@ -5,7 +5,7 @@ import type { Granted } from "./messages.ts";
 import { SharedLease } from "./shared-lease.ts";
 import type { ThreadConnection } from "./thread-connection.ts";
 
-/** The lock thread remembers a lost grant until it is released. Who has lost a lock may never release it. */
+/** The lock thread keeps a lost grant until it is released, which its holder may never do. */
 const neverReleased = new FinalizationRegistry<() => void>((release) => release());
 
 export class ThreadedGrant implements Grant {
@@ -35,12 +35,12 @@ export class ThreadedGrant implements Grant {
     held.set(request, this);
   }
 
-  /** The main thread begins to rely on it. False: the lock thread has withdrawn it, because nobody took it in time. */
+  /** Claims the grant for the main thread. Returns false if the lock thread has already withdrawn it. */
   take(nowMs: number): boolean {
     return this.#lease.take(nowMs);
   }
 
-  /** Tells of a loss as well, for a main thread that asks while it is blocked. */
+  /** Also reports a loss, because a blocked main thread receives no messages. */
   lease(): Lease {
     const lease = this.#lease.read();
     const { loss } = this.#lease;
@@ -91,13 +91,13 @@ export class ThreadedGrant implements Grant {
 
   #leave(how: "release" | "discard"): Promise<void> {
     this.#held.delete(this.#request);
-    // A thread that has ended renews no more: the lease ends by itself.
+    // If the thread has exited, the lease expires instead.
     this.#left ??= this.#thread.call("leave", this.#request, how).catch(() => {});
     return this.#left;
   }
 }
 
-/** Apart from the grant, which it must not keep alive. */
+/** A separate function, so that the closure does not retain the grant. */
 function leaving(thread: ThreadConnection, request: number): () => void {
   return () => void thread.call("leave", request, "release").catch(() => {});
 }

@@ -1,4 +1,4 @@
-/** What stands in the way of a request: noted by the engine in the lock thread, told to the main thread when it changes. */
+/** An `Obstacle` in the lock thread that forwards each change to the main thread. */
 import type { Client, Obstacle } from "../core/contract/engine.ts";
 import { NOT_ANSWERED } from "../runtime/errors.ts";
 

@@ -1,4 +1,4 @@
-/** S1: at most one exclusive holder before its deadline, never beside a shared one; at most n for a limit of n. */
+/** S1 (mutual exclusion): an exclusive holder overlaps no other holder, and a semaphore never exceeds its limit. */
 import { holdEndMs, type Operation } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { describe, duration, type Violation } from "../violation.ts";
@@ -46,7 +46,7 @@ function violation(late: Operation, met: Operation, others: number, atMs: number
   return { promise: "S1", text, operations: [met, late], fromMs: atMs, toMs: untilMs, excuse };
 }
 
-/** Who is inside now. */
+/** The current holders. */
 class Inside {
   readonly #exclusive = new Set<Operation>();
   readonly #shared = new Set<Operation>();

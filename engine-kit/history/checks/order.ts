@@ -2,10 +2,7 @@
 import type { Operation } from "../operation.ts";
 import { describe, type Violation } from "../violation.ts";
 
-/**
- * Who was seen in the queue before another asked goes first, where the two exclude each other. A sweep in the order of
- * asking: O(n log n).
- */
+/** A request that was seen in the queue must be granted before any later, conflicting request. O(n log n). */
 export function* order(operations: readonly Operation[]): Generator<Violation> {
   const granted = operations.filter((each) => each.grantedAtMs !== undefined);
   const queued = granted.filter((each) => each.queuedAtMs !== undefined);
@@ -28,7 +25,7 @@ export function* order(operations: readonly Operation[]): Generator<Violation> {
   }
 }
 
-/** Of two the one that was granted later. */
+/** Returns the operation that was granted later. */
 function later(left: Operation | undefined, right: Operation): Operation {
   return left === undefined || (right.grantedAtMs ?? 0) > (left.grantedAtMs ?? 0) ? right : left;
 }

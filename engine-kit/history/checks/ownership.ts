@@ -8,7 +8,7 @@ const TOLERANCE_MS = 10;
 /** Losses that were meant to happen: the lock was stolen or evicted, or ended by the holder's own options. */
 const WANTED = new Set(["stolen", "evicted", "max-hold", "closed"]);
 
-/** A hold that was lost before its deadline, while nothing disturbed the engine, was ended by somebody else. O(n log d). */
+/** A lock that was lost before its deadline without a fault must have been released by another client. O(n log d). */
 export function* ownership(operations: readonly Operation[], disturbed: Timeline): Generator<Violation> {
   for (const operation of operations) {
     const { grantedAtMs, untilMs, lost, releasingAtMs, name } = operation;

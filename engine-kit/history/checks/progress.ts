@@ -11,8 +11,8 @@ interface Step {
 }
 
 /**
- * Somebody waits although there is room, for longer than `withinMs` of undisturbed time. Who stands in front of whom is
- * not known from outside; so "room" is what any order of those who wait would have. A sweep: O(n log n).
+ * Reports a request that waits for an available lock for longer than `withinMs` of fault-free time. The queue order is not
+ * observable, so a lock counts as available only if it would be in every order. O(n log n).
  */
 export function* progress(
   operations: readonly Operation[],

@@ -1,7 +1,7 @@
-/** Who holds and who waits for one name, and since when somebody waits although the lock is free. */
+/** Tracks the holders and waiters of one name, and how long the lock has been available while requests wait. */
 import type { Operation } from "../operation.ts";
 
-/** `waiter` waited from `sinceMs` to `toMs` although there was room; `why` says what made the room. */
+/** `waiter` waited from `sinceMs` to `toMs` although the lock was available, for the reason `why`. */
 export type Judge = (waiter: Operation, sinceMs: number, toMs: number, why: string) => void;
 
 export class Room {
@@ -12,10 +12,10 @@ export class Room {
   readonly #waitingLimited = new Set<Operation>();
   /** Readers, and since when each waits. */
   readonly #readers = new Map<Operation, number | undefined>();
-  /** Of the limited ones that hold or wait: how many of each limit. */
+  /** The number of held and pending semaphore requests, by limit. */
   readonly #limits = new Map<number, number>();
   readonly #goneReaders: [Operation, number][] = [];
-  /** Since when somebody waits for a lock or permit that is free. */
+  /** When a request began to wait for an available lock or permit. */
   #freeSinceMs: number | undefined;
   #freeFor: Operation | undefined;
   #why = "";
@@ -50,7 +50,7 @@ export class Room {
     if (inside.delete(operation)) this.#count(operation, -1);
   }
 
-  /** All that happened at `atMs` has been told. */
+  /** Call it after applying all events of the instant `atMs`. */
   turn(atMs: number, judge: Judge): void {
     this.#turnReaders(atMs, judge);
     const waiter = this.#served();
@@ -74,7 +74,7 @@ export class Room {
     const [limited] = this.#waitingLimited;
     if (this.#exclusive.size > 0) return undefined;
     if (this.#shared.size === 0) return exclusive ?? limited;
-    // An exclusive one may stand in front of everybody else.
+    // An exclusive waiter may be at the front of the queue.
     if (exclusive !== undefined || limited === undefined) return undefined;
     return this.#shared.size < Math.min(...this.#limits.keys()) ? limited : undefined;
   }

@@ -9,9 +9,9 @@ interface Numbered extends Operation {
 }
 
 /**
- * The grant itself lies somewhere between request and answer. Three things can be said of its order all the same:
- * no token comes twice; what was granted before another was asked for has the lower token; and so has, of two holders
- * that exclude each other, the one that was told first (where exclusion holds). O(n log n).
+ * A grant happens at an unknown instant between request and response, which leaves three checks. Tokens are unique. A lock
+ * granted before another was requested has the lower token. While mutual exclusion holds, so does the first of two
+ * conflicting holders. O(n log n).
  */
 export function* tokens(operations: readonly Operation[], broken: Timeline): Generator<Violation> {
   const numbered = operations.filter((each): each is Numbered => each.token !== undefined);

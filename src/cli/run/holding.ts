@@ -1,4 +1,4 @@
-/** What is held while COMMAND runs: a lock, a permit, or several locks at once. */
+/** Holds a lock, a permit or a set of locks while COMMAND runs. */
 import type { AcquireOptions, HeldLock, LockManager } from "../../index.ts";
 import type { RunOptions } from "./options.ts";
 
@@ -38,7 +38,7 @@ export async function holdWhile<T>(
       renew: () => set.renew(),
     };
     const result = await work(holding);
-    // After a suspend the clocks may disagree. Then the engine is asked.
+    // After a suspend the clocks may disagree, so the store must confirm the locks.
     if (!set.isHeld()) await set.renew().catch(() => {});
     set.signal.throwIfAborted();
     set.assertHeld();

@@ -1,4 +1,7 @@
-/** What the POSIX and Windows launchers provide. Both start before the lock is requested, so the store can record their id. */
+/**
+ * The interface of the POSIX and Windows launchers. Both start before the lock is requested, so the store can record their
+ * id.
+ */
 import type { ChildProcess } from "node:child_process";
 import type { CommandProcesses } from "../../platform/process-tree.ts";
 import { EXIT, Failure } from "../exit-codes.ts";

@@ -30,7 +30,7 @@ export interface RunOptions {
   readonly slackMs: number;
   /** Stay in the terminal's process group. */
   readonly foreground: boolean;
-  /** Say nothing when NAME is busy. */
+  /** Suppresses the message that NAME is busy. */
   readonly quietWhenBusy: boolean;
   readonly quiet: boolean;
   readonly verbose: boolean;

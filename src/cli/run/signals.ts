@@ -10,18 +10,18 @@ import { isStopped } from "../../platform/process-list.ts";
 const ENDING = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGBREAK"] as const;
 /** Those that mean something to COMMAND only. */
 const OTHERS = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH"] as const;
-/** After Ctrl-Z: when to look whether COMMAND has stopped. Most stop at once, editors restore the terminal first. */
+/** When to check whether COMMAND has stopped after Ctrl-Z. An editor restores the terminal first. */
 const LOOK_AFTER_MS = [5, 20, 75, 200, 700];
 
 export function signalNumber(signal: NodeJS.Signals): number {
   return constants.signals[signal];
 }
 
-/** What the supervisor of COMMAND wants to know. */
+/** The events that the supervisor handles. */
 export interface SignalListener {
   /** COMMAND was sent a signal that asks it to end. */
   endRequested(): void;
-  /** holdfast goes on after Ctrl-Z. The lease may be over. Without --foreground COMMAND is still stopped. */
+  /** This process has resumed after Ctrl-Z, and the lease may have expired. Without --foreground, COMMAND is still stopped. */
   continued(): void;
 }
 
@@ -100,7 +100,7 @@ export class Signals {
   async #received(signal: NodeJS.Signals): Promise<void> {
     const ends = (ENDING as readonly string[]).includes(signal);
     if (this.#running !== undefined) {
-      // Not SIGHUP, which asks many daemons to reload.
+      // SIGHUP is excluded, because many daemons reload on it.
       if (ends && signal !== "SIGHUP") this.#shutdown ??= signal;
       await this.#pass(signal, ends, this.#running);
     } else if (ends && this.#exit !== undefined) {
@@ -130,8 +130,8 @@ export class Signals {
       // A process group whose parent is in another session ignores TSTP. It cannot ignore STOP.
       launched?.processes.signal("SIGSTOP");
     } else if (launched !== undefined && !(await stopsSoon(launched.pid))) {
-      // The terminal has sent TSTP to COMMAND as well, and COMMAND goes on (an editor, a shell). So holdfast goes on too:
-      // otherwise nobody would renew the lease.
+      // COMMAND also received SIGTSTP but keeps running, as an editor or a shell may. This process must keep renewing the
+      // lease.
       return;
     }
     process.kill(process.pid, "SIGSTOP");

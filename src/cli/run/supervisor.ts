@@ -6,19 +6,19 @@ import type { Ended, Launched, Watchdog } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import type { SignalListener } from "./signals.ts";
 
-/** While COMMAND is being stopped: how often to look whether it has ended. */
+/** The polling interval while COMMAND is being terminated. */
 const POLL_MS = 20;
-/** How long to wait after KILL. What is listed longer than that is a zombie that nobody collects. */
+/** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
 /** Node's longest timer. */
 const LONGEST_TIMER_MS = 2 ** 31 - 1;
-/** How often the watchdog is told of the lease: so many times while a lease lasts. */
+/** How many times per lease the watchdog receives the deadline. */
 const UPDATES_PER_LEASE = 12;
 const SHORTEST_INTERVAL_MS = 10;
 
 export type Outcome = Ended & {
   readonly maxHoldReached: boolean;
-  /** holdfast was stopped, or blocked, for so long that the watchdog has stopped COMMAND. */
+  /** The watchdog terminated COMMAND while this process was paused or blocked. */
   readonly stoppedByWatchdog: boolean;
 };
 
@@ -88,7 +88,7 @@ export class Supervisor implements SignalListener {
   #tellWatchdog(): void {
     const remainingMs = this.#lock.remainingMs();
     const untilMs = systemClock.monotonicMs() + remainingMs;
-    // Only when a renewal has added something: the watchdog counts down by itself.
+    // The watchdog keeps its own countdown, so it needs an update only after a renewal.
     if (untilMs < this.#watchdogKnowsUntilMs + 5) return;
     this.#watchdogKnowsUntilMs = untilMs;
     this.#watchdog.leaseEndsIn(remainingMs);

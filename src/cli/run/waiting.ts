@@ -1,4 +1,4 @@
-/** What `holdfast run` says while it waits, and when the lock is busy. */
+/** The messages of `holdfast run` about a busy lock. */
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockManager } from "../../index.ts";
 import { Failure, QuietExit } from "../exit-codes.ts";
@@ -13,7 +13,7 @@ const EXPLAIN_AFTER_MS = 1_000;
 /** How many holders and waiters to ask for. */
 const LISTED = 100;
 
-/** After a second, says who holds the lock. Returns a function that prevents it. */
+/** Reports the holder after a second. Returns a function that cancels the report. */
 export function explainWait(locks: LockManager, options: RunOptions, store: Store): () => void {
   if (options.quiet || !(options.verbose || stderrIsTerminal())) return () => {};
   let over = false;
@@ -29,7 +29,7 @@ export function explainWait(locks: LockManager, options: RunOptions, store: Stor
   };
 }
 
-/** For a time-out, the failure that says who holds the lock. Other errors are returned as they are. */
+/** Converts a timeout into a failure that names the holder. Returns other errors unchanged. */
 export async function busyOr(error: unknown, locks: LockManager, options: RunOptions, store: Store): Promise<unknown> {
   if (!(error instanceof LockTimeoutError)) return error;
   if (options.quietWhenBusy) return new QuietExit(options.busyCode);

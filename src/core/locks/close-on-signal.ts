@@ -47,7 +47,7 @@ const onSignal = Object.assign(
       void Promise.allSettled(all).then(allClosed);
       return;
     }
-    // Who listened before may have stopped since, to let the signal through. Or listens to the first signal alone.
+    // Another listener may have been removed since the first signal, to restore the default action.
     closing.endsWith ??= endsWith;
     if (nowMs - closing.sinceMs < SAME_SIGNAL_MS) return;
     for (const manager of managers.keys()) void manager.close();
@@ -99,8 +99,8 @@ function isHandledByOthers(signal: NodeJS.Signals): boolean {
 }
 
 /**
- * How many listeners belong to the package signal-exit, which many others load. It ends the process, but leaves that to others
- * as long as somebody else listens: each of us would wait for the other.
+ * Counts the listeners of the widely used package signal-exit. Like this module, it defers to any other listener, so
+ * neither would terminate the process.
  */
 function waitingForOthers(): number {
   const emitters: unknown[] = [

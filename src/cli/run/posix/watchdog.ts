@@ -10,7 +10,7 @@ import { systemClock } from "../../../runtime/clock.ts";
 import { notStarted, type Watchdog } from "../launched.ts";
 
 const SHELL = "/bin/sh";
-/** A watchdog that was killed is replaced at once; if the next one ends too, after pauses that double up to this. */
+/** A killed watchdog is replaced immediately. Repeated failures back off up to this delay. */
 const LONGEST_PAUSE_MS = 5_000;
 
 export interface WatchdogOptions {
@@ -62,7 +62,7 @@ export class ShellWatchdog implements Watchdog {
     const { pid, foreground, killAfterMs } = this.#options;
     const kind = foreground ? "tree" : "group";
     const tenths = String(Math.ceil(killAfterMs / 100));
-    // Not `sh watchdog.sh`: the path has "holdfast" in it, and `pkill -f holdfast` must not end the watchdog.
+    // The script's path contains "holdfast", so passing it as an argument would let `pkill -f holdfast` kill the watchdog.
     const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$WATCHDOG"', "watchdog", kind, String(pid), tenths], {
       stdio: ["pipe", "pipe", "ignore"],
       detached: true,
