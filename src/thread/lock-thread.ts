@@ -1,4 +1,4 @@
-/** The program of the lock thread: it has the engine, and answers the main thread. */
+/** The entry point of the lock thread, which runs the engine and serves the main thread's calls. */
 import { parentPort, workerData } from "node:worker_threads";
 import type { Engine } from "../core/contract/engine.ts";
 import { ConfigError } from "../runtime/errors.ts";

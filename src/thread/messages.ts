@@ -66,6 +66,6 @@ export type ToThread = readonly [call: number, verb: keyof Verbs, ...parameters:
 export type FromThread =
   | readonly [kind: "answer", call: number, value: unknown]
   | readonly [kind: "failure", call: number, error: PlainError]
-  | readonly [kind: "lost", request: number, reason: LossReason]
+  | readonly [kind: "lost", request: number, reason: LossReason, detail: string | undefined]
   | readonly [kind: "obstacle", request: number, obstacle: Obstacle]
   | readonly [kind: "changed", watch: number];

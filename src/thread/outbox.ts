@@ -1,4 +1,4 @@
-/** Messages of one turn of the event loop travel together: sending one costs far more than what is in it. */
+/** Batches the messages of one turn of the event loop, because `postMessage` has a high fixed cost. */
 import { queueMicrotask } from "../runtime/clock.ts";
 
 export class Outbox<Message> {

@@ -1,4 +1,4 @@
-/** Errors lose their class on the way from one thread to another: they travel as what they are made of. */
+/** Structured cloning drops an error's class, so errors cross threads as plain fields. */
 import {
   ClosedError,
   ConfigError,
@@ -31,7 +31,7 @@ export function toPlain(error: unknown): PlainError {
 
 export function fromPlain({ code, message, cause, lost }: PlainError): HoldfastError {
   const options = cause === undefined ? {} : { cause: new Error(cause) };
-  if (lost !== undefined) return new LockLostError(lost.name, lost.reason, options);
+  if (lost !== undefined) return Object.assign(new LockLostError(lost.name, lost.reason, options), { message });
   if (code === "CONFIG") return new ConfigError(message, options);
   if (code === "CLOSED") return new ClosedError(message);
   if (code === "NOT_SUPPORTED") return new NotSupportedError(message);

@@ -27,7 +27,7 @@ export class RenewedGrant {
   readonly shared: SharedLease = new SharedLease();
   readonly #grant: Grant;
   readonly #rules: RenewalRules;
-  readonly #lost: (reason: LossReason) => void;
+  readonly #lost: (reason: LossReason, detail?: string) => void;
   /** A main thread that has not taken the grant by then is blocked. Monotonic. */
   readonly #takeByMs: number;
   /** The lease that was last published to the main thread. */
@@ -36,7 +36,7 @@ export class RenewedGrant {
   #isRenewing = false;
   #isOver = false;
 
-  constructor(grant: Grant, rules: RenewalRules, lost: (reason: LossReason) => void) {
+  constructor(grant: Grant, rules: RenewalRules, lost: (reason: LossReason, detail?: string) => void) {
     this.#grant = grant;
     this.#rules = rules;
     this.#lost = lost;
@@ -45,7 +45,7 @@ export class RenewedGrant {
     this.#takeByMs =
       rules.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs) + (rules.isTransfer ? rules.maxBlockedMs : 0);
     this.#schedule();
-    grant.onLoss((reason) => this.#lose(reason));
+    grant.onLoss((reason, detail) => this.#lose(reason, detail));
   }
 
   async renew(ttlMs?: number): Promise<void> {
@@ -116,11 +116,11 @@ export class RenewedGrant {
     this.#schedule();
   }
 
-  #lose(reason: LossReason): void {
+  #lose(reason: LossReason, detail?: string): void {
     if (this.#isOver) return;
     this.#end();
     this.shared.lose(reason);
-    this.#lost(reason);
+    this.#lost(reason, detail);
   }
 
   #end(): void {

@@ -96,7 +96,7 @@ export class ServedEngine implements Verbs {
     const { maxBlockedMs, signOfLife, tell } = this.#service;
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
     const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
-    const renewed = new RenewedGrant(grant, rules, (reason) => tell(["lost", request, reason]));
+    const renewed = new RenewedGrant(grant, rules, (reason, detail) => tell(["lost", request, reason, detail]));
     this.#grants.set(request, renewed);
     return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
   }

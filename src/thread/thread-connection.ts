@@ -20,7 +20,7 @@ import { fromPlain } from "./plain-error.ts";
 const FLAG_FOR_THREAD = /^--(experimental-(strip|transform)-types$|conditions=|no-warnings$|disable-warning=)/;
 
 export interface ThreadEvents {
-  lost(request: number, reason: LossReason): void;
+  lost(request: number, reason: LossReason, detail?: string): void;
   obstacle(request: number, obstacle: Obstacle): void;
   changed(watch: number): void;
   /** The thread exited unexpectedly. */
@@ -103,7 +103,7 @@ export class ThreadConnection {
 
   #hear(message: FromThread): void {
     const [kind, number] = message;
-    if (kind === "lost") this.#events.lost(number, message[2]);
+    if (kind === "lost") this.#events.lost(number, message[2], message[3]);
     else if (kind === "obstacle") this.#events.obstacle(number, message[2]);
     else if (kind === "changed") this.#events.changed(number);
     else {

@@ -198,7 +198,7 @@ export class ThreadedEngine implements Engine {
   #newThread(died: (cause: Error) => void): ThreadConnection {
     const data = { source: this.#source, maxBlockedMs: this.#maxBlockedMs, signOfLife: this.#signOfLife.buffer };
     return new ThreadConnection(data, {
-      lost: (request, reason) => this.#grants.get(request)?.lost(reason),
+      lost: (request, reason, detail) => this.#grants.get(request)?.lost(reason, detail),
       obstacle: (request, obstacle) => void Object.assign(this.#obstacles.get(request) ?? {}, obstacle),
       changed: (watch) => this.#watches.get(watch)?.changed(),
       died,

@@ -17,7 +17,7 @@ export class ThreadedGrant implements Grant {
   readonly #held: Map<number, ThreadedGrant>;
   #left: Promise<void> | undefined;
   #loss: LossReason | undefined;
-  #lossListener: ((reason: LossReason) => void) | undefined;
+  #lossListener: ((reason: LossReason, detail?: string) => void) | undefined;
 
   /** `held`: where the grant is found by the number of its request until it is lost or released. */
   constructor(
@@ -76,17 +76,17 @@ export class ThreadedGrant implements Grant {
     return this.#leave("discard");
   }
 
-  onLoss(listener: (reason: LossReason) => void): void {
+  onLoss(listener: (reason: LossReason, detail?: string) => void): void {
     this.#lossListener = listener;
     if (this.#loss !== undefined) listener(this.#loss);
   }
 
-  lost(reason: LossReason): void {
+  lost(reason: LossReason, detail?: string): void {
     if (this.#left !== undefined || this.#loss !== undefined) return;
     this.#loss = reason;
     this.#held.delete(this.#request);
     neverReleased.register(this, leaving(this.#thread, this.#request));
-    this.#lossListener?.(reason);
+    this.#lossListener?.(reason, detail);
   }
 
   #leave(how: "release" | "discard"): Promise<void> {

@@ -8,6 +8,7 @@ import { build } from "esbuild";
 import { eventually, rejectsWith, rejection } from "../../engine-kit/expect.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { threaded } from "../../src/thread/index.ts";
+import { SharedLease } from "../../src/thread/shared-lease.ts";
 import { temporaryFolder } from "../engines/sqlite/workers.ts";
 
 const TTL_MS = 3_000;
@@ -153,4 +154,14 @@ test("a lazy manager knows its traits and works once the store exists", async (t
   mkdirSync(folder);
   await locks.request("a", () => {});
   await locks.close();
+});
+
+test("the engine's description of a loss reaches the main thread", async (t) => {
+  const locks = await connect(threaded(moduleUrl("extended-engine"), options));
+  t.after(() => locks.close());
+  const lock = await locks.acquire("dropped");
+  // Shared memory carries only the reason, and a clock check could read it before the message arrives.
+  t.mock.method(SharedLease.prototype, "loss", () => undefined, { getter: true });
+  await rejectsWith("LOCK_LOST", lock.renew());
+  assert.match(lock.signal.reason.message, /its table was dropped/);
 });

@@ -18,20 +18,20 @@ const OURS = Symbol.for("holdfast.closeOnSignal");
 const SAME_SIGNAL_MS = 500;
 
 const managers = new Map<Closable, CloseOptions>();
-/** While the managers close: since when (monotonic), and the signal that is to end the process then, if one is. */
+/** Set during shutdown: its monotonic start time, and the signal to raise again afterwards, if any. */
 let closing: { readonly sinceMs: number; endsWith: NodeJS.Signals | undefined } | undefined;
 
-/** From now on the signals close `manager`, with these options. */
+/** Registers `manager` to be closed with `options` on a signal. */
 export function closeOnSignal(manager: Closable, options: CloseOptions): void {
   if (managers.size === 0) {
-    // First of all listeners: those that were added with `once` can still be counted then.
+    // Prepended, so that `once` listeners are still registered when ours counts them.
     process.prependListener("SIGTERM", onSignal);
     process.prependListener("SIGINT", onSignal);
   }
   managers.set(manager, options);
 }
 
-/** `manager` has closed. Behind the last one no listener stays. */
+/** Unregisters a closed manager. The last one removes the signal listeners. */
 export function closedForSignals(manager: Closable): void {
   if (managers.delete(manager) && managers.size === 0) stopListening();
 }
@@ -81,7 +81,7 @@ function allClosed(): void {
   closing = undefined;
   if (signal === undefined) return;
   stopListening();
-  // Another copy of this module is not ready yet, and does the rest.
+  // Another copy of this module is still closing, and will raise the signal.
   if (process.listeners(signal).some(isOurs)) return;
   // The first process of a container ignores a signal that it sends to itself.
   if (process.pid === 1) process.exit(128 + constants.signals[signal]);

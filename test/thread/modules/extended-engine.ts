@@ -9,7 +9,11 @@ const store = new MemoryStore(new MemorySpace(), systemClock);
 const renew = store.renew.bind(store);
 Object.assign(store, {
   traits: { ...store.traits, scope: "network" },
-  renew: async (batch) => (markers.has("outage") ? batch.map(() => ({ state: "busy" })) : await renew(batch)),
+  renew: async (batch) => {
+    if (batch[0].name === "dropped")
+      return batch.map(() => ({ state: "gone", reason: "expired", detail: "its table was dropped" }));
+    return markers.has("outage") ? batch.map(() => ({ state: "busy" })) : await renew(batch);
+  },
 });
 
 export default Object.assign(new LeaseEngine(store, systemClock), {
