@@ -155,7 +155,12 @@ export class ServerConnection {
       type === EventType.childrenChanged
         ? children.delete(path)
         : [data.delete(path), type === EventType.deleted && children.delete(path)].includes(true);
-    if (wanted || persistent.has(path)) this.#notify(type, path);
+    if (
+      wanted ||
+      persistent.has(path) ||
+      (type !== EventType.childrenChanged && persistent.has(path.slice(0, path.lastIndexOf("/"))))
+    )
+      this.#notify(type, path);
   }
 
   #notify(type: number, path: string): void {
@@ -319,6 +324,6 @@ export class ServerConnection {
       else if (node.pzxid > sinceZxid) this.#notify(EventType.childrenChanged, path);
       else this.#watches.children.add(path);
     }
-    if (second) for (const path of readPaths(reader)) this.#watches.persistent.add(path);
+    if (second) for (const path of [...readPaths(reader), ...readPaths(reader)]) this.#watches.persistent.add(path);
   }
 }
