@@ -5,7 +5,7 @@ import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { EngineUnavailableError, LockLostError } from "../runtime/errors.ts";
-import { LONGEST_LABEL } from "../core/locks/label.ts";
+import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
@@ -183,5 +183,7 @@ function requestOptions({ options, signals, launched }: Run): Omit<AcquireOption
 /** Ends with the command's process id, because the command may outlive this process. A long label is truncated to fit it. */
 function labelFor(pid: Launched["pid"]): string {
   const suffix = `:${pid}`;
-  return (process.env["HOLDFAST_LABEL"] || hostname()).slice(0, LONGEST_LABEL - suffix.length).toWellFormed() + suffix;
+  return (
+    (process.env["HOLDFAST_LABEL"] || hostname()).slice(0, MAX_LABEL_LENGTH - suffix.length).toWellFormed() + suffix
+  );
 }

@@ -49,6 +49,8 @@ export const KNOWN_DIFFERENCES = {
   a60aa81: [
     ...WIDER_OPTIONS,
     "read PostgresOptions.url",
+    "read HoldfastModuleOptions.engine",
+    "read HoldfastModuleAsyncOptions.useFactory",
     // These classes now have the members of the redlock package.
     "use redlock.ExecutionError",
     "read redlock.ExecutionError.attempts",

@@ -5,3 +5,5 @@ export interface Client {
   readonly host: string;
   readonly pid: number;
 }
+
+export const MAX_LABEL_LENGTH = 100;

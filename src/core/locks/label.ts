@@ -4,9 +4,9 @@
  */
 import type { Client } from "../contract/engine.ts";
 import { ConfigError, type LockHolder } from "../../runtime/errors.ts";
+import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 
 const SEPARATOR = "\t";
-export const LONGEST_LABEL = 100;
 
 /** A holder or waiter, as reported by `query()` and `leader()`. */
 export interface LabelledClient extends LockHolder {
@@ -18,8 +18,8 @@ export interface LabelledClient extends LockHolder {
 export function checkLabel(label: unknown): string | undefined {
   if (label === undefined) return undefined;
   if (typeof label !== "string") throw new TypeError(`label must be a string; received type ${typeof label}`);
-  if (label === "" || label.length > LONGEST_LABEL || !label.isWellFormed()) {
-    throw new ConfigError(`label must be a well-formed string of 1 to ${LONGEST_LABEL} characters`);
+  if (label === "" || label.length > MAX_LABEL_LENGTH || !label.isWellFormed()) {
+    throw new ConfigError(`label must be a well-formed string of 1 to ${MAX_LABEL_LENGTH} characters`);
   }
   return label;
 }
