@@ -1,16 +1,10 @@
-/** Translates between the lease store's terms and what the scripts take and return. */
+/** Decodes the replies and wake-ups of the scripts. */
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, StoreEvents } from "../../core/contract/lease-store.ts";
-
-/** The scripts write an exclusive request as limit 0, and a shared one without a limit as this. */
-const NO_LIMIT = 999_999_999_999_999;
+import { NO_LIMIT } from "./arguments.ts";
 
 const ENDINGS: Record<string, LossReason> = { x: "expired", s: "stolen", e: "evicted" };
-
-export function limitArgument(mode: "exclusive" | "shared", limit: number): string {
-  return mode === "exclusive" ? "0" : String(Math.min(limit, NO_LIMIT));
-}
 
 /** How a request stands: its token (a number, or digits where a client asks for strings), or a letter and more. */
 export function toAnswer(reply: unknown, ttlMs: number, pendingTtlMs: number): Answer {
@@ -54,11 +48,6 @@ export function readAnswers(reply: unknown, count: number, events: StoreEvents):
   if (!Array.isArray(reply)) return count === 1 ? [reply] : Array.from({ length: count }, () => reply);
   for (let n = count; n < reply.length; n++) passOnWakeup(String(reply[n]), events);
   return reply.slice(0, count);
-}
-
-/** Describes the client, and what its request publishes, for `inspect`. */
-export function describeClient({ clientId, host, pid }: Client, value?: string): string {
-  return JSON.stringify(value === undefined ? [clientId, host, pid] : [clientId, host, pid, value]);
 }
 
 const FIELDS_PER_REQUEST = 5;

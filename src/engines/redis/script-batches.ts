@@ -11,15 +11,10 @@ import type { Item, RunOptions, ScriptRunner } from "./script-runner.ts";
 /** Small enough that the server works on one command while the client prepares the next. */
 const MAX_BATCH = 16;
 
-export interface BatchedItem extends Item {
-  /** The first argument of the script, which all items of a batch share. */
-  readonly head: string;
-}
-
 export interface Lane {
   readonly script: Script;
   readonly optionsFor: (items: readonly Item[]) => RunOptions;
-  readonly batcher: Batcher<BatchedItem, unknown>;
+  readonly batcher: Batcher<Item, unknown>;
 }
 
 export class ScriptBatches {
@@ -33,9 +28,9 @@ export class ScriptBatches {
 
   /** Registers a script that takes several items. */
   lane(script: Script, optionsFor: Lane["optionsFor"]): Lane {
-    const batcher = new Batcher<BatchedItem, unknown>({
+    const batcher = new Batcher<Item, unknown>({
       maxSize: MAX_BATCH,
-      send: (items) => this.#runner.run(script, [items[0]?.head ?? ""], items, optionsFor(items)),
+      send: (items) => this.#runner.run(script, [], items, optionsFor(items)),
       schedule: nextTick,
       retrySeparately: this.#runner.mayBeOneItem,
     });
@@ -45,7 +40,7 @@ export class ScriptBatches {
   }
 
   /** Resolves to what `read` makes of the item's answer. Rejects with a Holdfast error. */
-  call<T>(lane: Lane, item: BatchedItem, read: (answer: unknown) => T | Promise<T>): Promise<T> {
+  call<T>(lane: Lane, item: Item, read: (answer: unknown) => T | Promise<T>): Promise<T> {
     const answered = (answer: unknown): T | Promise<T> => {
       this.#unanswered--;
       return read(answer);
@@ -54,12 +49,12 @@ export class ScriptBatches {
     if (this.#unanswered++ === 0) {
       const options = lane.optionsFor([item]);
       return this.#runner
-        .send(lane.script, [item.key], [item.head, ...item.args], options)
+        .send(lane.script, [item.key], item.args, options)
         .then((reply) => answered(this.#runner.read(reply, 1, options)[0]), this.#failed);
     }
-    const sameKey = ({ key }: BatchedItem): boolean => key === item.key;
-    const cannotShare = (other: BatchedItem): boolean =>
-      other.head !== item.head || (this.#runner.isSharded && !sameKey(other));
+    const sameKey = ({ key }: Item): boolean => key === item.key;
+    const cannotShare = (other: Item): boolean =>
+      this.#runner.isSharded && !sameKey(other);
     for (const { batcher } of this.#lanes)
       if (batcher.some(batcher === lane.batcher ? cannotShare : sameKey)) batcher.flush();
     return lane.batcher.add(item).then(answered, this.#failed);

@@ -1,13 +1,14 @@
 /** The lease store in Redis: one script per operation and one key per name. scripts/queue/storage.lua describes the format. */
 import { PRIORITY, type RedisClient, type Script } from "../../clients/redis/index.ts";
-import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
+import type { Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { ClosedError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
+import { ArgumentEncoder, requestIdOf } from "./arguments.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf, patternOf } from "./keys.ts";
-import { describeClient, limitArgument, toAnswer, toQueue } from "./replies.ts";
+import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
@@ -23,6 +24,7 @@ interface Opened {
   readonly requests: Lane;
   readonly releases: Lane;
   readonly wakeups: Wakeups;
+  readonly encoder: ArgumentEncoder;
 }
 
 const PLAIN: RunOptions = {};
@@ -37,8 +39,6 @@ export class RedisStore implements LeaseStore {
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
   #closeCount = 0;
-  #client: Client | undefined;
-  #channelAndClient = "";
 
   constructor(options: RedisStoreOptions) {
     this.#options = options;
@@ -69,7 +69,6 @@ export class RedisStore implements LeaseStore {
       // With `minReplicas`, a wake-up only says that the master has granted. The renewal that follows waits for the replicas.
       const confirming = { ...events, granted: (requestId: string) => events.check(requestId) };
       this.#opened = await this.#prepare(redis, this.#options.minReplicas === 0 ? events : confirming);
-      this.#client = undefined;
     } catch (error) {
       await this.close();
       throw toEngineError(error);
@@ -77,13 +76,10 @@ export class RedisStore implements LeaseStore {
   }
 
   request(request: LeaseRequest): Promise<Answer> {
-    const { name, requestId, ttlMs, pendingTtlMs, minHoldMs } = request;
-    const { runner, batches, requests, wakeups } = this.#open;
-    const manner = request.steal ? "s" : request.wait ? "w" : "n";
-    const limit = limitArgument(request.mode, request.limit);
-    const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#options.rememberMs);
-    const args = [requestId, String(ttlMs), String(expiryMs), `${minHoldMs} ${limit} ${pendingTtlMs} ${manner}`];
-    const answered = batches.call(requests, { head: this.#describe(request), key: this.#key(name), args }, (reply) => {
+    const { name, requestId, ttlMs, pendingTtlMs } = request;
+    const { runner, batches, requests, wakeups, encoder } = this.#open;
+    const args = [encoder.request(request)];
+    const answered = batches.call(requests, { key: this.#key(name), args }, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
     });
@@ -153,8 +149,8 @@ export class RedisStore implements LeaseStore {
 
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs, minHoldMs } = request;
-    const { scripts, wakeups } = this.#open;
-    const args = [this.#describe(request), String(token), requestId, String(ttlMs), String(minHoldMs)];
+    const { scripts, wakeups, encoder } = this.#open;
+    const args = [encoder.client(request), String(token), requestId, String(ttlMs), String(minHoldMs)];
     const [reply] = await this.#run(scripts.takeOver, args, [name], { isReplicated: true });
     wakeups.activate();
     return toAnswer(reply, ttlMs, pendingTtlMs);
@@ -192,15 +188,13 @@ export class RedisStore implements LeaseStore {
       late: () => this.#withdrawEnded(items, events),
     }));
     const releases = batches.lane(scripts.release, () => PLAIN);
-    return { redis, runner, scripts, batches, requests, releases, wakeups };
+    return { redis, runner, scripts, batches, requests, releases, wakeups, encoder: new ArgumentEncoder(wakeups.channel, rememberMs) };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */
   #withdrawEnded(items: readonly Item[], events: StoreEvents): void {
-    for (const {
-      key,
-      args: [requestId = ""],
-    } of items) {
+    for (const { key, args } of items) {
+      const requestId = requestIdOf(args[0] ?? "");
       if (events.requests?.has(requestId) === false) this.#remove(key, requestId, "0").catch(() => {});
     }
   }
@@ -220,17 +214,9 @@ export class RedisStore implements LeaseStore {
     return keyOf(this.#options.prefix, name);
   }
 
-  /** Cached, because most requests of a lock manager have the same client and no value. */
-  #describe({ client, value }: LeaseRequest): string {
-    if (client === this.#client && value === undefined) return this.#channelAndClient;
-    this.#client = value === undefined ? client : undefined;
-    this.#channelAndClient = `${this.#open.wakeups.channel} ${describeClient(client, value)}`;
-    return this.#channelAndClient;
-  }
-
   #remove(key: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
-    const { batches, releases, wakeups } = this.#open;
-    return batches.call(releases, { head: wakeups.channel, key, args: [requestId, keepsMinHold] }, ignore);
+    const { batches, releases, encoder } = this.#open;
+    return batches.call(releases, { key, args: [encoder.release(requestId, keepsMinHold)] }, ignore);
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {

@@ -1,13 +1,18 @@
 -- Adds requests to the queues of their names, unless they are there already, and says how each stands. Renews them as well.
 --
--- KEYS[n]       the names' keys (in a Cluster all the same)
--- ARGV[1]       the channel of the caller's process, a space, the description of the client: the same for all
--- ARGV[4n-2..]  request id; TTL in ms once held; expiry of the key in ms if the name is free; and the terms, separated by
---               spaces: minimum hold in ms, limit (0: exclusive), TTL in ms while pending, and 'w' wait, 'n' do not wait or 's'
---               steal. Every argument costs time, and so does every number that Redis converts from or to text.
--- Returns       for each its token (held), 'p' .. in how many ms to ask again (pending) or 'b' (busy); behind the latter two a
---               space and the description of a holder, if it is known. Then wake-ups for the caller's process. A single entry is
---               returned without the list.
+-- KEYS[n]  the names' keys (in a Cluster all the same)
+-- ARGV[n]  one request, in a single argument because each argument costs driver and server time. NUL separates the fields:
+--            request id
+--            TTL in ms once held
+--            expiry of the key in ms if the name is free
+--            minimum hold in ms
+--            limit (0: exclusive)
+--            TTL in ms while pending
+--            'w' wait, 'n' do not wait or 's' steal
+--            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
+-- Returns  for each request its token (held), 'p' .. the ms until the next check (pending) or 'b' (busy). The latter two are
+--          followed by a space and the description of a holder, if known. Wake-ups for the caller's process follow the answers.
+--          A single entry is returned without the list.
 
 local call, KEYS, ARGV = redis.call, KEYS, ARGV
 local time = call('TIME')
@@ -16,7 +21,7 @@ local answers, others, state
 
 -- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.
 for n = 1, #KEYS do
-  local key, at, token = KEYS[n], 4 * n - 2, nil
+  local key, token = KEYS[n], nil
   -- MGET does not fail when the key is a hash.
   state = call('MGET', key)[1] or call('EXISTS', key) == 1 and (call('HGET', key, 'queue') or '')
   if not state then
@@ -27,10 +32,9 @@ for n = 1, #KEYS do
   end
   if token then
     if token >= 9007199254740991 then error('the token would not be exact any more') end
-    local id, terms, minHold, limit = ARGV[at], ARGV[at + 3], 0, 0
-    if string.sub(terms, 1, 4) ~= '0 0 ' then minHold, limit = string.match(terms, '(%S+) (%S+)') end
-    local held = struct.pack('<BdddddB', 72, token, now + ARGV[at + 1] * 1000, now, minHold, limit, #id) .. id .. ARGV[1]
-    call('SET', key, held, 'PX', ARGV[at + 2])
+    local id, ttl, expiry, minHold, limit, _, _, at = struct.unpack('sssssss', ARGV[n])
+    local held = struct.pack('<BdddddB', 72, token, now + ttl * 1000, now, minHold, limit, #id) .. id .. string.sub(ARGV[n], at)
+    call('SET', key, held, 'PX', expiry)
     if #KEYS == 1 then return token end
   else
     others = others or {}
@@ -41,7 +45,7 @@ for n = 1, #KEYS do
 end
 if not others then return answers end
 
-local callerChannel = string.match(ARGV[1], '^%S+')
+local callerChannel = string.match(ARGV[1], '%S+', (select(8, struct.unpack('sssssss', ARGV[1]))))
 -- include: queue
 
 local function stealLock()
@@ -51,14 +55,14 @@ local function stealLock()
   end
 end
 
-local function addRequest(id, ttl, pendingTtl, minHold, limit, manner)
+local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
   local known = findRequest(id)
   if known and known.token >= 0 then return renewRequest(known, ttl, pendingTtl) end
   if manner == 's' then stealLock() end
   if queue.isReadOnly then return (manner == 'n' and 'b' or POLL_READ_ONLY) .. holderText() end
   local request = {
     id = id, token = 0, ends = now + ttl * 1000, since = now, minHold = minHold, limit = limit, position = 0,
-    client = ARGV[1],
+    client = client,
   }
   if mayHold(limit) and (manner == 's' or queue.waiting == 0) then
     grant(request)
@@ -75,13 +79,11 @@ local function addRequest(id, ttl, pendingTtl, minHold, limit, manner)
 end
 
 for _, n in ipairs(others) do
-  local at = 4 * n - 2
-  local minHold, limit, pendingTtl, manner = string.match(ARGV[at + 3], '(%S+) (%S+) (%S+) (%S+)')
+  local id, ttl, _, minHold, limit, pendingTtl, manner, at = struct.unpack('sssssss', ARGV[n])
+  local client = string.sub(ARGV[n], at)
   openQueue(KEYS[n], #KEYS == 1 and state)
   bringUpToDate()
-  answers[n] = addRequest(
-    ARGV[at], tonumber(ARGV[at + 1]), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner
-  )
+  answers[n] = addRequest(id, client, tonumber(ttl), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner)
   saveQueue()
 end
 return reply(answers)

@@ -1,0 +1,57 @@
+/** Encodes the arguments of scripts/request.lua and scripts/release.lua. */
+import type { LeaseRequest } from "../../core/contract/lease-store.ts";
+
+/** The limit of a reader. An exclusive request has the limit 0. */
+export const NO_LIMIT = 999_999_999_999_999;
+
+export class ArgumentEncoder {
+  readonly #channel: string;
+  readonly #rememberMs: number;
+  #previous: LeaseRequest | undefined;
+  /** The fields of `#previous` after its id. Consecutive requests usually have the same. */
+  #terms = "";
+
+  constructor(channel: string, rememberMs: number) {
+    this.#channel = channel;
+    this.#rememberMs = rememberMs;
+  }
+
+  request(request: LeaseRequest): string {
+    if (this.#previous === undefined || !haveSameTerms(request, this.#previous)) {
+      const { ttlMs, pendingTtlMs, minHoldMs } = request;
+      const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#rememberMs);
+      const limit = request.mode === "exclusive" ? 0 : Math.min(request.limit, NO_LIMIT);
+      const manner = request.steal ? "s" : request.wait ? "w" : "n";
+      this.#terms = ["", ttlMs, expiryMs, minHoldMs, limit, pendingTtlMs, manner, this.client(request)].join("\0");
+      this.#previous = request;
+    }
+    return request.requestId + this.#terms;
+  }
+
+  release(requestId: string, keepsMinHold: "0" | "1"): string {
+    return `${requestId}\0${keepsMinHold}\0${this.#channel}`;
+  }
+
+  /** The channel, the client and its published value. */
+  client({ client: { clientId, host, pid }, value }: LeaseRequest): string {
+    return `${this.#channel} ${JSON.stringify(value === undefined ? [clientId, host, pid] : [clientId, host, pid, value])}`;
+  }
+}
+
+export function requestIdOf(argument: string): string {
+  return argument.slice(0, argument.indexOf("\0"));
+}
+
+function haveSameTerms(left: LeaseRequest, right: LeaseRequest): boolean {
+  return (
+    left.client === right.client &&
+    left.value === right.value &&
+    left.mode === right.mode &&
+    left.limit === right.limit &&
+    left.ttlMs === right.ttlMs &&
+    left.pendingTtlMs === right.pendingTtlMs &&
+    left.minHoldMs === right.minHoldMs &&
+    left.wait === right.wait &&
+    left.steal === right.steal
+  );
+}
