@@ -12,6 +12,8 @@ import type { Lock } from "./libraries/library.ts";
 export interface Sample {
   /** Cycles per second. */
   readonly rate: number;
+  /** Absent for clients in other languages. */
+  readonly cost?: { readonly cycles: number; readonly cpuMicros: number };
   /** On the machine's monotonic clock, in milliseconds. Empty without a critical section. */
   readonly holds: [requested: number, granted: number, released: number][];
 }
@@ -26,6 +28,7 @@ const never = new Int32Array(new SharedArrayBuffer(4));
 
 async function run(lock: Lock, names: string[], ms: number, holdMs: number): Promise<Sample> {
   const holds: Sample["holds"] = [];
+  const cpuBefore = process.cpuUsage();
   const start = performance.now();
   let cycles = 0;
   const work = async (name: string): Promise<void> => {
@@ -42,7 +45,9 @@ async function run(lock: Lock, names: string[], ms: number, holdMs: number): Pro
     }
   };
   await Promise.all(names.map(work));
-  return { rate: (cycles * 1_000) / (performance.now() - start), holds };
+  const rate = (cycles * 1_000) / (performance.now() - start);
+  const { user, system } = process.cpuUsage(cpuBefore);
+  return { rate, cost: { cycles, cpuMicros: user + system }, holds };
 }
 
 const opened: Record<string, Lock> = {};

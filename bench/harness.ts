@@ -27,6 +27,10 @@ export function median(values: readonly number[]): number {
   return percentile(values, 0.5);
 }
 
+export function mean(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0) / values.length;
+}
+
 export function rounded(value: number): string {
   return Number.isFinite(value)
     ? value.toLocaleString("en-US", {

@@ -45,7 +45,7 @@ async function* measure(name: string): AsyncGenerator<Table> {
     const libraries = (LIBRARIES[name] ?? []).filter((library) => values.previous || library.name !== PREVIOUS);
     const store = await startStore(name, 1);
     yield await uncontended(name, libraries, store, Number(values.rounds));
-    if (name !== "memory" && !values["uncontended-only"]) yield await contended(name, libraries, store);
+    if (name !== "memory" && !values["uncontended-only"]) yield* await contended(name, libraries, store);
     await store.stop();
   }
 }

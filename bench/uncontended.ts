@@ -8,6 +8,7 @@ import type { Store } from "./store.ts";
 
 const WARM_UP_MS = 2_500;
 const ROUND_MS = 40;
+const COST_ROUNDS = 11;
 
 export async function uncontended(
   engine: string,
@@ -37,13 +38,26 @@ export async function uncontended(
     ["Cold", await measure(store.url, 1, 1, 300)],
     ["Warm", await warm(store.url, 1, WARM_UP_MS)],
   ]);
+  const costs = await interleave(clients, COST_ROUNDS, async ({ program, id }) => {
+    const beforeMs = store.cpuMs();
+    const { cycles = NaN, cpuMicros = NaN } =
+      (await program.ask<Sample>("run", store.url, `free${id}`, ROUND_MS, 0, 1)).cost ?? {};
+    return [cpuMicros / cycles, ((store.cpuMs() - beforeMs) * 1_000) / cycles];
+  });
+  const costOf = (id: number): string =>
+    [0, 1]
+      .map((side) => median(costs[id]?.map((each) => each[side] ?? NaN) ?? []))
+      .filter((micros) => micros > 0)
+      .map(rounded)
+      .join(" + ");
   if (store.distantUrl !== store.url) columns.set("1 ms latency", await warm(store.distantUrl, 1, 150));
   columns.set("64 names", await warm(store.url, 64, 600));
   for (const { program } of clients) program.stop();
 
-  const row = (title: string, cell: (rates: number[][]) => string): string[] => [
+  const row = (title: string, cell: (rates: number[][]) => string, cost = ""): string[] => [
     title,
     ...[...columns.values()].map(cell),
+    cost,
   ];
   const against = (title: string, others: typeof clients): Table => {
     const fastest = (rates: number[][]): number[] =>
@@ -51,9 +65,9 @@ export async function uncontended(
     return others.length === 0 ? [] : [row(`**Ratio to ${title}**`, (rates) => ratio(rates[0] ?? [], fastest(rates)))];
   };
   return [
-    ["Uncontended, cycles/s", ...columns.keys()],
+    ["Uncontended, cycles/s", ...columns.keys(), "CPU, µs/cycle"],
     ...clients.map(({ name, kind, id }) =>
-      row(kind === "baseline" ? `Baseline: ${name}` : name, (rates) => rounded(median(rates[id] ?? []))),
+      row(kind === "baseline" ? `Baseline: ${name}` : name, (rates) => rounded(median(rates[id] ?? [])), costOf(id)),
     ),
     ...against(
       "baseline",

@@ -1,4 +1,6 @@
 /** Libraries for one Redis server or a Redlock quorum. All use ioredis where they can. */
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
 import { type Library, load, type Lock, TTL_MS, UNLIMITED, verrou } from "./library.ts";
 
@@ -12,12 +14,47 @@ async function clientsOf(url: string): Promise<[Redis, ...Redis[]]> {
     .map((each) => new Redis(each)) as [Redis, ...Redis[]];
 }
 
+function majority(replies: readonly Promise<unknown>[]): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let count = 0;
+    for (const reply of replies) reply.then(() => (++count > replies.length / 2 ? resolve() : undefined), reject);
+  });
+}
+
+/** Holdfast's two commands without the library: the rate that a client without any overhead would reach. */
+async function scriptsAlone(url: string): Promise<Lock> {
+  const { loadScripts } = await import("../../src/engines/redis/scripts.ts");
+  const { ArgumentEncoder } = await import("../../src/engines/redis/arguments.ts");
+  const [redis] = await clientsOf(url);
+  const { request, release } = loadScripts({ rememberMs: TTL_MS, cluster: false });
+  await Promise.all([request, release].map(({ source }) => redis.script("LOAD", source)));
+  const encoder = new ArgumentEncoder("holdfast:wakeup:benchmark", TTL_MS);
+  const client = { clientId: randomUUID(), host: "host", pid: process.pid };
+  const lease = { ttlMs: TTL_MS, pendingTtlMs: TTL_MS, minHoldMs: 0 };
+  const terms = encoder.request({
+    name: "",
+    requestId: "",
+    mode: "exclusive",
+    limit: 1,
+    wait: false,
+    steal: false,
+    client,
+    ...lease,
+  });
+  return async (name) => {
+    const id = randomUUID();
+    if (!(Number(await redis.evalsha(request.sha, 1, name, id + terms)) > 0))
+      throw new Error("the lock was not granted");
+    return () => redis.evalsha(release.sha, 1, name, encoder.release(id, "1"));
+  };
+}
+
 async function baseline(url: string): Promise<Lock> {
   const clients = await clientsOf(url);
   const [sha] = await Promise.all(clients.map((client) => client.script("LOAD", RELEASE)));
   return async (name) => {
-    await Promise.all(clients.map((client) => client.set(name, "owner", "PX", TTL_MS, "NX")));
-    return () => Promise.all(clients.map((client) => client.evalsha(String(sha), 1, name, "owner")));
+    await majority(clients.map((client) => client.set(name, "owner", "PX", TTL_MS, "NX")));
+    return () => majority(clients.map((client) => client.evalsha(String(sha), 1, name, "owner")));
   };
 }
 
@@ -28,12 +65,17 @@ async function redlock(version: 4 | 5, url: string, retryDelay: number | undefin
   const { default: Redlock } = await load<{ default: new (clients: Redis[], options: object) => Redlock }>(
     `redlock${version}`,
   );
-  const locks = new Redlock(await clientsOf(url), {
-    retryCount: -1,
+  const clients = await clientsOf(url);
+  // Version 5 keeps its votes between retries, so a split vote blocks all clients for a lease. A failed call releases them.
+  const retriesOutside = version === 5 && retryDelay !== undefined && clients.length > 1;
+  const locks = new Redlock(clients, {
+    retryCount: retriesOutside ? 0 : -1,
     ...(retryDelay && { retryDelay, retryJitter: retryDelay }),
   });
+  const retrying = (name: string): ReturnType<Redlock["acquire"]> =>
+    locks.acquire([name], TTL_MS).catch(() => sleep(2 * Math.random() * (retryDelay ?? 0)).then(() => retrying(name)));
   return async (name) => {
-    const held = await locks.acquire([name], TTL_MS);
+    const held = await (retriesOutside ? retrying(name) : locks.acquire([name], TTL_MS));
     return () => (version === 4 ? held.unlock() : held.release());
   };
 }
@@ -87,6 +129,7 @@ export const REDLOCK: readonly Library[] = [
 ];
 
 export const REDIS: readonly Library[] = [
+  { name: "Holdfast's scripts alone", kind: "baseline", open: scriptsAlone },
   ...REDLOCK,
   {
     name: "verrou",
