@@ -86,7 +86,7 @@ class SystemClock implements Clock {
   }
 
   stayAlive(): Timer {
-    // One timer for all, referenced while somebody needs it: making a timer costs more than a lock.
+    // One shared timer, referenced while needed, because creating a timer costs more than a lock.
     this.#alive ??= detached(() => setInterval(() => {}, LONGEST_TIMER_MS).unref());
     if (this.#aliveCount++ === 0) this.#alive.ref();
     let cancelled = false;

@@ -87,7 +87,7 @@ export class Timeouts {
     this.#timer = this.#clock.after(Math.min(lateMs, LONGEST_EXTENSION_MS), () => this.#expireDue(nowMs));
   }
 
-  /** The timer is not moved whenever a reply comes. It looks when it fires, and is set again for the next time-out. */
+  /** Replies do not reset the timer. When it fires, it is set again for the next timeout. */
   #expireDue(dueMs: number): void {
     this.#timer = undefined;
     this.#timerAtMs = Infinity;

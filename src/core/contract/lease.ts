@@ -13,7 +13,7 @@ const MAX_PENDING_TTL_MS = 30_000;
 /** Renewals that fall into the same share of a TTL go out together. */
 const GRID_SHARE = 30;
 
-/** What is subtracted from a TTL for clocks that run at different rates: 1 % + 2 ms. */
+/** The allowance for clock drift that is subtracted from a TTL: 1% plus 2 ms. */
 export function marginMs(ttlMs: number): number {
   return ttlMs * MARGIN_SHARE + MARGIN_MS;
 }
@@ -57,14 +57,14 @@ export function renewalDueMs(lease: Lease): number {
   return Math.max(lease.from.monoMs, Math.floor(due / grid) * grid);
 }
 
-/** The monotonic instant at which the lease is over for its holder, in ms of the same clock. */
+/** The monotonic time at which the holder must consider the lease expired. */
 export function deadlineMs(lease: Lease): number {
   return lease.from.monoMs + lease.ttlMs - marginMs(lease.ttlMs);
 }
 
 /**
- * What is left of the lease at `now`, in ms; 0 or less when it is over. Elapsed time is the larger of what the two
- * clocks say: a suspended machine stops the monotonic one.
+ * The remaining lease in ms; 0 or less if expired. Uses the larger elapsed time of the two clocks, because the
+ * monotonic clock stops during a suspend.
  */
 export function remainingMs(lease: Lease, now: Instant): number {
   const elapsed = Math.max(now.monoMs - lease.from.monoMs, now.wallMs - lease.from.wallMs);

@@ -1,11 +1,11 @@
-/** What a lock name may be, and how request ids are drawn. */
+/** Validates lock names and published values, and generates request ids. */
 import type { Clock } from "../../runtime/clock.ts";
 
 export const LONGEST_NAME_BYTES = 512;
 
 /**
- * Checks a lock name: 1 to 512 bytes of well-formed Unicode. Returns what is wrong with it, or nothing.
- * Names are data: engines encode them injectively and never by their looks.
+ * Returns an error message unless the name is 1 to 512 bytes of well-formed Unicode. Engines must encode any such name
+ * injectively.
  */
 export function nameProblem(name: string): string | undefined {
   if (name.length === 0) return "a lock name must not be empty";
@@ -19,7 +19,7 @@ export function nameProblem(name: string): string | undefined {
 
 export const LONGEST_VALUE_BYTES = 4_096;
 
-/** Checks what a request publishes: well-formed Unicode of at most 4 KiB. Returns what is wrong with it, or nothing. */
+/** Returns an error message unless the value is well-formed Unicode of at most 4 KiB. */
 export function valueProblem(value: string): string | undefined {
   if (!value.isWellFormed()) return "a published value must be well-formed Unicode (it has a lone surrogate)";
   const bytes = Buffer.byteLength(value);

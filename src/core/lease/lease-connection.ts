@@ -1,4 +1,4 @@
-/** What the requests and grants of one lease engine share. */
+/** The state shared by the requests and grants of one lease engine. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { LeaseStore } from "../contract/lease-store.ts";

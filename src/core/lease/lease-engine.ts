@@ -14,7 +14,7 @@ import { RenewalBatches } from "./renewal-batches.ts";
 import { takeOver } from "./take-over.ts";
 import { WaiterRanks } from "./waiter-ranks.ts";
 
-/** How long `close` waits for what is being withdrawn; afterwards leases end the rest. */
+/** How long `close` waits for pending releases. The remaining leases then expire. */
 const CLOSE_PATIENCE_MS = 2_000;
 
 export class LeaseEngine implements Engine {
@@ -72,7 +72,7 @@ export class LeaseEngine implements Engine {
       const outcome = await new PendingRequest(this.#connection, spec, hasWaited).wait(signal);
       if (outcome === "busy") return null;
       if (outcome !== "lapsed") return outcome;
-      // Its lease ran out while we live (a paused process, a server that forgot): it queues again, as a new request.
+      // Its lease expired during a pause or the server lost it, so it queues again as a new request.
     }
   }
 

@@ -1,4 +1,4 @@
-/** A granted request of a lease engine: its token and its lease. Renews and releases when told to; has no timers. */
+/** A granted request of a lease engine. It has no timers: `Hold` decides when to renew and release. */
 import { instant } from "../../runtime/clock.ts";
 import type { Grant, Lease } from "../contract/engine.ts";
 import { LockLostError, type LossReason } from "../../runtime/errors.ts";
@@ -15,7 +15,7 @@ export class LeaseGrant implements Grant {
   readonly #connection: LeaseConnection;
   #request: LeaseRequest;
   #lease: Lease;
-  /** When the lease ends in the store if nobody renews it, as far as we know: later than ours after it was made shorter. */
+  /** The latest known expiry in the store. It is later than our deadline after the TTL was shortened. */
   #takenUntilMs = 0;
   #renewUntilMs = Infinity;
   #renewing: Promise<void> | undefined;
@@ -81,7 +81,7 @@ export class LeaseGrant implements Grant {
       this.#probe().catch(() => {});
       return;
     }
-    // A renewal that is under way may have been answered before it happened, so another one follows.
+    // The reply to a renewal in flight may predate the change, so another renewal follows.
     const underWay = this.#renewing?.catch(() => {});
     const renewed = underWay === undefined ? this.renew() : underWay.then(() => this.renew());
     renewed.catch(() => {});
@@ -125,7 +125,7 @@ export class LeaseGrant implements Grant {
       () => {},
       () => {},
     );
-    // What a renewal under way says from now on is no loss. The engine does not close before the answer is there.
+    // Replies to renewals in flight no longer count as a loss, and `close` waits for the transfer.
     this.#releasing = releases.release(() => settled, clock.monotonicMs() + ttlMs);
     const isKept = await kept.catch((error: unknown) => {
       // The transfer may have taken effect, but no process will receive its text.

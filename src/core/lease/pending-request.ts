@@ -1,6 +1,6 @@
 /**
- * A request of a lease engine on its way to a grant: it asks the store, is kept alive while it waits, and looks again when
- * a lease ahead of it ends. It is granted by an answer of the store or by a wake-up, and then ends in a `LeaseGrant`.
+ * A request that has not been granted yet. It sends keep-alives and checks again when a lease ahead of it expires. A
+ * reply or a wake-up turns it into a `LeaseGrant`.
  */
 import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
@@ -23,7 +23,7 @@ import type { Answer, AnsweredLease, LeaseRequest } from "../contract/lease-stor
 import { newRequestId } from "../contract/name.ts";
 import { busyError } from "./renewal-batches.ts";
 
-/** "lapsed": it left the queue although this process lives, and has to be made anew. */
+/** "lapsed": the store dropped the request, which must queue again. */
 export type Outcome = LeaseGrant | "busy" | "lapsed";
 
 const ASK_TRIES = 3;
@@ -66,7 +66,7 @@ export class PendingRequest {
    * have added it a second time, and a wake-up may be about the first time.
    */
   #unbroken = true;
-  /** A command is under way, and whether to look again afterwards: it may have been answered before the hint came. */
+  /** Whether a command is in flight, and whether to check again because its reply may predate a notification. */
   #asking = true;
   #checkAgain = false;
   /** The token of a wake-up that came before the first answer. */
@@ -91,7 +91,7 @@ export class PendingRequest {
     this.request = leaseRequestOf(spec, connection.clock);
   }
 
-  /** Asks the store and waits for the outcome. Rejects with the signal's reason, or when the engine fails for good. */
+  /** Sends the request and waits for the outcome. Rejects with the signal's reason or a permanent engine error. */
   wait(signal: AbortSignal | undefined): Promise<Outcome> {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => this.abandon(signal?.reason);
@@ -111,7 +111,7 @@ export class PendingRequest {
     });
   }
 
-  /** Ends the wait: the caller gets `error` at once, the request is withdrawn in the background. */
+  /** Rejects the wait with `error` immediately and withdraws the request in the background. */
   abandon(error: unknown): void {
     const fail = this.#fail;
     if (fail === undefined) return;
@@ -128,7 +128,7 @@ export class PendingRequest {
     else this.check();
   }
 
-  /** Asks the store how things stand, which also keeps the request alive. */
+  /** Renews the request and reads its state. */
   check(): void {
     if (this.#settle === undefined) return;
     if (this.#asking) {
@@ -201,7 +201,7 @@ export class PendingRequest {
     this.#failingSinceMs = undefined;
     this.#isGranted = answer.state === "held";
     if (this.#obstacle?.isOutage === true) this.#obstacle.isOutage = false;
-    // The answer to a keep-alive that was under way when a wake-up granted the request: the grant looks for itself.
+    // A wake-up granted the request while this keep-alive was in flight, so the grant verifies itself.
     if (answer.state === "gone") this.#grant?.check();
     if (answer.state !== "held") this.#noteReason(undefined);
     if (this.#obstacle !== undefined && "holder" in answer) this.#obstacle.holder = answer.holder;
@@ -216,7 +216,7 @@ export class PendingRequest {
     }
   }
 
-  /** What a time-out will say. */
+  /** Records the explanation for a timeout error. */
   #noteReason(reason: string | undefined): void {
     if (this.#obstacle !== undefined) this.#obstacle.reason = reason;
   }
@@ -229,7 +229,7 @@ export class PendingRequest {
     this.#answeredOnce = true;
   }
 
-  /** The store says that the request is held. It is handed on, but never with a lease that is nearly over. */
+  /** Completes a granted request, after renewing it if too little of its lease is left. */
   #held(token: bigint, now: Instant): void {
     if (this.#isFresh(now)) {
       this.#end(token);
@@ -272,8 +272,8 @@ export class PendingRequest {
   }
 
   /**
-   * It has left the queue before it was handed on. It is withdrawn all the same: SQLite keeps a request beyond its lease
-   * while the command of this process runs, and the next request of this process would wait behind it.
+   * The request expired before the caller received it. It is still withdrawn, because SQLite keeps an expired request
+   * while its guarded command runs, which would block this process's next request.
    */
   #lapse(): void {
     const settle = this.#settle;
@@ -286,7 +286,7 @@ export class PendingRequest {
     const { name, requestId, ttlMs } = this.request;
     const added = this.#added;
     this.#finish(undefined);
-    // Behind the command that adds the request, so as not to overtake it.
+    // The withdrawal must not overtake the command that adds the request.
     void releases.release(() => added.then(() => store.withdraw(name, requestId)), clock.monotonicMs() + ttlMs);
   }
 
@@ -300,7 +300,7 @@ export class PendingRequest {
     if (outcome !== undefined) settle?.(outcome);
   }
 
-  /** One alarm at a time: what comes next. */
+  /** Replaces the request's single alarm. */
   #after(delayMs: number, run: () => void): void {
     const { alarms, clock } = this.#connection;
     this.#alarm?.cancel();

@@ -49,7 +49,7 @@ export class ReleaseRetries {
     return promise;
   }
 
-  /** Resolves when nothing is under way, at the latest after `patienceMs`; what is left is then given up. */
+  /** Resolves when no release is in flight, or abandons the remaining ones after `patienceMs`. */
   async finish(patienceMs: number): Promise<void> {
     await new Promise<void>((resolve) => {
       const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);

@@ -27,7 +27,7 @@ export async function takeOver(connection: LeaseConnection, spec: RequestSpec, t
     } catch (error) {
       failure = error;
       if (!(error instanceof EngineUnavailableError)) break;
-      // Its reply may be what got lost; asking again with the same request id is harmless.
+      // Only the reply may have been lost. A retry with the same request id is idempotent.
       await sleep(clock, backoff.next());
     }
   }

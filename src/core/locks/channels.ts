@@ -51,7 +51,7 @@ export const held: Channel = channel("holdfast:held");
 export const lost: Channel = channel("holdfast:lost");
 export const released: Channel = channel("holdfast:released");
 
-/** Runs `work` between the events of `tracing`. Subscribers see what `shown` makes of its result, not the result itself. */
+/** Traces `work`. Subscribers receive `shown(result)` instead of the result. */
 export async function traced<T, Event extends object>(
   tracing: TracingChannel<unknown, Event>,
   event: Event,

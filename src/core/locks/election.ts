@@ -1,6 +1,6 @@
 /**
- * Leader election on the queue of one name: the candidate that holds it leads, its fencing token is the number of its
- * term. A new leader is elected when the old one resigned or its deadline is over, never before (S1 of a mutex).
+ * Leader election on one name. The holder is the leader, and its fencing token is the term number. A successor is
+ * elected only after the leader resigns or its deadline passes.
  */
 import { isCausedBy } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";

@@ -47,7 +47,7 @@ export interface HeldLock extends AsyncDisposable {
   toJSON(): { name: string; mode: LockMode; token: string };
 }
 
-/** What each signal keeps from being garbage collected. */
+/** The object that each signal protects from garbage collection. */
 const keptBy = new WeakMap<AbortSignal, unknown>();
 
 /**
@@ -127,7 +127,7 @@ class Handle implements HeldLock {
     this.#hold.setAutoRenew(isOn);
   }
 
-  /** What `console.log` shows: a class without fields would be empty. */
+  /** Without this, `console.log` would show an empty object. */
   [SHOWN](): object {
     return this.toJSON();
   }

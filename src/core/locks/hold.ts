@@ -26,13 +26,13 @@ import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import { checkHandOver, checkRenewal, checkTransit, type RenewOptions, type Wanted } from "./options.ts";
 
-/** An alarm that rings so late tells of a blocked event loop. */
+/** An alarm that fires this late indicates a blocked event loop. */
 const LATE_MS = 100;
 const FIRST_RETRY_MS = 20;
 /** How long a shutdown by signal waits for the owner of a handle to pass on the text of `handOver`. */
 const PASS_ON_MS = 5_000;
 
-/** Holds that nobody can release any more. */
+/** Releases holds whose handles were garbage collected. */
 const forgotten = new FinalizationRegistry<Hold>((hold) => hold.forget());
 
 export class Hold {
@@ -43,7 +43,7 @@ export class Hold {
   readonly #grant: Grant;
   readonly #limit: number;
   readonly graceMs: number;
-  /** A term lasts until somebody ends it. */
+  /** A leader's term has no natural end. */
   readonly isElection: boolean;
   readonly grantedAtMs: number;
   readonly #maxHoldMs: number;
@@ -64,13 +64,10 @@ export class Hold {
   #renewalError: unknown;
   #loss: LockLostError | undefined;
   #notice: LockLostError | undefined;
-  /**
-   * Whether the lock is over for good. False after a loss by the clock: the signal has aborted, and what is left until the
-   * deadline is the grace to stop in.
-   */
+  /** Whether the lock has ended. False during the grace period between the signal's abort and the deadline. */
   #gone = false;
   #controller: AbortController | undefined;
-  /** What `keepWhile` was given, until it is registered. */
+  /** The argument of `deliver`, until it is registered for finalization. */
   #toRegister: object | undefined;
   #registered = false;
   #event: HoldEvent | undefined;
@@ -93,7 +90,7 @@ export class Hold {
     if (this.#loss === undefined) this.#schedule();
   }
 
-  /** What subscribers of the diagnostics channels are told. */
+  /** The event for the diagnostics channels. */
   get event(): HoldEvent {
     const { name, mode, token, isElection } = this;
     const { engine } = this.#keeper.traits;
@@ -105,7 +102,7 @@ export class Hold {
     return this.#loss;
   }
 
-  /** What the signal has told already of a loss that is still to come. */
+  /** An upcoming loss that the signal has already reported. */
   get notice(): LockLostError | undefined {
     return this.#notice;
   }
@@ -210,14 +207,14 @@ export class Hold {
     return detached(() => this.#grant.renew(ttlMs));
   }
 
-  /** Ends this hold. The lock stays taken for `ttlMs`; the returned text is what the next holder needs. */
+  /** Ends this hold and reserves the lock for `ttlMs`. Returns the text for `takeOver`. */
   async handOver(options: RenewOptions): Promise<string> {
     const ttlMs = checkTransit(options, this.#grant.lease().ttlMs);
     checkHandOver(this.#keeper.traits);
     if (!this.isHeld()) throw this.notHeld();
     const handingOver = detached(() => this.#grant.handOver?.(ttlMs)) ?? Promise.resolve();
     this.#delayShutdown(handingOver);
-    // In the same turn of the event loop: when somebody else can rely on the lock, nobody here does any more.
+    // Synchronous, so that this holder stops before a successor can start.
     this.#lose("handed-over", false);
     this.#handedOver = handingOver.then(
       () => true,
@@ -279,7 +276,7 @@ export class Hold {
     this.#schedule();
   }
 
-  /** Looks at the clocks: a suspended machine shows here first. */
+  /** Compares the clocks to detect a suspend. */
   checkClocks(): void {
     if (this.#toRegister !== undefined) {
       forgotten.register(this.#toRegister, this, this);
@@ -289,7 +286,7 @@ export class Hold {
     if (isUncertain(this.#grant.lease(), instant(this.#keeper.clock))) this.#renewSoon();
   }
 
-  /** Nobody can release the lock or learn of its loss any more: it is given up, so that others get it. */
+  /** Releases a lock whose handle and signal are unreachable. */
   forget(): void {
     if (this.#released !== undefined || this.#loss !== undefined) return;
     warn(
@@ -300,7 +297,7 @@ export class Hold {
     void this.end("forgotten");
   }
 
-  /** The loss of a lock whose time is over, while a blocked event loop has run no timer yet. */
+  /** The loss of an expired lock whose alarm has not run yet. */
   #unnoticedLoss(): LockLostError {
     return this.#lossFor(this.#expiry());
   }
@@ -314,7 +311,7 @@ export class Hold {
     return new LockLostError(this.name, reason, cause === undefined ? {} : { cause }, detail);
   }
 
-  /** What the last renewal met with, or that nothing could run here. */
+  /** The last renewal's error, or a description of the pause that prevented renewal. */
   #whyExpired(): unknown {
     const lateMs = Math.round(this.#keeper.clock.monotonicMs() - this.#alarmAtMs);
     if (this.#renewalError !== undefined || lateMs < LATE_MS) return this.#renewalError;
@@ -358,10 +355,10 @@ export class Hold {
     lost.publish(this.event);
   }
 
-  /** Sets the alarm for what comes next: a renewal, the abort before the deadline, the deadline, the longest hold. */
+  /** Sets the alarm for the earliest of the next renewal, the grace period, the deadline and `maxHoldMs`. */
   #schedule(): void {
     const lease = this.#grant.lease();
-    // Asked last: an engine may tell of a loss when the lease is read.
+    // Checked after reading the lease, which may report a loss.
     if (this.#released !== undefined || this.#gone) return;
     let nextMs = Math.min(deadlineMs(lease), this.#endsAtMs);
     if (this.#loss === undefined) {
@@ -384,7 +381,7 @@ export class Hold {
     }
     if (now >= Math.min(deadlineMs(lease), this.#endsAtMs)) {
       this.#lose("expired", true);
-      // Nobody relies on it any more; the server may be back before its lease ends there.
+      // The server may become reachable again before the lease expires there.
       void (this.#isDelivered ? this.#grant.release() : this.#grant.discard());
       return;
     }
@@ -420,7 +417,7 @@ export class Hold {
         this.#renewalError = error;
         // After a suspend only the wall clock shows that the lease has expired, and the alarm would come too late.
         if (remainingMs(this.#grant.lease(), instant(this.#keeper.clock)) <= 0) this.#lose("expired", false);
-        // Tried again until the deadline. That the lock is lost has been told through `onLoss`.
+        // Retried until the deadline. The engine reports a definite loss through `onLoss`.
         const longestMs = Math.max(FIRST_RETRY_MS, this.#grant.lease().ttlMs / 6);
         this.#retry ??= new Backoff(this.#keeper.clock, FIRST_RETRY_MS, longestMs);
         this.#retryAtMs = this.#keeper.clock.monotonicMs() + this.#retry.next();

@@ -30,7 +30,7 @@ export interface ObserveOptions {
 const DEFAULT_EVERY_MS = 1_000;
 const SHORTEST_EVERY_MS = 100;
 const LONGEST_EVERY_MS = 3_600_000;
-/** How often an engine that tells of changes is asked all the same: a message may be lost. */
+/** The polling interval for an engine with change notifications, which can be lost. */
 const LOST_MESSAGE_CHECK_MS = 30_000;
 
 export async function currentLeader(requests: Requests, name: string): Promise<Leader | null> {

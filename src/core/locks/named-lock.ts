@@ -47,10 +47,10 @@ export interface NamedLock {
 /** An exclusive lock. */
 export type Mutex = NamedLock;
 
-/** What a recipe fixes for all of its requests. */
+/** The options that a recipe applies to all its requests. */
 export interface Recipe {
   readonly mode: LockMode;
-  /** How many may be held at once; see `Wish.limit`. */
+  /** The maximum number of concurrent holders; see `Wish.limit`. */
   readonly limit: number;
   readonly reentrant?: boolean;
   /** Refused inside a callback that holds the name in shared mode: it would wait for itself. */

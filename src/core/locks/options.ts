@@ -79,7 +79,7 @@ export interface RenewOptions {
 /** Options after the checks, with defaults filled in. */
 export interface Wanted {
   readonly mode: LockMode;
-  /** How many may be held at once: 1, a semaphore's permits, `Infinity` for readers. */
+  /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
   readonly limit: number;
   readonly ttlMs: number;
   readonly minHoldMs: number;
@@ -91,7 +91,7 @@ export interface Wanted {
   readonly steal: boolean;
   readonly label: string | undefined;
   readonly isElection: boolean;
-  /** Filled by the engine while the request waits; undefined when it waits for ever. */
+  /** Filled by the engine while the request waits. Undefined for an unbounded wait. */
   readonly obstacle: Obstacle | undefined;
   /** Published with the request; elections only. */
   readonly value: string | undefined;
@@ -218,7 +218,7 @@ export function checkHandOver(traits: Traits): void {
   throw new NotSupportedError(`the ${traits.engine} engine does not support handOver and takeOver`);
 }
 
-/** For how long a lock that is handed over stays taken. Throws `TypeError` or `ConfigError`. */
+/** Returns the length of a transfer's reservation. Throws `TypeError` or `ConfigError`. */
 export function checkTransit(options: RenewOptions, usualMs: number): number {
   checkObject(options, ["ttlMs"]);
   return Math.ceil(between("ttlMs", options?.ttlMs ?? usualMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));

@@ -171,7 +171,7 @@ export class Requests {
     const wait = !wanted.ifAvailable && wanted.waitMs > 0;
     const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = wanted;
     const client = withLabel(this.client, label);
-    // After `withdraw`, an engine may refuse all but inner requests for good.
+    // After `withdraw`, an engine may permanently refuse all but inner requests.
     const isInner = this.#hasDrained || this.nesting.isInside;
     // Only a bounded wait has an obstacle, and its signal ends it.
     const outageMs = obstacle === undefined ? MAX_OUTAGE_MS : Infinity;
@@ -210,7 +210,7 @@ export class Requests {
     return handleFor(hold);
   }
 
-  /** Hands over what is free now, else null. */
+  /** Resolves to null if the lock is busy. */
   async handleIfFree(name: string, wanted: Wanted): Promise<HeldLock | null> {
     const hold = await this.hold(name, wanted);
     return hold === null ? null : handleFor(hold);
@@ -238,7 +238,7 @@ export class Requests {
     }
   }
 
-  /** Runs `run` under a hold. A loss before it ends is thrown, whatever it returned; what it threw is then the cause. */
+  /** Runs `run` under a hold. A loss takes precedence over its result, and its error becomes the loss's cause. */
   async runInside<T>(
     hold: Hold,
     handle: HeldLock,
@@ -263,8 +263,8 @@ export class Requests {
   }
 
   /**
-   * Starts `work` with a signal that aborts with the caller's, or with `LockTimeoutError` when `waitMs` is over. `waitMs` 0
-   * means one attempt, which may take as long as the engine needs to answer.
+   * Starts `work` with a signal that aborts with the caller's, or with `LockTimeoutError` after `waitMs`. A `waitMs` of
+   * 0 allows one attempt, however long the engine takes to reply.
    */
   async inTime<T>(
     name: string,
@@ -301,7 +301,7 @@ export class Requests {
     return this.inTime(spec.name, wanted, (signal) => this.engine.request(spec, signal));
   }
 
-  /** With what the engine has learned of the reason. */
+  /** Creates the timeout error, including the holder or outage that the engine reported. */
   timeout(
     name: string,
     { waitMs, obstacle }: Pick<Wanted, "waitMs" | "obstacle">,

@@ -18,7 +18,7 @@ export interface MemoryRequest extends Wish {
 
 type NameQueue = RequestQueue<MemoryRequest>;
 
-/** What became of requests that did not end by themselves; kept until their lease would have ended. */
+/** Why a request was stolen or evicted. Kept until its lease would have expired. */
 interface Ending {
   readonly reason: LossReason;
   readonly untilMs: number;
@@ -151,7 +151,7 @@ export class MemorySpace {
     return [...this.#queues.keys()];
   }
 
-  /** Calls `changed` when somebody begins or ceases to hold `name`. */
+  /** Calls `changed` when the holders of `name` change. */
   watch(name: string, changed: () => void): () => void {
     const watchers = this.#watchers.get(name) ?? new Set();
     this.#watchers.set(name, watchers.add(changed));
@@ -178,7 +178,7 @@ export class MemorySpace {
     return fresh;
   }
 
-  /** Forgets names whose last hold ended by itself (`minHoldMs`) and that nobody has asked for since. */
+  /** Removes names whose last minimum hold has expired. */
   #sweep(now: Moment): void {
     for (const [name, queue] of this.#queues) this.#dropExpired(name, queue, now);
     this.#sweepAtQueues = Math.max(QUEUES_BEFORE_SWEEP, 2 * this.#queues.size);
@@ -193,7 +193,7 @@ export class MemorySpace {
     return { state: "pending", ttlMs: ttl, recheckMs, holder: queue.first?.asked.client };
   }
 
-  /** Removes what has expired, unless `minHoldMs` still keeps the lock taken. Then grants those who are next. */
+  /** Removes expired requests, except for their minimum holds, and grants the next waiters. */
   #dropExpired(name: string, queue: NameQueue, now: Moment): void {
     if (now.monoMs >= queue.earliestEndMs) {
       let keepsHold = false;
@@ -218,7 +218,7 @@ export class MemorySpace {
     this.#tellWatchers(request.asked.name);
   }
 
-  /** The request is over, but `minHoldMs` keeps the lock taken. */
+  /** Ends the request but keeps the name reserved for `minHoldMs`. */
   #keepHold(queue: NameQueue, request: MemoryRequest): void {
     this.#byId.delete(request.asked.requestId);
     request.events = undefined;
@@ -227,7 +227,7 @@ export class MemorySpace {
     queue.kept++;
   }
 
-  /** Grants what the rule allows and wakes all but `asking`, which learns it from its answer. */
+  /** Grants eligible waiters and wakes them, except for `asking`, which gets a reply instead. */
   #grant(queue: NameQueue, now: Moment, asking?: MemoryRequest): void {
     let request = queue.grantNext();
     if (request === undefined) return;
@@ -255,7 +255,7 @@ export class MemorySpace {
     return holder?.token === token && holder.asked.name === name ? holder : undefined;
   }
 
-  /** Nobody is woken when `minHoldMs` ends: the first pending request asks now, and learns from the answer when that is. */
+  /** The expiry of a minimum hold sends no wake-up, so the first waiter must check now to learn when it expires. */
   #checkFirstPending(queue: NameQueue): void {
     const head = queue.kept > 0 ? queue.firstPending : undefined;
     head?.events?.check(head.asked.requestId);

@@ -1,6 +1,6 @@
 /** Lock names and Redis keys. Every name has one key, and no two names have the same. */
 
-/** What stands before every key and channel on the server; the least privileges in the docs name it. */
+/** The prefix of every key and channel. The documented ACL rules depend on it. */
 export const DEFAULT_PREFIX = "holdfast:";
 
 /**
@@ -11,7 +11,7 @@ export function keyOf(prefix: string, name: string): string {
   return `${prefix}{${encode(name)}}`;
 }
 
-/** The name that has this key, undefined for a key of somebody else. */
+/** The lock name of a key, or undefined for another application's key. */
 export function nameOf(prefix: string, key: string): string | undefined {
   if (!key.startsWith(`${prefix}{`) || !key.endsWith("}")) return undefined;
   return key

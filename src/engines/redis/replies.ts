@@ -6,7 +6,7 @@ import { NO_LIMIT } from "./arguments.ts";
 
 const ENDINGS: Record<string, LossReason> = { x: "expired", s: "stolen", e: "evicted" };
 
-/** How a request stands: its token (a number, or digits where a client asks for strings), or a letter and more. */
+/** Decodes a request's state: a token (a string with the driver's `stringNumbers`) or a status letter with details. */
 export function toAnswer(reply: unknown, ttlMs: number, pendingTtlMs: number): Answer {
   if (typeof reply === "number") return { state: "held", token: BigInt(reply), ttlMs };
   const text = String(reply);
@@ -32,7 +32,7 @@ function clientOf(description: string): Client {
   return { clientId, host, pid };
 }
 
-/** Passes on a wake-up, which came as a message or behind the answers of a script. scripts/queue/wakeups.lua has its forms. */
+/** Dispatches a wake-up from pub/sub or a script's reply. scripts/queue/wakeups.lua gives the format. */
 export function passOnWakeup(text: string, events: StoreEvents): void {
   if (text.startsWith("c")) {
     events.check(text.slice(1));

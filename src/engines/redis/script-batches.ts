@@ -53,8 +53,7 @@ export class ScriptBatches {
         .then((reply) => answered(this.#runner.read(reply, 1, options)[0]), this.#failed);
     }
     const sameKey = ({ key }: Item): boolean => key === item.key;
-    const cannotShare = (other: Item): boolean =>
-      this.#runner.isSharded && !sameKey(other);
+    const cannotShare = (other: Item): boolean => this.#runner.isSharded && !sameKey(other);
     for (const { batcher } of this.#lanes)
       if (batcher.some(batcher === lane.batcher ? cannotShare : sameKey)) batcher.flush();
     return lane.batcher.add(item).then(answered, this.#failed);

@@ -1,4 +1,4 @@
-/** The Lua scripts, one for each verb. Each includes the code of the queue. */
+/** The Lua scripts, one per operation. Each includes the queue code. */
 import { readFileSync } from "node:fs";
 import { createScript, type Script } from "../../clients/redis/index.ts";
 
@@ -30,7 +30,7 @@ const RULE = readFileSync(new URL("./scripts/queue/rule.lua", import.meta.url), 
 
 export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.lua", import.meta.url), "utf8"));
 
-/** The settings stand at the head of each script: they are the same for every call, and so the script's SHA-1 is too. */
+/** The settings are compiled into each script, so calls need not send them. */
 export function loadScripts({ rememberMs, cluster }: ScriptSettings): Scripts {
   // REMEMBER_MS is a string, which Lua takes for a number where it calculates. Redis is slow to write numbers as text.
   const settings = `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n`;

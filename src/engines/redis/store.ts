@@ -188,7 +188,16 @@ export class RedisStore implements LeaseStore {
       late: () => this.#withdrawEnded(items, events),
     }));
     const releases = batches.lane(scripts.release, () => PLAIN);
-    return { redis, runner, scripts, batches, requests, releases, wakeups, encoder: new ArgumentEncoder(wakeups.channel, rememberMs) };
+    return {
+      redis,
+      runner,
+      scripts,
+      batches,
+      requests,
+      releases,
+      wakeups,
+      encoder: new ArgumentEncoder(wakeups.channel, rememberMs),
+    };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */

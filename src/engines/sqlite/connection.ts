@@ -25,7 +25,7 @@ const SWEPT_NAMES = 32;
 const REGISTER_EVERY_MS = 60_000;
 /** How often a connection without a wake-up socket checks for evictions. */
 const POLL_WITHOUT_SOCKET_MS = 25;
-/** Where many processes come at once, so many of them tidy up. */
+/** The fraction of processes that sweep when many connect concurrently. */
 const SWEEPING_SHARE = 1 / 16;
 /** A text, which SQLite sorts before every blob: an empty blob is a null on Node 22. */
 export const BEFORE_ALL_NAMES = "";
@@ -54,7 +54,7 @@ export class Connection {
   readonly wakeups: Wakeups;
   readonly lifetimes: Lifetimes;
   readonly requests: Map<string, OwnRequest> = new Map();
-  /** Told once that somebody has deleted or replaced the file. */
+  /** Called once if the file is deleted or replaced. */
   readonly #fileLost: () => void;
   readonly #clock: Clock;
   readonly #events: StoreEvents;
@@ -73,10 +73,7 @@ export class Connection {
   #isFileLost = false;
   #closing: Promise<void> | undefined;
 
-  /**
-   * `fileLost` is called, once, when somebody has deleted or replaced the file. Throws `ConfigError` with what to do, or
-   * `EngineUnavailableError`.
-   */
+  /** `fileLost` is called once if the file is deleted or replaced. Throws `ConfigError` or `EngineUnavailableError`. */
   static async open(options: StoreOptions, events: StoreEvents, fileLost: () => void): Promise<Connection> {
     const file = await openLockFile(options.path, options.clock);
     const connection = new Connection(file, options, events, fileLost);
@@ -125,7 +122,7 @@ export class Connection {
       this.#presence = this.#folder.enter(id);
       if (this.#presence !== undefined) this.#socket = await this.wakeups.listen(id);
     }
-    // Says what is wrong with the file. A process that ends with its locks registers together with its first request.
+    // Reports an unusable file early. A process that ends with its locks registers with its first request instead.
     if (!this.#endsWithProcess) await this.write(() => {});
     this.#watchFile();
   }
@@ -157,7 +154,7 @@ export class Connection {
     this.#unsweptHolds++;
   }
 
-  /** Whether our row is in the file; if not, no request of ours is. */
+  /** Whether this connection has a row in the file. Without one it has no requests there. */
   get isRegistered(): boolean {
     return this.#isRegistered;
   }
@@ -183,7 +180,7 @@ export class Connection {
     this.#transactions.onRollback(() => (this.#isRegistered = before));
   }
 
-  /** Inside a transaction: notes where a request of ours stands; undefined: it has left the queue. */
+  /** Inside a transaction: records the position of an own request, or undefined if it has left the queue. */
   note(requestId: string, request: OwnRequest | undefined): void {
     const before = this.requests.get(requestId);
     if (before === undefined && request === undefined) return;
@@ -236,7 +233,7 @@ export class Connection {
     }
   }
 
-  /** Names that nobody asks for any more must not keep the rows of crashed processes for ever. */
+  /** Removes expired rows of names that are no longer requested. */
   #sweepNames(now: Instant): void {
     const swept = this.statements.get("swept-name").get() as { name: Uint8Array | null } | undefined;
     const after = swept?.name ?? BEFORE_ALL_NAMES;
@@ -253,8 +250,8 @@ export class Connection {
   }
 
   /**
-   * Looks, twice a second at most, whether the lock file and its log are still those at their paths. Locks in a file that was
-   * deleted or replaced exclude nobody: whoever comes now uses another one.
+   * Checks, at most twice a second, that the file and its log are still at their paths. Locks in a deleted or replaced
+   * file do not exclude processes that open the new one.
    */
   checkFile(): void {
     const now = this.#clock.monotonicMs();
@@ -291,7 +288,7 @@ export class Connection {
   }
 
   #leave(): void {
-    // Where only the log was deleted, the others still see our requests, which have been told of their loss.
+    // If only the log was deleted, other processes still see our lost requests.
     if (this.#isFileLost) {
       const now = Math.floor(this.#clock.monotonicMs());
       this.statements.get("delete-own-requests").run(this.peers.self, now);
@@ -308,7 +305,7 @@ export class Connection {
       await this.wakeups.sent();
       this.wakeups.close();
       this.#presence?.leave();
-      // After a loss another connection may follow. The two would share what SQLite knows of the log, and the old log is gone.
+      // A later connection would otherwise share SQLite's state of the deleted log.
       if (this.#isFileLost || !this.#endsWithProcess) this.#file.database.close();
     }
   }

@@ -47,7 +47,7 @@ export class Lifetimes {
     this.#pidSpace = pidSpace;
   }
 
-  /** For how many ms at least the request counts if nobody does anything; 0 or less: it is over. */
+  /** The minimum remaining lifetime of the request in ms; 0 or less if it has expired. */
   leftMs(name: Uint8Array, row: Row, now: Instant): number {
     const { leaseMs, holdMs } = this.remaining(name, row, now);
     const left = Math.max(row.crashed === 1 ? 0 : leaseMs, holdMs);

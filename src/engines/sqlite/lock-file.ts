@@ -20,19 +20,19 @@ const NOTICED_AFTER_MS = 1_500;
 
 export interface LockFile {
   readonly database: DatabaseSync;
-  /** With symbolic links resolved: what lies beside the file lies beside the real one. */
+  /** With symbolic links resolved, so that companion files are created next to the real file. */
   readonly path: string;
-  /** What `identityOf` said at opening. When it changes, the open file is not the one that others open now. */
+  /** The result of `identityOf` at opening. A change means that other processes now open a different file. */
   readonly identity: string;
   readonly writeLock: WriteLock;
 }
 
-/** The lock file and the two files that SQLite keeps beside it as long as somebody has it open: which ones they are. */
+/** Identifies the lock file and the two companion files that SQLite keeps while it is open. */
 export function identityOf(path: string): string {
   return ["", "-wal", "-shm"].map((suffix) => fileIdentity(path + suffix) ?? "none").join(" ");
 }
 
-/** Opens the lock file at `path`. Throws `ConfigError` with what to do, or `EngineUnavailableError` when it stays busy. */
+/** Opens the lock file at `path`. Throws `ConfigError`, or `EngineUnavailableError` if it stays busy. */
 export async function openLockFile(path: string, clock: Clock): Promise<LockFile> {
   const given = resolve(path);
   checkPath(given);
@@ -47,7 +47,7 @@ export async function openLockFile(path: string, clock: Clock): Promise<LockFile
     const writeLock = new WriteLock(clock, path, new WriteQueue(clock, path, join(folder.path, "waiting")));
     const fromMs = clock.monotonicMs();
     const mayMake = (): boolean => clock.monotonicMs() - fromMs > NOTICED_AFTER_MS || !folder.isInUse();
-    // Several processes may make the file, or recover it after a crash, at once.
+    // Several processes may create or recover the file concurrently.
     await new Promise<void>((resolve, reject) => {
       writeLock.take(
         () => prepare(database, path, mayMake),
@@ -105,7 +105,7 @@ function createEmpty(path: string, clock: Clock): boolean {
     linkSync(draft, path);
     return false;
   } catch {
-    // Made by somebody else in the meantime, or a file system without links: then SQLite makes it.
+    // Another process created it first, or the file system has no hard links and SQLite creates it.
     return statSync(path, { throwIfNoEntry: false }) === undefined;
   } finally {
     unlinkSync(draft);
@@ -113,8 +113,8 @@ function createEmpty(path: string, clock: Clock): boolean {
 }
 
 /**
- * Looks before it writes: a file of another application is left as it was. `mayMake`: false while processes may rely on
- * locks in a file that somebody has deleted; nobody must hold the same locks in a new one.
+ * Leaves another application's file unchanged. `mayMake` is false while processes may still rely on locks in a deleted
+ * file, which a new file would grant again.
  */
 function prepare(database: DatabaseSync, path: string, mayMake: () => boolean): void {
   // Deno would block the event loop for 5 s by default.

@@ -1,4 +1,4 @@
-/** The queue of one name inside a write transaction, with the verbs that a lease store offers. */
+/** The lease store's operations on one name, inside a write transaction. */
 import type { Instant } from "../../runtime/clock.ts";
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
@@ -15,10 +15,10 @@ interface Ahead extends Wish {
   readonly boot: string | null;
 }
 
-/** How many of those ahead a waiter looks at. */
+/** The number of predecessors that a waiter reads. */
 const AHEAD_OF_EXCLUSIVE = 8;
 const AHEAD_OF_SHARED = 64;
-/** A waiter that cannot watch the process ahead of it looks by itself so often. */
+/** The polling interval of a waiter that cannot watch its predecessor's process. */
 const UNWATCHED_RECHECK_MS = 250;
 
 export class NameQueue {
@@ -34,7 +34,7 @@ export class NameQueue {
     this.#front = new QueueFront(connection, this.#name, now);
   }
 
-  /** Adds the request unless it is there, and answers how it stands. */
+  /** Adds the request if it is absent, and returns its state. */
   request(request: LeaseRequest): Answer {
     const answer = this.#request(request);
     // "Busy" has to be right: a holder that crashed a moment ago must not make it so.
@@ -92,7 +92,7 @@ export class NameQueue {
     this.#connection.note(requestId, { position, isHeld: token !== null });
   }
 
-  /** Renews the request if it is still there, and answers how it stands. */
+  /** Renews the request if it exists, and returns its state. */
   renew(renewal: Renewal): Answer {
     const position = this.#positionOf(renewal.requestId);
     if (position === undefined) return this.#gone(renewal.requestId);
@@ -147,7 +147,7 @@ export class NameQueue {
       this.#get("keep-minimum-hold").run(this.#name, position);
       this.#connection.leftHoldBehind();
     }
-    // Once its lease is over, the command that it guards may keep it held.
+    // After the lease has expired, the guarded command may still keep the lock.
     else if (row.endsMs > this.#now.monoMs) this.#get("delete-request").run(this.#name, position);
     this.#passOn(position);
   }
@@ -164,8 +164,8 @@ export class NameQueue {
   }
 
   /**
-   * Ends the holder with this token, also one that is held by its minimum hold alone. False when there is none. With
-   * `graceMs` the name stays held for so long, so that the evicted process can stop.
+   * Evicts the holder or minimum hold with this token, and returns false if there is none. The name stays reserved for
+   * `graceMs`, so that the evicted process can stop.
    */
   evict(token: bigint, graceMs: number): boolean {
     const victim = this.#front.holder(token);
@@ -241,7 +241,7 @@ export class NameQueue {
     this.#connection.wake(connection, requestId);
   }
 
-  /** The request at `position` has left: grants what follows, and tells the next waiter to watch another one. */
+  /** Grants the successors of the request that left `position`, and makes the next waiter choose a new predecessor. */
   #passOn(position: number): void {
     this.#front.settle();
     const next = this.#get("next-behind").get(this.#name, position) as
@@ -266,7 +266,7 @@ export class NameQueue {
       // A released minimum hold has no TTL; `endsInMs` covers it.
       recheckMs = Math.min(recheckMs, each.boot === peers.bootId ? each.endsMs - monoMs : each.ttlMs || Infinity);
     }
-    // The first waiter looks after all holders; the others look after those just ahead of them.
+    // The first waiter tracks the expiry of all holders; the others track only their predecessors.
     const { holders, firstWaiter, endsInMs } = this.#front;
     if (firstWaiter === undefined || firstWaiter.position === position || recheckMs === Infinity) {
       recheckMs = Math.min(recheckMs, endsInMs);

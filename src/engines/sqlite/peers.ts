@@ -1,4 +1,4 @@
-/** All connections to a lock file: who they are, whether they still live, and what crashed ones have left behind. */
+/** Tracks the connections to a lock file, detects crashed ones and removes their files. */
 import { SOCKET_SUFFIX } from "../../platform/local-socket.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { PRESENCE_SUFFIX, type OwnPresence, type PresenceFolder } from "./presence.ts";
@@ -76,7 +76,7 @@ export class Peers {
       );
   }
 
-  /** Our own connection closes. What it still holds ends with its leases: nobody may take it at once. */
+  /** Closes this connection's row. Locks that it still holds remain until their leases expire. */
   unregister(): void {
     this.#statements.get("close-connection").run(this.self);
     this.#prune();
@@ -101,7 +101,7 @@ export class Peers {
     if (id !== this.self) this.#suspects.add(id);
   }
 
-  /** Looks whether the processes of suspected connections live, and marks those that have crashed. */
+  /** Probes the suspected connections and marks those that have crashed. */
   probeSuspects(): void {
     if (this.#suspects.size === 0) return;
     for (const id of this.#suspects) this.#probe(id);
@@ -120,7 +120,7 @@ export class Peers {
     });
   }
 
-  /** Removes what crashed processes have left. Bounded: the rest is for the next connection. */
+  /** Removes a bounded number of crashed processes' rows and files. Later connections continue. */
   sweep(): void {
     const open = this.#statements.get("open-connections").all(MOST_PROBES) as unknown as { id: number }[];
     for (const { id } of open) if (id !== this.self) this.#probe(id);

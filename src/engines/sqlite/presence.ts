@@ -1,11 +1,9 @@
 /**
- * Presence: each connection holds an exclusive SQLite transaction open on a small file of its own, beside the lock file. The
- * system drops such a lock when the process ends, and containers on one kernel share it. So whoever can lock the presence file of another
- * connection knows that its process has ended.
- *
- * A presence file is made and locked before its connection is registered, so that the transaction in the lock file stays
- * short. An unregistered file is removed only by a process that has locked it itself, so its maker finds out. Presence files are never
- * opened through node:fs: closing any descriptor of a file drops all POSIX locks that the process has on it.
+ * Crash detection. Each connection keeps an exclusive SQLite transaction open on its own presence file. The kernel
+ * releases that lock when the process exits, also across containers. The file is locked before the connection is
+ * registered, to keep that transaction short. A sweep must lock an unregistered file to remove it, so its creator
+ * notices. Never open presence files through node:fs: closing any descriptor of a file drops all of the process's POSIX
+ * locks on it.
  */
 import { existsSync, mkdirSync, readdirSync, statSync, unlinkSync } from "node:fs";
 import { basename, isAbsolute, join } from "node:path";
@@ -65,8 +63,8 @@ export class PresenceFolder {
   }
 
   /**
-   * Whether the process lives that registered the file `name` with `inode`. Inside a write transaction of the lock file.
-   * A missing file, or another one under its name (a copy, a restored backup), is "unknown".
+   * Probes the process that registered `name` with `inode`. Requires a write transaction on the lock file. A missing,
+   * copied or restored file is "unknown".
    */
   probe(name: string, inode: string): Presence {
     const path = join(this.path, name);
@@ -85,7 +83,7 @@ export class PresenceFolder {
     return names.some((name) => this.probe(name, fileIdentity(join(this.path, name)) ?? "") === "alive");
   }
 
-  /** Removes a presence file or a socket that nobody has registered, unless its maker lives and is about to register it. */
+  /** Removes an unregistered presence file or socket, unless its creator is still running. */
   removeUnregistered(name: string): void {
     // A socket is there only while the presence file of the same name is locked.
     const presence = name.replace(/\.[a-z]+$/, PRESENCE_SUFFIX);
@@ -94,7 +92,7 @@ export class PresenceFolder {
       if (existsSync(path)) whileShared(path, () => this.remove(presence));
       this.remove(name);
     } catch {
-      // Its maker lives, or another process sweeps.
+      // Its creator is running, or another process is sweeping.
     }
   }
 
@@ -120,7 +118,7 @@ export class PresenceFolder {
 
 /** Runs `work` with a shared lock on a presence file, which is refused while its process has the exclusive one. */
 function whileShared(path: string, work: () => void): void {
-  // Read-only, so that a missing file is not made anew.
+  // Read-only, so that a missing file is not created.
   const database = new DatabaseSync(path, { readOnly: true });
   try {
     // Deno waits for 5 s otherwise.
@@ -151,7 +149,7 @@ export class OwnPresence {
     try {
       unlinkSync(this.#path);
     } catch {
-      // Somebody has cleaned the folder.
+      // Already deleted.
     }
   }
 }

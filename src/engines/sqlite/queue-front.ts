@@ -41,7 +41,7 @@ export class QueueFront {
   firstWaiter: Row | undefined;
   /** No holder has a higher position. */
   lastHeldPosition: number = 0;
-  /** In how many ms the first of the held ones may end by itself. */
+  /** The time in ms until the first holder may expire. */
   endsInMs: number = Infinity;
   isSettled: boolean = false;
 
@@ -192,12 +192,12 @@ export class QueueFront {
     return minHoldMs === 0 ? 0 : Math.ceil(this.#now.monoMs + minHoldMs + ROUNDING_MS);
   }
 
-  /** For how many ms at least the request counts if nobody does anything. */
+  /** The minimum remaining lifetime of the request in ms. */
   leftMs(row: Row): number {
     return this.#connection.lifetimes.leftMs(this.#name, row, this.#now);
   }
 
-  /** Looks whether the processes of the holders and of the first waiters live. True when one of them has crashed. */
+  /** Probes the processes at the front of the queue. Returns true if one has crashed. */
   findCrashed(): boolean {
     const { peers, statements } = this.#connection;
     const list = () => statements.get("front-connections").all(this.#name) as unknown as { id: number }[];
@@ -207,7 +207,7 @@ export class QueueFront {
     return list().length < alive.length;
   }
 
-  /** The queue in order, starting behind the position `from`. */
+  /** The queue in order, starting after the position `from`. */
   *all(from: number = BEFORE_ALL): Generator<Row> {
     const statement = this.#connection.statements.get("requests-after");
     for (let after = from, size = FIRST_PAGE_ROWS; ; size = Math.min(2 * size, MAX_PAGE_ROWS)) {

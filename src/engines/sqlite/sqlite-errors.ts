@@ -1,4 +1,4 @@
-/** What SQLite's result codes and the system's error codes mean to somebody who wants a lock. */
+/** Translates SQLite result codes and system errors into Holdfast errors. */
 import { statfsSync } from "node:fs";
 import { dirname } from "node:path";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
@@ -61,7 +61,7 @@ export function isDiskFull(error: unknown): boolean {
   return resultCode(error) === FULL || code === "ENOSPC" || code === "EDQUOT";
 }
 
-/** The error that the caller gets for `error`; says what to do where something can be done. */
+/** Returns the Holdfast error for `error`, with advice where possible. */
 export function engineError(error: unknown, path: string): unknown {
   if (error instanceof HoldfastError) return error;
   const options = { cause: error };

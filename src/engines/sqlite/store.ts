@@ -1,4 +1,4 @@
-/** The lock file as a lease store: each verb is one write transaction. */
+/** The lock file as a lease store. Each operation runs in a write transaction. */
 import { type Instant, setImmediate } from "../../runtime/clock.ts";
 import type { OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -33,7 +33,7 @@ export class SqliteStore implements LeaseStore {
   #events: StoreEvents | undefined;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
-  /** Our requests in a file that somebody has deleted or replaced, and the end of the connection to it. */
+  /** Our requests in a deleted or replaced file, and the closing of its connection. */
   #lost: Connection["requests"] = new Map();
   #lostClosed: Promise<void> = Promise.resolve();
 
@@ -58,7 +58,7 @@ export class SqliteStore implements LeaseStore {
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
     this.#connection?.checkFile();
     const isLost = ({ requestId }: Renewal): boolean => this.#lost.has(requestId);
-    // Told before anything else is done: the connection to the lost file is closed only then.
+    // Holders must learn of the loss before the connection to the lost file closes.
     if (renewals.every(isLost)) return renewals.map(() => DELETED);
     return await this.#write(
       (connection, now) => {
@@ -84,7 +84,7 @@ export class SqliteStore implements LeaseStore {
   }
 
   async #leave(name: string, requestId: string, work: (queue: NameQueue) => void): Promise<void> {
-    // Nothing of ours is in the file. On a full disk, not even that could be written into it.
+    // The file has none of our requests, and registering would fail on a full disk.
     if (this.#connection?.isRegistered === false || this.#lost.has(requestId)) return;
     try {
       await this.#write((connection, now) => {
@@ -92,7 +92,7 @@ export class SqliteStore implements LeaseStore {
         connection.leaveIfIdle();
       }, "release");
     } catch (error) {
-      // The file cannot be written, but the end of this process, which follows, also gives up what it holds.
+      // The file cannot be written, but this process is about to exit, which releases its locks.
       if (this.#options.endsWithProcess !== true) throw error;
     }
   }
@@ -168,7 +168,7 @@ export class SqliteStore implements LeaseStore {
     return this.#opening;
   }
 
-  /** What we hold in the file excludes nobody any more. Our requests are told first; they renew, and learn of it. */
+  /** Locks in the lost file no longer exclude other processes. Each request renews and learns of its loss. */
   #fileLost(): void {
     const connection = this.#connection;
     if (connection === undefined) return;

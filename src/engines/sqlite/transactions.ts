@@ -9,7 +9,7 @@ import type { LockFile } from "./lock-file.ts";
 import { engineError } from "./sqlite-errors.ts";
 import type { Statements } from "./statements.ts";
 
-/** At most this many verbs share a transaction. */
+/** The maximum number of operations in one transaction. */
 const LARGEST_BATCH = 64;
 /** A program that locks in a loop must not keep the event loop from its timers: other locks would not be renewed. */
 const MOST_IN_A_TURN = 64;
@@ -37,7 +37,7 @@ export class Transactions {
   readonly #renewals: Job[] = [];
   readonly #jobs: Job[] = [];
   #scheduled = false;
-  /** So many of the next jobs get a transaction each: one of them has failed, and must not take the others along. */
+  /** The number of jobs to retry in separate transactions, because one of them made their batch fail. */
   #separate = 0;
   /** Transactions since the last turn of the event loop. */
   #inTurn = 0;
@@ -53,8 +53,8 @@ export class Transactions {
   }
 
   /**
-   * Runs `work` inside a write transaction, soon, together with what else is asked for in this turn. Rejects with what `work` throws, and
-   * with `EngineUnavailableError` when the file cannot be written; then nothing is written.
+   * Runs `work` in a write transaction shared with other calls of this turn. Rejects with its error, or with
+   * `EngineUnavailableError` if the file cannot be written. Nothing is written in either case.
    */
   run<T>(work: () => T, priority: Priority = "normal", size: number = 1): Promise<T> {
     if (priority !== "normal") this.#file.writeLock.comeFirst();

@@ -1,10 +1,8 @@
 /**
- * Wake-ups: each connection listens on a private local socket (a named pipe on Windows). Whoever grants a request sends its
- * id and token there. A waiter keeps a link to the process just ahead of it; when that link ends, it looks at once.
- * Wake-ups only save time. A socket that is missing or refuses proves nothing; a lost message costs one keep-alive.
- *
- * One line a message: `granted REQUEST TOKEN`, `check REQUEST`, and `from PEER` as the first line of a link, so that the link
- * can be used in both directions.
+ * Wake-ups over a local socket per connection (a named pipe on Windows). A waiter also stays connected to its
+ * predecessor's process and checks the queue when that link closes. An unreachable socket does not prove a crash, and a
+ * lost message only delays a waiter until its keep-alive. Messages are lines: `granted REQUEST TOKEN`, `check REQUEST`,
+ * and first `from PEER`, which makes a link usable in both directions.
  */
 import { createConnection, createServer, type Server, type Socket } from "node:net";
 import { socketAddresses, SocketDirectory } from "../../platform/local-socket.ts";
@@ -28,7 +26,7 @@ export interface WakeupEvents {
 const LONGEST_FLUSH_MS = 200;
 /** A failed link is not retried for this long; otherwise each failure would start the next attempt. */
 const RETRY_AFTER_MS = 1_000;
-/** What a stopped process has not read stays in our memory. With more than this, its waiters rely on their keep-alives. */
+/** Bounds the output buffered for a stopped process. Beyond it, that process relies on its keep-alives. */
 const MOST_UNSENT_BYTES = 64 * 1024;
 const LONGEST_LINE = 256;
 /** Links that no waiter needs are kept for the next wake-up, up to this many. */
@@ -94,7 +92,7 @@ export class Wakeups {
     this.#send(address, `granted ${requestId} ${token}\n`);
   }
 
-  /** Tells another connection to look after its request. */
+  /** Tells another connection to check its request. */
   sendCheck(address: Address, requestId: string): void {
     this.#send(address, `check ${requestId}\n`);
   }
@@ -136,7 +134,7 @@ export class Wakeups {
   async sent(): Promise<void> {
     const busy = [...this.#sockets].filter((socket) => socket.writableLength > 0);
     if (busy.length === 0) return;
-    // Called when what was written before has been sent, or the socket has failed.
+    // The callback runs when earlier writes have been sent or the socket has failed.
     const flushed = busy.map((socket) => new Promise<void>((resolve) => socket.write("", () => resolve())));
     await Promise.race([Promise.all(flushed), sleep(this.#clock, LONGEST_FLUSH_MS)]);
   }
@@ -202,7 +200,7 @@ export class Wakeups {
     let rest = "";
     this.#sockets.add(socket);
     socket.unref();
-    // What goes wrong here is told by "close".
+    // The "close" listener handles failures.
     socket.on("error", () => {});
     socket.on("close", () => this.#sockets.delete(socket));
     socket.setEncoding("latin1");

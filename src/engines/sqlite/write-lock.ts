@@ -1,14 +1,11 @@
-/**
- * Waiting for the write lock of the lock file. SQLite lets one process write at a time. Its own busy time-out would stop the event
- * loop, so that time-out is 0, and trying again is done here, asynchronously.
- */
+/** Acquires SQLite's write lock with asynchronous retries. SQLite's own busy timeout would block the event loop. */
 import { statSync } from "node:fs";
 import { type Clock, setImmediate, type Timer } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { isBusy } from "./sqlite-errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 
-/** The longest wait in which nobody writes. A process that keeps the write lock for so long is stopped or broken. */
+/** The longest wait without any write. A process that holds the write lock this long is stopped or hung. */
 const PATIENCE_MS = 5_000;
 const LOOK_FOR_PROGRESS_MS = 500;
 /** The first tries come one turn of the event loop apart, about as long as a transaction; the others by timer. */
@@ -31,7 +28,7 @@ export class WriteLock {
   #comesFirst = false;
   #alive: Timer | undefined;
   #lookedAtMs = 0;
-  /** For how long we have seen that nobody writes. */
+  /** The observed time without a write. */
   #quietMs = 0;
   #lastWritten = "";
 
@@ -46,8 +43,8 @@ export class WriteLock {
   }
 
   /**
-   * Calls `begin`, at once and then again as long as it finds the database busy; then calls `done`, with the error if it failed.
-   * Gives up with `EngineUnavailableError` when the lock is taken and nobody has written for 5 s. One call at a time.
+   * Retries `begin` while the database is busy, then calls `done`, with the error if any. Fails with
+   * `EngineUnavailableError` after 5 s without a write. Calls must not overlap.
    */
   take(begin: () => void, done: (error?: unknown) => void): void {
     this.#try({ begin, done, sinceMs: this.#clock.monotonicMs(), tries: 0 });
@@ -76,7 +73,7 @@ export class WriteLock {
     else this.#clock.after(this.#queue.pauseMs(attempt.sinceMs), () => this.#try(attempt));
   }
 
-  /** Undefined when it worked; else what is to be told, or `BUSY`. */
+  /** Returns undefined on success, otherwise `BUSY` or the error. */
   #ask(attempt: Attempt): unknown {
     try {
       attempt.begin();
@@ -98,8 +95,8 @@ export class WriteLock {
   }
 
   /**
-   * An error when nobody has written for too long: then the lock is stuck, not in demand. Between two looks only so much counts as they are
-   * apart on a machine with time for us: where it has none, it has none for the process that writes either.
+   * Returns an error if the lock is held without any write for too long. Each interval counts only up to a cap, because
+   * an overloaded machine delays the writer as well.
    */
   #stuck({ sinceMs }: Attempt, cause: unknown): EngineUnavailableError | undefined {
     const now = this.#clock.monotonicMs();
@@ -119,7 +116,7 @@ export class WriteLock {
   }
 }
 
-/** Changes whenever somebody writes to the lock file, also while it is being made. */
+/** A value that changes with every write to the lock file, including its creation. */
 function lastWritten(path: string): string {
   return ["", "-journal", "-wal"]
     .map((suffix) => statSync(path + suffix, { throwIfNoEntry: false }))

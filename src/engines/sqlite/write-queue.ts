@@ -1,12 +1,7 @@
 /**
- * The order of those who wait for the write lock. SQLite gives that lock to whoever asks at the right moment, so many busy
- * processes could keep one out by chance. Whoever has waited for `QUEUE_AFTER_MS` therefore makes a ticket: an empty file
- * beside the lock file, named after the time since which its process waits. While there are tickets, the owner of the
- * oldest one asks for the write lock, and everybody else looks at the tickets instead.
- *
- * A ticket is a wish, not a lock: the order may be wrong for a moment, exclusion never depends on it. When the oldest ticket
- * stays where it is, its process is stopped, killed or short of processor time. Then the next ones ask as well, and the one that
- * gets the write lock removes the tickets before its own. A process that still waits makes its ticket again.
+ * Prevents starvation on SQLite's write lock. After `QUEUE_AFTER_MS`, a waiter creates a ticket file named after the
+ * start of its wait, and only the oldest ticket's owner tries the lock. Tickets affect order, never mutual exclusion.
+ * docs/design/sqlite.md describes how stalled tickets are skipped.
  */
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmdirSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
@@ -17,14 +12,14 @@ import { randomId } from "./machine.ts";
 export const QUEUE_AFTER_MS = 200;
 /** Looking for tickets costs a system call, a transaction a dozen. */
 const LOOK_EVERY_MS = 1;
-/** The oldest ticket has stood for so long: the next one may ask, each further one a little later. */
+/** If the oldest ticket stalls this long, its successor may try, and each later one after a further delay. */
 const STANDSTILL_MS = 20;
 const STANDSTILL_MS_PER_PLACE = 2;
-/** Those who ask out of turn do so rarely, so that the owner of the oldest ticket, should it live, gets the lock all the same. */
+/** Attempts out of turn are rare, so that a slow owner of the oldest ticket still gets the lock. */
 const ASK_OUT_OF_TURN_EVERY_MS = 20;
 /** Pauses between two tries are random, and no shorter on average than half of this. */
 const ASK_EVERY_MS = 2;
-/** How long it takes until the queue has moved by one: what is assumed at first, and at most. */
+/** The initial and maximum estimates of the time for the queue to advance by one place. */
 const MS_PER_PLACE = 1;
 const LONGEST_MS_PER_PLACE = 20;
 /** Without a ticket, pauses grow with the wait so far: hundreds who ask all the time would leave no processor time. */
@@ -43,7 +38,7 @@ export class WriteQueue {
   /** Since when, and behind how many others. */
   #queuedAtMs = 0;
   #firstBefore = 0;
-  /** What the last look has shown. */
+  /** The result of the last check for tickets. */
   #lookedAtMs = -Infinity;
   #othersWait = false;
   #before: readonly string[] = [];
@@ -51,7 +46,7 @@ export class WriteQueue {
   #oldestSinceMs = 0;
   #isOutOfTurn = false;
 
-  /** `folder`, for the tickets, exists while somebody waits. */
+  /** `folder` holds the tickets and exists only while a process waits. */
   constructor(clock: Clock, lockFile: string, folder: string) {
     this.#clock = clock;
     this.#lockFile = lockFile;
@@ -60,8 +55,8 @@ export class WriteQueue {
   }
 
   /**
-   * Whether a process that waits since `sinceMs` may ask for the write lock now. If not, or when it asks in vain, it comes
-   * back after `pauseMs`. `comesFirst`: before those who have waited for longer.
+   * Whether a process that has waited since `sinceMs` may try the write lock now. Otherwise it retries after `pauseMs`.
+   * `comesFirst` gives it priority over longer waits.
    */
   mayAsk(sinceMs: number, comesFirst: boolean = false): boolean {
     const now = this.#clock.monotonicMs();

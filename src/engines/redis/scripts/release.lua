@@ -9,8 +9,7 @@
 local redis, KEYS, ARGV = redis, KEYS, ARGV
 local others, state
 
--- Names with one holder and no waiters first, without the code of the queue. See queue/storage.lua. What comes behind another
--- request of its name has to wait for its turn.
+-- Fast path for names with one holder and no waiters; see queue/storage.lua. Releases of one name stay in order.
 for n = 1, #KEYS do
   local key, id, keepsMinHold = KEYS[n], struct.unpack('ss', ARGV[n])
   -- MGET does not fail when the key is a hash.

@@ -1,13 +1,11 @@
--- The rule of the queue: who holds the lock, who is next, and what happens when a lease ends. The same rule as in
--- src/core/contract/queue.ts.
+-- The grant rule of src/core/contract/queue.ts, and the expiry of leases.
 
 -- Whether a request with this limit may hold the lock beside its present holders.
 local function mayHold(limit)
   return queue.holders == 0 or (limit > 0 and queue.limit > 0 and queue.holders < min(limit, queue.limit))
 end
 
--- A hold that only its minimum hold keeps is over when that time is, and no wake-up tells of it. So the first waiter is told to
--- ask: the answer says when to ask again.
+-- The expiry of a minimum hold sends no wake-up, so the first waiter must check now to learn when it expires.
 local function wakeFirstWaiter()
   local first = queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER)
   if first then wake(first, 'c' .. first.id) end
@@ -70,8 +68,8 @@ local function grant(request)
   countRequest(request)
 end
 
--- Grants the lock to all who may hold it now, in order, and wakes their processes. A request whose process does not listen any
--- more lets up to 32 others pass. If none of them listens either, it is granted the lock all the same.
+-- Grants eligible waiters in order and wakes them. Up to 32 waiters may overtake one whose process is no longer
+-- subscribed. If none of them is subscribed either, the first waiter is granted.
 local function grantWaiting()
   local granted = false
   while queue.waiting > 0 and queue.limit > 0 and not queue.isReadOnly do
@@ -89,7 +87,7 @@ local function grantWaiting()
   if granted then wakeFirstWaiter() end
 end
 
--- Comes first in every script: removes what has ended by now, and grants what has become free by that.
+-- Removes expired requests and grants their successors. Every script calls this before deciding.
 local function bringUpToDate()
   if now >= queue.heldEnd or now >= queue.otherEnd then
     removeExpired()
@@ -97,16 +95,16 @@ local function bringUpToDate()
   end
 end
 
--- For those who do not get the lock: who has it, behind a space. Nothing when that is not known.
+-- A space and the description of a holder, or '' if none is known.
 local function holderText()
   return string.match(queue.holder, ' .*') or ''
 end
 
--- The answer to a waiter that cannot join a read-only queue (see format-1.lua). It polls, and queues anew when the key is free.
+-- The answer to a waiter that cannot join a read-only queue (see format-1.lua). It polls until the key is free.
 local POLL_READ_ONLY = 'p200'
 
--- Renews a request and says how it stands: its token, or 'p' and in how many ms to ask again, because a lease ahead of it may
--- have ended by then, and who holds the lock. The end of another pending request lets only shared ones go on.
+-- Renews a request. Returns its token, or 'p', the ms until a lease ahead of it may expire, and the holder. The expiry
+-- of another waiter can unblock only shared requests.
 local function renewRequest(request, ttl, pendingTtl)
   local ends = now + (request.token == 0 and pendingTtl or ttl) * 1000
   if ends > request.ends then
@@ -118,7 +116,7 @@ local function renewRequest(request, ttl, pendingTtl)
   return 'p' .. max(0, math.ceil((nextEnd - now) / 1000)) .. holderText()
 end
 
--- Ends a held request on behalf of somebody else. It stays known until its lease would have ended, to tell its holder.
+-- Ends a stolen or evicted request. It is kept until its lease would have expired, so that its holder learns why.
 local function endRequest(request, reason)
   queue.isReadOnly = nil
   removeRequest(request)

@@ -1,4 +1,4 @@
--- How the queue of one name is stored. Everything stands in one key, so it always moves, expires and is evicted as a whole.
+-- How the queue of one name is stored. Everything is in one key, so it always moves, expires and is evicted as a whole.
 --
 -- Times are microseconds of the server's clock, lengths of time milliseconds. KEY is one of these:
 --   string  'F' last token                    free; the token is remembered for REMEMBER_MS
@@ -10,7 +10,7 @@
 -- This is format 2. The first byte identifies it: a later format must use other letters, which every script here refuses.
 --
 -- A request is a table:
---   token     0 while pending, STOLEN or EVICTED when somebody else has ended it
+--   token     0 while pending, STOLEN or EVICTED when another client has ended it
 --   ends      when its lease ends
 --   since     when it was queued, once held: when it was granted
 --   minHold   how long the lock stays taken after the grant, whatever happens
@@ -19,21 +19,21 @@
 --   client    the channel of its process, a space, and the description of the client; without the channel when only minHold
 --             keeps the hold
 --
--- The including script defines `now` and `callerChannel`; REMEMBER_MS and IN_CLUSTER stand before everything. The code
--- has few functions on purpose: a script makes all of them anew each time it runs.
+-- The including script defines `now` and `callerChannel`; REMEMBER_MS and IN_CLUSTER are prepended. The code
+-- has few functions on purpose: a script recreates all of them on every run.
 
 local call, min, max = redis.call, math.min, math.max
 local NEVER = 9007199254740991
--- Elections publish values with the client: those are too long to repeat them to everybody who waits.
+-- An election's published value is too long to repeat to every waiter.
 local LONGEST_HOLDER = 400
 local STOLEN, EVICTED = -1, -2
 -- A hash with an empty field 'queue', in the form of DUMP that every version of Redis reads. The last 8 bytes are the checksum.
 local NEW_HASH = '\4\1\5queue\0\6\0\147O\129$\149\18\207\200'
 
--- The queue that is open: its numbers, and what has been read and changed of its fields.
+-- The open queue: its counters, and the fields that were read or changed.
 local queue
 
--- When a request ceases to count: a held one not before its minimum hold is over.
+-- When a request expires, including a holder's minimum hold.
 local function endOf(request)
   if request.token <= 0 then return request.ends end
   return max(request.ends, request.since + request.minHold * 1000)
@@ -117,7 +117,7 @@ local function openQueue(key, state)
   local kind = state and string.byte(state)
   if kind == 81 and #state < 97 then kind = nil end
   local lastToken = 0
-  -- How many hold the lock, the smallest limit among them and how many have that; how many are over, and kept by minHold.
+  -- The number of holders, their lowest limit, the number with that limit, and the number kept only by minHold.
   local holders, limit, limitHolders, keptHolds = 0, NEVER, 0, 0
   local waiting, firstPosition, nextPosition = 0, 1, 1
   -- No lease of a holder ends before heldEnd, none of another request before otherEnd.

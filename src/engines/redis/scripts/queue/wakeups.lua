@@ -6,8 +6,8 @@
 -- For the caller's own process; they travel with the answer.
 local callerWakeups = {}
 
--- Returns false when the process of the request is not subscribed to its channel any more. In a Cluster nobody can tell: each
--- node knows its own subscribers only. A channel that ends with '~' belongs to a process that polls.
+-- Returns false if the request's process is no longer subscribed. A Cluster node cannot tell, because it knows only its
+-- own subscribers. A channel that ends with '~' belongs to a process that polls.
 local function wake(request, message)
   local channel = string.match(request.client, '^%S+')
   if channel == callerChannel then
