@@ -1,5 +1,6 @@
 /** One connection to one server, from the first byte to the last: handshake, pings, time-outs, replies, events. */
 import { type Clock, instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
+import { detached } from "../../runtime/context.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { codeOf, ProtocolError, serverError, ZooKeeperError } from "./errors.ts";
 import { FrameReader, readReplyHeader, type ReplyHeader, requestPacket } from "./frames.ts";
@@ -74,11 +75,14 @@ export class Connection {
     this.#frames = new FrameReader(maxReplyBytes);
     this.#askedAt = instant(clock);
     this.#lastSentMs = this.#lastReceivedMs = this.#askedAt.monoMs;
-    const socket = openSocket(host, tls, () => {
-      this.#askedAt = instant(clock);
-      this.#asked = true;
-      socket.write(connectPacket(connectRequest));
-    });
+    // Watchers must not inherit the async context of the caller that happened to connect.
+    const socket = detached(() =>
+      openSocket(host, tls, () => {
+        this.#askedAt = instant(clock);
+        this.#asked = true;
+        socket.write(connectPacket(connectRequest));
+      }),
+    );
     this.#socket = socket;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     socket.on("error", (error) => this.#end(error));

@@ -122,7 +122,8 @@ export class ZooKeeperEngine implements Engine {
       try {
         const { zk, root, generations } = await this.#session();
         watched = { zk, path: lockPath(root, name, generations.of(name)) };
-        await zk.addWatch(watched.path, watcher);
+        // Before 3.9, a session has one kind of persistent watch per path, so this must match QueueFeed.
+        await zk.addWatch(watched.path, watcher, { recursive: true });
         changed(); // what happened before the watch was set was not seen
       } catch {
         // Then observers are not told, and look now and then.

@@ -100,6 +100,7 @@ export class LockSession {
 
   leaveQueue(queue: SessionQueue): void {
     if (--queue.users === 0) this.#queues.delete(queue.container);
+    queue.dropUnneededFeed();
   }
 
   /** A request or a grant begins to use the session. */

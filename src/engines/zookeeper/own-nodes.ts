@@ -80,7 +80,7 @@ export class OwnNodes {
       more,
     });
     // After a failed probe, the listing below reports the error.
-    const probing = more ? view.probe().catch(() => undefined) : undefined;
+    const probing = more ? view.probe(queue.hasFeed).catch(() => undefined) : undefined;
     const { path, stat } = await creating.catch(async (error: unknown) => {
       // The next attempt can be sent with a listing only once this one has returned.
       if (hasCode(error, "NO_NODE")) await probing;

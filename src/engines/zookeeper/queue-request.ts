@@ -111,8 +111,9 @@ export class QueueRequest extends LockRequest {
     const state = queue.stateOf(request);
     if (state !== "busy") return state;
     if (this.spec.wait) return queue.wait(request, own.path, (data) => this.noteHolder(data));
-    // The view may contain requests that were deleted before this one was made.
-    return queue.view.isListedSince(mark) ? state : queue.view.list().then(() => queue.stateOf(request));
+    // The view may contain requests that were deleted before this one was made. A feed has reported those, unless it is catching up.
+    const isCurrent = queue.view.isListedSince(mark) || (queue.hasFeed && !queue.view.isListing);
+    return isCurrent ? state : queue.view.list().then(() => queue.stateOf(request));
   }
 
   #heldNode(node: OwnNode): HeldNode {

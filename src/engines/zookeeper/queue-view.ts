@@ -5,7 +5,7 @@
  */
 import type { ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
-import { indexOf, type QueuedRequest, queueOf } from "./node-name.ts";
+import { indexOf, isValid, type QueuedRequest, queueOf } from "./node-name.ts";
 
 /** Listing a queue of this length costs no more than reading the container's metadata. */
 const SHORT_QUEUE = 16;
@@ -38,6 +38,10 @@ export class QueueView {
     return this.#sent;
   }
 
+  get isListing(): boolean {
+    return this.#inFlight !== undefined || this.#next !== undefined;
+  }
+
   isListedSince(mark: number): boolean {
     return this.#applied > mark;
   }
@@ -53,8 +57,8 @@ export class QueueView {
   }
 
   /** Sends the read that accompanies a creation, and resolves to the `containerCzxid` for `add`. */
-  async probe(): Promise<bigint | undefined> {
-    const shouldList = this.requests.length <= SHORT_QUEUE || this.#isInterleaved;
+  async probe(hasFeed: boolean): Promise<bigint | undefined> {
+    const shouldList = this.requests.length <= SHORT_QUEUE || (this.#isInterleaved && !hasFeed);
     if (!shouldList || this.#inFlight !== undefined) return (await this.#zk.exists(this.#container))?.czxid;
     await this.list();
     return undefined;
@@ -66,7 +70,12 @@ export class QueueView {
     this.#lastOwnSequence = request.sequence;
     if (this.isListedSince(mark)) return true;
     const isSameContainer = containerCzxid !== undefined && containerCzxid === this.#containerCzxid;
-    if (!isSameContainer || request.sequence !== this.#lastSequence + 1) return false;
+    return isSameContainer && (this.append(request) || indexOf(this.requests, request) >= 0);
+  }
+
+  /** Adds a request if it directly follows the last known one, so that a missed event can never hide a predecessor. */
+  append(request: QueuedRequest): boolean {
+    if (request.sequence !== this.#lastSequence + 1 || !isValid(request.sequence)) return false;
     this.requests.push(request);
     this.#lastSequence = request.sequence;
     return true;
@@ -76,6 +85,7 @@ export class QueueView {
   addOnlyChild(request: QueuedRequest, mark: number): void {
     if (this.isListedSince(mark)) return;
     this.requests = [request];
+    this.#lastSequence = request.sequence;
     this.#containerCzxid = undefined;
   }
 

@@ -6,6 +6,7 @@ import { heldPrefix, watched } from "../../core/contract/queue.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
 import { indexOf, insertionPoint, parseName, type Place, type QueuedRequest } from "./node-name.ts";
 import { NodeWatcher, type WatchContext } from "./node-watcher.ts";
+import { QueueFeed } from "./queue-feed.ts";
 import { QueueView } from "./queue-view.ts";
 
 /** A request reaches the front of the queue, finds the lock busy and must not wait, or has its node deleted. */
@@ -22,6 +23,8 @@ interface Waiter extends Place {
 const INFORMED_WAITERS = 64;
 /** Reading one node costs about as much as this many names in a listing. */
 const NAMES_PER_READ = 16;
+/** A feed costs two events per request of any session, and saves a listing per own request. It pays off from this many of those. */
+const FEED_FROM = 16;
 
 export class SessionQueue {
   readonly view: QueueView;
@@ -32,6 +35,9 @@ export class SessionQueue {
   /** In queue order. */
   readonly #waiters: Waiter[] = [];
   #watcher: NodeWatcher | undefined;
+  #feed: QueueFeed | undefined;
+  /** Names listed and nodes watched while a feed would have paid off. */
+  #spent = 0;
   #blockers = "";
   #holder: { readonly name: string; readonly data: string } | undefined;
   /** A watched node has changed. If that unblocks no waiter, other predecessors may have been deleted as well. */
@@ -45,8 +51,31 @@ export class SessionQueue {
     this.view = new QueueView(context.zk, container, () => {
       const missing = this.#waiters.filter((waiter) => indexOf(this.view.requests, waiter) < 0);
       for (const waiter of missing) this.endWait(waiter, "deleted");
+      this.#spend(this.view.requests.length);
       this.#schedule();
     });
+  }
+
+  get hasFeed(): boolean {
+    return this.#feed?.isActive === true;
+  }
+
+  /** The threshold is lower than the one for starting, so that a feed does not flap. */
+  dropUnneededFeed(): void {
+    if (this.#feed === undefined || this.users >= FEED_FROM / 2) return;
+    this.#feed.stop();
+    this.#feed = undefined;
+    this.#spent = 0;
+    this.#schedule();
+  }
+
+  relist(): void {
+    this.view.list().catch(this.#fail);
+  }
+
+  nodeCreated(path: string): void {
+    const request = this.#requestAt(path);
+    if (request !== undefined) this.view.append(request);
   }
 
   /** The state of a request that has been added to the view. */
@@ -104,6 +133,14 @@ export class SessionQueue {
     if (request?.requestId !== undefined && request.mode === "exclusive") this.view.remove(request, true);
   }
 
+  /** Starts a feed once doing without has cost as much as a few listings. */
+  #spend(names: number): void {
+    const { length } = this.view.requests;
+    if (this.#feed !== undefined || this.users < FEED_FROM) return;
+    this.#spent += names;
+    if (this.#spent > 3 * length) this.#feed = new QueueFeed(this.#context, this.container, this);
+  }
+
   /** Deferred, so that many changes in one turn are handled together. */
   #schedule(): void {
     if (this.#isScheduled || this.#waiters.length === 0) return;
@@ -122,7 +159,10 @@ export class SessionQueue {
       const index = indexOf(requests, first);
       if (index >= held) {
         if (this.#isRefreshing) return;
-        if (this.#hasChanged) this.#refresh(index).catch(this.#fail);
+        // A feed reports every deletion. The one watch remains to identify the holder and to notice an outage.
+        const blocker = requests[index]?.limit === 1 ? index - 1 : 0;
+        if (this.hasFeed) this.#watch(requests.slice(blocker, blocker + 1));
+        else if (this.#hasChanged) this.#refresh(index).catch(this.#fail);
         else this.#watch(watched(requests, index).flatMap((position) => requests[position] ?? []));
         return;
       }
@@ -135,6 +175,7 @@ export class SessionQueue {
     const key = blockers.map(({ name }) => name).join();
     if (key === this.#blockers) return;
     this.#blockers = key;
+    if (blockers.length > 1) this.#spend(blockers.length);
     const paths = blockers.map((blocker) => this.#pathOf(blocker));
     this.#watcher ??= new NodeWatcher(this.#context, this);
     this.#watcher.nextChange(paths).then(() => {

@@ -1,5 +1,6 @@
 /** Many requests of one session, and waiters during an outage. */
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { after, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
@@ -127,4 +128,59 @@ test("a queued waiter outlasts an outage and its session; a first request and a 
 
 test("SASL against a server without SASL is a ConfigError", async () => {
   await assert.rejects(connect(`${server.url}?sasl=true`), { code: "CONFIG", message: /does not offer DIGEST-MD5/ });
+});
+
+/** Takes `count` permits, one at a time, from alternating sessions. */
+async function fill(sessions, name, permits, count) {
+  const held = [];
+  while (held.length < count)
+    held.push(await sessions[held.length % sessions.length].locks.semaphore(name, { permits }).acquire());
+  return held;
+}
+
+test("alternating sessions fill and drain a semaphore without listing it each time, and leave no watch", async (t) => {
+  const sessions = [await open(t), await open(t), await open(t)];
+  const held = await fill(sessions, "alternating", 300, 300);
+  for (let index = 0; index < 60; index++) assert.equal(await sessions[0].locks.tryAcquire("alternating"), null);
+  const admitted = [];
+  for (let index = 0; index < 60; index++) {
+    void sessions[index % 3].locks
+      .semaphore("alternating", { permits: 300 })
+      .acquire()
+      .then((lock) => admitted.push(lock));
+  }
+  await hasNodes("/alternating", 360);
+  for (let released = 1; released <= 60; released++) {
+    await held.splice((released * 37) % held.length, 1)[0].release();
+    assert.ok(admitted.length <= released);
+  }
+  await eventually(60_000, "all waiters", () => admitted.length === 60);
+  const listed = sessions.reduce((sum, { counts }) => sum + counts.listed, 0);
+  assert.ok(listed < 15_000, `${listed} names listed`);
+  await Promise.all([...held, ...admitted].map((lock) => lock.release()));
+  await eventually(60_000, "only the root is watched", () => sessions.every(({ client }) => client.watchCount === 1));
+});
+
+test("a reader does not pass a writer whose creation event it has missed", async (t) => {
+  const sessions = [await open(t), await open(t)];
+  const [{ client, locks }, other] = sessions;
+  const addWatch = client.addWatch.bind(client);
+  let missed = 0;
+  client.addWatch = (path, watcher, options) =>
+    addWatch(path, (event) => (event.path.includes("-x-lock-") ? missed++ : watcher(event)), options);
+  const held = await fill(sessions, "missed", 1_000, 100);
+  const writer = other.locks.request("missed", () => {});
+  await eventually(60_000, "the event", () => missed > 0);
+  assert.equal(await locks.tryAcquire("missed", { mode: "shared" }), null);
+  await Promise.all([...held.map((lock) => lock.release()), writer]);
+});
+
+test("a watcher does not inherit the async context in which its client connected", async (t) => {
+  const storage = new AsyncLocalStorage();
+  const client = await storage.run("caller", () => ZooKeeper.connect(server.address, { auth }));
+  t.after(() => client.close());
+  const seen = Promise.withResolvers();
+  await client.exists("/context", { watch: () => seen.resolve(storage.getStore()) });
+  await client.create("/context", "");
+  assert.equal(await seen.promise, undefined);
 });
