@@ -5,8 +5,19 @@ const MIN_INTERVAL_MS = 25;
 const MAX_INTERVAL_MS = 500;
 const GROWTH = 1.5;
 
-/** A store extends a shorter eviction grace period to this if the holder polls, so that the holder learns of it in time. */
-export const MIN_POLLED_GRACE_MS: number = 2 * MAX_INTERVAL_MS;
+/** A store extends a shorter eviction grace period to this: the time until the next poll, and to replace a dead connection. */
+export const MIN_POLLED_GRACE_MS: number = 3 * MAX_INTERVAL_MS;
+
+/** A poll looks up this many holders. The others are found through the table of losses. */
+export const MAX_POLLED_HOLDERS = 100;
+
+/** Grants follow queue order, so a poll need not ask about the waiters behind these. */
+const POLLED_WAITERS_PER_NAME = 100;
+
+/** The waiters that a poll asks about. `waiters` must be in queue order. */
+export function frontWaiters(waiters: readonly string[], nameOf: (requestId: string) => string | undefined): string[] {
+  return [...Map.groupBy(waiters, nameOf).values()].flatMap((queue) => queue.slice(0, POLLED_WAITERS_PER_NAME));
+}
 
 type Poll = (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>;
 
@@ -14,8 +25,9 @@ export class GrantPoller {
   readonly #clock: Clock;
   readonly #poll: Poll;
   /** Request ids and the ends of their leases, after which they are dropped even if `remove` is never called. */
-  readonly #waiters = new Map<string, number>();
-  readonly #holders = new Map<string, number>();
+  readonly #waiters = new Map<string, { readonly untilMs: number }>();
+  /** In the order in which they were last confirmed. */
+  readonly #holders = new Map<string, { readonly untilMs: number; readonly confirmedAtMs: number }>();
   #intervalMs = MIN_INTERVAL_MS;
   #timer: Timer | undefined;
   #dueMs = 0;
@@ -36,15 +48,16 @@ export class GrantPoller {
   /** Polls for a waiter, with exponential backoff, for the next `ttlMs`. */
   add(requestId: string, ttlMs: number = Infinity): void {
     if (!this.#waiters.has(requestId)) this.#intervalMs = MIN_INTERVAL_MS;
-    this.#waiters.set(requestId, this.#clock.monotonicMs() + ttlMs);
+    this.#waiters.set(requestId, { untilMs: this.#clock.monotonicMs() + ttlMs });
     this.#schedule();
   }
 
   /** Polls for a holder, at the longest interval, for at least the next `ttlMs`. */
   addHolder(requestId: string, ttlMs: number): void {
-    const untilMs = Math.max(this.#holders.get(requestId) ?? -Infinity, this.#clock.monotonicMs() + ttlMs);
+    const confirmedAtMs = this.#clock.monotonicMs();
+    const untilMs = Math.max(this.#holders.get(requestId)?.untilMs ?? -Infinity, confirmedAtMs + ttlMs);
     this.remove(requestId);
-    this.#holders.set(requestId, untilMs);
+    this.#holders.set(requestId, { untilMs, confirmedAtMs });
     this.#schedule();
   }
 
@@ -58,9 +71,9 @@ export class GrantPoller {
     this.#timer?.cancel();
   }
 
-  #schedule(): void {
+  #schedule(holderDelayMs = MAX_INTERVAL_MS): void {
     if (this.#isPolling || this.#isStopped || this.#waiters.size + this.#holders.size === 0) return;
-    const delayMs = this.#waiters.size > 0 ? this.#intervalMs : MAX_INTERVAL_MS;
+    const delayMs = this.#waiters.size > 0 ? this.#intervalMs : holderDelayMs;
     const dueMs = this.#clock.monotonicMs() + delayMs;
     // A new request may advance the next poll but never delays it.
     if (this.#timer !== undefined && this.#dueMs <= dueMs) return;
@@ -73,6 +86,10 @@ export class GrantPoller {
     this.#timer = undefined;
     const [waiters, holders] = [this.#unexpired(this.#waiters), this.#unexpired(this.#holders)];
     if (waiters.length + holders.length === 0) return;
+    // The timer may date from an earlier holder. Polling during a short hold would only delay its release.
+    const [oldest] = this.#holders.values();
+    const earlyMs = (oldest?.confirmedAtMs ?? -Infinity) + MAX_INTERVAL_MS - this.#clock.monotonicMs();
+    if (waiters.length === 0 && earlyMs >= 1) return this.#schedule(earlyMs);
     this.#isPolling = true;
     this.#intervalMs = Math.min(this.#intervalMs * GROWTH, MAX_INTERVAL_MS);
     try {
@@ -84,9 +101,9 @@ export class GrantPoller {
     this.#schedule();
   }
 
-  #unexpired(requests: Map<string, number>): string[] {
+  #unexpired(requests: Map<string, { readonly untilMs: number }>): string[] {
     const nowMs = this.#clock.monotonicMs();
-    for (const [requestId, untilMs] of requests) if (untilMs <= nowMs) requests.delete(requestId);
+    for (const [requestId, { untilMs }] of requests) if (untilMs <= nowMs) requests.delete(requestId);
     return [...requests.keys()];
   }
 }

@@ -2,10 +2,11 @@
  * The operations that change a queue. Each is one file in `sql/`, sent in one packet.
  *
  * An uncontended name is locked and unlocked by one statement on its row (lock.sql, unlock.sql). With a second request, all
- * requests move to a queue (request.sql). A holder leaves it with handoff.sql or release.sql, which grant the next request.
+ * requests move to a queue (enqueue.sql, request.sql). A holder leaves it with handoff.sql or release.sql, which grant the next request.
  */
 import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
-import type { Header, Row } from "./client.ts";
+import type { Clock } from "../../runtime/clock.ts";
+import type { Header, Result, Row } from "./client.ts";
 import type { Commands } from "./commands.ts";
 import type { Request, Requests } from "./requests.ts";
 import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./rows.ts";
@@ -17,14 +18,18 @@ const TAKEN = 0n;
 const NO_ROOM = 1n;
 const NO_WAKEUP_LOCK = "none";
 const MAX_REMEMBERED_NAMES = 10_000;
+/** After this long, a name that had waiters is as likely to be free. */
+const CONTENDED_FOR_MS = 100;
 
 export class Queues {
+  readonly #clock: Clock;
   readonly #commands: Commands;
   readonly #requests: Requests;
-  /** The state in which this client last left each name. It only selects the first statement to try. */
-  readonly #lastSeen = new Map<string, "free" | "contended">();
+  /** Whether this client left each name free, or else when it granted a waiter. It only selects the first statement to try. */
+  readonly #lastSeen = new Map<string, "free" | number>();
 
-  constructor(commands: Commands, requests: Requests) {
+  constructor(clock: Clock, commands: Commands, requests: Requests) {
+    this.#clock = clock;
     this.#commands = commands;
     this.#requests = requests;
   }
@@ -34,7 +39,9 @@ export class Queues {
     const known = this.#requests.get(requestId);
     const own = known ?? this.#requests.add(request);
     const values = requestValues(request);
-    if (known === undefined && !request.steal && this.#lastSeen.get(name) !== "contended") {
+    const seen = this.#lastSeen.get(name);
+    const isContended = typeof seen === "number" && this.#clock.monotonicMs() - seen < CONTENDED_FOR_MS;
+    if (known === undefined && !request.steal && !isContended) {
       const token = await this.#lock(own, values, request.wait);
       if (token > NO_ROOM) return this.#requests.held(requestId, token, ttlMs);
       if (token === NO_ROOM && !request.wait) {
@@ -67,11 +74,16 @@ export class Queues {
 
   async #join(own: Request, request: LeaseRequest, values: Values): Promise<Answer> {
     const { requestId, name, steal } = request;
+    const send = (verb: Verb): Promise<readonly Result[]> =>
+      this.#commands.send(
+        (session) => packet(verb, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+        { name, batch: "queue" },
+      );
+    const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
     own.isQueued = true;
-    const results = await this.#commands.send(
-      (session) => packet("request", { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
-      { name, batch: "queue" },
-    );
+    const [queued] = isPlainWaiter ? rowsOf(await send("enqueue"), "request") : [];
+    if (queued !== undefined) return this.#requests.stateOf(requestId, queued, request);
+    const results = await send("request");
     if (steal) this.#requests.checkName(name, requestId);
     this.#requests.tellGranted(rowsOf(results, "granted"), requestId);
     const [state] = rowsOf(results, "request");
@@ -103,7 +115,7 @@ export class Queues {
       granted = rowsOf(await this.#commands.run("release", leaving, options), "granted");
     }
     this.#requests.tellGranted(granted);
-    this.#remember(name, granted.length > 0 ? "contended" : "free");
+    this.#remember(name, granted.length > 0 ? this.#clock.monotonicMs() : "free");
     this.#requests.end(requestId, "released");
   }
 
@@ -146,7 +158,7 @@ export class Queues {
     return this.#requests.held(requestId, newToken, ttlMs);
   }
 
-  #remember(name: string, state: "free" | "contended"): void {
+  #remember(name: string, state: "free" | number): void {
     this.#lastSeen.delete(name);
     this.#lastSeen.set(name, state);
     if (this.#lastSeen.size > MAX_REMEMBERED_NAMES) this.#lastSeen.delete(this.#lastSeen.keys().next().value ?? "");

@@ -1,19 +1,23 @@
 /** This client's requests: their wake-up locks, and how each one learns that it was granted or lost. */
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
-import { GrantPoller } from "../../core/lease/grant-poller.ts";
+import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/grant-poller.ts";
+import type { LossReason } from "../../runtime/errors.ts";
 import type { Row } from "./client.ts";
 import type { Commands } from "./commands.ts";
 import { openSession } from "./connector.ts";
 import { isMissingTable } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
+import { Presence } from "./presence.ts";
 import { bytes, clientOf, millis, rowsOf, text, tokenOf } from "./rows.ts";
 import type { Session } from "./session.ts";
-import { packet, together } from "./statements.ts";
+import { packet, type Packet, together } from "./statements.ts";
 import { WakeupListener } from "./wakeup-listener.ts";
 
 export interface Request {
   readonly name: string;
   readonly ttlMs: number;
+  /** Increases with each request of this client. */
+  readonly order: number;
   /** Exclusive and without a minimum hold, so that handoff.sql can release it. */
   readonly isSimple: boolean;
   /** The session that holds `wakeupLock`. */
@@ -25,22 +29,22 @@ export interface Request {
   isLeaving: boolean;
 }
 
-/** A poll looks up this many holders. The others are found through holdfast_losses. */
-const MAX_POLLED_HOLDERS = 100;
-
 export class Requests {
   readonly #requests = new Map<string, Request>();
   readonly #commands: Commands;
   readonly #events: StoreEvents;
   readonly #hasNamedLocks: boolean;
   readonly #poller: GrantPoller;
+  readonly #presence: Presence;
   readonly #listener: WakeupListener;
+  #added = 0;
 
   constructor(options: ResolvedOptions, commands: Commands, events: StoreEvents, hasNamedLocks: boolean) {
     this.#commands = commands;
     this.#events = events;
     this.#hasNamedLocks = hasNamedLocks;
-    this.#poller = new GrantPoller(options.clock, (waiters, holders) => this.#poll(waiters, holders));
+    this.#presence = new Presence(options.clock, commands, () => this.#requests.size > 0);
+    this.#poller = new GrantPoller(options.clock, (waiters, holders) => this.#poll(this.#front(waiters), holders));
     this.#listener = new WakeupListener({
       clock: options.clock,
       poller: this.#poller,
@@ -59,7 +63,16 @@ export class Requests {
 
   add({ requestId, name, ttlMs, mode, minHoldMs }: LeaseRequest): Request {
     const isSimple = mode === "exclusive" && minHoldMs === 0;
-    const request = { name, ttlMs, isSimple, session: undefined, wakeupLock: null, isQueued: false, isLeaving: false };
+    const request = {
+      name,
+      ttlMs,
+      order: this.#added++,
+      isSimple,
+      session: undefined,
+      wakeupLock: null,
+      isQueued: false,
+      isLeaving: false,
+    };
     this.#requests.set(requestId, request);
     return request;
   }
@@ -67,6 +80,7 @@ export class Requests {
   /** The request's wake-up lock. If it has none in a live session, it gets one from the session that is about to send it. */
   wakeupLock(request: Request, session: Session): string | null {
     if (this.#hasNamedLocks && !request.isLeaving && request.session?.ended !== false) {
+      this.#presence.enter(session);
       request.wakeupLock = session.locks.take();
       request.session = request.wakeupLock === null ? undefined : session;
     }
@@ -86,6 +100,7 @@ export class Requests {
   end(requestId: string, lock: "released" | "held" | "unseen"): void {
     const { session, wakeupLock } = this.leave(requestId) ?? {};
     this.#requests.delete(requestId);
+    if (this.#requests.size === 0) this.#presence.leaveAfter();
     if (session === undefined || !wakeupLock) return;
     if (lock === "unseen") session.locks.reuse(wakeupLock);
     else session.locks.released(wakeupLock);
@@ -96,6 +111,13 @@ export class Requests {
         .catch(() => {});
     }
     this.#listener.released(wakeupLock);
+  }
+
+  /** Forgets a request that the database no longer has. If it vanished without a steal or eviction, its holder gets one lease to stop. */
+  lost({ requestId, ttlMs, isWaiting }: Renewal, reason: LossReason): void {
+    if (this.#requests.get(requestId)?.isLeaving !== false) return;
+    if (reason === "expired" && !isWaiting) this.#presence.leaveAfter(ttlMs);
+    this.end(requestId, "held");
   }
 
   /** MySQL cannot notify a holder, so the client polls for its eviction. */
@@ -139,7 +161,15 @@ export class Requests {
 
   close(): void {
     this.#poller.stop();
+    this.#presence.close();
     this.#listener.close();
+  }
+
+  /** A waiter enters the poller when it loses its wake-up lock, which can be after later ones did. */
+  #front(waiters: readonly string[]): string[] {
+    const orderOf = (requestId: string): number => this.#requests.get(requestId)?.order ?? 0;
+    const sorted = waiters.toSorted((left, right) => orderOf(left) - orderOf(right));
+    return frontWaiters(sorted, (requestId) => this.#requests.get(requestId)?.name);
   }
 
   /** Looking holders up, rather than their losses, also detects tables that were emptied or recreated by another client. */
@@ -151,8 +181,12 @@ export class Requests {
       ...(sample.length > 0 ? [packet("still-held", { names, request_ids: sample.map(bytes) })] : []),
       ...(holders.length > sample.length ? [packet("recent-losses")] : []),
     );
+    const build = (session: Session): Packet => {
+      if (this.#hasNamedLocks && sample.length > 0 && this.#requests.size > 0) this.#presence.enter(session, true);
+      return query;
+    };
     try {
-      const results = await this.#commands.send(() => query, {
+      const results = await this.#commands.send(build, {
         priority: sample.length > 0 ? "renewal" : "keep-alive",
       });
       const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));

@@ -28,6 +28,7 @@ export interface Prepared {
 
 /** The files in `sql/` that are sent by themselves. */
 export type Verb =
+  | "enqueue"
   | "evict"
   | "find-blocked"
   | "find-unused"
@@ -36,6 +37,7 @@ export type Verb =
   | "granted"
   | "handoff"
   | "inspect"
+  | "intact"
   | "lock"
   | "lock-known"
   | "losses"
@@ -54,6 +56,7 @@ export type Verb =
   | "wake";
 
 const FILES: Readonly<Record<Verb, string>> = {
+  enqueue: readFileSync(new URL("./sql/enqueue.sql", import.meta.url), "utf8"),
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   "find-blocked": readFileSync(new URL("./sql/find-blocked.sql", import.meta.url), "utf8"),
   "find-unused": readFileSync(new URL("./sql/find-unused.sql", import.meta.url), "utf8"),
@@ -62,6 +65,7 @@ const FILES: Readonly<Record<Verb, string>> = {
   granted: readFileSync(new URL("./sql/granted.sql", import.meta.url), "utf8"),
   handoff: readFileSync(new URL("./sql/handoff.sql", import.meta.url), "utf8"),
   inspect: readFileSync(new URL("./sql/inspect.sql", import.meta.url), "utf8"),
+  intact: readFileSync(new URL("./sql/intact.sql", import.meta.url), "utf8"),
   lock: readFileSync(new URL("./sql/lock.sql", import.meta.url), "utf8"),
   "lock-known": readFileSync(new URL("./sql/lock-known.sql", import.meta.url), "utf8"),
   losses: readFileSync(new URL("./sql/losses.sql", import.meta.url), "utf8"),

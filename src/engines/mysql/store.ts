@@ -10,6 +10,7 @@ import { Commands } from "./commands.ts";
 import { openSession } from "./connector.ts";
 import { isMissingTable, toError } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
+import { hasLostLocks } from "./presence.ts";
 import { Queues } from "./queues.ts";
 import { Renewals } from "./renewals.ts";
 import { Requests } from "./requests.ts";
@@ -68,13 +69,11 @@ export class MysqlStore implements LeaseStore {
       const session = await connect();
       const { variables, isGalera } = session;
       heed([judgeBinaryLog(variables), judgeDurability(variables)], "HOLDFAST_DURABILITY");
-      const [other] = await Promise.all([
-        connect(),
-        prepareSchema(session, options.migrate).then(() => checkWriting(session)),
-      ]);
+      const [other, isUsable] = await Promise.all([connect(), this.#prepare(session)]);
       const namedLocks = await checkNamedLocks(session, other);
       const keepsCommits = variables.get("innodb_flush_log_at_trx_commit") !== "0";
-      const { commands } = (this.#opened = this.#assemble({ namedLocks, isGalera, keepsCommits }, events));
+      const { commands, recovery } = (this.#opened = this.#assemble({ namedLocks, isGalera, keepsCommits }, events));
+      if (!isUsable) recovery.noticeLoss();
       await Promise.all([commands.adopt(session), commands.adopt(other)]);
     });
     await this.#sweeper.start(() => sweepOnOpen(this.#parts, options.rememberMs));
@@ -94,9 +93,9 @@ export class MysqlStore implements LeaseStore {
     const { recovery, renewals, requests } = this.#parts;
     this.#sweeper.touch();
     const answers = await recovery.renew(batch, () => renewals.renew(batch));
-    for (const [index, { requestId }] of batch.entries()) {
-      if (answers[index]?.state === "gone" && requests.get(requestId)?.isLeaving === false)
-        requests.end(requestId, "held");
+    for (const [index, renewal] of batch.entries()) {
+      const answer = answers[index];
+      if (answer?.state === "gone") requests.lost(renewal, answer.reason);
     }
     return answers;
   }
@@ -157,11 +156,19 @@ export class MysqlStore implements LeaseStore {
     return this.#opened;
   }
 
+  /** Resolves to false, and changes nothing, if locks that are still held have been lost. */
+  async #prepare(session: Session): Promise<boolean> {
+    if (await hasLostLocks(session)) return false;
+    await prepareSchema(session, this.#options.migrate);
+    await checkWriting(session);
+    return true;
+  }
+
   #assemble(server: ServerInfo, events: StoreEvents): Parts {
     const { clock } = this.#options;
     const commands = new Commands(this.#options, server);
     const requests = new Requests(this.#options, commands, events, server.namedLocks);
-    const queues = new Queues(commands, requests);
+    const queues = new Queues(clock, commands, requests);
     const recovery = new SchemaRecovery({
       clock,
       engine: "mysql",

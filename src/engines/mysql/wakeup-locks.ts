@@ -27,18 +27,22 @@ export class WakeupLocks {
     if (this.#free.length === 0 && this.#inUse.size + BULK_SIZE <= MAX_LOCKS) {
       const names = Array.from({ length: BULK_SIZE }, () => `${this.prefix}${(this.#named++).toString(36)}`);
       this.#free.push(...names);
-      this.#unsent.push(...names);
+      this.#unsent.push(...names.map((name) => `GET_LOCK('${name}',0)`));
     }
     const lock = this.#free.pop() ?? null;
     if (lock !== null) this.#inUse.add(lock);
     return lock;
   }
 
+  /** Adds a SQL expression to the result of the next `flush`. */
+  prepend(expression: string): void {
+    this.#unsent.push(expression);
+  }
+
   /** The statement that acquires the locks added since the last call. */
   flush(): Packet | undefined {
     if (this.#unsent.length === 0) return undefined;
-    const calls = this.#unsent.splice(0).map((name) => `GET_LOCK('${name}',0)`);
-    return plainPacket(`DO ${calls.join()}`);
+    return plainPacket(`DO ${this.#unsent.splice(0).join()}`);
   }
 
   /** For a lock whose name no waiter can have read. */

@@ -1,10 +1,7 @@
 /** The requests that this client has in the database. Without any, the client neither polls nor reconnects. */
 import type { Answer, Renewal } from "../../core/contract/lease-store.ts";
-import { GrantPoller } from "../../core/lease/grant-poller.ts";
+import { frontWaiters, GrantPoller } from "../../core/lease/grant-poller.ts";
 import type { Clock } from "../../runtime/clock.ts";
-
-/** Grants follow queue order, so a poll need not ask about the waiters behind these. */
-const POLLED_WAITERS_PER_NAME = 100;
 
 interface ActiveRequest {
   readonly name: string;
@@ -17,6 +14,7 @@ export class ActiveRequests {
   readonly #clock: Clock;
   readonly #requests = new Map<string, ActiveRequest>();
   #poller: GrantPoller | undefined;
+  #pollsWaiters = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -29,14 +27,23 @@ export class ActiveRequests {
     return false;
   }
 
-  startPolling(poll: (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>): void {
-    this.#poller = new GrantPoller(this.#clock, (waiters, holders) => {
-      const queues = Map.groupBy(waiters, (requestId) => this.#requests.get(requestId)?.name);
-      return poll(
-        [...queues.values()].flatMap((queue) => queue.slice(0, POLLED_WAITERS_PER_NAME)),
-        holders,
-      );
-    });
+  /** Unlike `hasAny`, this also counts requests that have not been answered. */
+  get isEmpty(): boolean {
+    return this.#requests.size === 0;
+  }
+
+  nameOf(requestId: string): string {
+    return this.#requests.get(requestId)?.name ?? "";
+  }
+
+  /** Holders are always polled: a lost notification only delays a waiter, but leaves an evicted holder running. */
+  startPolling(
+    poll: (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>,
+    pollsWaiters: boolean = true,
+  ): void {
+    this.#pollsWaiters = pollsWaiters;
+    const nameOf = (requestId: string): string => this.nameOf(requestId);
+    this.#poller = new GrantPoller(this.#clock, (waiters, holders) => poll(frontWaiters(waiters, nameOf), holders));
   }
 
   add({ name, requestId, ttlMs }: Renewal): void {
@@ -54,7 +61,7 @@ export class ActiveRequests {
     request.isHeld ||= answer.state === "held";
     request.untilMs = Math.max(request.untilMs, this.#clock.monotonicMs() + answer.ttlMs);
     if (request.isHeld) this.#poller?.addHolder(requestId, answer.ttlMs);
-    else this.#poller?.add(requestId, answer.ttlMs);
+    else if (this.#pollsWaiters) this.#poller?.add(requestId, answer.ttlMs);
   }
 
   granted(requestId: string, token: bigint): void {

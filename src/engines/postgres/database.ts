@@ -6,17 +6,25 @@ import { heed } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
 import { asHoldfastError, classify, codeOf } from "./failure.ts";
-import { checkFormat, migrateSchema, recordDamage, type SchemaState, schemaState } from "./migration.ts";
+import {
+  checkFormat,
+  findDamage,
+  migrateSchema,
+  needsMigration,
+  recordDamage,
+  type SchemaState,
+  schemaState,
+} from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-info.ts";
-import { arrayOf, type Statement, statementsFor, type Verb } from "./statements.ts";
+import { arrayOf, type Statement, statementsFor, usagePrefixes, type Verb } from "./statements.ts";
 import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeup-listener.ts";
 
 /** Bounds how long a transaction holds its row locks. */
 const MAX_BATCH_SIZE = 250;
 
 interface Call {
-  readonly statement: Statement;
+  readonly verb: Verb;
   readonly values: Values;
 }
 
@@ -30,12 +38,15 @@ interface Reply {
 export interface DatabaseEvents extends Pick<ListenerSettings, "isNeeded" | "wake" | "resumed"> {
   /** A connection has ended, possibly because the server crashed. */
   disconnected(): void;
+  /** Whether the client has no requests. */
+  isIdle(): boolean;
 }
 
 export class Database {
   readonly #options: ResolvedOptions;
   readonly #events: DatabaseEvents;
   readonly #statements: Readonly<Record<Verb, Statement>>;
+  readonly #idleStatements: Readonly<Record<Verb, Statement>>;
   readonly #pool: SqlPool<Connection, Command, unknown>;
   /** Connections with a session of their own, in which statements can be prepared. */
   readonly #direct = new WeakSet<Connection>();
@@ -48,7 +59,8 @@ export class Database {
     const { clock, commandTimeoutMs, connectTimeoutMs, driver } = options;
     this.#options = options;
     this.#events = events;
-    this.#statements = statementsFor(options.schema);
+    this.#statements = statementsFor(options.schema, false);
+    this.#idleStatements = statementsFor(options.schema, true);
     this.#pool = new SqlPool<Connection, Command, unknown>({
       clock,
       commandTimeoutMs,
@@ -61,8 +73,8 @@ export class Database {
       canShare: (first, other) =>
         typeof first === "object" &&
         typeof other === "object" &&
-        first.statement === other.statement &&
-        first.statement.isBatched,
+        first.verb === other.verb &&
+        this.#statements[first.verb].isBatched,
       run: (connection, commands) => this.#run(connection, commands),
       ping: (connection) => connection.runScript("SELECT 1"),
       classify,
@@ -90,13 +102,16 @@ export class Database {
   }
 
   send<T>(verb: Verb, values: Values, options?: SendOptions<Connection>): Promise<T> {
-    return this.#pool.send({ statement: this.#statements[verb], values }, options) as Promise<T>;
+    return this.#pool.send({ verb, values }, options) as Promise<T>;
   }
 
   /** Tells later clients that the tables are missing now. Never rejects. */
   async recordDamage(): Promise<void> {
-    const record = async (connection: Connection): Promise<void> =>
-      await recordDamage(connection, (await readServer(connection, this.#options.schema)).catalog, this.#options);
+    const { schema } = this.#options;
+    const record = async (connection: Connection): Promise<void> => {
+      const { catalog } = await readServer(connection, schema, usagePrefixes(schema)[1]);
+      await recordDamage(connection, catalog, this.#options);
+    };
     await this.#pool.send(record).catch(() => {});
   }
 
@@ -119,7 +134,9 @@ export class Database {
   async #run(connection: Connection, commands: readonly Command[]): Promise<readonly unknown[]> {
     const first = commands[0] as Command;
     if (typeof first === "function") return [await first(connection)];
-    const { name, text, isBatched, takesChannel } = first.statement;
+    const { name, text, isBatched, takesChannel } = (this.#events.isIdle() ? this.#idleStatements : this.#statements)[
+      first.verb
+    ];
     // All transactions lock names in byte order. The sort is stable, so commands for one name keep their order.
     const calls = (commands as readonly Call[]).map(({ values }, index) => ({ key: values[0] ?? "", values, index }));
     calls.sort((left, right) => Number(left.key > right.key) - Number(left.key < right.key));
@@ -128,7 +145,9 @@ export class Database {
     );
     if (takesChannel) values.push(this.#listener?.channel ?? null);
 
-    const reply = await queryJson<Reply>(connection, text, values, this.#direct.has(connection) ? name : undefined);
+    // A cached plan of the poll could date from when the tables were empty, and scan them for each holder.
+    const isPrepared = this.#direct.has(connection) && first.verb !== "poll";
+    const reply = await queryJson<Reply>(connection, text, values, isPrepared ? name : undefined);
     this.#listener?.noteReply(connection);
     for (const [requestId, token] of reply.granted ?? []) this.#events.wake(requestId, token);
     if (!isBatched) return [reply];
@@ -166,7 +185,7 @@ export class Database {
    * Terminating that backend instead would make a grant visible that was never replicated.
    */
   async #checkStandby(connection: Connection): Promise<void> {
-    const { stalledCommits } = await readActivity(connection, this.#options.commandTimeoutMs / 2);
+    const { stalledCommits } = await readActivity(connection, this.#options.schema, this.#options.commandTimeoutMs / 2);
     if (stalledCommits === 0) return;
     throw new EngineUnavailableError(
       "PostgreSQL is waiting for a synchronous standby. Start it, or change synchronous_standby_names.",
@@ -180,11 +199,10 @@ export class Database {
       judgeServer(server).filter(({ verdict }) => verdict === "broken" || !driver.singleSession),
       "HOLDFAST_UNSAFE_SERVER",
     );
-    const { nowMs, damagedSinceMs } = server.catalog;
-    this.#damagedForMs = Math.max(0, nowMs - (damagedSinceMs ?? nowMs));
+    const damagedForMs = await findDamage(connection, server.catalog, this.#options);
+    this.#damagedForMs = Math.max(0, damagedForMs ?? 0);
     await recordDamage(connection, server.catalog, this.#options);
-    const schema =
-      schemaState(server.catalog) === "damaged" ? "damaged" : await this.#migrate(connection, server.catalog);
+    const schema = damagedForMs !== undefined ? "damaged" : await this.#migrate(connection, server.catalog);
     if (await receivesNotifications(connection, server, this.#options, signal)) {
       this.#listener = new WakeupListener({
         ...this.#events,
@@ -199,8 +217,8 @@ export class Database {
 
   async #migrate(connection: Connection, catalog: Catalog): Promise<SchemaState> {
     const state = schemaState(catalog);
-    if (state !== "current" && (await readActivity(connection)).isRestoring)
-      return state === "outdated" ? state : "damaged";
+    if (needsMigration(catalog) && (await readActivity(connection, this.#options.schema)).isRestoring)
+      return state === "absent" ? "damaged" : state;
     return await migrateSchema(connection, catalog, this.#options);
   }
 }

@@ -5,10 +5,12 @@ import type { Connection } from "./connection.ts";
 import { PRIVILEGES_ADVICE } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { FORMAT, inSchema, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
-import { type Catalog, readServer } from "./server-info.ts";
+import { type Catalog, readActivity, readServer } from "./server-info.ts";
 
 const TABLES = 3;
 const UNIQUE_KEYS = 4;
+/** Early installations of format 2 lack it. They work, and are completed where that is allowed. */
+const NEWEST_ROUTINE = "survive_truncate_v2";
 const SQL_ADVICE = "apply the output of `holdfast sql postgres` as the owner of the schema";
 
 /**
@@ -31,9 +33,14 @@ export type SchemaState = "absent" | "damaged" | "outdated" | "current";
 export function schemaState({ tables, keys, routines, comment }: Catalog): SchemaState {
   if (tables < TABLES || keys < UNIQUE_KEYS) return routines.length > 0 ? "damaged" : "absent";
   const { format } = parseFormat(comment);
-  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name));
+  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && name !== NEWEST_ROUTINE);
   if (format >= FORMAT) return missing.length === 0 || format > FORMAT ? "current" : "absent";
   return missing.some((name) => name.endsWith("_v1")) ? "absent" : "outdated";
+}
+
+export function needsMigration(catalog: Catalog): boolean {
+  if (schemaState(catalog) !== "current") return true;
+  return parseFormat(catalog.comment).format === FORMAT && !catalog.routines.includes(NEWEST_ROUTINE);
 }
 
 export function judgeFormat(catalog: Catalog, { migrate }: ResolvedOptions): Finding {
@@ -68,6 +75,19 @@ export function judgeTables(catalog: Catalog, { schema, migrate }: ResolvedOptio
   );
 }
 
+/** Distinguishes lost tables from a first start. Resolves to a time for which no lease in them has been renewed, or undefined. */
+export async function findDamage(
+  connection: Connection,
+  catalog: Catalog,
+  { schema, migrate }: ResolvedOptions,
+): Promise<number | undefined> {
+  if (schemaState(catalog) === "damaged") return catalog.nowMs - (catalog.damagedSinceMs ?? catalog.nowMs);
+  if (catalog.tables === TABLES || !migrate || !catalog.mayMigrate) return undefined;
+  const { usedAgoMs } = await readActivity(connection, schema);
+  // On a first start, another client may have created and used the tables in the meantime.
+  return usedAgoMs !== null && (await readServer(connection, schema)).catalog.tables < TABLES ? usedAgoMs : undefined;
+}
+
 /**
  * Records when the tables were first found missing, and clears the record once they are back. Without it, clients that exit
  * within one lease would each start a new delay and never recover. A comment is the one place that cannot obstruct a restore.
@@ -99,7 +119,7 @@ export async function migrateSchema(
 ): Promise<SchemaState> {
   heed([judgeTables(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
   let state = schemaState(catalog);
-  if (state !== "current" && options.migrate && catalog.mayMigrate) {
+  if (needsMigration(catalog) && options.migrate && catalog.mayMigrate) {
     const [outcome] = await Promise.allSettled([connection.runScript(PREAMBLE + schemaSql(options.schema))]);
     // A failure does not matter if another client has migrated, or if the old format is still usable.
     const after = (await readServer(connection, options.schema)).catalog;

@@ -25,6 +25,7 @@ const ROUTINES: string = [
   readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/take-over.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/sweep.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/survive-truncate.sql", import.meta.url), "utf8"),
 ].join("\n");
 
 export const FORMAT: number = MIGRATIONS.length;

@@ -5,7 +5,7 @@ import { ConfigError } from "../../runtime/errors.ts";
 import { type Connection, queryJson } from "./connection.ts";
 import { codeOf } from "./failure.ts";
 import { ROUTINE_NAMES } from "./schema.ts";
-import { arrayOf } from "./statements.ts";
+import { arrayOf, usagePrefixes } from "./statements.ts";
 
 const SERVER = readFileSync(new URL("./queries/server.sql", import.meta.url), "utf8");
 const ACTIVITY = readFileSync(new URL("./queries/activity.sql", import.meta.url), "utf8");
@@ -40,12 +40,14 @@ export interface ServerInfo {
 interface Activity {
   readonly isRestoring: boolean;
   readonly stalledCommits: number;
+  /** Since a connected client that may hold locks last used the schema. */
+  readonly usedAgoMs: number | null;
 }
 
 /** Also configures a direct session, in the same round trip. Rejects with `ConfigError` if the server is not PostgreSQL. */
-export async function readServer(connection: Connection, schema: string): Promise<ServerInfo> {
+export async function readServer(connection: Connection, schema: string, prefix: string = ""): Promise<ServerInfo> {
   const values = [schema, String(connection.serverProcess), arrayOf(ROUTINE_NAMES)];
-  const server = await queryJson<ServerInfo>(connection, SERVER, values).catch(async (error: unknown) => {
+  const server = await queryJson<ServerInfo>(connection, prefix + SERVER, values).catch(async (error: unknown) => {
     // Syntax errors, unknown settings and unsupported features suggest another product.
     if (/^(0A|22|42|55|XX)/.test(codeOf(error))) checkProduct(await connection.run("SELECT version() AS answer"));
     throw error;
@@ -64,12 +66,16 @@ function checkProduct(version: string | null): void {
 }
 
 /** Reports no activity where pg_stat_activity is not readable. */
-export async function readActivity(connection: Connection, stalledAfterMs: number = 0): Promise<Activity> {
+export async function readActivity(
+  connection: Connection,
+  schema: string,
+  stalledAfterMs: number = 0,
+): Promise<Activity> {
   try {
-    return await queryJson<Activity>(connection, ACTIVITY, [String(stalledAfterMs)]);
+    return await queryJson<Activity>(connection, ACTIVITY, [String(stalledAfterMs), ...usagePrefixes(schema)]);
   } catch (error) {
     if (codeOf(error) !== "42501") throw error;
-    return { isRestoring: false, stalledCommits: 0 };
+    return { isRestoring: false, stalledCommits: 0, usedAgoMs: null };
   }
 }
 

@@ -50,11 +50,21 @@ const STATEMENTS: Readonly<Record<Verb, Statement>> = {
   poll: query("poll", readFileSync(new URL("./queries/poll.sql", import.meta.url), "utf8")),
 };
 
-export function statementsFor(schema: string): Readonly<Record<Verb, Statement>> {
-  const entries = Object.entries(STATEMENTS).map(([verb, each]) => [
-    verb,
-    { ...each, text: inSchema(each.text, schema) },
-  ]);
+/**
+ * How the calls and queries of a client that may hold locks begin. They stay visible in pg_stat_activity, which is the only
+ * evidence that survives DROP SCHEMA.
+ */
+export function usagePrefixes(schema: string): readonly [call: string, query: string] {
+  return [inSchema("CALL holdfast.", schema), `/* locks in ${Buffer.from(schema).toString("hex")} */ `];
+}
+
+/** `isIdle`: for a client without requests, whose statements must not count as such evidence. */
+export function statementsFor(schema: string, isIdle: boolean): Readonly<Record<Verb, Statement>> {
+  const entries = Object.entries(STATEMENTS).map(([verb, each]) => {
+    const text = inSchema(each.text, schema);
+    if (isIdle) return [verb, { ...each, name: `${each.name} idle`, text: `${text} /* idle */` }];
+    return [verb, { ...each, text: text.startsWith("CALL") ? text : usagePrefixes(schema)[1] + text }];
+  });
   return Object.fromEntries(entries) as Record<Verb, Statement>;
 }
 

@@ -2,7 +2,7 @@
 import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
-import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
+import { MAX_POLLED_HOLDERS, MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
 import { SchemaRecovery } from "../../core/lease/schema-recovery.ts";
 import { Sweeper } from "../../core/lease/sweeper.ts";
 import { Backoff } from "../../runtime/backoff.ts";
@@ -80,10 +80,8 @@ export class PostgresStore implements LeaseStore {
     }
     this.#events = events;
     if (database.schema === "damaged") this.#recovery.noticeLoss(database.damagedForMs);
-    if (database.listener === undefined) {
-      this.#active.startPolling((waiters, holders) =>
-        this.#recovery.run(() => database.send("poll", [arrayOf(waiters), arrayOf(holders)], { priority: "release" })),
-      );
+    if (!this.#options.driver.singleSession) {
+      this.#active.startPolling((waiters, holders) => this.#poll(waiters, holders), database.listener === undefined);
     }
     await this.#sweeper.start(
       async () => database.schema !== "damaged" && this.#sweep(this.#isFormat1 ? bytes("") : null),
@@ -152,7 +150,8 @@ export class PostgresStore implements LeaseStore {
   }
 
   evict(name: string, token: bigint, graceMs: number = 0): Promise<boolean> {
-    return this.#evict(name, token, graceMs, null);
+    const isPolled = graceMs > 0 && !this.#options.driver.singleSession;
+    return this.#evict(name, token, isPolled ? Math.max(graceMs, MIN_POLLED_GRACE_MS) : graceMs, null);
   }
 
   async handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
@@ -192,6 +191,7 @@ export class PostgresStore implements LeaseStore {
   #createDatabase(): Database {
     return new Database(this.#options, {
       isNeeded: () => this.#active.hasAny,
+      isIdle: () => this.#active.isEmpty,
       resumed: () => this.#events?.checkAll(),
       disconnected: () => this.#recentReleases.repeatAll(),
       wake: (requestId, token) => {
@@ -251,13 +251,17 @@ export class PostgresStore implements LeaseStore {
     const { evicted } = await this.#recovery.run<{ evicted: boolean }>(() =>
       this.#isFormat1
         ? this.#database.send("evictFormat1", values, options)
-        : this.#database.send(
-            "evict",
-            [...values, holderId, String(holderId === null ? MIN_POLLED_GRACE_MS : 0)],
-            options,
-          ),
+        : this.#database.send("evict", [...values, holderId, "0"], options),
     );
     return evicted;
+  }
+
+  #poll(waiters: readonly string[], holders: readonly string[]): Promise<unknown> {
+    const sample = holders.slice(0, MAX_POLLED_HOLDERS);
+    const names = sample.map((requestId) => bytes(this.#active.nameOf(requestId)));
+    const values = [arrayOf(waiters), arrayOf(sample), arrayOf(names), String(holders.length > sample.length)];
+    const priority = holders.length > 0 ? "renewal" : "release";
+    return this.#recovery.run(() => this.#database.send("poll", values, { priority }));
   }
 
   async #sweep(after: string | null): Promise<string | null> {

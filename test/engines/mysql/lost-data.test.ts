@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { test, type TestContext } from "node:test";
+import { schemaSql } from "../../../src/engines/mysql/schema.ts";
 import type { LockManager } from "../../../src/index.ts";
 import { deleteName, loseData } from "../lost-data.ts";
 import { ask, database, locksOn, quietStoreOn } from "./database.ts";
@@ -54,13 +55,59 @@ for (const dropped of [[...TABLES, "holdfast_schema"], ["holdfast_names"]]) {
   });
 }
 
-void test("a holder's next poll notices tables that a new client has recreated", async (t) => {
+void test("a holder's next poll notices tables that an administrator has recreated", async (t) => {
   const mariadb = await server();
   const { store, clock, checked } = await quietStoreOn(t, mariadb);
   const holder = ask("recreated");
   await store.request(holder);
   await mariadb.query(`DROP TABLE ${TABLES.join()}, holdfast_schema`);
-  await locksOn(t, mariadb);
+  await mariadb.query(schemaSql());
   await clock.advance(500);
   await eventually(60_000, "the hint", () => checked.includes(holder.requestId));
+});
+
+for (const statement of [
+  `DROP TABLE ${TABLES.join()}, holdfast_schema`,
+  "DROP TABLE holdfast_requests",
+  "TRUNCATE holdfast_names",
+  "TRUNCATE holdfast_requests",
+]) {
+  void test(`after ${statement}, a new client waits one lease for a paused holder`, async (t) => {
+    const mariadb = await server();
+    t.mock.method(process, "emitWarning", () => {});
+    const paused = await quietStoreOn(t, mariadb);
+    const held = await paused.store.request(ask(statement));
+    await paused.store.request(ask(statement));
+    await mariadb.query(statement);
+    const { store, clock } = await quietStoreOn(t, mariadb);
+    await assert.rejects(store.request(ask(statement, { wait: false })), { code: "ENGINE_UNAVAILABLE" });
+    await clock.advance(600_000);
+    assert.ok((await store.request(ask(statement, { wait: false }))).token > held.token);
+  });
+}
+
+void test("a client delays newcomers for one lease after losing a lock, and not once it is idle", async (t) => {
+  const mariadb = await server();
+  t.mock.method(process, "emitWarning", () => {});
+  const { store, clock } = await quietStoreOn(t, mariadb);
+  const holder = ask("idle", { ttlMs: 20_000 });
+  await store.request(holder);
+  await mariadb.query(`DROP TABLE ${TABLES.join()}, holdfast_schema`);
+  assert.match((await store.renew([holder]))[0].detail, /tables were dropped/);
+  await clock.advance(19_000);
+  await assert.rejects((await locksOn(t, mariadb)).tryAcquire("idle"), { code: "ENGINE_UNAVAILABLE" });
+  await clock.advance(1_000);
+  await eventually(60_000, "a start without delay", async () =>
+    (await locksOn(t, mariadb)).tryAcquire("idle").then(Boolean, () => false),
+  );
+});
+
+void test("a reader is granted although the previous holder stopped between the two steps of its release", async (t) => {
+  const mariadb = await server();
+  const { store } = await quietStoreOn(t, mariadb);
+  const reader = ask("half released", { mode: "shared", limit: Infinity });
+  await store.request(ask(reader.name));
+  await store.request(reader);
+  await mariadb.query("DELETE FROM holdfast_requests WHERE name = ? AND token IS NOT NULL", [reader.name]);
+  assert.equal((await store.renew([reader]))[0].state, "held");
 });

@@ -51,7 +51,7 @@ for (const count of [1, 150]) {
     const [row] = await (
       await server()
     ).query("SELECT kept_until_us - since_us AS us FROM holdfast_names WHERE name = ?", [victim.name]);
-    assert.equal(row["us"], 1_000_000, "the grace period covers two polls");
+    assert.equal(row["us"], 1_500_000, "the grace period covers a poll and a reconnect");
     await clock.advance(500);
     await eventually(60_000, "the hint", () => checked.length > 0);
     assert.deepEqual(checked, [victim.requestId]);

@@ -3,8 +3,11 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { aborted, eventually, rejectsWith, within } from "../../../engine-kit/expect.ts";
 import type { LockManager } from "../../../src/index.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { startRelay } from "../../connection/relay.ts";
+import { leaseRequest } from "../store-model.ts";
 import { deleteName, loseData } from "../lost-data.ts";
-import { clientOn, database, locksOn, newDatabase, warningsOf } from "./database.ts";
+import { clientOn, database, locksOn, newDatabase, storeOn, warningsOf } from "./database.ts";
 
 const server = database();
 const TABLES = ["names", "requests", "losses"];
@@ -41,6 +44,8 @@ void test("incident 120: the row of a name was deleted by hand: everybody who wa
 for (const [tool, statement] of [
   ["orm", "DROP TABLE holdfast.names, holdfast.requests, holdfast.losses"],
   ["psql", "ALTER TABLE holdfast.names DROP CONSTRAINT names_pkey"],
+  ["orm", "DROP TABLE holdfast.requests"],
+  ["orm", "DROP SCHEMA holdfast CASCADE"],
   ["pg_restore", "DROP SCHEMA holdfast CASCADE"],
 ] as const) {
   void test(`after ${statement} by ${tool}, the holder is told and no client creates anything`, async (t) => {
@@ -53,9 +58,10 @@ for (const [tool, statement] of [
     await operator.query(statement);
     const relations = async () => (await operator.query("SELECT FROM pg_class")).rowCount;
     const before = await relations();
-    await rejectsWith("ENGINE_UNAVAILABLE", locks.tryAcquire("other"));
+    if (tool === "psql") await rejectsWith("ENGINE_UNAVAILABLE", locks.tryAcquire("other"));
     await within(20_000, "the loss", aborted(lock.signal));
-    const newcomer = await locksOn(t, postgres, { url });
+    assert.match(lock.signal.reason.message, /tables were dropped/);
+    const newcomer = await locksOn(t, postgres, { url }, { ttlMs: 600_000 });
     await rejectsWith("ENGINE_UNAVAILABLE", newcomer.tryAcquire("held"));
     assert.equal(await relations(), before);
     assert.ok(warnings.includes("HOLDFAST_TABLES_MISSING"));
@@ -78,4 +84,78 @@ void test("clients that try only once share the delay after dropped tables, and 
     });
     assert.ok(performance.now() - droppedAtMs >= 990, `round ${round} recovered within the lease`);
   }
+});
+
+for (const schema of ["holdfast", "My locks"]) {
+  void test(`after DROP SCHEMA ${schema}, a new client waits one lease for a paused holder, but not for an idle client`, async (t) => {
+    const postgres = await server();
+    const url = await newDatabase(postgres);
+    const operator = await clientOn(t, url);
+    warningsOf(t);
+    const clock = new ManualClock();
+    const open = async (options = {}) =>
+      (await storeOn(t, postgres, { url, schema, clock: new ManualClock(), ...options })).store;
+    const request = leaseRequest("name", { ttlMs: 600_000, wait: false });
+    const idle = await open();
+    await idle.request(request);
+    await idle.withdraw("name", request.requestId);
+    await operator.query(`DROP SCHEMA "${schema}" CASCADE`);
+    const held = await (await open()).request(request);
+    await operator.query(`DROP SCHEMA "${schema}" CASCADE`);
+    assert.equal((await (await open({ schema: "other" })).request(request)).state, "held");
+    const newcomer = await open({ clock });
+    await rejectsWith("ENGINE_UNAVAILABLE", newcomer.request(request));
+    await clock.advance(600_000);
+    assert.ok((await newcomer.request(request)).token > held.token);
+  });
+}
+
+for (const tables of [TABLES, ["names"], ["requests"]]) {
+  void test(`after TRUNCATE ${tables.join()}, holders are told and only their names stay reserved`, async (t) => {
+    const postgres = await server();
+    const schema = tables.join("_");
+    const locks = await locksOn(t, postgres, { schema }, { ttlMs: 600_000 });
+    await locks.request("free", () => {});
+    const held = await Promise.all(
+      ["alone", "queued", "queued"].map((name) => locks.acquire(name, { mode: "shared" })),
+    );
+    const truncate = `TRUNCATE ${tables.map((table) => `${schema}.${table}`).join()};`;
+    await postgres.query(`SET LOCAL session_replication_role = replica; ${truncate} ${truncate}`);
+    for (const lock of held.slice(tables.includes("names") ? 0 : 1)) {
+      assert.match((await within(20_000, "the loss", aborted(lock.signal))).message, /Data was deleted/);
+    }
+    for (const name of ["alone", "queued"]) assert.equal(await locks.tryAcquire(name), null);
+    assert.ok(await locks.tryAcquire("free"));
+    const [reserved] = (await locks.query({ name: "queued" })).held;
+    await locks.evict("queued", reserved.token);
+    assert.ok((await locks.tryAcquire("queued")).token > held[2].token);
+  });
+}
+
+void test("a schema without the TRUNCATE triggers works, and gets them from a client that may migrate", async (t) => {
+  const postgres = await server();
+  await locksOn(t, postgres, { schema: "early" });
+  await postgres.query("DROP FUNCTION early.survive_truncate_v2 CASCADE");
+  for (const migrate of [false, true]) {
+    await (await locksOn(t, postgres, { schema: "early", migrate })).request("name", () => {});
+    const triggers = await postgres.query("SELECT FROM pg_trigger WHERE tgrelid = 'early.names'::regclass");
+    assert.equal(triggers.length, migrate ? 2 : 0);
+  }
+});
+
+void test("holders whose connections went silent learn of an eviction within the shortest grace period", async (t) => {
+  const postgres = await server();
+  const relay = await startRelay({ url: postgres.url, servers: [postgres] });
+  const clock = new ManualClock();
+  const { store, checked } = await storeOn(t, postgres, { url: relay.url, schema: "silent", clock });
+  t.after(() => relay.close());
+  const operator = await storeOn(t, postgres, { schema: "silent" });
+  const requests = Array.from({ length: 150 }, (_, n) => leaseRequest(`held ${n}`, { ttlMs: 600_000 }));
+  const answers = await Promise.all(requests.map((request) => store.request(request)));
+  relay.forget("silence");
+  for (const n of [0, 149]) await operator.store.evict(`held ${n}`, answers[n].token, 1);
+  assert.equal((await postgres.query("SELECT FROM silent.names WHERE min_hold_ends = lease_ends + '1.5 s'")).length, 2);
+  await clock.advance(1_100);
+  await eventually(20_000, "the poll", () => checked.length > 0);
+  assert.deepEqual(new Set(checked), new Set([requests[0].requestId, requests[149].requestId]));
 });

@@ -2,14 +2,15 @@
 -- lease or minimum hold of its queue ends, and which wake-up lock to wait for: an exclusive request waits for the one just ahead, a
 -- shared one for the nearest exclusive one; and who holds the name, unless the text is long: elections publish values with it.
 -- :names :request_ids
--- Reads @now.
+-- Reads @now. A waiter at the front is overdue: the previous holder stopped between handoff.sql and release.sql.
 --
 -- Thousands may wait in one queue, and all of them ask this now and then, so nothing here reads the whole queue. What is the same for
 -- all its requests is read once; without its LIMIT, which no list of names reaches, MariaDB would read it for each of them. The one just
 -- ahead is looked for at the position below first: a search may have to pass many others. A shared request far from the front
 -- does not search at all, and polls instead.
 SELECT 'request' AS result, mine.request_id, mine.token,
-  IF(mine.token IS NOT NULL, NULL, LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us)) - @now) AS recheck_us,
+  IF(mine.token IS NOT NULL, NULL, IF(mine.position = queue.first_position, 0,
+    LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us)) - @now)) AS recheck_us,
   IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL, below.wakeup_lock,
     IF(mine.max_holders > 1 AND mine.position > queue.first_position + 100, NULL, (SELECT ahead.wakeup_lock
     FROM holdfast_requests AS ahead FORCE INDEX (PRIMARY)

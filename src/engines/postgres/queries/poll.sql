@@ -1,7 +1,13 @@
--- Wake-ups for the waiters in $1 that hold their lock, and for the holders in $2 that were evicted or stolen from.
+-- Wake-ups for the waiters in $1 that hold their lock, and for the holders in $2, with the names $3, that have lost theirs.
+-- $4: the client has further holders, so all recent steals and evictions are returned as well.
 SELECT json_build_object('granted', coalesce(json_agg(json_build_array(request_id, token)), '[]'))::text AS answer
 FROM (
   SELECT request_id, token::text FROM holdfast.requests WHERE request_id = ANY ($1::text::text[]) AND token IS NOT NULL
   UNION ALL
-  SELECT request_id, '' FROM holdfast.losses WHERE request_id = ANY ($2::text::text[])
+  SELECT id, '' FROM unnest($2::text::text[], $3::text::bytea[]) AS holder (id, name)
+  WHERE id IS DISTINCT FROM (
+    SELECT CASE WHEN queued THEN (SELECT request_id FROM holdfast.requests WHERE request_id = id) ELSE request_id END
+    FROM holdfast.names WHERE name BETWEEN holder.name AND holder.name ORDER BY name DESC LIMIT 1)
+  UNION ALL
+  SELECT request_id, '' FROM holdfast.losses WHERE $4::text::boolean AND forget_at > now()
 ) AS wakeups

@@ -1,0 +1,35 @@
+-- Appends an exclusive waiter to a queue. Behind live requests nothing can be granted, so this omits most of request.sql.
+-- :name :request_id :pending_ttl_us :min_hold_us :wakeup_lock :client
+-- Result: `request`, as in state.sql. Without it, the request has its place in the queue, but request.sql must follow.
+START TRANSACTION;
+
+-- Lock the name until the commit. A waiter at the end leaves the checkpoint valid.
+INSERT INTO holdfast_names (name, last_token) VALUES (:name, :now)
+ON DUPLICATE KEY UPDATE token = token + (has_queue = 1 AND token = last_token), last_token = last_token + 1;
+
+SET @now = :now;
+
+-- Move a holder from the name's row to the queue.
+REPLACE INTO holdfast_requests
+  (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
+SELECT name, 0, request_id, token, shared, max_holders, expires_us, kept_until_us, 0, since_us, wakeup_lock, client
+FROM holdfast_names WHERE name = :name AND has_queue = 0 AND GREATEST(expires_us, kept_until_us) > @now;
+
+UPDATE holdfast_names SET has_queue = 1, token = NULL, expires_us = 0, kept_until_us = 0 WHERE name = :name AND has_queue = 0;
+
+SELECT COALESCE(MAX(position) + 1, 0), MIN(position), MIN(expires_us) FROM holdfast_requests WHERE name = :name
+INTO @position, @head, @first_end_us;
+
+-- A repeated command inserts nothing, and therefore has no result.
+INSERT INTO holdfast_requests
+  (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
+VALUES (:name, @position, :request_id, NULL, 0, 1, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client)
+ON DUPLICATE KEY UPDATE shared = shared;
+
+SELECT 'request' AS result, mine.token, @first_end_us - @now AS recheck_us, ahead.wakeup_lock,
+  IF(LENGTH(head.client) < 400, head.client, NULL) AS holder
+FROM holdfast_requests AS mine, holdfast_requests AS ahead, holdfast_requests AS head
+WHERE mine.name = :name AND mine.position = @position AND ahead.name = :name AND ahead.position = @position - 1
+  AND head.name = :name AND head.position = @head AND @first_end_us > @now;
+
+COMMIT;
