@@ -177,7 +177,7 @@ test("a reader does not pass a writer whose creation event it has missed", async
 
 test("a watcher does not inherit the async context in which its client connected", async (t) => {
   const storage = new AsyncLocalStorage();
-  const client = await storage.run("caller", () => ZooKeeper.connect(server.address, { auth }));
+  const client = await storage.run("caller", () => ZooKeeper.connect(`${server.address}/holdfast`, { auth }));
   t.after(() => client.close());
   const seen = Promise.withResolvers();
   await client.exists("/context", { watch: () => seen.resolve(storage.getStore()) });
