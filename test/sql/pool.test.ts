@@ -202,3 +202,13 @@ test("a full queue refuses requests but accepts renewals, and close rejects the 
   pool.close();
   assert.ok((await queued).every((each) => each.status === "rejected"));
 });
+
+test("a command that keeps losing races is retried beyond the command timeout, but not forever", async (t) => {
+  const { send, batches, pass, outcomes } = setUp(t, { isLostRace: () => true });
+  await send("a");
+  for (const batch of batches) {
+    batch.fail("conflict");
+    await pass(1_000);
+  }
+  assert.deepEqual([batches.length, outcomes.get("a")], [66, "conflict"]);
+});

@@ -24,6 +24,8 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   /** A round trip without side effects. */
   ping(connection: Connection): Promise<unknown>;
   classify(error: unknown): Failure;
+  /** Whether a conflict means that another transaction has won, rather than that a row stays locked. */
+  isLostRace?(error: unknown): boolean;
   /** Converts any error, including the pool's own, to the one that the caller receives. */
   toError(error: unknown): Error;
 }

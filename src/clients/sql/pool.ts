@@ -19,6 +19,8 @@ const SUSPECT_AFTER_MS = 500;
 const GROWTH_PAUSE_MS = 2_000;
 /** A conflict that took this long was a lock timeout rather than a deadlock. */
 const BLOCKED_MS = 200;
+/** Extra time for a command that keeps losing races. On a slow Galera node, that lasts as long as another node uses the name. */
+const LOST_RACE_PATIENCE_MS = 60_000;
 const FIRST_RETRY_MS = 4;
 const MAX_RETRY_MS = 100;
 /** How often queued commands are checked per `commandTimeoutMs`. */
@@ -261,7 +263,8 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   #retry(calls: readonly Call<Connection, Command, Result>[], sentAtMs: number, error: unknown): void {
     const { clock, commandTimeoutMs } = this.#options;
     const [first] = calls;
-    if (first?.retry !== undefined && clock.monotonicMs() >= first.retry.untilMs) {
+    const extraMs = this.#options.isLostRace?.(error) === true ? LOST_RACE_PATIENCE_MS : 0;
+    if (first?.retry !== undefined && clock.monotonicMs() >= first.retry.untilMs + extraMs) {
       this.#queue.finish(calls);
       this.#reject(calls, error);
       // Otherwise each command behind them would wait for the same row in turn.

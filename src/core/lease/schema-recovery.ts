@@ -6,6 +6,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { warn } from "../../runtime/warning.ts";
 import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
+import { MIN_POLLED_GRACE_MS } from "./grant-poller.ts";
 
 /** The delay of a client that has not requested a lock. */
 const DEFAULT_DELAY_MS = 30_000;
@@ -109,7 +110,9 @@ export class SchemaRecovery {
   }
 
   #remainingMs(): number {
-    const endMs = (this.#missingSinceMs ?? -Infinity) + (this.#leaseMs ?? DEFAULT_DELAY_MS);
+    // Even with a short lease, other clients need time to notice the loss.
+    const endMs =
+      (this.#missingSinceMs ?? -Infinity) + Math.max(this.#leaseMs ?? DEFAULT_DELAY_MS, MIN_POLLED_GRACE_MS);
     return Math.max(endMs, this.#retryAtMs) - this.#settings.clock.monotonicMs();
   }
 

@@ -4,7 +4,7 @@ import { SqlPool } from "../../clients/sql/pool.ts";
 import { AbandonedSessions } from "./abandoned-sessions.ts";
 import type { Result } from "./client.ts";
 import { connectSession } from "./connector.ts";
-import { classify, isConflict, toError } from "./failure.ts";
+import { classify, isConflict, isLostRace, toError } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { bytes } from "./rows.ts";
 import type { ServerInfo } from "./server-info.ts";
@@ -50,6 +50,7 @@ export class Commands {
       run,
       ping: (session) => session.run(PING),
       classify,
+      isLostRace,
       toError,
     });
   }

@@ -67,6 +67,11 @@ export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
 }
 
+/** A deadlock or a failed certification. */
+export function isLostRace(error: unknown): boolean {
+  return errorNumber(error) === 1213 || errorNumber(error) === 3101;
+}
+
 export function isReadOnly(error: unknown): boolean {
   return READ_ONLY.has(errorNumber(error));
 }
@@ -98,6 +103,12 @@ export function toError(error: unknown): HoldfastError {
     text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code,
   );
   if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
+  if (isLostRace(error)) {
+    return new EngineUnavailableError(
+      `${prefix}: other transactions keep aborting this one. In a cluster, send all locks to one node.`,
+      options,
+    );
+  }
   const reason = isConflict(error)
     ? "another transaction keeps a Holdfast row or table locked"
     : withCertificateAdvice(text);

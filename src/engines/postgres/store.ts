@@ -16,6 +16,8 @@ import { answerOf, entryOf, NO_LIMIT, type QueueRow, type StateReply } from "./r
 import { arrayOf, bytes } from "./statements.ts";
 
 const NAMES_PAGE = 500;
+/** The procedure can extend the grace period of some holders, but `evict` already extends it for all. */
+const NO_MIN_GRACE = "0";
 const MAX_BUSY_WAIT_MS = 1_000;
 
 export class PostgresStore implements LeaseStore {
@@ -251,7 +253,7 @@ export class PostgresStore implements LeaseStore {
     const { evicted } = await this.#recovery.run<{ evicted: boolean }>(() =>
       this.#isFormat1
         ? this.#database.send("evictFormat1", values, options)
-        : this.#database.send("evict", [...values, holderId, "0"], options),
+        : this.#database.send("evict", [...values, holderId, NO_MIN_GRACE], options),
     );
     return evicted;
   }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { startGalera, type Galera } from "../../../servers/galera.ts";
-import { within } from "../../../engine-kit/expect.ts";
+import { pause, within } from "../../../engine-kit/expect.ts";
 import { locksOn } from "./database.ts";
 
 let started: Promise<Galera> | undefined;
@@ -11,7 +11,7 @@ const galera = (): Promise<Galera> => (started ??= startGalera());
 
 const CLIENTS_A_NODE = 4;
 const NAMES = 8;
-const TURNS = 4;
+const TURNS = 12;
 
 test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at a time, and every wait ends in a grant", async (t) => {
   const { nodes } = await galera();
@@ -29,6 +29,7 @@ test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at
         assert.equal(++each.inside, 1, `two hold ${each.name}`);
         assert.ok(lock.token > each.last, "tokens grow over both nodes");
         each.last = lock.token;
+        await pause(1);
         each.inside--;
         await lock.release();
       }
