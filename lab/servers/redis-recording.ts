@@ -46,9 +46,9 @@ export class RecordedRedis extends SimulatedRedis {
     return this.process.name;
   }
 
-  /** Redlock's scripts get some request ids with more behind a line. */
+  /** The Redis engine separates fields with NUL, and Redlock appends data to a request id after "|". */
   remember(command: Command, sender: string): void {
-    for (const [word = ""] of command.map((each) => each.split("|")))
+    for (const [word = ""] of command.flatMap((each) => each.split("\0")).map((field) => field.split("|")))
       if (!this.#senders.has(word)) this.#senders.set(word, sender);
   }
 

@@ -5,6 +5,7 @@
 -- SEPARATOR between them. The answer is JSON: {"reply": …} or {"error": "…"}, and "messages": what was published, in order.
 
 local SEPARATOR = "\31"
+local ESCAPED_NUL = "\30"
 local servers = {}
 -- While a command is carried out: its server's keys, who listens there, and the server's time, which stands still meanwhile.
 local keys, listeners, messages, now_micros, now_ms
@@ -212,6 +213,7 @@ end
 
 -- Lua 5.1 has one type of numbers, and writes whole ones without a fraction.
 function struct.unpack(format, text, at)
+  format = string.gsub(format, "s", "z") -- a NUL-terminated string
   local values = { string.unpack((string.gsub(format, "Bc0$", "s1")), text, at) }
   for index, value in ipairs(values) do values[index] = type(value) == "number" and math.tointeger(value) or value end
   return table.unpack(values)
@@ -270,6 +272,7 @@ local function encode(value)
 end
 
 local function words_of(text)
+  text = string.gsub(text, ESCAPED_NUL, "\0")
   local words, from = {}, 1
   while true do
     local at = string.find(text, SEPARATOR, from, true)

@@ -5,6 +5,8 @@ import { LuaFactory } from "wasmoon";
 import { SimulatedProcess, type World } from "../../../engine-kit/simulation/world.ts";
 
 const SEPARATOR = "\x1f";
+/** Stands in for NUL, at which the interpreter would truncate a string. */
+const ESCAPED_NUL = "\x1e";
 const RUN_ID_BYTES = 20;
 
 interface Reply {
@@ -116,7 +118,9 @@ export class SimulatedRedis {
 
   #evaluate(words: readonly string[]): Reply {
     const micros = this.process.wallMs() * 1_000;
-    return JSON.parse(interpreter.command(this.#id, micros, words.join(SEPARATOR))) as Reply;
+    return JSON.parse(
+      interpreter.command(this.#id, micros, words.join(SEPARATOR).replaceAll("\0", ESCAPED_NUL)),
+    ) as Reply;
   }
 
   #info(): string {
