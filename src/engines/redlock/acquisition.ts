@@ -1,4 +1,4 @@
-/** How one request gets its lock: ballot after ballot, waiting for wake-ups in between, with growing random pauses. */
+/** How one request gets its lock: by a ballot, or by a claim that the nodes serve while it waits between ballots. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, RequestSpec } from "../../core/contract/engine.ts";
@@ -6,18 +6,17 @@ import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { Ballot, type BallotResult } from "./ballot.ts";
+import { Ballot, type BallotResult, type Majority } from "./ballot.ts";
+import { Claim } from "./claim.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./local-queue.ts";
-import type { Proposals } from "./proposals.ts";
-import { releaseVotes } from "./release.ts";
+import { type Release, releaseVotes, wakingMode } from "./release.ts";
 import { nodeLeaseMs } from "./settings.ts";
 import type { WakeupListener } from "./wakeup-listener.ts";
 
 export interface AcquisitionParts extends GrantParts {
   /** Where this process is told of releases. */
   readonly channel: string;
-  readonly proposals: Proposals;
   readonly wakeups: WakeupListener;
   /** Aborted when the engine withdraws its requests. */
   readonly withdrawing: AbortSignal;
@@ -59,6 +58,8 @@ export class Acquisition {
   readonly #signal: AbortSignal | undefined;
   readonly #client: string;
   readonly #leaseMs: number;
+  readonly #startedAtMs: number;
+  #claim: Claim | undefined;
   #splitBackoff: Backoff | undefined;
   #silentBackoff: Backoff | undefined;
   #silentTries = 0;
@@ -78,6 +79,7 @@ export class Acquisition {
     this.#signal = signal;
     this.#client = textOf(spec);
     this.#leaseMs = nodeLeaseMs(spec.ttlMs, parts.group.settings);
+    this.#startedAtMs = this.#now();
   }
 
   /** One attempt, repeated only while nobody has the lock. */
@@ -107,9 +109,12 @@ export class Acquisition {
       await this.#turn(queue, request);
       if (queue.outageSinceMs === undefined) await this.#listen(queue, request);
       else this.#silentTries = SILENT_TRIES;
+    } else if (this.#parts.pace.isLikelyHeld(this.#spec.name) && this.#parts.wakeups.subscriptions > 0) {
+      this.#contended = true;
+      await this.#listen(queue, request, true);
     }
     for (;;) {
-      const outcome = await this.#attempt(true);
+      const outcome = this.#handedOff() ?? (await this.#attempt(true));
       if (!(outcome instanceof RedlockGrant) && outcome.state === "silent") {
         await this.#afterSilence(outcome, queue);
         continue;
@@ -130,6 +135,12 @@ export class Acquisition {
     }
   }
 
+  /** Must follow a `wait` that rejects. The nodes may have chosen this request, and the other waiters are asleep. */
+  abandon(): void {
+    if (this.#claim === undefined) return;
+    this.#releaseClaim(this.#claim, wakingMode(this.#spec.name, true, this.#parts.proposals));
+  }
+
   /** Waits until this request is the first of its queue. */
   #turn(queue: LocalQueue, request: LocalRequest): Promise<void> {
     if (queue.requests[0] === request) return Promise.resolve();
@@ -137,20 +148,84 @@ export class Acquisition {
   }
 
   /** Waits until the lock may be free: for a wake-up, until the leases in the way end, or for a keep-alive period. */
-  async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
+  async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest, replacesBallot = false): Promise<void> {
     const { wakeups, pace, group } = this.#parts;
     await this.#orAborted(wakeups.open());
-    const freeInMs = await this.#orAborted(queue.listen());
+    const claim = wakeups.subscriptions >= group.settings.quorum ? this.#newClaim() : undefined;
+    const served = claim === undefined ? [] : [claim.served];
+    const freeInMs = await this.#orAborted(Promise.race([queue.listen(claim), ...served]));
+    if (freeInMs > 0 && replacesBallot) {
+      // Without a majority, a ballot finds the reason.
+      if (freeInMs === Infinity) return;
+      queue.isConfirmed = true;
+      this.#note({ state: "busy", freeInMs, held: true, highest: 0, holder: queue.holder });
+    }
     if (freeInMs > 0) {
-      const periodMs = Math.min(pendingTtlMs / 3, wakeups.isListening ? Infinity : POLL_MS);
+      const periodMs = Math.min(pendingTtlMs / 3, wakeups.subscriptions > 0 ? Infinity : POLL_MS);
       const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
       await this.#orAborted(queue.nextWakeup(Math.min(freeInMs + 1, keepAliveMs)));
     }
     // All processes that were woken would ask at once and split the votes: they spread over the time that so many ballots take.
     if (queue.processesTold > 1) {
       const spreadMs = queue.processesTold * Math.max(1, pace.averageMs);
-      await this.#pause(Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
+      const pause = sleep(group.clock, Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
+      await this.#orAborted(Promise.race([pause, ...served]));
     }
+  }
+
+  #newClaim(): Claim {
+    const { group } = this.#parts;
+    const ticket = group.nodeTimeMs(this.#startedAtMs);
+    this.#claim = new Claim(group, {
+      requestId: this.#newRequestId(),
+      ticket,
+      ttlMs: this.#spec.ttlMs,
+      client: this.#client,
+    });
+    return this.#claim;
+  }
+
+  /** Each ballot and each claim has its own id, so that a late release cannot take the votes of the next one. */
+  #newRequestId(): string {
+    return `${this.#parts.channel}.${newRequestId(this.#parts.group.clock)}`;
+  }
+
+  /** The grant, if a majority has voted for the claim and most of the lease is left. */
+  #handedOff(): RedlockGrant | undefined {
+    const claim = this.#claim;
+    if (claim === undefined || claim.askedNodes.released) return undefined;
+    this.#signal?.throwIfAborted();
+    const majority = claim.majority();
+    if (majority === undefined) return undefined;
+    const { ttlMs, graceMs } = this.#spec;
+    const leftMs = remainingMs({ from: majority.from, ttlMs }, instant(this.#parts.group.clock));
+    if (leftMs < ttlMs / 3 + Math.max(graceMs, ttlMs / 3)) return undefined;
+    const grant = this.#grantOf(claim.requestId, claim.askedNodes, majority);
+    this.#parts.add(grant);
+    return grant;
+  }
+
+  #releaseClaim({ requestId, askedNodes }: Claim, mode: Release["mode"]): void {
+    const { group, releases } = this.#parts;
+    const untilMs = this.#now() + this.#leaseMs;
+    void releaseVotes(group, releases, { name: this.#spec.name, requestId, askedNodes, untilMs, mode, inParts: false });
+  }
+
+  #grantOf(requestId: string, askedNodes: AskedNodes, { token, from, voters }: Majority): RedlockGrant {
+    const { name, ttlMs } = this.#spec;
+    this.#parts.proposals.heard(name, token);
+    return new RedlockGrant(this.#parts, {
+      name,
+      requestId,
+      client: this.#client,
+      ttlMs,
+      leaseMs: this.#leaseMs,
+      lease: { from, ttlMs },
+      askedNodes,
+      voters,
+      token: BigInt(token),
+      contended: this.#contended,
+    });
   }
 
   async #attempt(retries: boolean): Promise<RedlockGrant | Failure> {
@@ -166,11 +241,11 @@ export class Acquisition {
   }
 
   async #holdBallot(retries: boolean): Promise<RedlockGrant | Failure> {
-    const { group, releases, proposals, pace, channel } = this.#parts;
+    const { group, releases, proposals, pace } = this.#parts;
     const { name, ttlMs } = this.#spec;
     const leaseMs = this.#leaseMs;
-    // A new id for each ballot: a release for the former ballot that arrives late must not take the votes of this one.
-    const requestId = `${channel}.${newRequestId(group.clock)}`;
+    if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, ["drop"]);
+    const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
     const nowMs = this.#now();
     const firstVoters = this.#contended || this.#silentTries > 0 ? undefined : pace.firstVoters(nowMs);
@@ -186,8 +261,10 @@ export class Acquisition {
     const untilMs = nowMs + leaseMs;
     const ballot = Ballot.hold(group, request);
     void ballot.then(() => pace.end());
-    const release = (wake: boolean): Promise<void> =>
-      releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, wake, inParts: false });
+    const release = (wake: boolean): Promise<void> => {
+      const mode = wake ? wakingMode(name, this.#claim !== undefined, proposals) : ([""] as const);
+      return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode, inParts: false });
+    };
     let result: BallotResult;
     try {
       result = await this.#orAborted(ballot);
@@ -205,15 +282,9 @@ export class Acquisition {
       this.#note(result);
       return result;
     }
-    proposals.heard(name, result.token);
-    const { from, voters } = result;
-    const lease = { from, ttlMs };
-    const token = BigInt(result.token);
-    const contended = this.#contended;
-    const won = { name, requestId, client: this.#client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended };
-    const grant = new RedlockGrant(this.#parts, won);
-    if (remainingMs(lease, instant(group.clock)) >= this.#spec.graceMs + ttlMs / 3) {
-      pace.won(this.#now() - from.monoMs);
+    const grant = this.#grantOf(requestId, askedNodes, result);
+    if (remainingMs(grant.lease(), instant(group.clock)) >= this.#spec.graceMs + ttlMs / 3) {
+      pace.won(this.#now() - result.from.monoMs);
       this.#parts.add(grant);
       return grant;
     }

@@ -2,9 +2,12 @@
  * How many ballots one process holds at a time, and how long they take. Thousands at once would only wait for each other at the
  * servers: none would end in time, and renewals would come too late behind them.
  */
+import type { Clock } from "../../runtime/clock.ts";
+
 const MOST_BALLOTS = 128;
 /** A hold this short, followed this quickly by another request, indicates a tight loop. */
 const BRIEF_MS = 1;
+const LIKELY_HELD_MS = 10;
 
 export class BallotPace {
   readonly #waiting = new Set<() => void>();
@@ -12,6 +15,13 @@ export class BallotPace {
   #averageMs = 1;
   #briefVoters: ReadonlySet<number> | undefined;
   #releasedAtMs = 0;
+  #handedOffName: string | undefined;
+  #handedOffAtMs = 0;
+  readonly #clock: Clock;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
 
   /** Of the ballots that were won lately. */
   get averageMs(): number {
@@ -49,6 +59,16 @@ export class BallotPace {
    */
   firstVoters(nowMs: number): ReadonlySet<number> | undefined {
     return nowMs - this.#releasedAtMs < BRIEF_MS + 2 * this.#averageMs ? this.#briefVoters : undefined;
+  }
+
+  readonly handedOff = (name: string): void => {
+    this.#handedOffName = name;
+    this.#handedOffAtMs = this.#clock.monotonicMs();
+  };
+
+  /** Whether this process has just released `name` to a waiter, so that a ballot would probably be lost. */
+  isLikelyHeld(name: string): boolean {
+    return name === this.#handedOffName && this.#clock.monotonicMs() - this.#handedOffAtMs < LIKELY_HELD_MS;
   }
 
   won(tookMs: number): void {

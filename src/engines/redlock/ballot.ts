@@ -10,7 +10,7 @@ import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import { lockKey, NODE_KEY, RAISE } from "./scripts.ts";
+import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { VoteCount } from "./vote-count.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
@@ -29,9 +29,16 @@ export interface BallotRequest {
   readonly askedNodes: AskedNodes;
 }
 
+export interface Majority {
+  readonly token: number;
+  /** The instant before anything was sent. */
+  readonly from: Instant;
+  /** By index. A ballot still adds the nodes whose votes arrive later. */
+  readonly voters: ReadonlySet<number>;
+}
+
 export type BallotResult =
-  /** `from`: the instant before anything was sent. `voters`: by index; those whose votes arrive later are still added. */
-  | { readonly state: "won"; readonly token: number; readonly from: Instant; readonly voters: ReadonlySet<number> }
+  | ({ readonly state: "won" } & Majority)
   /**
    * `freeInMs`: when a majority of the nodes would be free if nobody released. `held`: one request may have a majority; otherwise
    * the votes are split and nobody has the lock. `holder`: whom a node has voted for, as JSON, or nothing.
@@ -237,11 +244,6 @@ export class Ballot {
     const freeInMs = missing > 0 ? (lefts[missing - 1] ?? lefts.at(-1) ?? 0) : 0;
     return { state: "busy", freeInMs, held, highest, holder: this.#holder };
   }
-}
-
-/** As the nodes keep counters: 16 digits. */
-function counterText(counter: number): string {
-  return String(counter).padStart(16, "0");
 }
 
 function messageOf(error: unknown): string {

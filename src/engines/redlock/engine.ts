@@ -96,7 +96,12 @@ export class RedlockEngine implements Engine {
     const wakeups = new WakeupListener(this.#channel, group.nodes, this.clock, this.#settings.connectTimeoutMs, {
       isNeeded: () => group.isActive,
       released: (name, node, processes) => this.#localQueues.get(name)?.released(node, processes),
-      evicted: (name) => this.#grants.get(name)?.forEach((grant) => void grant.renew().catch(() => {})),
+      voted: (name, node, vote) => this.#localQueues.get(name)?.voted(node, vote),
+      expires: (name, ms) => this.#localQueues.get(name)?.wakeWithin(ms + 1),
+      evicted: (name) => {
+        this.#localQueues.get(name)?.claim?.invalidate();
+        this.#grants.get(name)?.forEach((grant) => void grant.renew().catch(() => {}));
+      },
       missed: () => this.#localQueues.forEach((queue) => queue.wake()),
     });
     this.#opened = { group, wakeups, parts: this.#partsFor(group, wakeups) };
@@ -146,8 +151,12 @@ export class RedlockEngine implements Engine {
     };
     const first = queue.requests.length === 0;
     queue.join(request);
+    const acquisition = new Acquisition(parts, spec, signal);
     try {
-      return await new Acquisition(parts, spec, signal).wait(queue, request, first);
+      return await acquisition.wait(queue, request, first);
+    } catch (error) {
+      acquisition.abandon();
+      throw error;
     } finally {
       queue.leave(request);
     }
@@ -240,7 +249,7 @@ export class RedlockEngine implements Engine {
       renewals: new Renewals(group),
       channel: this.#channel,
       proposals: new Proposals(this.clock),
-      pace: new BallotPace(),
+      pace: new BallotPace(this.clock),
       withdrawing: this.#withdrawing.signal,
       onWithdraw: this.#onWithdraw,
       wakeups,

@@ -9,7 +9,8 @@ import type { BallotPace } from "./ballot-pace.ts";
 import { handedOverId, passOn } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renewals.ts";
-import { releaseVotes } from "./release.ts";
+import type { Proposals } from "./proposals.ts";
+import { releaseVotes, wakingMode } from "./release.ts";
 import { checkTtl, nodeLeaseMs } from "./settings.ts";
 
 export interface GrantParts {
@@ -17,6 +18,7 @@ export interface GrantParts {
   readonly releases: ReleaseRetries;
   readonly renewals: Renewals;
   readonly pace: BallotPace;
+  readonly proposals: Proposals;
   /** The grant is over. */
   forget(grant: RedlockGrant): void;
 }
@@ -111,7 +113,7 @@ export class RedlockGrant implements Grant {
     const { state } = await passing;
     if (state === "passed") return;
     const untilMs = group.clock.monotonicMs() + leaseMs;
-    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, wake: true, inParts: false });
+    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: ["wake"], inParts: false });
     if (state === "evicted") throw new LockLostError(name, "evicted");
     if (state === "refused") throw new LockLostError(name, "expired");
     throw new EngineUnavailableError(
@@ -207,7 +209,16 @@ export class RedlockGrant implements Grant {
     const { name, requestId, askedNodes, contended } = this.#won;
     if (!contended) this.#parts.pace.released(this.#voters, this.#grantedAtMs, this.#parts.group.clock.monotonicMs());
     const untilMs = this.#takenUntilMs;
-    const release = { name, requestId, askedNodes, untilMs, wake: true, inParts: !contended };
+    const mode = wakingMode(name, contended, this.#parts.proposals);
+    const release = {
+      name,
+      requestId,
+      askedNodes,
+      untilMs,
+      mode,
+      inParts: !contended,
+      onHandoff: this.#parts.pace.handedOff,
+    };
     return releaseVotes(this.#parts.group, this.#parts.releases, release);
   }
 }

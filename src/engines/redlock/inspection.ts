@@ -41,16 +41,21 @@ export async function inspectMany(group: NodeGroup, lockNames: readonly string[]
 function queueOf(group: NodeGroup, reports: readonly NodeReport[]): Queue {
   const waiting = new Map<string, Announcement>();
   for (const report of reports) for (const [channel, view] of report.waiting) waiting.set(channel, view);
-  const pending = [...waiting.values()].flatMap(({ clientId, host, pid, waiting: requests }) =>
-    requests.map(({ sinceMs, value }): QueueEntry => ({
-      ...SOLE,
-      token: null,
-      client: { clientId, host, pid },
-      sinceMs,
-      remainingMs: null,
-      value,
-    })),
-  );
+  // A node that missed a handoff still lists the holder as a waiter.
+  const isGranted = ({ only }: Announcement): boolean =>
+    only !== undefined && reports.filter(({ lock }) => lock?.requestId === only).length >= group.settings.quorum;
+  const pending = [...waiting.values()]
+    .filter((each) => !isGranted(each))
+    .flatMap(({ clientId, host, pid, waiting: requests }) =>
+      requests.map(({ sinceMs, value }): QueueEntry => ({
+        ...SOLE,
+        token: null,
+        client: { clientId, host, pid },
+        sinceMs,
+        remainingMs: null,
+        value,
+      })),
+    );
   return [...holderOf(group, reports), ...pending.sort((left, right) => left.sinceMs - right.sinceMs)];
 }
 

@@ -6,8 +6,10 @@ import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
 import type { BallotPace } from "./ballot-pace.ts";
+import type { Claim, PublishedVote } from "./claim.ts";
 import type { NodeGroup } from "./node-group.ts";
-import { ANNOUNCE, lockKey, waitKey } from "./scripts.ts";
+import type { RedlockNode } from "./node.ts";
+import { ANNOUNCE, claimsKey, lockKey, waitKey } from "./scripts.ts";
 
 export interface LocalQueueParts {
   readonly group: NodeGroup;
@@ -22,6 +24,10 @@ export interface LocalQueueParts {
 
 /** What the nodes are told of the requests of one process that wait for a name. */
 export interface Announcement extends Client {
+  /** Whether the process makes claims. It must be the first property, where vote.lua looks for it. */
+  readonly claims?: boolean;
+  /** The request id of the claim, if no other request waits. It must be the second property. */
+  readonly only?: string | undefined;
   readonly waiting: readonly { readonly sinceMs: number; readonly value?: string | undefined }[];
 }
 
@@ -53,12 +59,19 @@ export class LocalQueue {
   #processesTold = 0;
   #wake: (() => void) | undefined;
   #alarm: Alarm | undefined;
+  #wakeAtMs = Infinity;
+  #claim: Claim | undefined;
+  #isClaimSent = false;
+  /** The nodes delete the latest announcement when they serve or release its claim. */
+  #endsWithClaim = false;
   #isAnnounced = false;
   #nextAnnouncement: Promise<number> | undefined;
   /** A majority has reported the lock as taken, so the requests here outlast an outage. */
   isConfirmed = false;
   /** The outage that the first request has met. It applies to those behind it as well. */
   outageSinceMs: number | undefined;
+  /** The client that a node last reported as the holder, as JSON. May be empty. */
+  holder = "";
   #outage: string | undefined;
 
   constructor(parts: LocalQueueParts, name: string, client: Client) {
@@ -74,6 +87,11 @@ export class LocalQueue {
   /** How many processes were told of the last release. */
   get processesTold(): number {
     return this.#processesTold;
+  }
+
+  /** The latest claim that a request in this queue has made. */
+  get claim(): Claim | undefined {
+    return this.#claim;
   }
 
   join(request: LocalRequest): void {
@@ -103,7 +121,8 @@ export class LocalQueue {
       this.wake();
       this.#requests[0]?.onTurn?.();
     }
-    if (this.#isAnnounced && index < MOST_SHOWN) this.#withdraw(request);
+    const isHandedOff = index === 0 && this.#endsWithClaim && this.#claim?.askedNodes.released === false;
+    if (this.#isAnnounced && !isHandedOff && index < MOST_SHOWN) this.#withdraw(request);
     if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
@@ -111,7 +130,10 @@ export class LocalQueue {
    * Tells the nodes who waits, so that releases wake this process from now on; to be repeated before the announcement ends.
    * Resolves to the time in ms after which a majority of the nodes will be free of others by itself; 0: now. One round trip.
    */
-  listen(): Promise<number> {
+  listen(claim: Claim | undefined): Promise<number> {
+    this.#claim = claim;
+    this.#isClaimSent = false;
+    this.#wakeAtMs = Infinity;
     this.#releasedOn.clear();
     return this.#announce();
   }
@@ -142,9 +164,20 @@ export class LocalQueue {
     this.#isAnnounced = lastingMs > 0;
     const { clientId, host, pid } = this.#client;
     const waiting = shown.map(({ sinceMs, value }) => ({ sinceMs, value }));
-    const who = JSON.stringify({ clientId, host, pid, waiting } satisfies Announcement);
+    const claim = this.#isClaimSent || this.#claim?.askedNodes.released ? undefined : this.#claim;
+    this.#isClaimSent = true;
+    const only = shown.length === 1 ? claim?.requestId : undefined;
+    this.#endsWithClaim = only !== undefined;
+    const who = JSON.stringify({
+      claims: this.#claim !== undefined,
+      only,
+      clientId,
+      host,
+      pid,
+      waiting,
+    } satisfies Announcement);
     const args = [channel, String(lastingMs), who, String(MOST_PROCESSES)];
-    const keys = [lockKey(this.name), waitKey(this.name)];
+    const keys = [lockKey(this.name), waitKey(this.name), claimsKey(this.name)];
     return await new Promise((resolve) => {
       /** In ms, for each node that has answered, how long it is still taken. */
       const takenFor: number[] = [];
@@ -157,14 +190,18 @@ export class LocalQueue {
       for (const node of group.nodes) {
         if (!node.hasVote) continue;
         unanswered++;
-        node.eval(ANNOUNCE, keys, args).then(
+        claim?.askedNodes.asked(node);
+        node.eval(ANNOUNCE, keys, claim ? [...args, ...claim.argsFor(node)] : args).then(
           (reply) => {
+            claim?.askedNodes.answered(node);
             unanswered--;
+            if (typeof reply[4] === "string") this.holder = reply[4];
             // A free node whose vote does not count helps nobody: asking it again at once would fail, again and again.
             takenFor.push(Math.max(Number(reply[3]), group.outOfStepMs(node)));
             settle();
           },
           () => {
+            claim?.askedNodes.answered(node);
             unanswered--;
             settle();
           },
@@ -180,18 +217,20 @@ export class LocalQueue {
     this.#releasedOn.add(node);
     const { group } = this.#parts;
     if (this.#releasedOn.size >= group.settings.quorum) this.wake();
-    else if (this.#releasedOn.size === 1 && this.#wake !== undefined)
-      this.#wakeAt(group.clock.monotonicMs() + GATHER_MS);
+    else this.wakeWithin(GATHER_MS);
+  }
+
+  voted(node: RedlockNode, vote: PublishedVote): void {
+    if (this.#claim?.voted(node, vote)) this.released(node.index, 1);
   }
 
   /** Resolves with the next wake-up, or after `ms`. Only the first request may wait here. */
   nextWakeup(ms: number): Promise<void> {
     const { group } = this.#parts;
     if (this.#releasedOn.size >= group.settings.quorum) return Promise.resolve();
-    const atMs = group.clock.monotonicMs() + (this.#releasedOn.size > 0 ? Math.min(ms, GATHER_MS) : ms);
     return new Promise((resolve) => {
       this.#wake = resolve;
-      this.#wakeAt(atMs);
+      this.wakeWithin(ms);
     });
   }
 
@@ -204,8 +243,11 @@ export class LocalQueue {
     wake?.();
   }
 
-  #wakeAt(atMs: number): void {
+  /** Shortens the wait that follows the latest `listen`, even if it has not begun yet. */
+  wakeWithin(ms: number): void {
+    this.#wakeAtMs = Math.min(this.#wakeAtMs, this.#parts.group.clock.monotonicMs() + ms);
+    if (this.#wake === undefined) return;
     this.#alarm?.cancel();
-    this.#alarm = this.#parts.alarms.set(atMs, () => this.wake());
+    this.#alarm = this.#parts.alarms.set(this.#wakeAtMs, () => this.wake());
   }
 }

@@ -116,6 +116,16 @@ export class NodeGroup {
     return !this.settings.clockGuard || this.#guard.inStep(node.index, this.clock.monotonicMs());
   }
 
+  /** Whether `nodeMs`, which `node` has just published, shows that its clock jumped forward. */
+  isAhead(node: RedlockNode, nodeMs: number): boolean {
+    return this.settings.clockGuard && this.#guard.isAhead(node.index, this.clock.monotonicMs(), nodeMs);
+  }
+
+  /** Converts our monotonic time to the nodes' time, on which clients agree even if their own clocks differ. */
+  nodeTimeMs(monotonicMs: number): number {
+    return Math.max(0, monotonicMs + this.#guard.offsetMs);
+  }
+
   /** For how long the vote of `node` will not count yet, by its clock; 0: it counts. */
   outOfStepMs(node: RedlockNode): number {
     return this.settings.clockGuard ? this.#guard.quarantineLeftMs(node.index, this.clock.monotonicMs()) : 0;

@@ -3,7 +3,8 @@ import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import { lockKey } from "./scripts.ts";
+import type { Proposals } from "./proposals.ts";
+import { counterText, lockKey } from "./scripts.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
 export interface Release {
@@ -12,10 +13,17 @@ export interface Release {
   readonly askedNodes: AskedNodes;
   /** When the leases on the nodes end by themselves, on our monotonic clock. */
   readonly untilMs: number;
-  /** Whether to wake processes that wait for the name. */
-  readonly wake: boolean;
+  /** What happens to the waiters; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
+  readonly mode: readonly ["" | "drop" | "wake"] | readonly ["next", proposal: string];
   /** Whether a majority is enough for now: the other nodes are told within 2 ms, with what they are asked next. */
   readonly inParts: boolean;
+  /** Called for each node that gives the lock to a waiter. */
+  readonly onHandoff?: (name: string) => void;
+}
+
+/** A request that has waited may have a claim, and its ballot may have cleared the record's mark that others are waiting. */
+export function wakingMode(name: string, hasWaited: boolean, proposals: Proposals): Release["mode"] {
+  return hasWaited ? ["next", counterText(proposals.next(name))] : ["wake"];
 }
 
 /**
@@ -27,8 +35,8 @@ export function releaseVotes(
   releases: ReleaseRetries,
   release: Release,
 ): Promise<void> {
-  const { name, requestId, askedNodes, untilMs, wake, inParts } = release;
-  const question = { key: lockKey(name), args: [`${requestId}|`, wake ? "wake" : ""], askedNodes };
+  const { name, requestId, askedNodes, untilMs, mode, inParts } = release;
+  const question = { key: lockKey(name), args: [`${requestId}|`, ...mode], release };
   const asked = askedNodes.size;
   /** Nodes that have not confirmed yet that they are free of the request. */
   const left = new Set(askedNodes.release());
@@ -48,7 +56,7 @@ export function releaseVotes(
           else failed(error);
         };
         const [now, later] = inParts ? split(left, askedNodes, missing()) : [[...left], []];
-        for (const node of now) releaseOn(node, question, false, (error) => answered(node, error));
+        for (const node of now) releaseOn(node, question, mode[0] === "drop", (error) => answered(node, error));
         for (const node of later) releaseOn(node, question, true, (error) => answered(node, error));
       });
     void releases.release(releaseAll, untilMs).then(resolve);
@@ -67,15 +75,17 @@ function split(nodes: ReadonlySet<RedlockNode>, askedNodes: AskedNodes, now: num
 interface Question {
   readonly key: string;
   readonly args: readonly string[];
-  readonly askedNodes: AskedNodes;
+  readonly release: Release;
 }
 
 function releaseOn(node: RedlockNode, question: Question, later: boolean, answered: (error?: unknown) => void): void {
-  const { key, args, askedNodes } = question;
+  const { key, args, release } = question;
+  const { askedNodes } = release;
   const call: VoteCall = {
     key,
     args,
-    done: () => {
+    done: (answer) => {
+      if (answer === "2") release.onHandoff?.(release.name);
       // Answers come in order. Only a vote that had to be sent again, because the node had forgotten the script, comes behind.
       if (askedNodes.isAnswered(node)) answered();
       else askedNodes.whenAnswered(node, () => releaseOn(node, question, false, answered));

@@ -59,6 +59,15 @@ export function waitKey(name: string): string {
   return WAIT_PREFIX + name;
 }
 
+export function claimsKey(name: string): string {
+  return `${PREFIX}claims:${name}`;
+}
+
+/** A counter as the nodes store it: 16 digits. */
+export function counterText(counter: number): string {
+  return String(counter).padStart(16, "0");
+}
+
 /** The running wait for a vote, and the mark that it was begun. */
 export function voteWaitKeys(subject: string): [string, string] {
   return [`${PREFIX}vote-wait:${subject}`, `${PREFIX}vote-wait-begun:${subject}`];

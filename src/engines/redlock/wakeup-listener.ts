@@ -1,12 +1,17 @@
 /** Wake-ups from the nodes: one channel for this process, on every node. Opened with the first request that waits. */
 import type { Clock } from "../../runtime/clock.ts";
 import { Link } from "../../clients/redis/link.ts";
+import type { PublishedVote } from "./claim.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
 
 export interface WakeupEvents {
   /** `name` was released on one node; so many processes are told. */
   released(name: string, node: number, processes: number): void;
+  /** A node has served a claim of this process. */
+  voted(name: string, node: RedlockNode, vote: PublishedVote): void;
+  /** `name` has passed to another process, whose lease ends in `ms`. */
+  expires(name: string, ms: number): void;
   /** Our lock of `name` was taken away by hand. */
   evicted(name: string): void;
   /** Wake-ups may have been lost. */
@@ -46,7 +51,7 @@ export class WakeupListener {
           open: () => node.source.openSubscriber(),
           prepare: async (connection) => {
             const subscribe = (prefix: string): Promise<void> =>
-              connection.subscribe(prefix + CHANNEL_PREFIX + channel, (message) => passOn(events, node.index, message));
+              connection.subscribe(prefix + CHANNEL_PREFIX + channel, (message) => passOn(events, node, message));
             // Earlier releases publish only without the key prefix, but an ACL may confine the user to that prefix.
             const { keyPrefix } = node.source;
             await (keyPrefix === "" ? subscribe("") : subscribe("").catch(() => subscribe(keyPrefix)));
@@ -57,8 +62,9 @@ export class WakeupListener {
     );
   }
 
-  get isListening(): boolean {
-    return this.#links.some((link) => link.current !== undefined);
+  /** On how many nodes this process is subscribed. */
+  get subscriptions(): number {
+    return this.#links.filter((link) => link.current !== undefined).length;
   }
 
   /**
@@ -98,9 +104,14 @@ export class WakeupListener {
   }
 }
 
-function passOn(events: WakeupEvents, node: number, message: string): void {
-  const [, event, processes, name] = /^([a-z]+)\|(\d+)\|(.*)$/s.exec(message) ?? [];
+function passOn(events: WakeupEvents, node: RedlockNode, message: string): void {
+  const [, event, detail = "", name] = /^([a-z]+)\|([^|]+)\|(.*)$/s.exec(message) ?? [];
   if (name === undefined) return;
-  if (event === "released") events.released(name, node, Number(processes));
+  if (event === "released") events.released(name, node.index, Number(detail));
+  else if (event === "expires") events.expires(name, Number(detail));
   else if (event === "evicted") events.evicted(name);
+  else if (event === "vote") {
+    const [counter, atMs, voteKey = "", requestId = ""] = detail.split(",");
+    events.voted(name, node, { counter: Number(counter), atMs: Number(atMs), voteKey, requestId });
+  }
 }

@@ -16,7 +16,7 @@ test("a node whose deferred vote was cancelled does not count toward the majorit
     askedNodes.answered(node);
   }
   askedNodes.asked(nodes[2], {});
-  const release = { name: "n", requestId: "r", askedNodes, untilMs: Infinity, wake: true, inParts: true };
+  const release = { name: "n", requestId: "r", askedNodes, untilMs: Infinity, mode: ["wake"], inParts: true };
   await releaseVotes({ nodes, settings: { quorum: 2 } }, { release: (send) => send() }, release);
   assert.deepEqual(confirmed, ["a", "b"]);
 });

@@ -4,16 +4,25 @@
 -- ARGV[1] the vote key as the client knows it; "" with the restart guard off
 -- then for each call
 --   a vote:    request id and "|"; lease + rememberMs, ms; proposed counter, 16 digits; "lease||client" (see below)
---   a release: request id and "|"; "wake": wake the processes that wait, or ""
+--   a release: request id and "|"; then one of
+--     ""               notify nobody
+--     "drop"           the same, and delete the request's claim (see announce.lua)
+--     "wake"           serve the waiters if the record says that there are any
+--     "next", counter  delete the request's claim, and serve the waiters if the name is free, proposing this counter
 --
 -- Returns one text, "s|µs" and an answer to each call, with line feeds in between; s is 0 where no call needed the time. To a
--- release: "1" or "0", whether there was a vote. To a vote:
+-- release: "2" if the lock went to a claim, otherwise "1" or "0", whether there was a vote. To a vote:
 --   digits                            the vote: the counter, now raised
 --   "busy|counter|ms left|channel|client"  another request has the lock: its counter, what is left of its lease, its wake-up
 --                                     channel, and its client, unless that is long (elections publish values with it)
 --   "no-vote"                         the server has no vote, or the client does not know its process and its list of members
 --   "end"                             the counter has reached its end
--- A release publishes "released|<how many processes are told>|<name>" for each process that waits.
+--
+-- Serving the waiters publishes
+--   "probe|0|name"                              to find out whether the process of a claim is still connected
+--   "vote|counter,ms,vote key,request id|name"  to the oldest claim; the counter is 0 for a reservation
+--   "expires|ms|name"                           to the other processes, if the new lease ends before the released one would have
+--   "released|number of processes|name"         to every process instead, if there is no claim or some process makes none
 --
 -- The record of a name is its counter (16 digits) while nobody has the lock. Otherwise it is
 --   "request id|counter|waiting|s|µs|lease|since|client"
@@ -22,33 +31,114 @@
 -- the common cases take records apart by position, write no number as a text, and use no other keys.
 local KEYS, ARGV, call, sub = KEYS, ARGV, redis.call, string.sub
 local time, vote_key
+
+-- Returns the next counter as 16 digits, or nothing if it is exhausted.
+local function next_counter(counter, text, time, vote_key_name)
+  local proposal = tonumber(text)
+  -- A proposal more than an hour ahead of this node's clock comes from a wrong clock: it must not drag the counter along.
+  local seconds = tonumber(time[1])
+  if proposal > counter and proposal <= (seconds + 3600) * 1000000 then
+    counter = proposal
+  else
+    counter = counter + 1
+    text = string.format("%016.0f", counter)
+  end
+  -- No counter is above what "high" says or this node's clock in µs + 1 s, whichever is higher.
+  if counter > (seconds + 1) * 1000000 + time[2] then
+    local node_key = string.sub(vote_key_name, 1, -10)
+    if counter > tonumber(redis.call("HGET", node_key, "high") or 0) then redis.call("HSET", node_key, "high", text) end
+  end
+  if counter <= 9007199254740991 then return text end
+end
+
+-- An announcement of nothing but this claim ends with it, which saves its process a command.
+local function delete_claim(prefix, name, id, is_final)
+  if redis.call("HDEL", prefix .. "claims:" .. name, id) == 0 or not is_final then return end
+  local wait_key, channel = prefix .. "wait:" .. name, string.match(id, "^[^.]*")
+  local only = string.match(redis.call("HGET", wait_key, channel) or "", '^%d+|{"claims":true,"only":"([^"]*)')
+  if only == string.sub(id, 1, -2) then redis.call("HDEL", wait_key, channel) end
+end
+
+-- Returns true if the lock went to a claim.
+local function serve_waiters(prefix, name, record, counter, proposal)
+  local RESERVATION_MS = 250
+  local waiting = call("HGETALL", prefix .. "wait:" .. name)
+  if #waiting == 0 then return end
+  if not time then time, vote_key = call("TIME"), call("GET", KEYS[1]) end
+  local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
+
+  -- Returns whether the process is subscribed. An ACL may deny either channel; see wakeup-listener.ts.
+  local function publish(channel, event)
+    local message = event .. "|" .. name
+    local plain = redis.pcall("PUBLISH", "holdfast:redlock:wakeup:" .. channel, message)
+    local prefixed = prefix ~= "holdfast:redlock:" and redis.pcall("PUBLISH", prefix .. "wakeup:" .. channel, message)
+    return (tonumber(plain) or 0) + (tonumber(prefixed) or 0) > 0
+  end
+
+  -- A restarted node may still store its old vote key. The releaser's key proves that this server process may vote.
+  local channels, hands_off = {}, ARGV[1] == "" or ARGV[1] == vote_key
+  for n = 1, #waiting, 2 do
+    if tonumber(string.match(waiting[n + 1], "^%d+")) > now_ms then
+      channels[#channels + 1] = waiting[n]
+      -- A process that makes no claims would starve, because the lock would never be free.
+      if not string.find(waiting[n + 1], '^%d+|{"claims":true') then hands_off = false end
+    end
+  end
+
+  local token = hands_off and next_counter(counter, proposal, time, KEYS[1])
+  local claims = token and call("HGETALL", prefix .. "claims:" .. name) or {}
+  while #claims > 0 do
+    local first, lowest
+    for n = 2, #claims, 2 do
+      local ticket = tonumber(string.match(claims[n], "^%d+|%d+|(%d+)"))
+      if not first or ticket < lowest or ticket == lowest and claims[n - 1] < claims[first - 1] then first, lowest = n, ticket end
+    end
+    local claim = table.remove(claims, first)
+    local id = table.remove(claims, first - 1)
+    local expiry, fresh_until, shown_key, keep_ms, lease, client = string.match(claim, "^(%d+)|(%d+)|%d+|([^|]*)|(%d+)|(%d+)|(.*)$")
+    local chosen = string.match(id, "^[^.]*")
+    -- The vote cannot serve as the probe: PUBLISH does not count subscribers on a replica, so a vote may never be taken back.
+    local is_served = tonumber(expiry) > now_ms and shown_key == ARGV[1] and publish(chosen, "probe|0")
+    delete_claim(prefix, name, id, is_served)
+    if is_served then
+      local is_fresh = now_ms < tonumber(fresh_until)
+      if not is_fresh then lease = RESERVATION_MS end
+      local vote = id .. token .. "|1|" .. time[1] .. "|" .. time[2] .. "|" .. lease .. "||" .. client
+      call("SET", prefix .. "lock:" .. name, vote, "PX", keep_ms)
+      publish(chosen, string.format("vote|%s,%.0f,%s,%s", is_fresh and token or "0", now_ms, shown_key, sub(id, 1, -2)))
+      local s, us, old_lease = string.match(record, "^[^|]*|%d+|%d|(%d+)|(%d+)|(%d+)|")
+      if not is_fresh or s and now_ms + lease < s * 1000 + math.floor(us / 1000) + old_lease then
+        for _, channel in ipairs(channels) do
+          if channel ~= chosen then publish(channel, "expires|" .. lease) end
+        end
+      end
+      return true
+    end
+  end
+  for _, channel in ipairs(channels) do publish(channel, "released|" .. #channels) end
+end
+
 local reply, at = "", 2
 for index = 2, #KEYS do
   local key, request_id, option = KEYS[index], ARGV[at], ARGV[at + 1]
   local record, answer = call("GET", key), "0"
 
-  if option == "wake" or option == "" then
-    at = at + 2
-    local length = #request_id
+  if option == "wake" or option == "" or option == "next" or option == "drop" then
+    local length, counter, serves = #request_id, record, option == "next"
     if record and sub(record, 1, length) == request_id then
-      answer = "1"
+      answer, counter = "1", sub(record, length + 1, length + 16)
       -- What is left of the lease and rememberMs is enough: KEEPTTL costs half of PX.
-      call("SET", key, sub(record, length + 1, length + 16), "KEEPTTL")
-      if option == "wake" and sub(record, length + 18, length + 18) == "1" then
-        local prefix = sub(KEYS[1], 1, -14)
-        local name, now_s, channels = sub(key, #prefix + 6), call("TIME")[1], {}
-        local waiting = call("HGETALL", prefix .. "wait:" .. name)
-        for n = 1, #waiting, 2 do
-          if tonumber(string.match(waiting[n + 1], "^(%d+)|")) > now_s * 1000 then channels[#channels + 1] = waiting[n] end
-        end
-        local message = "released|" .. #channels .. "|" .. name
-        -- An ACL may deny either channel; see wakeup-listener.ts.
-        for _, channel in ipairs(channels) do
-          redis.pcall("PUBLISH", "holdfast:redlock:wakeup:" .. channel, message)
-          if prefix ~= "holdfast:redlock:" then redis.pcall("PUBLISH", prefix .. "wakeup:" .. channel, message) end
-        end
-      end
+      call("SET", key, counter, "KEEPTTL")
+      serves = serves or option == "wake" and sub(record, length + 18, length + 18) == "1"
     end
+    if serves or option == "drop" then
+      local prefix = sub(KEYS[1], 1, -14)
+      local name = sub(key, #prefix + 6)
+      delete_claim(prefix, name, request_id, serves)
+      counter = serves and tonumber(counter)
+      if counter and serve_waiters(prefix, name, record, counter, option == "next" and ARGV[at + 2] or "0") then answer = "2" end
+    end
+    at = at + (option == "next" and 3 or 2)
   else
     if not time then time, vote_key = call("TIME"), call("GET", KEYS[1]) end
     local counter = tonumber(record or 0)
@@ -79,21 +169,8 @@ for index = 2, #KEYS do
     end
 
     if answer == "0" then
-      local text = ARGV[at + 2]
-      local proposal = tonumber(text)
-      -- A proposal more than an hour ahead of this node's clock comes from a wrong clock: it must not drag the counter along.
-      if proposal > counter and proposal <= (time[1] + 3600) * 1000000 then
-        counter = proposal
-      else
-        counter = counter + 1
-        text = string.format("%016.0f", counter)
-      end
-      -- No counter is above what "high" says or this node's clock in µs + 1 s, whichever is higher.
-      if counter > (time[1] + 1) * 1000000 + time[2] then
-        local node_key = sub(KEYS[1], 1, -10)
-        if counter > tonumber(call("HGET", node_key, "high") or 0) then call("HSET", node_key, "high", text) end
-      end
-      if counter > 9007199254740991 then
+      local text = next_counter(counter, ARGV[at + 2], time, KEYS[1])
+      if not text then
         answer = "end"
       else
         answer = text
