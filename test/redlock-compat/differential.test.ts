@@ -98,6 +98,10 @@ test("typed programs compile with either package, as ES modules and as CommonJS"
       },
     );
   });
+  for (const name of ["previous.mts", "previous.cts"]) {
+    writeFileSync(join(folder, name), readFileSync(join(import.meta.dirname, "typed-previous.txt")));
+    files.push(name);
+  }
   const options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"];
   await node(join(ROOT, "node_modules/typescript/bin/tsc"), ...options, ...files).catch((error) =>
     assert.fail(error.stdout),

@@ -25,7 +25,8 @@ export class ResourceLockedError extends Error {
 
 /** A lock could not be acquired, extended or released. `cause` is a `ResourceLockedError` if the resource was busy. */
 export class ExecutionError extends Error {
-  override name = "ExecutionError";
+  /** At run time, the methods of version 4 (`lock`, `unlock`) report "LockError". */
+  override readonly name = "ExecutionError";
   readonly attempts: readonly Promise<ExecutionStats>[];
 
   constructor(message?: string, attempts: ExecutionResult["attempts"] | ErrorOptions = [], options?: ErrorOptions) {

@@ -23,8 +23,9 @@ export type { Client, Options, Settings } from "./input.ts";
 export type { Callback } from "./lock-promise.ts";
 export type { RedlockAbortSignal } from "./using.ts";
 
-/** Also assignable to `void`, which `release` returned before it reported its attempts. */
-type ReleaseResult = ExecutionResult & void;
+/** An `ExecutionResult`. Only `any` also admits the overrides and stubs that return `void`, as `release` once did. */
+// oxlint-disable-next-line typescript/no-explicit-any
+type ReleaseResult = any;
 
 const claims = new WeakMap<Lock, Claim>();
 /** Locks acquired through a method of version 4, whose errors are named "LockError". */
@@ -80,8 +81,8 @@ export class Lock {
   }
 
   /** Resolves to a lock that expires `duration` ms from now. Rejects with `ExecutionError` if the lock was no longer held. */
-  extend(duration: number, callback?: Callback<Lock>): Promise<Lock> {
-    return this.redlock.extend(this, duration, callback);
+  extend(duration: number, callback?: Callback<this>): Promise<this> {
+    return this.redlock.extend(this, duration, callback as Callback<Lock>) as Promise<this>;
   }
 }
 
@@ -158,7 +159,7 @@ export class Redlock extends EventEmitter {
   /** Releases `lock`. Rejects with `ExecutionError` if it was no longer held. */
   async release(lock: Lock, settings?: Overrides): Promise<ReleaseResult> {
     lock.expiration = 0;
-    return (await this.#locker.release(claimOf(lock), resolveSettings(settings, this.settings))) as ReleaseResult;
+    return await this.#locker.release(claimOf(lock), resolveSettings(settings, this.settings));
   }
 
   /** Version 4's name for `release`. */
