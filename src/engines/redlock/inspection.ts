@@ -7,8 +7,11 @@ import { askQuorum } from "./quorum.ts";
 import { CHANNEL_PREFIX, EVICT, globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
 import { holderLeftMs } from "./settings.ts";
 
-/** Larger pages would save round trips, but a page blocks the node and must stay below the default `nodeTimeoutMs`. */
-const SCAN_COUNT = 10_000;
+/** A page blocks the node, so pages grow beyond the minimum only while they take less than `PAGE_MS`. */
+const MIN_PAGE_KEYS = 10_000;
+const MAX_PAGE_KEYS = 40_000;
+/** Well below the shortest time after which clients replace a silent connection. */
+const PAGE_MS = 100;
 
 interface LockView {
   readonly requestId: string;
@@ -120,7 +123,7 @@ function lockOf(record: string, nowMs: number): LockView | undefined {
 /** The names that have a holder or a waiter. The nodes are scanned concurrently, and a majority must finish. */
 export async function* names(group: NodeGroup, prefix: string): AsyncIterable<string> {
   const seen = new Set<string>();
-  const cursors = new Map<RedlockNode, { readonly run: string; readonly cursor: string }>();
+  const cursors = new Map<RedlockNode, { readonly run: string; readonly cursor: string; readonly keys: number }>();
   const found: string[] = [];
   /** Resolves to true when the node is finished. */
   const nextPage = async (node: RedlockNode): Promise<boolean> => {
@@ -128,9 +131,12 @@ export async function* names(group: NodeGroup, prefix: string): AsyncIterable<st
     const previous = cursors.get(node);
     if (previous?.cursor === "0") return true;
     const pattern = `${globOf(node.source.keyPrefix + PREFIX)}????:${globOf(prefix)}*`;
-    const args = [previous?.run === run ? previous.cursor : "0", pattern, String(SCAN_COUNT)];
+    const keys = previous?.keys ?? MIN_PAGE_KEYS;
+    const startMs = group.clock.monotonicMs();
+    const args = [previous?.run === run ? previous.cursor : "0", pattern, String(keys)];
     const [cursor = "0", , , ...page] = (await node.eval(LIST_NAMES, [NODE_KEY], args)).map(String);
-    cursors.set(node, { run, cursor });
+    const affordable = Math.floor((keys * PAGE_MS) / (group.clock.monotonicMs() - startMs));
+    cursors.set(node, { run, cursor, keys: Math.max(MIN_PAGE_KEYS, Math.min(MAX_PAGE_KEYS, affordable)) });
     for (const name of page) {
       if (!seen.has(name)) found.push(name);
       seen.add(name);

@@ -8,9 +8,7 @@ local call, sub = redis.call, string.sub
 local time = call("TIME")
 local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 
-local function is_held(key)
-  local record = call("GET", key)
-  if not record or #record <= 16 then return false end
+local function is_held(record)
   local s, us, lease = string.match(record, "^[^|]*|%d+|%d|(%d+)|(%d+)|(%d+)|")
   return s and s * 1000 + us / 1000 + lease > now_ms
 end
@@ -22,10 +20,26 @@ local function has_waiter(key)
   end
 end
 
-local page = call("SCAN", ARGV[1], "MATCH", ARGV[2], "COUNT", ARGV[3])
-local reply, at = { page[1], time[1], time[2] }, #KEYS[1] - #"node" + 1
-for _, key in ipairs(page[2]) do
-  local kind = sub(key, at, at + 4)
-  if kind == "lock:" and is_held(key) or kind == "wait:" and has_waiter(key) then reply[#reply + 1] = sub(key, at + 5) end
+local cursor, at = ARGV[1], #KEYS[1] - #"node" + 1
+local reply = { "0", time[1], time[2] }
+-- MGET is much cheaper than a GET per key, but it is not among the required permissions.
+local has_mget = true
+for _ = 1, math.ceil(ARGV[3] / 1000) do
+  local page = call("SCAN", cursor, "MATCH", ARGV[2], "COUNT", "1000")
+  local keys = page[2]
+  local records = has_mget and #keys > 0 and redis.pcall("MGET", unpack(keys)) or {}
+  if records.err then has_mget = false end
+  for index = 1, #keys do
+    local key, record = keys[index], records[index]
+    if not record or #record > 16 then
+      local kind = sub(key, at, at + 4)
+      if kind == "lock:" and is_held(record or call("GET", key) or "") or kind == "wait:" and has_waiter(key) then
+        reply[#reply + 1] = sub(key, at + 5)
+      end
+    end
+  end
+  cursor = page[1]
+  if cursor == "0" then break end
 end
+reply[1] = cursor
 return reply
