@@ -91,3 +91,21 @@ test("tokens grow though most nodes were restarted empty within a second", async
   };
   assert.deepEqual((await play(program, redlockWorld())).complaints, []);
 });
+
+test("processes are served in the order of their arrival, by a vote or by a reservation", async () => {
+  for (const holdMs of [25, 70]) {
+    for (let seed = 1; seed <= 3; seed++) {
+      // The first round opens the subscriptions.
+      const steps = [100, 1_000].flatMap((fromMs) =>
+        [0, 3, 1, 2].map((client, n) => ({ ...LOCK, atMs: fromMs + 5 * n, client, holdMs: n === 0 ? holdMs : 1 })),
+      );
+      const { complaints, history } = await play({ seed, weather: FAIR, steps }, redlockWorld());
+      assert.deepEqual(complaints, []);
+      const granted = history.filter(({ kind, atMs }) => kind === "granted" && atMs >= 1_000);
+      assert.deepEqual(
+        granted.map(({ process }) => Number(/\d/.exec(process)[0])),
+        [0, 3, 1, 2],
+      );
+    }
+  }
+});

@@ -54,7 +54,7 @@ export class BallotPace {
   }
 
   /**
-   * In a tight loop of brief holds, the majority that decided the previous ballot. The other nodes are then asked 2 ms later, or
+   * In a tight loop of brief holds, the majority that decided the previous ballot. The other nodes are then asked 6 ms later, or
    * not at all if the lock has been released by then. The protocol treats that like a slow or lost message.
    */
   firstVoters(nowMs: number): ReadonlySet<number> | undefined {

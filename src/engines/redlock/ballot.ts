@@ -14,6 +14,9 @@ import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { VoteCount } from "./vote-count.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
+/** Added to the delay of a deferred vote, so that it outlasts a round trip and a brief hold on a local network. */
+const DEFERRAL_MS = 4;
+
 export interface BallotRequest {
   readonly name: string;
   readonly requestId: string;
@@ -111,7 +114,7 @@ export class Ballot {
       };
       const isDeferred = able.length === nodes.length && firstVoters?.has(node.index) === false;
       askedNodes.asked(node, isDeferred ? call : undefined);
-      if (isDeferred) node.callLater(call);
+      if (isDeferred) node.callLater(call, DEFERRAL_MS);
       else node.call(call);
     }
     this.#wait();

@@ -164,9 +164,9 @@ export class RedlockNode {
     this.#runs.add(call);
   }
 
-  /** The same for a call that nobody waits for: within 2 ms, with the next one if there is one. */
-  callLater(call: VoteCall): void {
-    this.#runs.addLater(call);
+  /** The same for a call that nobody waits for: within 2 ms + `extraMs`, with the next one if there is one. */
+  callLater(call: VoteCall, extraMs = 0): void {
+    this.#runs.addLater(call, extraMs);
   }
 
   /** Withdraws a call unless it has been sent. Returns whether it did. */

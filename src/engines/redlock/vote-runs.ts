@@ -35,7 +35,7 @@ export class VoteRuns {
   readonly #send: (calls: readonly VoteCall[]) => Promise<readonly string[]>;
   readonly #clock: Clock;
   #calls: VoteCall[] = [];
-  #sinceMs = 0;
+  #dueMs = 0;
   #underWay = 0;
   #endsWithTurn = false;
   /** While calls wait that nobody waits for, the process does not end. */
@@ -58,9 +58,10 @@ export class VoteRuns {
     }
   }
 
-  /** For a call that nobody waits for. */
-  addLater(call: VoteCall): void {
-    if (this.#calls.push(call) === 1) this.#sinceMs = this.#clock.monotonicMs();
+  /** For a call that nobody waits for. It is sent within `PATIENCE_MS` + `extraMs`. */
+  addLater(call: VoteCall, extraMs = 0): void {
+    const dueMs = this.#clock.monotonicMs() + PATIENCE_MS + extraMs;
+    if (this.#calls.push(call) === 1 || dueMs < this.#dueMs) this.#dueMs = dueMs;
     if (this.#calls.length >= LARGEST_RUN) this.flush();
     else if (this.#alive === undefined) {
       this.#alive = this.#clock.stayAlive();
@@ -77,9 +78,9 @@ export class VoteRuns {
 
   /** The timer is not cancelled when calls are sent early, so it may find younger ones. */
   readonly #flushIfDue = (): void => {
-    const leftMs = this.#sinceMs + PATIENCE_MS - this.#clock.monotonicMs();
+    const leftMs = this.#dueMs - this.#clock.monotonicMs();
     if (this.#calls.length > 0 && leftMs >= 0.5) {
-      this.#clock.after(Math.round(leftMs), this.#flushIfDue);
+      this.#clock.after(Math.min(Math.round(leftMs), PATIENCE_MS), this.#flushIfDue);
       return;
     }
     this.#alive?.cancel();
