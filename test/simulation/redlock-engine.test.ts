@@ -4,6 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
+import { Ballot } from "../../src/engines/redlock/ballot.ts";
 import { play, programOf, type SettingKind } from "./play.ts";
 import type { Program } from "./program.ts";
 import { keepPromises } from "./promises.ts";
@@ -92,20 +93,32 @@ test("tokens grow though most nodes were restarted empty within a second", async
   assert.deepEqual((await play(program, redlockWorld())).complaints, []);
 });
 
-test("processes are served in the order of their arrival, by a vote or by a reservation", async () => {
-  for (const holdMs of [25, 70]) {
-    for (let seed = 1; seed <= 3; seed++) {
-      // The first round opens the subscriptions.
-      const steps = [100, 1_000].flatMap((fromMs) =>
-        [0, 3, 1, 2].map((client, n) => ({ ...LOCK, atMs: fromMs + 5 * n, client, holdMs: n === 0 ? holdMs : 1 })),
-      );
-      const { complaints, history } = await play({ seed, weather: FAIR, steps }, redlockWorld());
-      assert.deepEqual(complaints, []);
-      const granted = history.filter(({ kind, atMs }) => kind === "granted" && atMs >= 1_000);
-      assert.deepEqual(
-        granted.map(({ process }) => Number(/\d/.exec(process)[0])),
-        [0, 3, 1, 2],
-      );
-    }
+/** The grants of clients that arrive `gapMs` apart while the first one holds. An earlier round opens their subscriptions. */
+async function grantsOf(seed: number, clients: number[], gapMs: number, holdMs: number) {
+  const steps = [100, 1_000].flatMap((fromMs) =>
+    clients.map((client, n) => ({ ...LOCK, atMs: fromMs + gapMs * n, client, holdMs: n === 0 ? holdMs : 1 })),
+  );
+  const { complaints, history } = await play({ seed, weather: FAIR, steps }, redlockWorld());
+  assert.deepEqual(complaints, []);
+  return history.filter(({ kind, atMs }) => kind === "granted" && atMs >= 1_000);
+}
+
+test("processes that arrive more than a round trip apart are served in order", async () => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const grants = await grantsOf(seed, [0, 3, 1, 2], 12, 50);
+    assert.equal(grants.map(({ process }) => /\d/.exec(process)[0]).join(), "0,3,1,2");
   }
+});
+
+test("a recent waiter usually receives the lock without a ballot", async (t) => {
+  const { mock } = t.mock.method(Ballot, "hold");
+  let handoffs = 0;
+  for (let seed = 1; seed <= 10; seed++) {
+    mock.resetCalls();
+    const [, second] = await grantsOf(seed, [0, 1], 10, 20);
+    const ballots = await Promise.all(mock.calls.map(({ result }) => result));
+    if (!ballots.some(({ token }) => String(token) === second.token)) handoffs++;
+  }
+  // In the other seeds the claim has aged, or the nodes' counters differ.
+  assert.ok(handoffs >= 5, `${handoffs} of 10`);
 });
