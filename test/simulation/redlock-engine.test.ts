@@ -116,7 +116,7 @@ test("a recent waiter usually receives the lock without a ballot", async (t) => 
   for (let seed = 1; seed <= 10; seed++) {
     mock.resetCalls();
     const [, second] = await grantsOf(seed, [0, 1], 10, 20);
-    const ballots = await Promise.all(mock.calls.map(({ result }) => result));
+    const ballots = await Promise.all(mock.calls.map(({ result }) => Promise.resolve(result)));
     if (!ballots.some(({ token }) => String(token) === second.token)) handoffs++;
   }
   // In the other seeds the claim has aged, or the nodes' counters differ.
