@@ -15,7 +15,7 @@ import { nodeLeaseMs } from "./settings.ts";
 import type { WakeupListener } from "./wakeup-listener.ts";
 
 export interface AcquisitionParts extends GrantParts {
-  /** Where this process is told of releases. */
+  /** The wake-up channel of this process. */
   readonly channel: string;
   readonly wakeups: WakeupListener;
   /** Aborted when the engine withdraws its requests. */
@@ -27,21 +27,21 @@ export interface AcquisitionParts extends GrantParts {
 
 type Failure = Exclude<BallotResult, { state: "won" }>;
 
-/** Without a majority of votes: so many tries, with pauses in between. */
+/** The number of attempts when too few nodes respond. */
 const SILENT_TRIES = 4;
 const FIRST_SILENT_PAUSE_MS = 40;
-/** Servers that have no vote as far as we know may have one: so long we look again before we believe it. */
+/** How long to keep retrying nodes that appear to have no vote, because that information may be stale. */
 const OUTDATED_PATIENCE_MS = 1_000;
-/** When votes were split nobody has the lock: a request that does not wait tries again so often. */
+/** The number of attempts that a non-waiting request makes while the votes are split. */
 const SPLIT_TRIES = 12;
 const LONGEST_SPLIT_PAUSE_MS = 500;
-/** Grants that took most of their lease to get are given back; after so many the nodes are too slow. */
+/** A grant that arrives with most of its lease used up is released. The request fails after this many. */
 const SLOW_TRIES = 3;
 const CLEANUP_PATIENCE_MS = 1_000;
 /** How often a waiter polls if it receives no wake-ups. */
 const POLL_MS = 500;
 
-/** A lock manager is one client, whose text need not be made anew for each request. */
+/** Caches the client's JSON, which is the same for every request of a lock manager. */
 let latest: { readonly client: Client; readonly text: string } | undefined;
 
 export function textOf({ client, value }: RequestSpec): string {
@@ -82,7 +82,7 @@ export class Acquisition {
     this.#startedAtMs = this.#now();
   }
 
-  /** One attempt, repeated only while nobody has the lock. */
+  /** Makes one attempt, and retries only while the lock has no holder. */
   async once(): Promise<RedlockGrant | null> {
     for (;;) {
       const outcome = await this.#attempt(false);
@@ -165,7 +165,7 @@ export class Acquisition {
       const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
       await this.#orAborted(queue.nextWakeup(Math.min(freeInMs + 1, keepAliveMs)));
     }
-    // All processes that were woken would ask at once and split the votes: they spread over the time that so many ballots take.
+    // A random delay keeps the woken processes from voting simultaneously and splitting the votes.
     if (queue.processesTold > 1) {
       const spreadMs = queue.processesTold * Math.max(1, pace.averageMs);
       const pause = sleep(group.clock, Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
@@ -269,14 +269,14 @@ export class Acquisition {
     try {
       result = await this.#orAborted(ballot);
     } catch (error) {
-      // Closing waits for this: what the nodes vote in the meantime is to be taken back.
+      // `close` waits for this, so that votes still in flight are released.
       void releases.release(() => ballot.then(() => release(true)), untilMs);
       throw error;
     }
     if (result.state !== "won") {
       proposals.heard(name, result.highest);
       this.#contended ||= result.state === "busy";
-      // One that tries again wakes nobody: it would only call up the others that it is competing with.
+      // A request that will retry sends no wake-up, which would only add competitors.
       const released = release(!retries);
       if (!retries && result.state === "silent") this.#cleanup = Promise.all([this.#cleanup, released]);
       this.#note(result);
@@ -297,7 +297,7 @@ export class Acquisition {
     return { state: "busy", freeInMs: 0, held: false, highest: result.token };
   }
 
-  /** What a time-out will say. */
+  /** Records the reason for a timeout error. */
   #note(failure: Failure): void {
     const { obstacle } = this.#spec;
     if (obstacle === undefined) return;

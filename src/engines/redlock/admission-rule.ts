@@ -12,7 +12,7 @@ import { quarantineMs, type Settings } from "./settings.ts";
 
 export interface Situation {
   readonly settings: Settings;
-  /** The user says that nobody holds a lock. True only while connecting. */
+  /** The user declares that no lock is held. True only while connecting. */
   readonly bootstrap: boolean;
   /** This client has seen a majority that could vote. */
   readonly sawVotes: boolean;
@@ -27,16 +27,16 @@ export type Step =
   | { readonly kind: "keep-vote"; readonly nodes: readonly number[] }
   /** These get a newer list of members. */
   | { readonly kind: "write-list"; readonly nodes: readonly number[]; readonly members: string }
-  /** Each of these gets its vote once its wait is over, with the counters of a majority of `sources`. */
+  /** Each of these may vote after its quarantine, with the counters of a majority of `sources`. */
   | { readonly kind: "admit"; readonly nodes: readonly number[]; readonly sources: readonly number[] }
   /** Fewer than a majority may vote. All nodes get their votes together, once `waitMs` have passed. */
   | { readonly kind: "start"; readonly members: string; readonly waitMs: number }
-  /** The addresses of these lead to other servers now: to be connected to anew. */
+  /** These addresses now lead to other servers and need a new connection. */
   | { readonly kind: "reconnect"; readonly nodes: readonly number[] }
   /** Nothing can be done from here. */
   | { readonly kind: "stuck"; readonly why: string };
 
-/** What is to be done next about servers without a vote. */
+/** Returns the next step for the servers that may not vote. */
 export function nextStep(views: readonly NodeView[], { settings, bootstrap, sawVotes }: Situation): Step {
   const newest = newestList(views);
   const disagrees = newest === undefined ? undefined : disagreement(views, newest, settings);
@@ -73,9 +73,9 @@ export function nextStep(views: readonly NodeView[], { settings, bootstrap, sawV
 }
 
 /**
- * Fewer than a majority may vote: nobody can have been granted anything since, and nobody can renew. That holds as long as the
- * servers that are missing are gone. One that was replaced may still run, and may still vote for clients that know it: so those that
- * may vote get the new list before the wait begins, as in any replacement.
+ * While fewer than a majority may vote, no lock can be granted or renewed, provided that the missing servers are gone.
+ * A replaced server may still vote for clients that know it, so the voting nodes receive the new list before the
+ * quarantine begins.
  */
 function start(
   views: readonly NodeView[],
@@ -119,7 +119,7 @@ function withServers(list: MemberList, views: readonly NodeView[], positions: re
   return result;
 }
 
-/** Whether the server has a vote under an older list. It may be no member any more: with the newest list it loses its vote. */
+/** Whether the server may vote under an older list. The newest list may exclude it. */
 function isBehind({ connected, run, record }: NodeView, newest: MemberList): boolean {
   const hasVote = connected && record.key !== "" && record.run === run;
   return hasVote && record.members !== textOf(newest) && listOf(record.members)?.deployment === newest.deployment;

@@ -1,4 +1,4 @@
-/** Sees to it that all servers may vote: takes the steps of admission-rule.ts, which may mean to wait, and tells what stands in the way. */
+/** Admits servers as voters by applying the steps of admission-rule.ts, and reports any obstacle. */
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { warn } from "../../runtime/warning.ts";
@@ -24,9 +24,9 @@ import { quarantineMs, type Settings } from "./settings.ts";
 
 /** How long the nodes remember that a wait was begun. */
 const MARK_MS = 24 * 3_600_000;
-/** After a pass in which a node went away, or somebody else was faster. */
+/** The delay after a pass in which a node disconnected or another client acted first. */
 const RETRY_MS = 500;
-/** Steps that follow each other without a pause. Each step changes what the next one sees. */
+/** The limit on consecutive steps without a pause. */
 const MOST_STEPS = 20;
 const MOST_LOOKS = 10;
 
@@ -42,7 +42,7 @@ export interface AdmissionParts {
 
 export class Admission {
   readonly #parts: AdmissionParts;
-  /** When this client first saw that nothing but the wait was missing, by what is waited for. Monotonic. */
+  /** When this client saw each quarantine begin, on the monotonic clock. */
   readonly #sinceMs = new Map<string, number>();
   readonly #warned = new Set<string>();
   /** Run ids of servers that we have left because another one has their position. */
@@ -76,7 +76,7 @@ export class Admission {
     this.#connecting = false;
   }
 
-  /** Looks at all servers as they are from now on, and does what can be done at once. Never rejects. */
+  /** Checks the current state of all servers and applies the steps that need no wait. Never rejects. */
   check(): Promise<void> {
     if (this.#closed) return Promise.resolve();
     this.#assignVotes();
@@ -91,7 +91,7 @@ export class Admission {
     this.#alarm?.cancel();
   }
 
-  /** One pass at a time; one more when somebody asked meanwhile. */
+  /** Runs one pass at a time, and another if a check was requested meanwhile. */
   async #passes(): Promise<void> {
     do {
       this.#again = false;
@@ -142,14 +142,14 @@ export class Admission {
         await node.refresh();
         this.#assignVotes();
       } catch (error) {
-        // What we knew of a server that is there and does not tell may be wrong by now.
+        // The cached state of a connected server that does not respond may be stale.
         if (node.connected) throw error;
       }
     };
     await Promise.all(this.#parts.nodes.map(refresh));
   }
 
-  /** Tells each node what it has to show for a vote, by what is known now. */
+  /** Updates the vote key of each node. */
   #assignVotes(): void {
     const { nodes, settings } = this.#parts;
     const newest = newestList(nodes.map(({ view }) => view));
@@ -229,7 +229,7 @@ export class Admission {
         continue;
       }
       await copyMarkers(sources, [node]);
-      // Only now: what was granted with the lost votes stands on the others by now.
+      // By now, every grant that relied on the lost votes is recorded on the other nodes.
       const floor = await this.#highestCounter(sources, quorum);
       await this.#admit(node, sources[0]?.view.record.members ?? "", floor);
       this.#sinceMs.delete(id);
@@ -256,8 +256,8 @@ export class Admission {
   }
 
   /**
-   * What is left of a wait: by our own clock since we saw it begin, or by what the nodes have written down, for programs that live
-   * shorter than the wait. `needed`: so many of `keepers` have to say that it is over.
+   * The remaining quarantine, by the local clock or, for short-lived programs, by the start stored on the nodes.
+   * `needed` of the `keepers` must report that it has ended.
    */
   async #leftMs(subject: string, keepers: readonly RedlockNode[], needed: number): Promise<number> {
     const waitMs = quarantineMs(this.#parts.settings);

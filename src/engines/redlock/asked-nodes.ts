@@ -1,7 +1,6 @@
 /**
- * The nodes that were asked for votes under one request id, and which of them have not answered yet. Commands of one connection
- * stay in order, except for one that has to be sent again because the node has forgotten the script: a release that overtook it
- * would leave a vote behind that nobody takes back.
+ * Tracks the nodes that were asked to vote for one request id, and their outstanding responses. A command that is
+ * resent after NOSCRIPT can be overtaken by the release, which would leave an orphaned vote.
  */
 import type { RedlockNode } from "./node.ts";
 import type { VoteCall } from "./vote-runs.ts";
@@ -17,7 +16,7 @@ export class AskedNodes {
   readonly #asked = new Map<RedlockNode, Asked>();
   #released = false;
 
-  /** The votes are being taken back: no node may be asked for one any more. */
+  /** The release has begun, so no further vote may be requested. */
   get released(): boolean {
     return this.#released;
   }

@@ -1,6 +1,6 @@
 /**
- * How many ballots one process holds at a time, and how long they take. Thousands at once would only wait for each other at the
- * servers: none would end in time, and renewals would come too late behind them.
+ * Limits the concurrent ballots of a process and tracks their duration. Thousands of them would queue at the servers,
+ * time out and delay renewals.
  */
 import type { Clock } from "../../runtime/clock.ts";
 
@@ -28,7 +28,10 @@ export class BallotPace {
     return this.#averageMs;
   }
 
-  /** Undefined when a ballot may begin at once; otherwise resolves when it may. `end` has to follow either way. */
+  /**
+   * Returns undefined if a ballot may begin immediately, or else a promise for its turn. `end` must follow in both
+   * cases.
+   */
   begin(): Promise<void> | undefined {
     if (this.#underWay < MOST_BALLOTS) {
       this.#underWay++;

@@ -1,9 +1,7 @@
 /**
- * One attempt to get a lock: all nodes are asked for their votes at once, and those that answer first decide. Costs one round trip
- * to the majority's slowest node when their counters agree, two when some have to be raised.
- *
- * Source: Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/) for the leases on a majority;
- * the token is agreed on as a ballot number is in Paxos. See docs/engines/redlock.md.
+ * One attempt to acquire a lock, decided by the first majority to respond. It takes one round trip, or two if counters
+ * must be raised. Leases follow Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/), and
+ * the token is agreed like a Paxos ballot number. See docs/design/redlock.md.
  */
 import type { AwaitedReply } from "../../runtime/timeouts.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
@@ -20,15 +18,15 @@ const DEFERRAL_MS = 4;
 export interface BallotRequest {
   readonly name: string;
   readonly requestId: string;
-  /** What the nodes keep. */
+  /** The length of the lease on the nodes. */
   readonly leaseMs: number;
   /** The token that we would like to have. */
   readonly proposal: number;
   /** JSON, shown by `query()`. */
   readonly client: string;
-  /** See `BallotPace.firstVoters`. Undefined: all nodes are asked at once. */
+  /** See `BallotPace.firstVoters`. If undefined, all nodes are asked immediately. */
   readonly firstVoters: ReadonlySet<number> | undefined;
-  /** Every node that is asked is added: it may have voted until it is told otherwise. */
+  /** Collects every node that is asked, because each may have voted. */
   readonly askedNodes: AskedNodes;
 }
 
@@ -43,8 +41,8 @@ export interface Majority {
 export type BallotResult =
   | ({ readonly state: "won" } & Majority)
   /**
-   * `freeInMs`: when a majority of the nodes would be free if nobody released. `held`: one request may have a majority; otherwise
-   * the votes are split and nobody has the lock. `holder`: whom a node has voted for, as JSON, or nothing.
+   * `freeInMs` is the time until a majority is free without a release. `held` is true if one request may have a
+   * majority, and false if the votes are split. `holder` is a client that a node voted for, as JSON.
    */
   | {
       readonly state: "busy";
@@ -60,7 +58,7 @@ export class Ballot {
   readonly #group: NodeGroup;
   readonly #request: BallotRequest;
   readonly #votes: VoteCount;
-  /** What nodes said that have voted for another request: for how long, and on which channel its process listens. */
+  /** For each node that voted for another request, the remaining lease and that request's wake-up channel. */
   readonly #busy = new Map<number, { leftMs: number; channel: string }>();
   /** Why nodes did not vote at all. */
   readonly #silent = new Map<number, string>();

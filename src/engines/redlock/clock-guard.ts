@@ -1,11 +1,8 @@
 /**
- * Notices clocks of nodes that jump. Redis ends leases by its wall clock, so a node whose clock steps forward gives its vote
- * away too early. Every reply carries the node's time; what it differs from our own monotonic clock must stay what it was.
- *
- * Two signs: the difference has moved by more than the allowed skew within the last `quarantineMs`, or the node disagrees
- * with the median of all by more than that. Either costs the node its vote until it has been in step
- * for `quarantineMs`. A client that has just started sees only the second sign: this narrows the hole, it does not
- * close it. The token does, at whatever checks it.
+ * Detects clock jumps on the nodes. Redis expires leases by its wall clock, so a forward jump frees a vote too early. A
+ * node is quarantined for `quarantineMs` if its offset from our monotonic clock changes by more than the allowed skew
+ * within that period, or differs from the median by as much. A new client can apply only the second test, so only
+ * fencing gives full protection.
  */
 
 /** The node's clock minus ours lies in [low, high]: the reply was written between the sending and the receiving. */
@@ -87,7 +84,7 @@ export class ClockGuard {
     return offsets[offsets.length >> 1] ?? 0;
   }
 
-  /** In how many ms its vote counts again, if nothing else happens; 0 when it counts. */
+  /** The remaining quarantine in ms, or 0 if the node's vote counts. */
   quarantineLeftMs(node: number, nowMs: number): number {
     const clock = this.#clocks.get(node);
     if (clock === undefined) return 0;
@@ -128,7 +125,7 @@ export class ClockGuard {
       highestLow = Math.max(highestLow, latest.low);
       lowestHigh = Math.min(lowestHigh, latest.high);
     }
-    // No two are that far apart: none is that far from the median. Nearly always so, and this is asked for every reply.
+    // The common case: if no two clocks are that far apart, none is that far from the median.
     if (highestLow - lowestHigh <= maxSkewMs) return;
     const fresh = [...this.#clocks.values()].filter(({ latest }) => nowMs - latest.atMs <= FRESH_MS);
     const medians = medianOffsets(fresh.map(({ latest }) => latest));
@@ -139,7 +136,7 @@ export class ClockGuard {
     }
   }
 
-  /** What the nodes whose times are not old differ from our clock, in order. */
+  /** The sorted offsets of the clocks that were read recently. */
   #freshOffsets(nowMs: number): number[] {
     const offsets: number[] = [];
     for (const { latest } of this.#clocks.values()) if (nowMs - latest.atMs <= FRESH_MS) offsets.push(middle(latest));

@@ -1,4 +1,4 @@
-/** What `holdfast doctor` finds on the nodes of Redlock. Writes no key: nodes without a vote stay without. */
+/** The checks of `holdfast doctor` for Redlock. They write no key and admit no node. */
 import { certificateAdvice } from "../../config/tls.ts";
 import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Clock } from "../../runtime/clock.ts";

@@ -41,7 +41,7 @@ export const REDLOCK_TRAITS: Traits = {
   survivesClockJump: false,
 };
 
-/** How long `close` waits for what is being released; afterwards leases end the rest. */
+/** How long `close` waits for releases. The remaining locks expire with their leases. */
 const CLOSE_PATIENCE_MS = 2_000;
 /** How long a crashed waiter remains listed. */
 const MAX_ANNOUNCEMENT_MS = 10_000;
@@ -55,7 +55,7 @@ export class RedlockEngine implements Engine {
   readonly #servers: () => Promise<readonly Server[]>;
   readonly #alarms: Alarms;
   readonly #releases: ReleaseRetries;
-  /** On each server, this process is told on this channel when a lock that it waits for is released. */
+  /** The wake-up channel of this process on every node. */
   readonly #channel: string;
   readonly #localQueues = new Map<string, LocalQueue>();
   readonly #grants = new Map<string, Set<RedlockGrant>>();
@@ -105,7 +105,7 @@ export class RedlockEngine implements Engine {
       missed: () => this.#localQueues.forEach((queue) => queue.wake()),
     });
     this.#opened = { group, wakeups, parts: this.#partsFor(group, wakeups) };
-    // No socket of ours keeps the process alive, and there is no lock manager yet that would.
+    // The sockets are unreferenced, and no lock manager keeps the process alive yet.
     const alive = this.clock.stayAlive();
     try {
       if (this.#closed !== undefined) throw new ClosedError();

@@ -19,7 +19,7 @@ export interface GrantParts {
   readonly renewals: Renewals;
   readonly pace: BallotPace;
   readonly proposals: Proposals;
-  /** The grant is over. */
+  /** Called when the grant ends. */
   forget(grant: RedlockGrant): void;
 }
 
@@ -131,7 +131,7 @@ export class RedlockGrant implements Grant {
     if (this.#loss !== undefined) listener(this.#loss);
   }
 
-  /** Connections may have died since the last renewal. They are replaced at once, so one retry is enough. */
+  /** Connections may have died since the last renewal. They are replaced immediately, so one retry is enough. */
   async #renewWithRetry(ttlMs: number): Promise<void> {
     const { group } = this.#parts;
     try {
@@ -174,8 +174,8 @@ export class RedlockGrant implements Grant {
       return;
     }
     const held = saying("held");
-    // While the lease runs, nobody else can have held the lock since the last round. When it has run out, a node that says "held"
-    // may have lost the lock meanwhile and set it again. Only nodes count then that voted, and have said "held" in every round.
+    // During the lease, no other request can have held the lock. After it, a node that reports "held" may have lost the
+    // lock and restored it, so only the original voters that reported "held" in every round count.
     const neverLost = (node: number): boolean => this.#voters.has(node) && !this.#unsure.has(node);
     const confirming = this.#running() ? held : held.filter(neverLost);
     for (const [node, answer] of answers.entries()) if (answer !== "held") this.#unsure.add(node);

@@ -1,7 +1,7 @@
 /**
- * A lock passes from one process to another. On each node that has it, the record changes from the holder's request to one that
- * belongs to nobody and is named after the token, and from there to the request of whoever takes it over. A majority has to have
- * changed each time: so only one can take it over, and nobody else can have had the lock in between.
+ * Ownership transfer. Each node's record changes from the holder's request to a placeholder named after the token, and
+ * then to the successor's request. Both steps need a majority, so there is one successor and no other holder in
+ * between.
  */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";

@@ -1,4 +1,4 @@
-/** What the nodes know, put together: who holds, who waits, which names there are; and eviction by hand. */
+/** Combines the nodes' reports of holders, waiters and names, and evicts holders. */
 import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
 import type { Announcement } from "./local-queue.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -102,7 +102,7 @@ function reportOf(reply: readonly unknown[], position: number): NodeReport {
   return { lock: lockOf(String(state[0]), nowMs), waiting };
 }
 
-/** Undefined when nobody's lease is running. */
+/** Returns undefined if no lease is active. */
 function lockOf(record: string, nowMs: number): LockView | undefined {
   const [, requestId = "", counter, seconds, micros, leaseMs, since, client] =
     /^([^|]*)\|(\d+)\|\d\|(\d+)\|(\d+)\|(\d+)\|(\d*)\|(.*)$/s.exec(record) ?? [];

@@ -16,13 +16,13 @@ export interface LocalQueueParts {
   readonly pace: BallotPace;
   readonly alarms: Alarms;
   readonly releases: ReleaseRetries;
-  /** Where this process is told of releases. */
+  /** The wake-up channel of this process. */
   readonly channel: string;
   /** The queue is empty. */
   forget(queue: LocalQueue): void;
 }
 
-/** What the nodes are told of the requests of one process that wait for a name. */
+/** The waiting requests of one process for one name, as stored on the nodes. */
 export interface Announcement extends Client {
   /** Whether the process makes claims. It must be the first property, where vote.lua looks for it. */
   readonly claims?: boolean;
@@ -42,9 +42,9 @@ export interface LocalRequest {
   onTurn: (() => void) | undefined;
 }
 
-/** At most so many processes are told of the release of one name; others learn of it by asking again. */
+/** The maximum number of processes that receive wake-ups for one name. The others poll. */
 const MOST_PROCESSES = 256;
-/** At most so many requests of a process are shown to others. */
+/** The maximum number of requests that a process announces. */
 const MOST_SHOWN = 100;
 /** After the first node's wake-up, how long to wait for those of a majority. */
 const GATHER_MS = 10;
@@ -54,7 +54,7 @@ export class LocalQueue {
   readonly #parts: LocalQueueParts;
   readonly #client: Client;
   readonly #requests: LocalRequest[] = [];
-  /** Nodes that have told us of a release since we last asked. */
+  /** The nodes that have reported a release or a vote since the latest `listen`. */
   readonly #releasedOn = new Set<number>();
   #processesTold = 0;
   #wake: (() => void) | undefined;
@@ -84,7 +84,7 @@ export class LocalQueue {
     return this.#requests;
   }
 
-  /** How many processes were told of the last release. */
+  /** How many processes the last release woke. */
   get processesTold(): number {
     return this.#processesTold;
   }
@@ -196,7 +196,7 @@ export class LocalQueue {
             claim?.askedNodes.answered(node);
             unanswered--;
             if (typeof reply[4] === "string") this.holder = reply[4];
-            // A free node whose vote does not count helps nobody: asking it again at once would fail, again and again.
+            // A quarantined node counts as taken. Otherwise the request would retry in a busy loop.
             takenFor.push(Math.max(Number(reply[3]), group.outOfStepMs(node)));
             settle();
           },
@@ -234,7 +234,7 @@ export class LocalQueue {
     });
   }
 
-  /** Lets the first request look again, now. */
+  /** Wakes the first request. */
   wake(): void {
     this.#alarm?.cancel();
     this.#alarm = undefined;

@@ -55,7 +55,7 @@ export class RedlockMarkers implements Markers {
     await this.#merge(name, { record, ttlMs: Math.ceil(ttlMs) + settings.maxClockSkewMs });
   }
 
-  /** Offers a version to the nodes and resolves to what each of them had before. */
+  /** Offers a version to the nodes and resolves to their previous versions. */
   #merge(name: string, { record, ttlMs }: Version): Promise<Version[]> {
     return askQuorum(this.#group(), async (node) => {
       const reply = await node.evalAsVoter(MERGE_MARKERS, [VOTE_KEY, MARKER_PREFIX + name], [record, String(ttlMs)]);

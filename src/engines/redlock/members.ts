@@ -18,7 +18,7 @@ export interface Member {
 }
 
 export interface MemberList {
-  /** The same in all lists of one deployment, whoever its members are by now. */
+  /** Identifies the deployment across membership changes. */
   readonly deployment: string;
   readonly members: readonly Member[];
 }
@@ -71,7 +71,7 @@ export function newestOf(lists: readonly MemberList[]): MemberList | undefined {
   return { deployment: first.deployment, members };
 }
 
-/** Two servers that were written in at the same time are told apart by their ids: all clients choose the same one. */
+/** The id breaks a tie between concurrent replacements, so that all clients choose the same server. */
 function newer(left: Member, right: Member): Member {
   if (left.generation !== right.generation) return left.generation > right.generation ? left : right;
   const rank = ({ id, address, formerAddress }: Member): string => [id, address, formerAddress].join(" ");
@@ -79,8 +79,8 @@ function newer(left: Member, right: Member): Member {
 }
 
 /**
- * What a node compares before it votes: the client must know its present process, its list of members, and the longest
- * lease of the deployment.
+ * The key that a node checks before voting. It proves that the client knows the node's run id, member list and
+ * `maxTtlMs`.
  */
 export function voteKey(run: string, maxTtlMs: number, members: string): string {
   return hashOf(`${run} ${maxTtlMs} ${members}`);

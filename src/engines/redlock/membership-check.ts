@@ -1,10 +1,10 @@
-/** Whether the servers that a client was told of are the nodes of one deployment; if not, what is to be done. */
+/** Checks that the configured servers belong to one deployment, and explains the fix if they do not. */
 import { listOf, type MemberList } from "./members.ts";
 import { isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
 import type { Settings } from "./settings.ts";
 
 export interface MembershipProblem {
-  /** True: the client works as if this server were dead. False: the client has to be set up anew. */
+  /** If true, the client treats the server as dead. Otherwise it must be reconfigured. */
   readonly tolerable: boolean;
   readonly message: string;
 }
@@ -21,7 +21,7 @@ export function duplicateServer(views: readonly NodeView[]): string | undefined 
   return undefined;
 }
 
-/** What is wrong with the connected servers; the worst first. */
+/** Returns the most serious problem of the connected servers. */
 export function membershipProblem(views: readonly NodeView[], settings: Settings): MembershipProblem | undefined {
   const newest = newestList(views);
   if (newest === undefined || !settings.restartGuard) return undefined;

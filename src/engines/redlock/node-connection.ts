@@ -1,4 +1,4 @@
-/** The connection to one node: sends commands, notices when the node is silent, and opens the connection anew when it breaks. */
+/** The connection to one node. It sends commands, detects silence and reconnects. */
 import type { Clock } from "../../runtime/clock.ts";
 import type { Command, Connection } from "../../clients/redis/connection.ts";
 import {
@@ -14,7 +14,7 @@ import { evalAfterNoScript, type Script } from "../../clients/redis/script.ts";
 export interface NodeConnectionOptions {
   readonly clock: Clock;
   readonly inFlight: Timeouts;
-  /** A connection without any reply for so long, while something was asked, is given up. */
+  /** The connection is dropped if it is silent for this long with a command outstanding. */
   readonly patienceMs: number;
   readonly connectTimeoutMs: number;
   /** Whether to reconnect without being asked. */
@@ -120,8 +120,8 @@ export class NodeConnection {
   }
 
   /**
-   * Sends a command; `read` makes the result of the reply, and is told when the command was sent. A node that has forgotten `script`
-   * is sent it in full. Rejects when there is no connection, when the node answers with an error, or when the connection is given up.
+   * Sends a command and converts the reply with `read`. After NOSCRIPT, `script` is sent in full. Rejects on an error
+   * reply, or if the connection is missing or dropped.
    */
   send<T>(command: Command, read: (reply: unknown, sentMs: number) => T, script?: Script): Promise<T> {
     const connection = this.#link.current;
@@ -156,7 +156,7 @@ export class NodeConnection {
     await prepare(connection);
     this.#attempts = 0;
     this.#heardAtMs = this.#options.clock.monotonicMs();
-    // Told once the link hands the connection out, which is a little later.
+    // The link makes the connection available only after this method returns.
     this.#link.whenOpen(changed);
   }
 

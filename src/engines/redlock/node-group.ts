@@ -126,7 +126,7 @@ export class NodeGroup {
     return Math.max(0, monotonicMs + this.#guard.offsetMs);
   }
 
-  /** For how long the vote of `node` will not count yet, by its clock; 0: it counts. */
+  /** The remaining clock quarantine of `node`, or 0 if its vote counts. */
   outOfStepMs(node: RedlockNode): number {
     return this.settings.clockGuard ? this.#guard.quarantineLeftMs(node.index, this.clock.monotonicMs()) : 0;
   }
@@ -170,7 +170,7 @@ export class NodeGroup {
     );
   }
 
-  /** Why there is no majority of votes. `why`: what the servers said in the attempt that failed. */
+  /** Explains the missing quorum. `why` contains the nodes' errors from the failed attempt. */
   outage(why: string): Outage {
     const { quorum, nodes } = this.settings;
     const here = this.nodes.filter((node) => node.connected);
@@ -195,7 +195,7 @@ export class NodeGroup {
     return { message: `no quorum: ${quorum} of ${nodes} nodes are required (${details})`, passes: false };
   }
 
-  /** Ends what goes on by itself. Commands can still be sent. */
+  /** Stops background work. Commands can still be sent. */
   stopWatching(): void {
     this.#closed = true;
     this.#admission.close();
@@ -258,7 +258,7 @@ export class NodeGroup {
     for (const changed of this.#onChange) changed();
   }
 
-  /** A majority hides what is wrong with a single server until the next one fails: so it is said at once. */
+  /** Warns immediately, because a majority hides one faulty server until a second one fails. */
   #warnOfServers(): void {
     if (this.#closed) return;
     for (const { refusal, address } of this.nodes) {

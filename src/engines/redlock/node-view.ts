@@ -1,7 +1,7 @@
-/** A server as this client last saw it, and what its list of members says about it. Pure. */
+/** The last known state of a server, and pure functions that compare it with a member list. */
 import { listOf, type MemberList, newestOf } from "./members.ts";
 
-/** What a server keeps about itself. Texts are empty and numbers 0 where it has forgotten them, or never had them. */
+/** The record that a server stores about itself. Missing fields are empty or 0. */
 export interface NodeRecord {
   readonly format: number;
   /** Format 1 only: the size of the deployment. */
@@ -16,7 +16,7 @@ export interface NodeRecord {
   readonly run: string;
   /** Run id of the process that was a member until another server took its position. */
   readonly replacedRun: string;
-  /** It has voted, or whoever gave it its id had seen the deployment at work: somebody may hold locks. */
+  /** The server has voted, or the client that assigned its id had seen the deployment in use. */
   readonly locksMayExist: boolean;
   readonly maxTtlMs: number;
   /** Its list of members. */

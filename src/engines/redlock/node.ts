@@ -1,6 +1,6 @@
 /**
- * One Redis server: what it says about itself, whether it may vote, and the commands that it is sent. A restart breaks the
- * connection, so the run id that was learned on a connection is right for every command on it.
+ * One Redis server: its record, its right to vote and its commands. A restart breaks the connection, so the run id read
+ * on a connection is valid for every command on it.
  */
 import type { Clock } from "../../runtime/clock.ts";
 import type { ConfigError } from "../../runtime/errors.ts";
@@ -16,7 +16,7 @@ import { FORMAT, NODE_KEY, VOTE, VOTE_KEY } from "./scripts.ts";
 import { patienceMs, type Settings } from "./settings.ts";
 import { type VoteCall, VoteRuns } from "./vote-runs.ts";
 
-/** How to reach a server, and what to call it. */
+/** The address and connection source of a server. */
 export interface Server {
   /** `host:port`, for messages and for the list of members. Never holds a secret. */
   readonly address: string;
@@ -47,7 +47,7 @@ export class RedlockNode {
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
   readonly #runs: VoteRuns;
-  /** What the server said about itself on the present connection, or on the last one. */
+  /** The run id that was read on the latest connection. */
   #run = "";
   #record: NodeRecord = NO_RECORD;
   #isOutdated = false;
@@ -83,12 +83,12 @@ export class RedlockNode {
     return { connected, address, run: this.#run, record: this.#record };
   }
 
-  /** The server has changed since it was asked what it says about itself. */
+  /** The server's record has changed since it was read. */
   get isOutdated(): boolean {
     return this.connected && this.#isOutdated;
   }
 
-  /** What the node compares before it votes; undefined while it has no vote. */
+  /** The key that the node checks before voting, or undefined while it may not vote. */
   get voteKey(): string | undefined {
     return this.connected ? this.#voteKey : undefined;
   }
@@ -154,17 +154,17 @@ export class RedlockNode {
     await this.source.close();
   }
 
-  /** Opens the connection anew: the address leads to another server by now. */
+  /** Reconnects, because the address now leads to another server. */
   reconnect(): void {
     this.#connection.reopen("another server has replaced this node");
   }
 
-  /** Asks for a vote, or takes one back, together with what else is asked in this turn. */
+  /** Sends a vote or a release, batched with the other calls of this event loop turn. */
   call(call: VoteCall): void {
     this.#runs.add(call);
   }
 
-  /** The same for a call that nobody waits for: within 2 ms + `extraMs`, with the next one if there is one. */
+  /** Defers a call until the next one, for at most 2 ms + `extraMs`. */
   callLater(call: VoteCall, extraMs = 0): void {
     this.#runs.addLater(call, extraMs);
   }
@@ -218,7 +218,7 @@ export class RedlockNode {
     });
   }
 
-  /** Asks the server again what it says about itself. */
+  /** Reads the server's record again. */
   async refresh(): Promise<void> {
     this.#record = await this.#connection.send(this.#recordCommand(), recordOf);
     this.#isOutdated = false;
@@ -226,7 +226,7 @@ export class RedlockNode {
     if (this.#problem !== undefined) this.#connection.reopen(this.#problem.message);
   }
 
-  /** The server has refused to vote for `voteKey`: what we know of it is out of date. */
+  /** The server has rejected `voteKey`, so the cached record is stale. */
   refusedVote(voteKey: string): void {
     if (voteKey !== this.#voteKey) return;
     this.#voteKey = undefined;
@@ -250,7 +250,7 @@ export class RedlockNode {
     return this.#connection.send(command, read, VOTE);
   }
 
-  /** The first look at the server behind a new connection. */
+  /** Reads and validates the server's state on a new connection. */
   async #introduce(connection: Connection): Promise<void> {
     const sentMs = this.#parts.clock.monotonicMs();
     const [info, time, record] = await Promise.all([

@@ -1,4 +1,4 @@
-/** What a request proposes as its token: our wall clock in µs, or more where a name's counter is known to be ahead of it. */
+/** Proposes tokens: the wall clock in µs, or more if the name's counter is known to be ahead of it. */
 import type { Clock } from "../../runtime/clock.ts";
 
 /** Names whose counters are ahead of our clock. There are few of them: only where another client's clock is ahead. */
@@ -17,7 +17,7 @@ export class Proposals {
     return Math.max(this.#clockMicros(), (this.#ahead.get(name) ?? 0) + 1);
   }
 
-  /** A node's counter for `name` stands at `counter`. */
+  /** Records a counter that a node reported for `name`. */
   heard(name: string, counter: number): void {
     if (counter > this.#clockMicros()) {
       if (this.#ahead.size >= MOST_NAMES) this.#ahead.clear();

@@ -13,9 +13,9 @@ export interface Release {
   readonly askedNodes: AskedNodes;
   /** When the leases on the nodes end by themselves, on our monotonic clock. */
   readonly untilMs: number;
-  /** What happens to the waiters; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
+  /** The release mode; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
   readonly mode: readonly ["" | "drop" | "wake"] | readonly ["next", proposal: string];
-  /** Whether a majority is enough for now: the other nodes are told within 2 ms, with what they are asked next. */
+  /** Whether to release on a majority first. The other nodes follow with their next call, within 2 ms. */
   readonly inParts: boolean;
   /** Called for each node that gives the lock to a waiter. */
   readonly onHandoff?: (name: string) => void;
@@ -63,7 +63,7 @@ export function releaseVotes(
   });
 }
 
-/** So many nodes are asked now: first those that have answered already, which are the fastest. */
+/** Selects `now` nodes to ask first, preferring those that have already responded. */
 function split(nodes: ReadonlySet<RedlockNode>, askedNodes: AskedNodes, now: number): [RedlockNode[], RedlockNode[]] {
   const fast: RedlockNode[] = [];
   const slow: RedlockNode[] = [];

@@ -16,7 +16,7 @@ export interface Renewal {
   readonly askedNodes: AskedNodes;
 }
 
-/** What one node said: see renew.lua. "silent": it did not answer, or has no vote. */
+/** A node's response; see renew.lua. "silent" means that it did not respond or may not vote. */
 export type NodeAnswer = "held" | "joined" | "missing" | "evicted" | "lost" | "silent";
 
 export interface RenewalResult {

@@ -43,10 +43,10 @@ export const MARKER_PREFIX: string = `${PREFIX}marker:`;
  * see members.ts), and bounds for the counters of names (high, floor, floor_at: see vote.lua).
  */
 export const NODE_KEY: string = `${PREFIX}node`;
-/** What clients have to show for a vote; a key of its own because every vote reads it. */
+/** Stores the key that clients must present for a vote. It is separate from the record because every vote reads it. */
 export const VOTE_KEY: string = `${NODE_KEY}:vote-key`;
 export const LOCK_PREFIX: string = `${PREFIX}lock:`;
-/** Of the channel on which one process is told of releases. */
+/** The prefix of each process's wake-up channel. */
 export const CHANNEL_PREFIX: string = `${PREFIX}wakeup:`;
 
 export function lockKey(name: string): string {

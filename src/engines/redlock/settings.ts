@@ -1,4 +1,4 @@
-/** What all clients of one deployment have to agree on, and the spans of time that follow from it. */
+/** The settings that all clients of a deployment share, and the durations derived from them. */
 import { ConfigError } from "../../runtime/errors.ts";
 import { booleanOption, numberOption, type Option, readOptions } from "../../config/option-table.ts";
 
@@ -95,7 +95,7 @@ export function nodeLeaseMs(ttlMs: number, settings: Settings): number {
   return Math.ceil(ttlMs * (1 + 2 * DRIFT)) + settings.maxClockSkewMs;
 }
 
-/** What the holder may still count on when its lease on a node has `leftMs` left. */
+/** The holder's remaining time when its lease on a node has `leftMs` left. */
 export function holderLeftMs(leftMs: number, settings: Settings): number {
   return Math.max(0, (leftMs - settings.maxClockSkewMs) / (1 + 2 * DRIFT));
 }

@@ -42,7 +42,7 @@ export class VoteCount {
     return this.#votes;
   }
 
-  /** `node` has voted, and its counter stands at `counter` now. */
+  /** Records the vote of `node` and its new counter. */
   voted(node: number, counter: number): void {
     if (this.#counters[node] !== undefined || this.#out[node] === true) return;
     this.#counters[node] = counter;

@@ -1,9 +1,7 @@
 /**
- * Votes and releases go to a node in few runs of one script: for client and server a command costs more than what it does. To a
- * node that has nothing else to do they go at once, otherwise together at the end of the turn of the event loop. A release that
- * nobody waits for goes with the next vote. All are carried out in the order in which they were made.
- *
- * The shared `Batcher` schedules a batch once, for its first item. Here a later call must be able to send it sooner.
+ * Batches votes and releases, in order, because the overhead of a command exceeds its work. Calls to an idle node are
+ * sent immediately, others at the end of the event loop turn. The shared `Batcher` does not fit, because a later call
+ * must be able to send a deferred batch sooner.
  */
 import { type Clock, setImmediate, type Timer } from "../../runtime/clock.ts";
 import { RedisReplyError } from "../../clients/redis/errors.ts";
@@ -22,7 +20,7 @@ export interface VoteCall {
   readonly failed: (error: unknown) => void;
 }
 
-/** What is sent when this turn ends. Not with the next tick: the answers of several nodes that are here already are read first. */
+/** The batches to send when this turn ends. `nextTick` would run before the responses of other nodes have been read. */
 let ending: (() => void)[] = [];
 
 function endTurn(): void {
@@ -38,7 +36,7 @@ export class VoteRuns {
   #dueMs = 0;
   #underWay = 0;
   #endsWithTurn = false;
-  /** While calls wait that nobody waits for, the process does not end. */
+  /** Keeps the process alive while calls are deferred. */
   #alive: Timer | undefined;
 
   /** `send` resolves to the answers, in order. */
@@ -58,7 +56,7 @@ export class VoteRuns {
     }
   }
 
-  /** For a call that nobody waits for. It is sent within `PATIENCE_MS` + `extraMs`. */
+  /** Defers a call for at most `PATIENCE_MS` + `extraMs`. */
   addLater(call: VoteCall, extraMs = 0): void {
     const dueMs = this.#clock.monotonicMs() + PATIENCE_MS + extraMs;
     if (this.#calls.push(call) === 1 || dueMs < this.#dueMs) this.#dueMs = dueMs;
@@ -88,7 +86,7 @@ export class VoteRuns {
     this.flush();
   };
 
-  /** Sends now what has been gathered: also before a command that must not overtake it. */
+  /** Sends the pending calls, for example before a command that must not overtake them. */
   flush(): void {
     const calls = this.#calls;
     if (calls.length === 0) return;
@@ -110,7 +108,7 @@ export class VoteRuns {
       },
       (error: unknown) => {
         this.#underWay--;
-        // What is wrong with one name must not fail the others. A call that was carried out may be carried out again.
+        // An error on one name must not fail the others. Repeating a call is safe.
         if (calls.length > 1 && error instanceof RedisReplyError) for (const each of calls) this.#run([each]);
         else for (const { failed } of calls) failed(error);
       },

@@ -6,7 +6,7 @@ import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
 
 export interface WakeupEvents {
-  /** `name` was released on one node; so many processes are told. */
+  /** One node has released `name` and woken `processes` processes. */
   released(name: string, node: number, processes: number): void;
   /** A node has served a claim of this process. */
   voted(name: string, node: RedlockNode, vote: PublishedVote): void;
@@ -20,7 +20,7 @@ export interface WakeupEvents {
   readonly isNeeded: () => boolean;
 }
 
-/** A frozen node is not waited for: the others wake us, and a waiter looks by itself after a keep-alive period. */
+/** How long to wait for a subscription. If a node is frozen, the others still deliver wake-ups. */
 const PATIENCE_MS = 250;
 
 export class WakeupListener {
@@ -30,7 +30,7 @@ export class WakeupListener {
   /** `RedlockNode.connections` at the time of each subscription. */
   readonly #subscribedAt: number[] = [];
   #opened: Promise<void> | undefined;
-  /** `open` has resolved: whoever listens from now on may have missed something. */
+  /** `open` has resolved, so a later subscription may have missed wake-ups. */
   #isOpen = false;
 
   constructor(
