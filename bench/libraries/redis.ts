@@ -67,9 +67,9 @@ async function redlock(version: 4 | 5, url: string, retryDelay: number | undefin
   );
   const clients = await clientsOf(url);
   // Version 5 keeps its votes between retries, so a split vote blocks all clients for a lease. A failed call releases them.
-  const retriesOutside = version === 5 && retryDelay !== undefined && clients.length > 1;
+  const retriesOutside = version === 5 && clients.length > 1;
   const locks = new Redlock(clients, {
-    retryCount: retriesOutside ? 0 : -1,
+    ...(retriesOutside ? retryDelay && { retryCount: 0 } : { retryCount: -1 }),
     ...(retryDelay && { retryDelay, retryJitter: retryDelay }),
   });
   const retrying = (name: string): ReturnType<Redlock["acquire"]> =>
