@@ -45,7 +45,10 @@ export interface HttpFence {
   fetch(
     handler: (request: Request, fencing: Mark | undefined) => Response | Promise<Response>,
   ): (request: Request) => Promise<Response>;
-  /** Wraps a node:http listener, which must return a promise that settles when its writes are complete. */
+  /**
+   * Wraps a node:http listener, which must return a promise that settles when its writes are complete. If the listener,
+   * `key` or `enter` fails, the connection is closed and the server emits the error as `clientError`.
+   */
   node(
     listener: (request: IncomingMessage, response: ServerResponse, fencing: Mark | undefined) => Promise<void>,
   ): RequestListener;
@@ -138,8 +141,9 @@ class HeaderFence implements HttpFence {
   }
 
   /** For each key, waits for the earlier requests and checks the token. The keys are sorted, which prevents deadlock. */
-  async #inTurn<T>([key, ...rest]: readonly string[], mark: Mark, handle: (fencing: Mark) => Promise<T>): Promise<T> {
-    if (key === undefined) return await handle(mark);
+  async #inTurn<T>(keys: readonly string[], mark: Mark, handle: (fencing: Mark) => Promise<T>): Promise<T> {
+    if (keys.length === 0) return await handle(mark);
+    const [key, ...rest] = keys as [string, ...string[]];
     const guarded = this.#guarded.get(key) ?? this.#remember(key, mark);
     const ended = Promise.withResolvers<void>();
     const before = guarded.last;

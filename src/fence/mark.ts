@@ -33,7 +33,11 @@ export function checkEpoch(epoch: number): number {
 
 /** Throws `TypeError` or `ConfigError`. */
 export function markOf(fencing: Fencing, defaultEpoch: number): Mark {
-  const { token, mode, epoch = defaultEpoch } = typeof fencing === "bigint" ? { token: fencing } : fencing;
+  const {
+    token,
+    mode,
+    epoch = defaultEpoch,
+  } = typeof fencing === "object" && fencing !== null ? fencing : { token: fencing };
   if (typeof token !== "bigint") throw new TypeError("a fence requires a held lock or its token (a bigint)");
   if (token < 0n || token > LARGEST_TOKEN)
     throw new ConfigError(`a fencing token must be between 0 and ${LARGEST_TOKEN}; received ${token}`);

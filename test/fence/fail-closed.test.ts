@@ -171,3 +171,25 @@ test("HTTP: the requests of a callback-style listener run in sequence, and their
   assert.deepEqual(await Promise.all(statuses), [200, 200]);
   assert.equal(JSON.stringify(admitted[1].mark), '{"epoch":0,"token":"2"}');
 });
+
+test("HTTP: a key function that finds no key does not bypass the fence", async () => {
+  for (const missing of [undefined, null, ""]) {
+    const put = service({ key: () => missing });
+    assert.deepEqual([await put("/a", 10n), await put("/a", 9n)], [200, 412]);
+  }
+});
+
+test("HTTP: the server emits an error of the mark store as clientError", async (t) => {
+  const failure = new Error("the store is down");
+  const fence = httpFence({ enter: () => Promise.reject(failure) });
+  const { server, put } = await nodeService(
+    t,
+    fence.node(async (_, response) => void response.end()),
+  );
+  const [[emitted]] = await Promise.all([once(server, "clientError"), put("/a", 1n).catch(() => {})]);
+  assert.equal(emitted, failure);
+});
+
+test("the null of a failed tryAcquire is refused with an explanation", () => {
+  assert.throws(() => fencingHeaders(null), /requires a held lock/);
+});
