@@ -94,6 +94,8 @@ export class Queues {
 
   async leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
     const own = this.#requests.leave(requestId);
+    // Withdrawals have priority, so those of requests that a full queue refused would stall the accepted ones.
+    if (own?.wasSent === false) return this.#requests.end(requestId, "unseen");
     const values = { name: bytes(name), request_id: bytes(requestId), keep: Number(keepsMinHold) };
     if (own?.isQueued !== true) {
       const unlock = preparedPacket("unlock", values);

@@ -20,6 +20,8 @@ export interface Request {
   readonly order: number;
   /** Exclusive and without a minimum hold, so that handoff.sql can release it. */
   readonly isSimple: boolean;
+  /** Whether a command that adds it may have reached the server. */
+  wasSent: boolean;
   /** The session that holds `wakeupLock`. */
   session: Session | undefined;
   wakeupLock: string | null;
@@ -68,6 +70,7 @@ export class Requests {
       ttlMs,
       order: this.#added++,
       isSimple,
+      wasSent: false,
       session: undefined,
       wakeupLock: null,
       isQueued: false,
@@ -79,6 +82,7 @@ export class Requests {
 
   /** The request's wake-up lock. If it has none in a live session, it gets one from the session that is about to send it. */
   wakeupLock(request: Request, session: Session): string | null {
+    request.wasSent = true;
     if (this.#hasNamedLocks && !request.isLeaving && request.session?.ended !== false) {
       this.#presence.enter(session);
       request.wakeupLock = session.locks.take();

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
+import { CommandQueue } from "../../../src/clients/sql/command-queue.ts";
 import { heldPrefix } from "../../../src/core/contract/queue.ts";
 import { Session } from "../../../src/engines/mysql/session.ts";
 import { age, ask, counter, database, deadlocksOf, openTransaction, quietStoreOn, storeOn } from "./database.ts";
@@ -133,4 +134,14 @@ test("readers that release in reverse order during renewals do not deadlock", as
     ]);
   }
   assert.equal(await deadlocksOf(await server()), before);
+});
+
+test("withdrawing a request that the full queue refused sends no command", async (t) => {
+  const { store } = await quietStoreOn(t, await server());
+  const { mock } = t.mock.method(CommandQueue.prototype, "add");
+  mock.mockImplementationOnce(() => false);
+  const request = ask("refused");
+  await assert.rejects(store.request(request), /commands are waiting/);
+  await store.withdraw("refused", request.requestId);
+  assert.equal(mock.calls.filter(({ arguments: [call] }) => call.key === "refused").length, 1);
 });
