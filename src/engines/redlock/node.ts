@@ -37,6 +37,8 @@ export interface NodeParts {
   readonly changed: () => void;
 }
 
+const MAX_CALLS_ON_RECONNECT = 1_000;
+
 export class RedlockNode {
   readonly index: number;
   /** `host:port`. */
@@ -47,6 +49,7 @@ export class RedlockNode {
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
   readonly #runs: VoteRuns;
+  readonly #onReconnect: VoteCall[] = [];
   /** The run id that was read on the latest connection. */
   #run = "";
   #record: NodeRecord = NO_RECORD;
@@ -70,7 +73,10 @@ export class RedlockNode {
       secrets,
       open: () => source.openDedicated(NODE_KEY, true),
       prepare: (connection) => this.#introduce(connection),
-      changed,
+      changed: () => {
+        if (this.connected) for (const call of this.#onReconnect.splice(0)) this.call(call);
+        changed();
+      },
     });
   }
 
@@ -167,6 +173,13 @@ export class RedlockNode {
   /** Defers a call until the next one, for at most 2 ms + `extraMs`. */
   callLater(call: VoteCall, extraMs = 0): void {
     this.#runs.addLater(call, extraMs);
+  }
+
+  /** Sends a call once, as soon as there is a connection, and ignores the result. */
+  callWhenConnected(key: string, args: readonly string[]): void {
+    const call: VoteCall = { key, args, done: () => {}, failed: () => {} };
+    if (this.connected) this.call(call);
+    else if (this.#onReconnect.length < MAX_CALLS_ON_RECONNECT) this.#onReconnect.push(call);
   }
 
   /** Withdraws a call unless it has been sent. Returns whether it did. */

@@ -59,7 +59,11 @@ export function releaseVotes(
         for (const node of now) releaseOn(node, question, mode[0] === "drop", (error) => answered(node, error));
         for (const node of later) releaseOn(node, question, true, (error) => answered(node, error));
       });
-    void releases.release(releaseAll, untilMs).then(resolve);
+    void releases.release(releaseAll, untilMs).then(() => {
+      resolve();
+      // A frozen node executes a buffered vote when it resumes, and its lease starts only then.
+      for (const node of left) node.callWhenConnected(question.key, question.args);
+    });
   });
 }
 
