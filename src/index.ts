@@ -76,7 +76,7 @@ export type { ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
 export type { CampaignOptions, Election, LeadOptions } from "./core/locks/election.ts";
 export type { AcquireEvent, HoldEvent, RunEvent } from "./core/locks/channels.ts";
 export type { HeldLock } from "./core/locks/held-lock.ts";
-export type { LockManager } from "./core/locks/lock-manager.ts";
+export type { EvictOptions, LockManager } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/leader.ts";
 export type { LockSet } from "./core/locks/lock-set.ts";
 export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./core/locks/named-lock.ts";
