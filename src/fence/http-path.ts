@@ -8,12 +8,13 @@ const SEGMENT_CHARACTER = /[\w.~!$&'()*+,;=:@-]/;
 const COMPONENT_CHARACTER = /[\w.~!'()*-]/;
 
 /**
- * The paths that `url` can denote, sorted, with normalized percent-encoding and without empty or dot segments. Letter case and
- * `%2F` stay significant. There are several only if parsers disagree: `new URL(url, base)` reads "//a/b" as a host and a path,
- * and a backslash as a slash, whereas Express does neither.
+ * The paths that `url` can denote, sorted, with normalized percent-encoding and without empty or dot segments. Letter case
+ * stays significant. There are several only if parsers disagree: `new URL(url, base)` reads "//a/b" as a host and a path, and a
+ * backslash as a slash, whereas Express does neither. Wildcard routes and file servers read `%2F` as a slash.
  */
 export function canonicalPaths(url: string): string[] {
-  const readings = new Set([url, url.replaceAll("\\", "%5C"), URL.parse(url, ORIGIN)?.pathname ?? url]);
+  const parsed = [url, url.replaceAll("\\", "%5C"), URL.parse(url, ORIGIN)?.pathname ?? url];
+  const readings = new Set([...parsed, ...parsed.map((each) => each.replaceAll(/%2f/gi, "/"))]);
   return [...new Set([...readings].map((reading) => spell(reading, SEGMENT_CHARACTER)))].sort();
 }
 

@@ -12,8 +12,8 @@ export interface MemoryFence {
   /** Call it before the first read. Lower tokens are rejected afterwards. Throws `StaleTokenError`. */
   enter(fencing: Fencing): void;
   /**
-   * Checks the token, runs `change` and returns its result. Throws `StaleTokenError` without running it, or `TypeError` if
-   * it is asynchronous.
+   * Checks the token, runs `change` and returns its result. Throws `StaleTokenError` without running it. If `change`
+   * returns a promise, it has already started, and this throws `TypeError`.
    */
   write<T>(fencing: Fencing, change: () => T): T;
 }

@@ -73,10 +73,18 @@ function external(marks = new Map()) {
 test("HTTP: all spellings of a path share one mark, and other paths do not", async () => {
   for (const put of [service(), service(external())]) {
     assert.equal(await put("/a/é:|%ff", 9n), 200);
-    for (const path of ["/%61/é:|%FF", "/a/%c3%a9%3a%7C%ff", "/a/é:|%ff/", "//a//é:|%ff", "/b/%2e%2e/a/é:|%ff?x"]) {
+    for (const path of [
+      "/%61/é:|%FF",
+      "/a/%c3%a9%3a%7C%ff",
+      "/a/é:|%ff/",
+      "//a//é:|%ff",
+      "/b/%2e%2e/a/é:|%ff?x",
+      "/a%2Fé:|%ff",
+      "/b%2f..%2fa/é:|%ff",
+    ]) {
       assert.equal(await put(path, 1n), 412, path);
     }
-    for (const path of ["/A/é:|%ff", "/a%2Fé:|%ff", "/a/é%253A|%ff", "/%"])
+    for (const path of ["/A/é:|%ff", "/a%252Fé:|%ff", "/a/é%253A|%ff", "/%"])
       assert.equal(await put(path, 1n), 200, path);
   }
 });
