@@ -6,6 +6,7 @@ import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { createWorld, track } from "./unreliable-store.ts";
 
 test("after renew({ ttlMs }) the lock is renewed every third of the new lease, shorter or longer", async () => {
   const clock = new ManualClock();
@@ -39,4 +40,15 @@ test("a renewal that is under way does not bring the former length back", async 
   await Promise.all([lock.renew(), lock.renew({ ttlMs: 60_000 }), lock.renew()]);
   assert.ok(lock.remainingMs() > 50_000);
   await locks.close();
+});
+
+test("a shorter lease that is confirmed too late fails the renewal and leaves the lock held", async () => {
+  const { clock, join } = createWorld();
+  const { locks, link } = await join();
+  const lock = await locks.acquire("video");
+  link.latencyMs = 1_500;
+  const renewal = track(lock.renew({ ttlMs: 1_000 }));
+  await clock.advance(120_000);
+  assert.equal(renewal.status, "ENGINE_UNAVAILABLE");
+  assert.ok(lock.remainingMs() > 15_000 && !lock.signal.aborted);
 });

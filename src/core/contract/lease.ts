@@ -82,3 +82,13 @@ export function isUncertain(lease: Lease, now: Instant): boolean {
 export function laterLease(left: Lease, right: Lease): Lease {
   return deadlineMs(left) > deadlineMs(right) ? left : right;
 }
+
+/**
+ * The lease after a confirmed renewal. A shorter one replaces `current`, so that the holder renews it as often. If it arrives too
+ * late to be renewed in turn, this throws `EngineUnavailableError`; `current` then stands, because a store never shortens a lease.
+ */
+export function renewedLease(current: Lease, confirmed: Lease, now: Instant): Lease {
+  if (confirmed.ttlMs >= current.ttlMs) return laterLease(current, confirmed);
+  if (remainingMs(confirmed, now) < confirmed.ttlMs / 3) throw slowStoreError(confirmed.ttlMs);
+  return confirmed;
+}

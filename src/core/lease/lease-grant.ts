@@ -2,7 +2,7 @@
 import { instant } from "../../runtime/clock.ts";
 import type { Grant, Lease } from "../contract/engine.ts";
 import { LockLostError, type LossReason } from "../../runtime/errors.ts";
-import { laterLease, remainingMs } from "../contract/lease.ts";
+import { remainingMs, renewedLease } from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import type { LeaseRequest } from "../contract/lease-store.ts";
 import { busyError } from "./renewal-batches.ts";
@@ -60,12 +60,11 @@ export class LeaseGrant implements Grant {
     if (this.#releasing !== undefined) return;
     if (answer.state === "busy") throw busyError(request.name);
     if (answer.state === "held" && answer.token === this.token) {
-      // A new TTL applies only once it is confirmed: the holder's timers follow the result of its own renew() call.
-      this.#request = request;
       const lease = { from: answer.from ?? sentAt, ttlMs: answer.ttlMs };
       this.#takenUntilMs = Math.max(this.#takenUntilMs, this.#lease.from.monoMs + this.#lease.ttlMs);
-      // The holder has asked for a shorter lease, and is to renew it as often.
-      this.#lease = lease.ttlMs < this.#lease.ttlMs ? lease : laterLease(this.#lease, lease);
+      this.#lease = renewedLease(this.#lease, lease, instant(this.#connection.clock));
+      // A new TTL applies only once it is confirmed: the holder's timers follow the result of its own renew() call.
+      this.#request = request;
       return;
     }
     const reason = answer.state === "gone" ? answer.reason : "expired";

@@ -70,8 +70,8 @@ export interface CloseOptions {
 export interface RenewOptions {
   /**
    * The new lease length in milliseconds: 100 to 86,400,000, and at least twice `graceMs`. A failed renewal leaves the
-   * length unchanged. The store never shortens a lease, so after a crash an earlier, longer lease still applies.
-   * Default: unchanged.
+   * length unchanged; that includes a shorter lease whose confirmation takes over two thirds of it. The store never
+   * shortens a lease, so after a crash an earlier, longer lease still applies. Default: unchanged.
    */
   ttlMs?: number | undefined;
 }

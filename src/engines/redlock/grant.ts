@@ -3,7 +3,7 @@ import { instant } from "../../runtime/clock.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
-import { laterLease, remainingMs } from "../../core/contract/lease.ts";
+import { remainingMs, renewedLease } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import type { BallotPace } from "./ballot-pace.ts";
 import { handedOverId, passOn } from "./hand-over.ts";
@@ -180,9 +180,8 @@ export class RedlockGrant implements Grant {
     const confirming = this.#running() ? held : held.filter(neverLost);
     for (const [node, answer] of answers.entries()) if (answer !== "held") this.#unsure.add(node);
     if (confirming.length >= settings.quorum) {
+      this.#lease = renewedLease(this.#lease, { from, ttlMs }, instant(this.#parts.group.clock));
       this.#ttlMs = ttlMs;
-      // The holder may have asked for a shorter lease, and is to renew it as often.
-      this.#lease = ttlMs < this.#lease.ttlMs ? { from, ttlMs } : laterLease(this.#lease, { from, ttlMs });
       return;
     }
     if (saying("lost").length > settings.nodes - settings.quorum) {
