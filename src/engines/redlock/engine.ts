@@ -45,6 +45,8 @@ export const REDLOCK_TRAITS: Traits = {
 const CLOSE_PATIENCE_MS = 2_000;
 /** How long a crashed waiter remains listed. */
 const MAX_ANNOUNCEMENT_MS = 10_000;
+/** A holder subscribes after this long, to learn of an eviction. Briefer holds save a connection to every node. */
+const SUBSCRIBE_AFTER_MS = 250;
 
 export class RedlockEngine implements Engine {
   readonly traits: Traits = REDLOCK_TRAITS;
@@ -67,6 +69,7 @@ export class RedlockEngine implements Engine {
   #opened:
     { readonly group: NodeGroup; readonly wakeups: WakeupListener; readonly parts: AcquisitionParts } | undefined;
   #removeListeners: (() => void)[] = [];
+  #willSubscribe = false;
   #closed: Promise<void> | undefined;
 
   /** `servers` is called by each `open`. */
@@ -273,6 +276,12 @@ export class RedlockEngine implements Engine {
     const grants = this.#grants.get(grant.name);
     if (grants === undefined) this.#grants.set(grant.name, new Set([grant]));
     else grants.add(grant);
+    if (this.#willSubscribe) return;
+    this.#willSubscribe = true;
+    this.#alarms.set(this.clock.monotonicMs() + SUBSCRIBE_AFTER_MS, () => {
+      this.#willSubscribe = false;
+      if (this.#grants.size > 0) void this.#opened?.wakeups.open();
+    });
   }
 
   #forgetGrant(grant: RedlockGrant): void {

@@ -1,4 +1,4 @@
-/** Wake-ups from the nodes: one channel for this process, on every node. Opened with the first request that waits. */
+/** Wake-ups from the nodes: one channel for this process, on every node. Opened for the first waiter or long hold. */
 import type { Clock } from "../../runtime/clock.ts";
 import { Link } from "../../clients/redis/link.ts";
 import type { PublishedVote } from "./claim.ts";

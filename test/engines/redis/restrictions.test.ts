@@ -39,6 +39,16 @@ for (const [restriction, [options, wakeups]] of Object.entries(TOLERATED)) {
   );
 }
 
+test("a short eviction grace period is extended until a polling holder has been notified", async (t) => {
+  const redis = await server(t, { privileges: "resetchannels" });
+  const [holder, operator] = [await locksOn(t, redis.url), await locksOn(t, redis.adminUrl)];
+  const lock = await holder.acquire("name");
+  const evictedAtMs = performance.now();
+  await operator.evict("name", lock.token, { graceMs: 1 });
+  await operator.acquire("name");
+  assert.ok(performance.now() - evictedAtMs >= 1_400);
+});
+
 test("doctor says unknown for what the server hides", async (t) => {
   assert.deepEqual(await subjects((await server(t, { durable: true })).url, "unknown"), ["persistence"]);
   const { url } = await server(t, without("INFO"));

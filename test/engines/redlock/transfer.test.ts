@@ -54,3 +54,14 @@ test("an evicted holder cannot hand over, and an evicted transfer cannot be take
   await owner.evict("job", lock.token);
   await assert.rejects(lock.handOver(), { code: "LOCK_LOST", reason: "evicted" });
 });
+
+test("a holder that never waited subscribes, and learns of an eviction before its next renewal", async (t) => {
+  const deployment = await threeNodes(t, { maxTtlMs: 3_600_000 });
+  const [holder, operator] = [await deployment.connect(), await deployment.connect()];
+  const lock = await holder.acquire("job");
+  const channels = (server) => server.command("PUBSUB", "CHANNELS");
+  await eventually(30_000, "the holder subscribes", async () => (await channels(deployment.servers[0])).length === 1);
+  await operator.evict("job", lock.token);
+  await eventually(30_000, "the signal aborts", () => lock.signal.aborted);
+  assert.equal(lock.signal.reason.reason, "evicted");
+});

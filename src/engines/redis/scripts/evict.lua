@@ -12,6 +12,9 @@ local now = time[1] * 1000000 + time[2]
 local callerChannel = ARGV[2]
 -- include: queue
 
+-- MIN_POLLED_GRACE_MS of src/core/lease/grant-poller.ts, for a holder whose channel is marked as polling.
+local MIN_POLLED_GRACE_MS = 1500
+
 openQueue(KEYS[1])
 bringUpToDate()
 local token, graceEnd, found, callNumber = tonumber(ARGV[1]), now + ARGV[3] * 1000, 0, tonumber(ARGV[4])
@@ -21,6 +24,9 @@ for _, request in ipairs(candidates) do
   if request.position == callNumber then
     found = 1
   elseif request.token > 0 and request.token == token and (ARGV[5] == '' or ARGV[5] == request.id) then
+    if graceEnd > now and ARGV[5] == '' and string.find(request.client, '^%S*~ ') then
+      graceEnd = max(graceEnd, now + MIN_POLLED_GRACE_MS * 1000)
+    end
     local minHold = max(request.minHold, (graceEnd - request.since) / 1000)
     local isOver = string.byte(request.client) == 32
     request.position = callNumber
