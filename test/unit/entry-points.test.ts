@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { NestFactory } from "@nestjs/core";
 import { eventually } from "../../engine-kit/expect.ts";
-import { connect } from "../../src/index.ts";
+import { connect, LockTimeoutError } from "../../src/index.ts";
 import { HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
 import { Redlock } from "../../src/integrations/redlock-compat/index.ts";
 import { threaded } from "../../src/thread/index.ts";
@@ -24,6 +24,11 @@ async function withHandle(acquiring, work) {
   }
 }
 
+/** Code that holds a handle runs in no callback, so a closing manager cannot tell its requests from new work. */
+const handle = (acquire, lacks = []) => ({
+  run: (locks, options, work) => withHandle(acquire(locks, options), work),
+  lacks: ["nested request while closing", ...lacks],
+});
 const scoped = (recipe) => ({
   run: (locks, options, work) => recipe(locks, options).request((lock) => work(lock.signal)),
 });
@@ -32,21 +37,28 @@ const request = (locks, options, work) => locks.request("a", options, (lock) => 
 /** `lacks` lists the situations that an entry point has no option for. */
 const ENTRY_POINTS = {
   request: { run: request },
-  acquire: { run: (locks, options, work) => withHandle(locks.acquire("a", options), work) },
-  acquireAll: { run: (locks, options, work) => withHandle(locks.acquireAll(["0", "a", "z"], options), work) },
+  acquire: handle((locks, options) => locks.acquire("a", options)),
+  acquireAll: handle((locks, options) => locks.acquireAll(["0", "a", "z"], options)),
   mutex: scoped((locks, options) => locks.mutex("a", options)),
-  "mutex.acquire": { run: (locks, options, work) => withHandle(locks.mutex("a").acquire(options), work) },
+  "mutex.acquire": handle((locks, options) => locks.mutex("a").acquire(options)),
   read: scoped((locks, options) => locks.readWriteLock("a", options).read),
   write: scoped((locks, options) => locks.readWriteLock("a", options).write),
   semaphore: scoped((locks, options) => locks.semaphore("a", { ...options, permits: 2 })),
-  campaign: {
-    run: (locks, { ttlMs, signal }, work) => withHandle(locks.election("a", { ttlMs }).campaign({ signal }), work),
-    lacks: ["zero wait", "timeout"],
-  },
+  campaign: handle(
+    (locks, { ttlMs, signal }) => locks.election("a", { ttlMs }).campaign({ signal }),
+    ["zero wait", "timeout"],
+  ),
   reentrant: {
     run(locks, options, work) {
       const mutex = locks.mutex("a", { ...options, reentrant: true });
       return mutex.request(() => mutex.request((lock) => work(lock.signal)));
+    },
+  },
+  oncePer: {
+    async run(locks, options, work) {
+      const job = { period: "1d", runKey: crypto.randomUUID(), waitMs: TTL_MS, ...options };
+      const { status } = await locks.oncePer("a", job, (lock) => work(lock.signal));
+      if (status === "running") throw new LockTimeoutError("a", job.waitMs);
     },
   },
   lazy: { run: request, connect: (url) => connect(url, { lazy: true }) },
@@ -126,6 +138,20 @@ const SITUATIONS = {
     await assertFullLease();
     resumed.resolve();
     await Promise.all([running, closing]);
+  },
+  async "nested request while closing"({ run, locks }) {
+    const [started, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    let isGranted = false;
+    const running = run({}, async () => {
+      started.resolve();
+      await resumed.promise;
+      isGranted = await locks.request("inner", () => true);
+    });
+    await started.promise;
+    const closing = locks.close({ finishMs: TTL_MS });
+    resumed.resolve();
+    await Promise.all([running, closing]);
+    assert.ok(isGranted);
   },
   "closing while waiting": ({ run, other, locks, queued, rejects }) =>
     other.request("a", () =>

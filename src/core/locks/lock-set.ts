@@ -2,6 +2,7 @@
 import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { handleFor, type HeldLock, signalKeeping } from "./held-lock.ts";
+import type { Hold } from "./hold.ts";
 import { checkName, type RenewOptions, type Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { SetAcquisition } from "./set-acquisition.ts";
@@ -29,6 +30,9 @@ export interface LockSet extends AsyncDisposable {
   release(): Promise<void>;
   toJSON(): { name: string; mode: LockMode; token: string }[];
 }
+
+/** Used by `holdfast/redlock`; not part of the public API. */
+const RUN_INSIDE = Symbol.for("holdfast.runInside");
 
 class HeldLockSet implements LockSet {
   readonly names: readonly string[];
@@ -99,8 +103,8 @@ export function inByteOrder(names: readonly string[]): string[] {
 /** Acquires all of `names`, which are sorted, or none. */
 export async function acquireSet(requests: Requests, names: readonly string[], wanted: Wanted): Promise<LockSet> {
   const holds = await new SetAcquisition(requests, names, wanted).run();
-  return new HeldLockSet(
-    wanted.mode,
-    holds.map((hold) => handleFor(hold)),
-  );
+  const locks = holds.map((hold) => handleFor(hold));
+  const runInside = (run: () => unknown): Promise<unknown> =>
+    requests.nesting.inside(holds[0] as Hold, locks[0] as HeldLock, false, run);
+  return Object.defineProperty(new HeldLockSet(wanted.mode, locks), RUN_INSIDE, { value: runInside });
 }

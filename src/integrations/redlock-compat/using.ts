@@ -31,7 +31,7 @@ export async function runLocked<T>(
   else held?.signal.addEventListener("abort", lost, { once: true });
   const stop = locker.hasLegacyKeys ? keepKeys(locker, claim, duration, settings, expiration, abort) : undefined;
   try {
-    const result = await routine(signal);
+    const result = await (claim.timed === undefined ? routine(signal) : claim.timed.runInside(() => routine(signal)));
     if (held?.isHeld() === false) {
       // After a suspend the clocks disagree, and only the store knows whether the lock is still held.
       await held.renew().catch((cause: unknown) => {
