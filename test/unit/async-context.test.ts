@@ -41,3 +41,23 @@ test("neither another lock's listener nor detached work enters a reentrant mutex
   });
   await locks.close();
 });
+
+test("the listener of a term does not enter the reentrant mutex of the code that stops the election", async () => {
+  const locks = await connect("memory:");
+  const mutex = locks.mutex("ledger", { reentrant: true });
+  const [stop, elected] = [new AbortController(), Promise.withResolvers()];
+  let entered;
+  const serve = ({ signal }) => {
+    signal.addEventListener("abort", () => (entered = mutex.request({ ifAvailable: true }, (lock) => lock !== null)));
+    elected.resolve();
+    return once(signal, "abort");
+  };
+  const leading = locks.election("leader").lead(serve, { signal: stop.signal });
+  await elected.promise;
+  await mutex.request(async () => {
+    stop.abort();
+    assert.equal(await entered, false);
+  });
+  await leading;
+  await locks.close();
+});

@@ -4,6 +4,7 @@
  */
 import { isCausedBy } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
+import { detached } from "../../runtime/context.ts";
 import { ConfigError, EngineUnavailableError, LockLostError } from "../../runtime/errors.ts";
 import { valueProblem } from "../contract/name.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
@@ -105,8 +106,13 @@ export class QueueElection implements Election {
 
   /** One term. Resolves to whether it was the last. */
   async #serve(hold: Hold, callback: (term: HeldLock) => unknown, signal: AbortSignal): Promise<boolean> {
+    // The term's listeners must not run in the async context of the code that stops the election.
+    const stop = new AbortController();
+    const onAbort = (): void => detached(() => stop.abort(signal.reason));
+    if (signal.aborted) onAbort();
+    signal.addEventListener("abort", onAbort, { once: true });
     try {
-      await this.#requests.runInside(hold, handleFor(hold, signal), false, callback);
+      await this.#requests.runInside(hold, handleFor(hold, stop.signal), false, callback);
       return true;
     } catch (error) {
       const lost = hold.loss !== undefined || (!hold.released && !hold.isHeld());
@@ -116,6 +122,7 @@ export class QueueElection implements Election {
       if (hold.notice !== undefined && isCausedBy(error, hold.notice)) return true;
       throw error;
     } finally {
+      signal.removeEventListener("abort", onAbort);
       await hold.release();
     }
   }
