@@ -110,6 +110,13 @@ test("with oncePer a method runs once per run key", async () => {
   await app.close();
 });
 
+test("an undefined oncePer selects a plain lock", async () => {
+  const { app, jobs } = await start("job", { oncePer: undefined });
+  jobs.end.resolve();
+  assert.deepEqual([await jobs.run("a"), await jobs.run("a")], ["a", "a"]);
+  await app.close();
+});
+
 test("with lazy the application starts while the store is down", async () => {
   const engine = `redis://127.0.0.1:${await freePort()}?connectTimeoutMs=100`;
   const { app, jobs } = await start("job", {}, HoldfastModule.forRoot({ engine, lazy: true }));

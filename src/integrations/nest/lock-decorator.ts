@@ -39,10 +39,11 @@ export function Lock<Parameters extends unknown[] = never[]>(
         throw new ConfigError(`${String(key)} uses @Lock() and must be called on an instance that Nest created`);
       const lockName = typeof name === "string" ? name : name(...parameters);
       const run = (): Promise<unknown> => method.apply(this, parameters);
-      if (options === null || !("oncePer" in options)) {
-        return await locks.request(lockName, options, (lock) => (lock === null ? undefined : run()));
+      const { oncePer: period, ...others } = (options ?? {}) as Partial<OncePerLockOptions>;
+      if (period === undefined) {
+        return await locks.request(lockName, others, (lock) => (lock === null ? undefined : run()));
       }
-      const { oncePer: period, runKey: keyOf, ...rest } = options;
+      const { runKey: keyOf, ...rest } = others;
       const runKey = typeof keyOf === "function" ? keyOf(...(parameters as unknown[] as never[])) : keyOf;
       const result = await locks.oncePer(lockName, { ...rest, period, runKey }, run);
       return result.status === "ran" ? result.value : undefined;
