@@ -1,14 +1,15 @@
 /** One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second run. */
-import { unlessAborted } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError, type LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { Client } from "../contract/engine.ts";
 import type { Marker } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
+import type { Hold } from "../locks/hold.ts";
 import { labelled, withLabel } from "../locks/label.ts";
 import type { Wanted } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
+import { Restarts } from "../locks/restarts.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { JobCallback, JobDone, JobResult, JobStatus } from "./job.ts";
 import { JobRecords, retentionMs, runId, type RunOutcome } from "./job-records.ts";
@@ -27,6 +28,8 @@ export class JobRun {
   #recordExpiresAtMs = 0;
   /** Whether the result is settled, so that a loss of the lock while it is being recorded no longer changes it. */
   #isFinal = false;
+  /** From "committed" on, the record may exist or the callback may have run, so the run must not start again. */
+  #phase: "unlocked" | "locked" | "committed" = "unlocked";
 
   constructor(requests: Requests, name: string, schedule: Schedule, atMs: number) {
     this.period = periodAt(schedule, atMs);
@@ -54,12 +57,29 @@ export class JobRun {
   }
 
   async attempt<T>(wanted: Wanted, retryFailed: boolean, callback: JobCallback<T>): Promise<JobResult<Awaited<T>>> {
+    const { clock } = this.#requests;
+    const untilMs = clock.monotonicMs() + wanted.waitMs;
+    const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
+    const restarts = new Restarts(this.#requests, wanted.waitMs);
+    for (let { waitMs } = wanted; ; waitMs = leftMs()) {
+      try {
+        return await this.#lockAndRun({ ...wanted, waitMs }, retryFailed, callback);
+      } catch (error) {
+        if (this.#phase === "committed" || leftMs() === 0 || !restarts.allows(error, this.#phase === "locked"))
+          throw error;
+      }
+      this.#phase = "unlocked";
+      await this.#requests.interruptible(restarts.pause(wanted.signal, leftMs()), wanted.signal);
+    }
+  }
+
+  async #lockAndRun<T>(wanted: Wanted, retryFailed: boolean, callback: JobCallback<T>): Promise<JobResult<Awaited<T>>> {
     const { clock, client } = this.#requests;
     const backoff = new Backoff(clock, 10, 1_000);
     for (let attempts = 1; ; attempts++) {
       const waitMs = attempts === 1 ? wanted.waitMs : 0;
       // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
-      const status = await unlessAborted(this.#state(), wanted.signal);
+      const status = await this.#requests.interruptible(this.#state(), wanted.signal);
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
       let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
@@ -92,7 +112,9 @@ export class JobRun {
     callback: JobCallback<T>,
   ): Promise<JobResult<Awaited<T>>> {
     const { period } = this;
-    const record = await this.#records.readRun(this.#id);
+    const hold = this.#requests.nesting.holding(this.#name)?.hold as Hold;
+    this.#phase = "locked";
+    const record = await this.#persist(lock, () => this.#records.readRun(this.#id));
     this.#isFinal = record !== null;
     if (record !== null) return { status: "done", ...this.#describe(record) };
     const nowMs = this.#requests.clock.wallMs();
@@ -101,13 +123,18 @@ export class JobRun {
         `the period ${period.key} ended too long ago to tell whether it ran. Use a run key to run it now.`,
       );
     }
-    await this.#records.writeSchedule(this.#schedule, client, nowMs);
+    await this.#persist(lock, () => this.#records.writeSchedule(this.#schedule, client, nowMs));
+    // A run that has lost its lock by now must leave the period to another.
+    await hold.refresh(undefined);
+    lock.assertHeld();
+    this.#phase = "committed";
     if (!retryFailed) {
       await this.#record(lock, client);
       // The store must confirm the lock after the write: only then has every later holder seen the record.
       await this.#persist(lock, () => lock.renew());
+      await hold.refresh(undefined);
+      lock.assertHeld();
     }
-    lock.assertHeld();
     let value: Awaited<T>;
     try {
       value = await callback(lock, period);
@@ -143,7 +170,7 @@ export class JobRun {
   }
 
   /** Retries through a short outage, because giving up here would drop the period or run it again. */
-  async #persist(lock: HeldLock, operation: () => Promise<void>): Promise<void> {
+  async #persist<T>(lock: HeldLock, operation: () => Promise<T>): Promise<T> {
     const backoff = new Backoff(this.#requests.clock, 50, 2_000);
     for (let attempts = 1; ; attempts++) {
       try {

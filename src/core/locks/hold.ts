@@ -133,11 +133,10 @@ export class Hold {
     return false;
   }
 
-  /** Whether the caller may receive it now. Session engines have no `ttlMs` and apply their own rule. */
+  /** Whether the caller may receive it now. On a session engine, the length of the lease replaces `ttlMs`. */
   isFresh(): boolean {
     const lease = this.#grant.lease();
-    if (this.#loss !== undefined) return false;
-    return this.#keeper.traits.lease === "session" || isFresh(lease, lease.ttlMs, instant(this.#keeper.clock));
+    return this.#loss === undefined && isFresh(lease, lease.ttlMs, instant(this.#keeper.clock));
   }
 
   /** Renews until `isFresh`. Rejects with the loss, the signal's reason or `EngineUnavailableError`. */

@@ -1,4 +1,5 @@
 /** Reads and observes the leader of an election. */
+import { isCausedBy } from "../../runtime/abort.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { serializable } from "../../runtime/json.ts";
@@ -63,12 +64,12 @@ export async function* observeLeader(
   let stopWatching: (() => void) | undefined;
   let seen: bigint | null | undefined;
   try {
-    await keeper.during(engine.open());
+    await keeper.during(requests.interruptible(engine.open(), signal));
     stopWatching = engine.watch?.(name, () => change.abort());
     while (!signal.aborted) {
       // Made before asking: a change that comes after the answer then ends the pause below.
       change = new AbortController();
-      const leader = await currentLeader(requests, name);
+      const leader = await requests.interruptible(currentLeader(requests, name), signal);
       if (signal.aborted) return;
       if (seen !== (leader?.token ?? null)) {
         seen = leader?.token ?? null;
@@ -80,7 +81,7 @@ export async function* observeLeader(
       if (!signal.aborted) requests.closing.throwIfAborted();
     }
   } catch (error) {
-    if (!requests.isShutdown(error)) throw error;
+    if (!(signal.aborted && isCausedBy(error, signal.reason)) && !requests.isShutdown(error)) throw error;
   } finally {
     stopWatching?.();
   }

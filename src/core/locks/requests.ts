@@ -1,6 +1,6 @@
 /** How a request becomes a held lock: checks, wait, hand-over. The manager and every recipe go through here. */
 import { hostname } from "node:os";
-import { isCausedBy } from "../../runtime/abort.ts";
+import { isCausedBy, unlessAborted } from "../../runtime/abort.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
 import { ClosedError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
@@ -98,6 +98,12 @@ export class Requests {
   checkOpen(): void {
     if (this.#isOpen) return;
     throw this.#isShut ? new ClosedError() : new ClosedError(CLOSING);
+  }
+
+  /** Stops waiting for a read when `signal` aborts, or when the manager begins to close and the caller is not running work. */
+  interruptible<T>(read: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    if (this.nesting.isInside) return unlessAborted(read, signal);
+    return unlessAborted(read, AbortSignal.any(signal === undefined ? [this.closing] : [signal, this.closing]));
   }
 
   /** All checks of the arguments, before an aborted signal and before any I/O. */

@@ -2,19 +2,18 @@
 import { unlessAborted } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
-import { EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import { LockTimeoutError } from "../../runtime/errors.ts";
 import { newRequestId } from "../contract/name.ts";
 import type { Hold } from "./hold.ts";
 import type { Wanted } from "./options.ts";
-import { MAX_OUTAGE_MS, type Requests } from "./requests.ts";
+import type { Requests } from "./requests.ts";
+import { Restarts } from "./restarts.ts";
 import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
 
 /** After this many batches have met a busy name, the rest is acquired one by one, which keeps the total work linear. */
 const MAX_CONFLICTS = 2;
 /** About a second in total. A grant looks provisional indefinitely if its holder crashed or released part of its set. */
 const MAX_PROVISIONAL_RETRIES = 12;
-/** Ends a set that can never complete, for example because `ttlMs` is too short for its size. */
-const MAX_RESTARTS = 10;
 
 export class SetAcquisition {
   readonly #requests: Requests;
@@ -22,14 +21,14 @@ export class SetAcquisition {
   readonly #wanted: Wanted;
   /** The prefix of the names that the latest pass acquired. */
   #holds: Hold[] = [];
-  /** When the store last interrupted a pass that held locks. Monotonic. */
-  #interruptedAtMs: number | undefined;
+  readonly #restarts: Restarts;
 
   /** `names` must be sorted. */
   constructor(requests: Requests, names: readonly string[], wanted: Wanted) {
     this.#requests = requests;
     this.#names = names;
     this.#wanted = wanted;
+    this.#restarts = new Restarts(requests, wanted.waitMs);
   }
 
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
@@ -41,31 +40,21 @@ export class SetAcquisition {
       if (!(error instanceof LockTimeoutError && error.lockName === "")) throw error;
       const { obstacle } = this.#wanted;
       // A request that was made during an outage does not know how long it has lasted.
-      if (this.#interruptedAtMs !== undefined && this.#holds.length === 0 && obstacle?.reason !== undefined)
+      if (this.#restarts.wasInterrupted && this.#holds.length === 0 && obstacle?.reason !== undefined)
         obstacle.isOutage = true;
       throw this.#requests.timeout(this.#names[this.#holds.length] ?? this.#names[0] ?? "", this.#wanted);
     }
   }
 
-  /** Like a single waiter, a set that has reached the store outlasts an outage. Its locks may expire, so it starts again. */
   async #acquireThroughOutages(signal: AbortSignal | undefined): Promise<void> {
-    const { clock, keeper } = this.#requests;
-    const { waitMs } = this.#wanted;
-    const backoff = new Backoff(clock, 20, 1_000);
-    for (let restarts = 0; ;) {
+    for (;;) {
       try {
         return await this.#pass(signal);
       } catch (error) {
-        if (waitMs === 0 || signal?.aborted || !isStoreFailure(error)) throw error;
-        if (this.#holds.length > 0) {
-          if (restarts++ === MAX_RESTARTS) throw error;
-          this.#interruptedAtMs = clock.monotonicMs();
-        }
-        if (this.#interruptedAtMs === undefined) throw error;
-        if (waitMs === Infinity && clock.monotonicMs() - this.#interruptedAtMs >= MAX_OUTAGE_MS) throw error;
+        if (signal?.aborted || !this.#restarts.allows(error, this.#holds.length > 0)) throw error;
       }
       this.#holds = [];
-      await keeper.during(sleep(clock, backoff.next(), signal));
+      await this.#restarts.pause(signal);
     }
   }
 
@@ -137,12 +126,6 @@ export class SetAcquisition {
         void requests.keeper.during(result.then((grant) => grant?.discard()));
     }
   }
-}
-
-/** An eviction or a steal is deliberate, and ends the set. */
-function isStoreFailure(error: unknown): boolean {
-  if (error instanceof LockLostError) return error.reason === "expired" || error.reason === "session";
-  return error instanceof EngineUnavailableError;
 }
 
 /** The first locks have aged while the set waited for the last. All are renewed together, so none ages during the renewal. */
