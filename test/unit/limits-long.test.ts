@@ -9,7 +9,11 @@ import { LockFile } from "../engines/sqlite/stores.ts";
 import { startStore } from "../support/stores.ts";
 
 test("waiters are refused before the heap is exhausted, and those already queued are served", () => {
-  execFileSync(process.execPath, ["--max-old-space-size=512", join(import.meta.dirname, "backlog-program.ts")]);
+  for (const megabytes of [256, 512])
+    execFileSync(process.execPath, [
+      `--max-old-space-size=${megabytes}`,
+      join(import.meta.dirname, "backlog-program.ts"),
+    ]);
 });
 
 test("Redlock refuses a ttlMs above maxTtlMs on every entry point, and a holder keeps its lock", async (t) => {

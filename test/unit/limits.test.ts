@@ -146,7 +146,7 @@ test("URL length, hosts per URL and Redlock nodes", async () => {
 });
 
 test("the limit of pending requests follows the heap", () => {
-  assert.deepEqual([1e8, 2e9, 64e9].map(limitForHeap), [50_000, 200_000, 1_000_000]);
+  assert.deepEqual([1e8, 2e9, 64e9].map(limitForHeap), [10_000, 180_000, 1_000_000]);
   assert.throws(() => checkPending(1_000_001), { code: "ENGINE_UNAVAILABLE" });
 });
 

@@ -1,10 +1,12 @@
 /** Bounds the number of pending requests, so that a backlog is refused before it exhausts the heap. */
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 
-const MIN_LIMIT = 50_000;
+const MIN_LIMIT = 10_000;
 const MAX_LIMIT = 1_000_000;
 /** About twice the size of a waiter, which leaves room for the application. */
 const HEAP_BYTES_PER_REQUEST = 10_000;
+/** The heap limit includes the young generation, where waiters do not stay. V8 does not report its maximum size. */
+const YOUNG_GENERATION_BYTES = 200_000_000;
 
 let limit: number | undefined;
 
@@ -19,5 +21,8 @@ export function checkPending(count: number): void {
 }
 
 export function limitForHeap(heapBytes: number): number {
-  return Math.max(MIN_LIMIT, Math.min(MAX_LIMIT, Math.floor(heapBytes / HEAP_BYTES_PER_REQUEST)));
+  return Math.max(
+    MIN_LIMIT,
+    Math.min(MAX_LIMIT, Math.floor((heapBytes - YOUNG_GENERATION_BYTES) / HEAP_BYTES_PER_REQUEST)),
+  );
 }
