@@ -58,7 +58,16 @@ async function engineOf(given: string | URL | CompatibleEngine): Promise<Compati
 
 export type { Engine, Traits } from "./core/contract/engine.ts";
 export { type CompatibleEngine, type CompatibleTraits, LockStolenError } from "./core/locks/deprecated.ts";
-export type { Client, Grant, Lease, OpenOptions, Queue, QueueEntry, RequestSpec } from "./core/contract/engine.ts";
+export type {
+  Client,
+  Grant,
+  InspectOptions,
+  Lease,
+  OpenOptions,
+  Queue,
+  QueueEntry,
+  RequestSpec,
+} from "./core/contract/engine.ts";
 export type { Clock, Instant, Timer } from "./runtime/clock.ts";
 export type { Finding } from "./core/diagnostics/finding.ts";
 export type { LockMode } from "./core/contract/queue.ts";

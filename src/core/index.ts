@@ -11,6 +11,7 @@ export type {
   OpenOptions,
   Queue,
   QueueEntry,
+  InspectOptions,
   RequestSpec,
   Traits,
 } from "./contract/engine.ts";

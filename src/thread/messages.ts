@@ -1,5 +1,5 @@
 /** The protocol between the main thread and the lock thread. */
-import type { Client, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Client, InspectOptions, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
@@ -47,7 +47,7 @@ export interface Verbs {
   renew(request: number, ttlMs: number | undefined): Promise<void>;
   handOver(request: number, ttlMs: number): Promise<void>;
   leave(request: number, how: "release" | "discard"): Promise<void>;
-  inspect(name: string): Promise<Queue>;
+  inspect(name: string, options?: InspectOptions): Promise<Queue>;
   inspectMany(names: readonly string[]): Promise<readonly Queue[]>;
   setMarker(name: string, ttlMs: number, client: Client): Promise<void>;
   getMarker(name: string): Promise<Marker | null>;

@@ -1,6 +1,6 @@
 /** The engine in the lock thread, as the main thread uses it. */
 import { Alarms } from "../runtime/alarms.ts";
-import type { Client, Engine, Grant, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
+import type { Client, Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
 import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
@@ -134,9 +134,9 @@ export class ServedEngine implements Verbs {
     await grant?.leave(how);
   }
 
-  async inspect(name: string): Promise<Queue> {
+  async inspect(name: string, options?: InspectOptions): Promise<Queue> {
     for (const watch of this.#watches.values()) if (watch.name === name) watch.isTold = false;
-    return await this.#open.engine.inspect(name);
+    return await this.#open.engine.inspect(name, options);
   }
 
   async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {

@@ -2,7 +2,7 @@
 import { unlessAborted } from "../runtime/abort.ts";
 import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
-import type { Engine, Grant, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
+import type { Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
 import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
@@ -107,8 +107,8 @@ export class ThreadedEngine implements Engine {
     return granted === null ? null : (this.#take(thread, request, granted, spec.graceMs) ?? null);
   }
 
-  async inspect(name: string): Promise<Queue> {
-    return await (await this.#running()).call("inspect", name);
+  async inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return await (await this.#running()).call("inspect", name, options);
   }
 
   async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {

@@ -45,6 +45,7 @@ const CLUSTER_RETRY_MS = 100;
 const MIN_DISCOVERY_INTERVAL_MS = 200;
 /** One page occupies the server for a few milliseconds. */
 const SCAN_COUNT = 5_000;
+const MAX_SCAN_GROWTH = 8;
 const DEFAULTS: SendOptions = {};
 
 export class RedisClient {
@@ -115,20 +116,35 @@ export class RedisClient {
     return this.#run(script, keys, args, options, wait) as Promise<Replicated>;
   }
 
+  /** The values of string keys, and null for others. The keys are given without the prefix and must be on one shard. */
+  async getMany(keys: readonly string[]): Promise<unknown[]> {
+    const command: Command = ["mget", ...keys.map((key) => this.#source.written(key))];
+    return (await sendAgain(() => this.command(command))) as unknown[];
+  }
+
   /** Yields the keys on all masters that match a glob pattern, page by page. The pattern and the keys include the prefix. */
   async *scan(pattern: string, count: number = SCAN_COUNT): AsyncIterable<readonly string[]> {
     // Nothing redirects a SCAN to a master that has joined since.
     if (this.cluster) await this.#connecting(async () => await this.#source.discover?.());
     const cursors = new Map(this.masters().map((address) => [address, "0"]));
-    while (cursors.size > 0) {
+    const readPage = async (size: number): Promise<string[]> => {
       const pages = [...cursors].map(async ([address, cursor]) => {
-        const command: Command = ["scan", cursor, "match", pattern, "count", String(count)];
+        const command: Command = ["scan", cursor, "match", pattern, "count", String(size)];
         const [next, keys] = (await sendAgain(() => this.command(command, address))) as [unknown, unknown[]];
         if (String(next) === "0") cursors.delete(address);
         else cursors.set(address, String(next));
         return keys.map(String);
       });
-      yield (await Promise.all(pages)).flat();
+      return (await Promise.all(pages)).flat();
+    };
+    for (let page: Promise<string[]> | undefined = readPage(count); page !== undefined;) {
+      const keys: string[] = await page;
+      // Larger pages save round trips but block the server for longer, so they grow only where most keys match.
+      const size = Math.max(count, Math.min(MAX_SCAN_GROWTH * count, 2 * keys.length));
+      // The next page is read while the caller processes this one.
+      page = cursors.size === 0 ? undefined : readPage(size);
+      page?.catch(() => {});
+      yield keys;
     }
   }
 

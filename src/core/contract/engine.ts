@@ -114,6 +114,12 @@ export interface Grant {
   onLoss(listener: (reason: LossReason, detail?: string) => void): void;
 }
 
+/** Hints that let `inspect` read less. */
+export interface InspectOptions {
+  /** The caller ignores waiters. Default: false. */
+  readonly holdersOnly?: boolean | undefined;
+}
+
 /** A request as `inspect` reports it. */
 export interface QueueEntry {
   readonly mode: LockMode;
@@ -164,7 +170,8 @@ export interface Engine {
    * Resolves to null if it was already claimed or the reservation expired.
    */
   takeOver?(spec: RequestSpec, token: bigint): Promise<Grant | null>;
-  inspect(name: string): Promise<Queue>;
+  /** The holders and then the waiters. With `holdersOnly`, the engine may omit the waiters. */
+  inspect(name: string, options?: InspectOptions): Promise<Queue>;
   /** Optional: the queues of up to 500 names, in order. Without it, `inspect` is called concurrently for each name. */
   inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
   /** Optional: storage for the records of scheduled jobs. Without it, a record is a minimum hold (`traits.minHold`). */

@@ -8,7 +8,7 @@
  * frozen.
  */
 import type { Instant } from "../../runtime/clock.ts";
-import type { Client, OpenOptions, Queue, Traits } from "./engine.ts";
+import type { Client, InspectOptions, OpenOptions, Queue, Traits } from "./engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Finding } from "../diagnostics/finding.ts";
 import type { LockMode } from "./queue.ts";
@@ -106,7 +106,8 @@ export interface LeaseStore {
    * and the same mode and limit. Answers "gone" if there is none. Renews a request that already exists.
    */
   takeOver?(request: LeaseRequest, token: bigint): Promise<Answer>;
-  inspect(name: string): Promise<Queue>;
+  /** The holders and then the waiters. With `holdersOnly`, the store may omit the waiters. */
+  inspect(name: string, options?: InspectOptions): Promise<Queue>;
   /** Optional: the queues of up to 500 names, in order. Without it, `inspect` is called concurrently for each name. */
   inspectMany?: ((names: readonly string[]) => Promise<readonly Queue[]>) | undefined;
   names(prefix: string): AsyncIterable<string>;

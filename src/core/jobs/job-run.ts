@@ -46,8 +46,7 @@ export class JobRun {
   }
 
   async #state(): Promise<JobStatus> {
-    const queue = await this.#requests.engine.inspect(this.#name);
-    const holder = queue.find(({ token }) => token !== null);
+    const [holder] = await this.#requests.reads.holders(this.#name);
     // A run publishes its id with its lock.
     const isThisRun = holder?.value === this.#id;
     const record = isThisRun ? null : await this.#records.readRun(this.#id);

@@ -4,7 +4,7 @@
  */
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import type { Engine, Grant, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import { ClosedError } from "../../runtime/errors.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
@@ -96,8 +96,8 @@ export class LeaseEngine implements Engine {
     throw new ClosedError();
   }
 
-  inspect(name: string): Promise<Queue> {
-    return this.#store.inspect(name);
+  inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return this.#store.inspect(name, options);
   }
 
   names(prefix = ""): AsyncIterable<string> {

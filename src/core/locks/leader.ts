@@ -36,8 +36,8 @@ const LOST_MESSAGE_CHECK_MS = 30_000;
 
 export async function currentLeader(requests: Requests, name: string): Promise<Leader | null> {
   requests.checkOpen();
-  const queue = await requests.keeper.during(requests.engine.inspect(name));
-  const held = queue.find((entry) => entry.token !== null && entry.mode === "exclusive");
+  const queue = await requests.keeper.during(requests.reads.holders(name));
+  const held = queue.find((entry) => entry.mode === "exclusive");
   if (held === undefined || held.token === null) return null;
   const { token, value = null, client, sinceMs, remainingMs } = held;
   return serializable({ token, value, ...labelled(client), sinceMs, remainingMs });

@@ -12,7 +12,7 @@ import type { HeldLock } from "./held-lock.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
-import { checkFilter, type LockInfo, queryEngine, type QueryFilter, type QueryResult } from "./query.ts";
+import { checkFilter, type LockInfo, type QueryFilter, type QueryResult } from "./query.ts";
 import { readWriteLock, type ReadWriteLock } from "./read-write-lock.ts";
 import { Requests } from "./requests.ts";
 import { type Semaphore, semaphore, type SemaphoreOptions } from "./semaphore.ts";
@@ -274,7 +274,7 @@ class EngineLockManager implements LockManager {
   async query(filter: QueryFilter = {}): Promise<QueryResult> {
     checkFilter(filter);
     this.#requests.checkOpen();
-    return await this.#requests.keeper.during(detached(() => queryEngine(this.#requests.engine, filter)));
+    return await this.#requests.keeper.during(detached(() => this.#requests.reads.query(filter)));
   }
 
   async evict(name: string, token: bigint, options: EvictOptions = {}): Promise<boolean> {

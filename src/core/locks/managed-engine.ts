@@ -2,7 +2,7 @@
 import type { Clock } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../runtime/errors.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import type { Markers } from "../contract/markers.ts";
 import { completeTraits, type CompatibleEngine as GivenEngine } from "./deprecated.ts";
 
@@ -71,8 +71,8 @@ export class ManagedEngine implements Engine {
     return this.#call(async () => (await this.#engine.takeOver?.(spec, token)) ?? null);
   }
 
-  inspect(name: string): Promise<Queue> {
-    return this.#call(() => this.#engine.inspect(name));
+  inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return this.#call(() => this.#engine.inspect(name, options));
   }
 
   async *names(prefix?: string): AsyncIterable<string> {

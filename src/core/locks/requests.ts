@@ -23,6 +23,7 @@ import {
   type Wanted,
 } from "./options.ts";
 import { checkPending } from "./pending-limit.ts";
+import { Reads } from "./reads.ts";
 
 /** How long a request without `waitMs` keeps waiting while the store is unavailable. */
 export const MAX_OUTAGE_MS = 60_000;
@@ -32,6 +33,7 @@ export class Requests {
   readonly engine: ManagedEngine;
   readonly keeper: HoldKeeper;
   readonly nesting: NestingWatch;
+  readonly reads: Reads;
   readonly defaults: LeaseOptions;
   readonly client: Client;
   readonly #closing = new AbortController();
@@ -46,6 +48,7 @@ export class Requests {
     const client = { clientId: newRequestId(engine.clock), host: hostname(), pid: process.pid };
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
+    this.reads = new Reads(engine);
     this.nesting = new NestingWatch(this.keeper);
   }
 

@@ -140,11 +140,16 @@ export class MemorySpace {
   }
 
   /** The queue of `name` in order, after dropping what has expired. */
-  list(name: string, now: Moment): readonly MemoryRequest[] {
+  list(name: string, now: Moment, holdersOnly = false): readonly MemoryRequest[] {
     const queue = this.#queues.get(name);
     if (queue === undefined) return [];
     this.#dropExpired(name, queue, now);
-    return [...queue];
+    const requests: MemoryRequest[] = [];
+    for (const request of queue) {
+      if (holdersOnly && request.token === undefined) break;
+      requests.push(request);
+    }
+    return requests;
   }
 
   names(): string[] {

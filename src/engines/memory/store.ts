@@ -1,6 +1,6 @@
 /** A connection to a memory space: the lease store that `LeaseEngine` drives. */
 import type { Clock } from "../../runtime/clock.ts";
-import type { Queue, Traits } from "../../core/contract/engine.ts";
+import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { MemorySpace, Moment } from "./space.ts";
@@ -53,9 +53,9 @@ export class MemoryStore implements LeaseStore {
     this.#space.release(name, requestId, false, this.#now());
   }
 
-  async inspect(name: string): Promise<Queue> {
+  async inspect(name: string, options?: InspectOptions): Promise<Queue> {
     const now = this.#now();
-    return this.#space.list(name, now).map((request) => ({
+    return this.#space.list(name, now, options?.holdersOnly).map((request) => ({
       mode: request.asked.mode,
       limit: request.asked.limit,
       token: request.token ?? null,

@@ -1,13 +1,14 @@
 /** The lease store in Redis: one script per operation and one key per name. scripts/queue/storage.lua describes the format. */
 import { PRIORITY, type RedisClient, type Script } from "../../clients/redis/index.ts";
-import type { Queue, Traits } from "../../core/contract/engine.ts";
+import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { ClosedError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, requestIdOf } from "./arguments.ts";
 import { toEngineError } from "./errors.ts";
-import { keyOf, nameOf, patternOf } from "./keys.ts";
+import { keyOf } from "./keys.ts";
+import { candidateNames } from "./listing.ts";
 import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
@@ -111,8 +112,8 @@ export class RedisStore implements LeaseStore {
     return this.#remove(this.#key(name), requestId, "0");
   }
 
-  async inspect(name: string): Promise<Queue> {
-    return (await this.inspectMany([name]))[0] ?? [];
+  async inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return toQueue((await this.#inspect([name], options?.holdersOnly === true ? "h" : "q"))[0] as unknown[]);
   }
 
   async inspectMany(names: readonly string[]): Promise<Queue[]> {
@@ -120,19 +121,11 @@ export class RedisStore implements LeaseStore {
   }
 
   async *names(start: string): AsyncIterable<string> {
-    const { redis } = this.#inOrder();
-    const prefix = redis.keyPrefix + this.#options.prefix;
-    const listed = new Set<string>(); // SCAN may return a key twice
+    const { redis, runner } = this.#inOrder();
     try {
-      for await (const keys of redis.scan(patternOf(prefix, start))) {
-        const names = keys.flatMap((key) => nameOf(prefix, key) ?? []);
-        // The key of a free name only remembers the last token.
+      for await (const names of candidateNames(redis, this.#options.prefix, start, runner.isSharded)) {
         const holders = await this.#inspect(names, "n");
-        for (const [n, name] of names.entries()) {
-          if (Number(holders[n]) === 0 || listed.has(name)) continue;
-          listed.add(name);
-          yield name;
-        }
+        yield* names.filter((_, n) => Number(holders[n]) > 0);
       }
     } catch (error) {
       throw toEngineError(error);
@@ -236,7 +229,7 @@ export class RedisStore implements LeaseStore {
     return Number(found) === 1;
   }
 
-  #inspect(names: readonly string[], detail: "q" | "n"): Promise<unknown[]> {
+  #inspect(names: readonly string[], detail: "q" | "h" | "n"): Promise<unknown[]> {
     const { scripts, wakeups } = this.#open;
     return this.#run(scripts.inspect, [wakeups.channel, detail], names);
   }

@@ -199,17 +199,19 @@ export class NameQueue {
     return answer;
   }
 
-  /** The whole queue in order, without requests whose time is up. */
-  inspect(): QueueEntry[] {
+  /** The queue in order, without requests whose time is up. */
+  inspect(holdersOnly: boolean): QueueEntry[] {
     this.#front.findCrashed();
     this.#front.settle();
-    const published = this.#get("published-values").all(this.#name) as unknown as {
+    const last = holdersOnly ? this.#front.lastHeldPosition : Number.MAX_SAFE_INTEGER;
+    const published = this.#get("published-values").all(this.#name, last) as unknown as {
       position: number;
       value: Uint8Array;
     }[];
     const values = new Map(published.map((each) => [each.position, Buffer.from(each.value).toString()]));
     const entries: QueueEntry[] = [];
     for (const row of this.#front.all()) {
+      if (row.position > last) break;
       const leftMs = this.#front.leftMs(row);
       if (leftMs > 0) entries.push(entryOf(row, leftMs, values.get(row.position)));
     }

@@ -124,8 +124,8 @@ UPDATE request
  WHERE name = ? AND position = ?
 
 -- name: published-values
--- Arguments: name.
-SELECT position, CAST(value AS BLOB) AS value FROM request WHERE name = ? AND value IS NOT NULL
+-- Arguments: name, last position.
+SELECT position, CAST(value AS BLOB) AS value FROM request WHERE name = ? AND position <= ? AND value IS NOT NULL
 
 -- name: next-behind
 -- Arguments: name, position.

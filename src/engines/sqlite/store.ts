@@ -1,6 +1,6 @@
 /** The lock file as a lease store. Each operation runs in a write transaction. */
 import { type Instant, setImmediate } from "../../runtime/clock.ts";
-import type { OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
+import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
@@ -97,8 +97,10 @@ export class SqliteStore implements LeaseStore {
     }
   }
 
-  inspect(name: string): Promise<Queue> {
-    return this.#write((connection, now) => new NameQueue(connection, name, now).inspect());
+  inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return this.#write((connection, now) =>
+      new NameQueue(connection, name, now).inspect(options?.holdersOnly === true),
+    );
   }
 
   evict(name: string, token: bigint, graceMs = 0): Promise<boolean> {

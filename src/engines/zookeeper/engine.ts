@@ -6,7 +6,7 @@
 import { Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
-import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
 import { ClosedError, ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -98,8 +98,8 @@ export class ZooKeeperEngine implements Engine {
     }
   }
 
-  async inspect(name: string): Promise<Queue> {
-    return await this.#inSession((session) => this.#reader.inspect(session, name));
+  async inspect(name: string, options?: InspectOptions): Promise<Queue> {
+    return await this.#inSession((session) => this.#reader.inspect(session, name, options?.holdersOnly === true));
   }
 
   async *names(prefix = ""): AsyncIterable<string> {

@@ -1,4 +1,4 @@
-/** Who holds and who waits, read from the server by somebody who takes no part; and eviction. */
+/** Reads the holders and waiters of a name from the server, and evicts holders. */
 import type { Queue, QueueEntry } from "../../core/contract/engine.ts";
 import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
 import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
@@ -13,23 +13,25 @@ import { HELD, isWaiting, parseHeldData, releaseOf } from "./unfair-request.ts";
 const EXCLUSIVE: Wish = { mode: "exclusive", limit: 1 };
 
 export interface QueueReader {
-  inspect(session: LockSession, name: string): Promise<Queue>;
+  inspect(session: LockSession, name: string, holdersOnly: boolean): Promise<Queue>;
   /** Removes the node that holds `name` with `token`. False when there is none. */
   evict(session: LockSession, name: string, token: bigint): Promise<boolean>;
 }
 
 /** Cost: for each generation one round trip for the list and one for all its nodes. */
 export const fairQueue: QueueReader = {
-  async inspect(session, name) {
+  async inspect(session, name, holdersOnly) {
     const entries: QueueEntry[] = [];
     for (const { container, queue } of await generationsOf(session, name)) {
       // While an earlier generation has requests, nobody holds the lock in a later one.
       const held = entries.length === 0 ? heldPrefix(queue) : 0;
-      const nodes = await Promise.all(queue.map((request) => read(session.zk, `${container}/${request.name}`)));
-      for (const [index, request] of queue.entries()) {
+      const wanted = holdersOnly ? queue.slice(0, held) : queue;
+      const nodes = await Promise.all(wanted.map((request) => read(session.zk, `${container}/${request.name}`)));
+      for (const [index, request] of wanted.entries()) {
         const node = nodes[index];
         if (node !== undefined) entries.push(entryOf(session, request, node, index < held, node.data.toString()));
       }
+      if (holdersOnly && queue.length > 0) break;
     }
     return entries;
   },
@@ -47,11 +49,11 @@ export const fairQueue: QueueReader = {
 
 /** For `fair: false`. */
 export const unfairQueue: QueueReader = {
-  async inspect(session, name) {
+  async inspect(session, name, holdersOnly) {
     const { zk, root } = session;
     const container = lockPath(root, name);
     const waiting = (await childrenOf(zk, container)).filter(isWaiting);
-    const paths = [HELD, ...waiting].map((child) => `${container}/${child}`);
+    const paths = [HELD, ...(holdersOnly ? [] : waiting)].map((child) => `${container}/${child}`);
     const [holder, ...waiters] = await Promise.all(paths.map((path) => read(zk, path)));
     const entries: QueueEntry[] = [];
     if (holder !== undefined)

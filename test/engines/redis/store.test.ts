@@ -99,3 +99,48 @@ test("shared holders come, renew and go without reading the whole queue", async 
   await Promise.all(readers.map(({ requestId }) => store.release("name", requestId)));
   assert.deepEqual(await store.inspect("name"), []);
 });
+
+async function commandCounts(redis, work) {
+  await redis.command("CONFIG", "RESETSTAT");
+  await work();
+  const stats = String(await redis.command("INFO", "commandstats"));
+  return Object.fromEntries([...stats.matchAll(/cmdstat_(\w+):calls=(\d+)/g)].map(([, name, calls]) => [name, +calls]));
+}
+
+test("leader() does not read the candidates", async (t) => {
+  const redis = await server(t);
+  const locks = await locksOn(t, redis.url);
+  const election = locks.election("name");
+  const terms = [election.campaign(), election.campaign(), election.campaign()];
+  for (const pending of terms) {
+    const term = await pending;
+    const counts = await commandCounts(redis, async () => assert.equal((await election.leader()).token, term.token));
+    assert.equal(counts.hgetall, undefined);
+    await term.release();
+  }
+});
+
+for (const query of [
+  "client=ioredis",
+  "client=ioredis&keyPrefix=holdfast-app:",
+  "client=redis&keyPrefix=holdfast-app:",
+]) {
+  test(
+    `query() runs no script on released names (${query})`,
+    incident(async (t) => {
+      const redis = await server(t);
+      const locks = await locksOn(t, `${redis.url}?${query}`);
+      await Promise.all(Array.from({ length: 3_000 }, (_, n) => locks.request(`released ${n}`, () => {})));
+      const held = [await locks.acquire("alone"), await locks.acquire("queued")];
+      locks.acquire("queued").catch(() => {});
+      const counts = await commandCounts(redis, async () => {
+        const names = (await locks.query()).held.map(({ name }) => name);
+        assert.deepEqual(
+          names.sort(),
+          held.map(({ name }) => name),
+        );
+      });
+      assert.ok(counts.mget < 20, `${counts.mget} MGET commands`);
+    }),
+  );
+}

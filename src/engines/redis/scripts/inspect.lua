@@ -2,7 +2,7 @@
 --
 -- KEYS[n]  the names' keys (in a Cluster all the same)
 -- ARGV[1]  the channel of the caller's process
--- ARGV[2]  'q': the requests; 'n': only how many hold the lock (0 for a key that is not a lock)
+-- ARGV[2]  'q': the requests; 'h': the holders; 'n': only how many hold the lock (0 for a key that is not a lock)
 -- Returns  for each name a number, or a list with five entries for each request: token ('0' while pending), limit, since, ms
 --          until its lease ends, channel and description of the client; then wake-ups for the caller's process
 
@@ -13,8 +13,10 @@ local callerChannel = ARGV[1]
 
 local function listRequests()
   local list, entries = {}, {}
-  for _, request in ipairs(allRequests()) do
-    if request.token >= 0 then list[#list + 1] = request end
+  local hint = ARGV[2] == 'h' and queue.holders == 1 and queue.isHash and call('HGET', queue.key, '#holder')
+  local holder = hint and findRequest(hint)
+  for _, request in ipairs(holder and holder.token > 0 and { holder } or allRequests()) do
+    if request.token > 0 or request.token == 0 and ARGV[2] == 'q' then list[#list + 1] = request end
   end
   table.sort(list, function(a, b)
     if a.token > 0 and b.token > 0 then return a.token < b.token end
@@ -34,7 +36,7 @@ for n = 1, #KEYS do
   if ARGV[2] == 'n' and not pcall(openQueue, KEYS[n]) then
     answers[n] = 0
   else
-    if ARGV[2] == 'q' then openQueue(KEYS[n]) end
+    if ARGV[2] ~= 'n' then openQueue(KEYS[n]) end
     bringUpToDate()
     answers[n] = ARGV[2] == 'n' and queue.holders or listRequests()
     saveQueue()

@@ -6,6 +6,7 @@
 --   hash    queue         -> 'Q' numbers ..   see openQueue; behind them the client of one holder
 --           REQUEST ID    -> request          held, pending, or ended by others (kept until its lease would have ended)
 --           '#' POSITION  -> request id       the pending requests in their order; a position may be missing
+--           '#holder'     -> request id       a hint that saves reading the waiters; it may be missing or outdated
 --
 -- This is format 2. The first byte identifies it: a later format must use other letters, which every script here refuses.
 --
@@ -94,6 +95,7 @@ local function countRequest(request)
     queue.holders = queue.holders + 1
     queue.heldEnd = min(queue.heldEnd, request.ends)
     if string.byte(request.client) == 32 then queue.keptHolds = queue.keptHolds + 1 end
+    queue.holderId = request.id
     queue.holder = #request.client < LONGEST_HOLDER and request.client or ''
     if request.limit < queue.limit then
       queue.limit, queue.limitHolders = request.limit, 1
@@ -198,6 +200,7 @@ local function saveHash()
     )
     .. queue.holder
   if written[2] == queue.state and #written == 2 and #deleted == 0 then return end
+  if queue.holderId then written[#written + 1], written[#written + 2] = '#holder', queue.holderId end
   if queue.state and not queue.isHash then replaceString() end
   for n = 1, #written, 1000 do write('HSET', unpack(written, n, min(n + 999, #written))) end
   for n = 1, #deleted, 1000 do call('HDEL', queue.key, unpack(deleted, n, min(n + 999, #deleted))) end
