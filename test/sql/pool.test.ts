@@ -11,6 +11,7 @@ function setUp(t, { open = 1, ...options } = {}) {
   const clock = new ManualClock();
   const [batches, attempts, connections] = [[], [], []];
   const outcomes = new Map();
+  const locked = new Set();
   const newConnection = () => {
     const connection = {
       isDestroyed: false,
@@ -37,6 +38,7 @@ function setUp(t, { open = 1, ...options } = {}) {
     canShare: () => true,
     run,
     ping: (connection) => run(connection, ["ping"]),
+    findLocked: async (_, names) => names.filter((name) => locked.has(name)),
     classify: (error) => error.message,
     toError: (error) => error,
     ...options,
@@ -59,7 +61,7 @@ function setUp(t, { open = 1, ...options } = {}) {
     await nextTurn();
   };
   const sent = () => batches.map((batch) => batch.commands.join(" "));
-  return { pool, batches, attempts, connections, outcomes, send, pass, sent };
+  return { pool, batches, attempts, connections, outcomes, locked, send, pass, sent };
 }
 
 test("batches follow priority, and names take turns", async (t) => {
@@ -105,13 +107,55 @@ test("after a conflict only the blocked name fails", async (t) => {
 });
 
 test("names that wait for locked rows occupy at most half of the connections", async (t) => {
-  const { send, batches, pass, sent } = setUp(t, { open: 2, size: 2 });
+  const { send, batches, pass, sent, locked } = setUp(t, { open: 2, size: 2 });
+  locked.add("a").add("b");
   await send("a b");
   await pass(1_000);
   batches[0].fail("conflict");
-  await pass(100);
+  for (let n = 0; n < 5; n++) await pass(100);
   await send("c");
   assert.deepEqual([sent().length, sent().at(-1)], [3, "c"]);
+});
+
+test("after a lock timeout, free names precede blocked ones, even on a single connection", async (t) => {
+  const { send, batches, pass, sent, locked } = setUp(t);
+  for (const name of "abde") locked.add(name);
+  await send("a b c");
+  await send("d e", { priority: "release" });
+  await send("f");
+  await pass(1_000);
+  batches[0].fail("conflict");
+  for (let n = 1; n < 3; n++) {
+    await pass(100);
+    batches[n].answer();
+  }
+  assert.deepEqual(sent(), ["a b c", "f", "c"]);
+});
+
+test("a blocked name runs when its row is unlocked, or fails on time, without waiting for its turn", async (t) => {
+  const { send, batches, pass, sent, locked, outcomes } = setUp(t, { open: 2, size: 2, commandTimeoutMs: 2_000 });
+  for (const name of "abc") locked.add(name);
+  await send("a b c");
+  await pass(1_000);
+  batches[0].fail("conflict");
+  for (let n = 0; n < 3; n++) await pass(100);
+  const [unlocked, late] = ["a", "b", "c"].filter((name) => name !== sent()[1]);
+  locked.delete(unlocked);
+  await pass(100);
+  batches[2].answer();
+  for (let n = 0; n < 8; n++) await pass(100);
+  assert.deepEqual(Object.fromEntries(outcomes), { [unlocked]: unlocked, [late]: "conflict" });
+});
+
+test("names that are blocked although their rows are unlocked also occupy at most half of the connections", async (t) => {
+  const { send, batches, pass } = setUp(t, { open: 2, size: 2, commandTimeoutMs: 60_000 });
+  await send("a b");
+  for (const round of [[0], [1, 2]]) {
+    await pass(1_000);
+    for (const index of round) batches[index].fail("conflict");
+    for (let n = 0; n < 5; n++) await pass(100);
+  }
+  assert.equal(batches.length, 4);
 });
 
 test("incident 81: the timeout measures server silence, not time in the queue", async (t) => {

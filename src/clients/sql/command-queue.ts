@@ -49,6 +49,11 @@ export class CommandQueue<Call extends Queued> {
     return undefined;
   }
 
+  /** The first call of each key and priority. */
+  heads(): Call[] {
+    return this.#lanes.flatMap((lane) => [...lane.byKey.values()].map((calls) => calls[0] as Call));
+  }
+
   /** Removes `first` and the calls of its priority that `fit`. Their keys are busy until `finish` or `putBack`. */
   take(first: Call, maxSize: number, fits: (call: Call) => boolean): Call[] {
     const lane = this.#laneOf(first);

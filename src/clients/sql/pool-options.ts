@@ -23,6 +23,8 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   run(connection: Connection, commands: readonly Command[]): Promise<readonly Result[]>;
   /** A round trip without side effects. */
   ping(connection: Connection): Promise<unknown>;
+  /** The names whose rows another transaction has locked. It must not wait for a row. */
+  findLocked(connection: Connection, names: readonly string[]): Promise<readonly string[]>;
   classify(error: unknown): Failure;
   /** Whether a conflict means that another transaction has won, rather than that a row stays locked. */
   isLostRace?(error: unknown): boolean;
@@ -37,6 +39,8 @@ export interface SendOptions<Connection> {
   readonly priority?: Priority | undefined;
   /** False if the command must not be sent twice. An idle connection is then pinged first. Default: true. */
   readonly isIdempotent?: boolean | undefined;
+  /** True if the command never waits for the row of its name. Default: false. */
+  readonly isReadOnly?: boolean | undefined;
   /** The connection that must run the command, for as long as it is in the pool. */
   readonly connection?: Connection | undefined;
 }

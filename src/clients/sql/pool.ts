@@ -6,10 +6,11 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { type AwaitedReply, Timeouts } from "../../runtime/timeouts.ts";
-import { CommandQueue, MAX_QUEUED, type Queued } from "./command-queue.ts";
+import { Timeouts } from "../../runtime/timeouts.ts";
+import { CommandQueue, MAX_QUEUED } from "./command-queue.ts";
 import { connectWithDeadline, endConnection, type SqlConnection } from "./connection.ts";
 import type { PoolOptions, SendOptions } from "./pool-options.ts";
+import { type Call, type Flight, mayResend, needsProbe, type Slot } from "./pool-state.ts";
 
 /** A connection that was unused for this long may have been dropped by a NAT or during a serverless freeze. */
 const IDLE_MS = 250;
@@ -19,40 +20,19 @@ const SUSPECT_AFTER_MS = 500;
 const GROWTH_PAUSE_MS = 2_000;
 /** A conflict that took this long was a lock timeout rather than a deadlock. */
 const BLOCKED_MS = 200;
+/** For this long after a lock timeout, the pool probes the rows of a batch before it sends the batch. */
+const PROBING_MS = 5_000;
+/** How often the rows of blocked names are probed again. */
+const REPROBE_MS = 100;
+const MAX_PROBE_SIZE = 500;
+/** The pool's own command, which probes the blocked names. */
+const REPROBE: unknown = Symbol();
 /** Extra time for a command that keeps losing races. On a slow Galera node, that lasts as long as another node uses the name. */
 const LOST_RACE_PATIENCE_MS = 60_000;
 const FIRST_RETRY_MS = 4;
 const MAX_RETRY_MS = 100;
 /** How often queued commands are checked per `commandTimeoutMs`. */
 const QUEUE_CHECKS = 8;
-
-interface Call<Connection, Command, Result> extends Queued {
-  readonly command: Command;
-  readonly options: SendOptions<Connection>;
-  readonly queuedAtMs: number;
-  readonly resolve: (result: Result) => void;
-  readonly reject: (error: Error) => void;
-  wasResent: boolean;
-  /** Set by the first conflict. From then on the call shares a batch only with calls of its own name. */
-  retry: { readonly untilMs: number; readonly backoff: Backoff; isBlocked?: boolean } | undefined;
-}
-
-interface Slot<Connection> {
-  readonly connection: Connection;
-  heardAtMs: number;
-  isBusy: boolean;
-  /** Probably dead. It is destroyed once a replacement has connected, because the server may accept no new connection. */
-  isSuspect: boolean;
-}
-
-/** A batch in flight. */
-interface Flight<Connection, Command, Result> {
-  readonly slot: Slot<Connection>;
-  readonly calls: readonly Call<Connection, Command, Result>[];
-  readonly sentAtMs: number;
-  readonly timers: AwaitedReply[];
-  isPinging: boolean;
-}
 
 export class SqlPool<Connection extends SqlConnection, Command, Result> {
   readonly #options: PoolOptions<Connection, Command, Result>;
@@ -63,6 +43,8 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   #connecting: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
   #growAtMs = -Infinity;
   #heardAtMs = -Infinity;
+  #lockTimeout: { readonly atMs: number; readonly error: unknown } = { atMs: -Infinity, error: undefined };
+  #isWatchingBlocked = false;
   #isScheduled = false;
   #isWatchingQueue = false;
   #isClosed = false;
@@ -131,6 +113,10 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     return this.#slots.size >= this.#options.size + this.#options.reserved;
   }
 
+  get #sinceLockTimeoutMs(): number {
+    return this.#options.clock.monotonicMs() - this.#lockTimeout.atMs;
+  }
+
   #schedule(): void {
     if (this.#isScheduled || this.#queue.isEmpty) return;
     this.#isScheduled = true;
@@ -141,6 +127,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   }
 
   #dispatch(): void {
+    if (this.#sinceLockTimeoutMs < PROBING_MS && !this.#queue.isEmpty) this.#watchBlocked();
     while (!this.#queue.isEmpty) {
       const mayRun = this.#admission();
       const first = this.#queue.peek((call) => mayRun(call) && this.#slotFor(call) !== undefined);
@@ -153,26 +140,83 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
       const { maxBatchSize } = this.#options;
       const calls = this.#queue.take(
         first,
-        typeof maxBatchSize === "number" ? maxBatchSize : maxBatchSize(first.command),
+        typeof maxBatchSize === "number" ? maxBatchSize : first.command === REPROBE ? 1 : maxBatchSize(first.command),
         (call) =>
           (call.key === first.key || (call.retry === undefined && first.retry === undefined)) &&
           (this.#pinnedSlot(call) ?? slot) === slot &&
+          first.command !== REPROBE &&
+          call.command !== REPROBE &&
           this.#options.canShare(first.command, call.command),
       );
       void this.#run(slot, calls);
     }
   }
 
-  /** Retries that wait for a locked row may occupy only half of the connections. */
+  /**
+   * Blocked names may occupy only half of the connections. They pause after each lock timeout, because other commands
+   * may need that very connection.
+   */
   #admission(): (call: Call<Connection, Command, Result>) => boolean {
     const { size } = this.#options;
-    let [occupied, retrying] = [0, 0];
-    for (const { calls } of this.#flights) {
+    let [occupied, blocked] = [0, 0];
+    for (const { calls, isBlocked } of this.#flights) {
       if (calls[0]?.priority !== "renewal") occupied++;
-      if (calls[0]?.retry?.isBlocked === true) retrying++;
+      if (isBlocked) blocked++;
     }
-    return (call) =>
-      call.priority === "renewal" || (occupied < size && (call.retry?.isBlocked !== true || retrying < size / 2));
+    const mayWait = blocked < size / 2 && this.#sinceLockTimeoutMs >= 2 * REPROBE_MS;
+    return (call) => call.priority === "renewal" || (occupied < size && (call.retry?.isBlocked !== true || mayWait));
+  }
+
+  /** Probes the queued blocked names together, so that a free name need not wait for its turn among them. */
+  #watchBlocked(): void {
+    if (this.#isWatchingBlocked) return;
+    this.#isWatchingBlocked = true;
+    const resume = (): void => {
+      this.#isWatchingBlocked = false;
+      this.#schedule();
+    };
+    this.#after(REPROBE_MS, () => {
+      if (this.#blockedCalls().length === 0) resume();
+      else this.send(REPROBE as Command, { priority: "release" }).then(resume, resume);
+    });
+  }
+
+  #blockedCalls(): Call<Connection, Command, Result>[] {
+    return this.#queue.heads().filter((call) => call.retry?.isBlocked === true && needsProbe(call));
+  }
+
+  /** Unblocks the names whose rows are unlocked, and rejects those that have waited for too long. */
+  async #reprobe({ slot, sentAtMs }: Flight<Connection, Command, Result>): Promise<void> {
+    const calls = this.#blockedCalls();
+    await this.#probe(slot, calls);
+    const expired = new Set<unknown>();
+    for (const { key, retry, passedProbe } of calls) {
+      if (retry === undefined) continue;
+      if (passedProbe === true) retry.isBlocked = false;
+      else if (sentAtMs >= retry.untilMs) expired.add(key);
+    }
+    if (expired.size > 0) this.#rejectQueued((call) => expired.has(call.key), this.#lockTimeout.error);
+  }
+
+  /** Takes the calls whose rows are locked out of the flight. */
+  async #holdBackLocked(flight: Flight<Connection, Command, Result>): Promise<void> {
+    const locked = await this.#probe(flight.slot, flight.calls.filter(needsProbe));
+    if (!this.#flights.has(flight)) return;
+    const { held = [], free = [] } = Object.groupBy(flight.calls, (call) => (locked.has(call.key) ? "held" : "free"));
+    flight.calls = free;
+    this.#retryEach(held, flight.sentAtMs, this.#lockTimeout.error, true);
+  }
+
+  /** Resolves to the names whose rows are locked. */
+  async #probe(slot: Slot<Connection>, calls: readonly Call<Connection, Command, Result>[]): Promise<Set<unknown>> {
+    const names = [...new Set(calls.flatMap((call) => call.options.name ?? []))];
+    const locked = new Set<unknown>();
+    while (names.length > 0) {
+      const page = names.splice(0, MAX_PROBE_SIZE);
+      for (const name of await this.#options.findLocked(slot.connection, page)) locked.add(name);
+    }
+    for (const call of calls) call.passedProbe = !locked.has(call.key);
+    return locked;
   }
 
   #needsConnection(mayRun: (call: Call<Connection, Command, Result>) => boolean): boolean {
@@ -205,7 +249,8 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     const isPinging = wasIdle && calls.some((call) => call.options.isIdempotent === false);
     const timeOut = (): void => this.#abandon(flight, this.#timeoutError(), false);
     const timers = [this.#timeouts.add(options.commandTimeoutMs, timeOut, sentAtMs)];
-    const flight: Flight<Connection, Command, Result> = { slot, calls, sentAtMs, timers, isPinging };
+    const isBlocked = calls[0]?.retry?.isBlocked === true;
+    const flight: Flight<Connection, Command, Result> = { slot, calls, isBlocked, sentAtMs, timers, isPinging };
     if (wasIdle || calls[0]?.priority === "renewal") {
       timers.push(this.#timeouts.add(SUSPECT_AFTER_MS, () => this.#race(flight), sentAtMs));
     }
@@ -218,12 +263,18 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
         flight.isPinging = false;
         this.#heard(slot);
       }
-      const commands = calls.map((call) => call.command);
-      const results = await options.run(slot.connection, commands);
+      if (sentAtMs - this.#lockTimeout.atMs < PROBING_MS && !isBlocked && calls.some(needsProbe)) {
+        await this.#holdBackLocked(flight);
+        if (!this.#flights.has(flight)) return;
+      }
+      const commands = flight.calls.map((call) => call.command);
+      let results: readonly Result[] = [];
+      if (commands[0] === REPROBE) await this.#reprobe(flight);
+      else if (commands.length > 0) results = await options.run(slot.connection, commands);
       if (!this.#finish(flight)) return;
       this.#heard(slot);
-      this.#queue.finish(calls);
-      calls.forEach((call, index) => call.resolve(results[index] as Result));
+      this.#queue.finish(flight.calls);
+      flight.calls.forEach((call, index) => call.resolve(results[index] as Result));
     } catch (error) {
       this.#failed(flight, error);
     }
@@ -250,17 +301,36 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     if (!this.#finish(flight)) return;
     this.#heard(flight.slot);
     if (failure === "conflict") {
-      for (const calls of Map.groupBy(flight.calls, (call) => call.key).values()) {
-        this.#retry(calls, flight.sentAtMs, error);
+      const atMs = flight.slot.heardAtMs;
+      const isBlocked = atMs - flight.sentAtMs >= BLOCKED_MS;
+      if (isBlocked && this.#options.isLostRace?.(error) !== true) this.#lockTimeout = { atMs, error };
+      // The row of any one name may have been locked since the probe.
+      if (flight.calls.some((call) => call.key !== flight.calls[0]?.key)) {
+        for (const call of flight.calls) call.passedProbe = false;
       }
+      this.#retryEach(flight.calls, flight.sentAtMs, error, isBlocked);
     } else {
       this.#queue.finish(flight.calls);
       this.#reject(flight.calls, error);
     }
   }
 
+  #retryEach(
+    calls: readonly Call<Connection, Command, Result>[],
+    sentAtMs: number,
+    error: unknown,
+    isBlocked: boolean,
+  ): void {
+    for (const each of Map.groupBy(calls, (call) => call.key).values()) this.#retry(each, sentAtMs, error, isBlocked);
+  }
+
   /** Retries the calls of one name after a pause, during which they occupy no connection. */
-  #retry(calls: readonly Call<Connection, Command, Result>[], sentAtMs: number, error: unknown): void {
+  #retry(
+    calls: readonly Call<Connection, Command, Result>[],
+    sentAtMs: number,
+    error: unknown,
+    isBlocked: boolean,
+  ): void {
     const { clock, commandTimeoutMs } = this.#options;
     const [first] = calls;
     const extraMs = this.#options.isLostRace?.(error) === true ? LOST_RACE_PATIENCE_MS : 0;
@@ -275,13 +345,20 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
       untilMs: sentAtMs + commandTimeoutMs,
       backoff: new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS),
     };
-    retry.isBlocked = clock.monotonicMs() - sentAtMs >= BLOCKED_MS;
+    retry.isBlocked = isBlocked;
     for (const call of calls) call.retry = retry;
-    const alive = clock.stayAlive();
-    this.#timeouts.add(retry.backoff.next(), () => {
-      alive.cancel();
+    this.#after(retry.backoff.next(), () => {
       this.#queue.putBack(calls);
       this.#schedule();
+    });
+  }
+
+  /** Keeps the process alive meanwhile, because no connection may be busy. */
+  #after(delayMs: number, run: () => void): void {
+    const alive = this.#options.clock.stayAlive();
+    this.#timeouts.add(delayMs, () => {
+      alive.cancel();
+      run();
     });
   }
 
@@ -377,11 +454,4 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   #closedError(): Error {
     return new EngineUnavailableError(`the connection to ${this.#options.server} is closed`);
   }
-}
-
-function mayResend(
-  flight: { readonly isPinging: boolean },
-  call: { readonly wasResent: boolean; readonly options: SendOptions<unknown> },
-): boolean {
-  return !call.wasResent && (flight.isPinging || call.options.isIdempotent !== false);
 }

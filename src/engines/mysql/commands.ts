@@ -6,7 +6,7 @@ import type { Result } from "./client.ts";
 import { connectSession } from "./connector.ts";
 import { classify, isConflict, isLostRace, toError } from "./failure.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { bytes } from "./rows.ts";
+import { bytes, lockedNames } from "./rows.ts";
 import type { ServerInfo } from "./server-info.ts";
 import type { Session } from "./session.ts";
 import { body, packet, type Packet, plainPacket, together, transaction, type Values, type Verb } from "./statements.ts";
@@ -49,6 +49,7 @@ export class Commands {
       canShare: (first, other) => first.options.batch === other.options.batch,
       run,
       ping: (session) => session.run(PING),
+      findLocked,
       classify,
       isLostRace,
       toError,
@@ -99,6 +100,11 @@ async function run(session: Session, commands: readonly Command[]): Promise<(rea
     if (only?.options.skipsOnConflict === true && isConflict(error)) return [[]];
     throw error;
   }
+}
+
+async function findLocked(session: Session, names: readonly string[]): Promise<readonly string[]> {
+  const probe = packet("find-blocked", { names: names.map(bytes), request_ids: [bytes("")] });
+  return [...lockedNames(await session.run(probe))];
 }
 
 async function runBatch(session: Session, commands: readonly Command[]): Promise<(readonly Result[])[]> {

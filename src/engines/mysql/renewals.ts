@@ -9,7 +9,7 @@ import type { Result } from "./client.ts";
 import type { Commands } from "./commands.ts";
 import type { Queues } from "./queues.ts";
 import type { Requests } from "./requests.ts";
-import { bytes, micros, rowsOf, text, tokenOf } from "./rows.ts";
+import { bytes, lockedNames, micros, rowsOf, text, tokenOf } from "./rows.ts";
 import { body, packet, transaction, type Values } from "./statements.ts";
 
 /** Bounds how long a transaction keeps its names locked. */
@@ -69,10 +69,8 @@ export class Renewals {
     if (results.length > 0) return await this.#read(batch, results, answers);
     if (hasOneName(batch)) return;
     const rows = await this.#commands.run("find-blocked", values, options);
-    const [present, unlocked] = ["present", "unlocked"].map((kind) =>
-      Map.groupBy(rowsOf(rows, kind), (row) => text(row["name"])),
-    );
-    const free = batch.filter(({ name }) => present?.get(name)?.length === unlocked?.get(name)?.length);
+    const locked = lockedNames(rows);
+    const free = batch.filter(({ name }) => !locked.has(name));
     // Without NOWAIT, which could fail again and again on busy names.
     for (const rest of batches(free, () => "")) {
       const renewed = await this.#commands.run("renew", valuesOf(rest), options);
@@ -140,6 +138,7 @@ function* batches(renewals: readonly Renewal[], keyOf: (renewal: Renewal) => str
 
 function valuesOf(batch: Batch): Values {
   return {
+    name: hasOneName(batch) ? bytes(batch[0].name) : null,
     names: [...new Set(batch.map((each) => each.name))].map(bytes),
     request_ids: batch.map((each) => bytes(each.requestId)),
     ttl_us: micros(batch[0].ttlMs),

@@ -25,6 +25,16 @@ export function rowsOf(results: readonly Result[], name: string): readonly Row[]
   return allRows(results).filter((row) => row["result"] === name);
 }
 
+/** The result of find-blocked.sql. */
+export function lockedNames(results: readonly Result[]): Set<string> {
+  const [present, unlocked] = ["present", "unlocked"].map((kind) =>
+    Map.groupBy(rowsOf(results, kind), (row) => text(row["name"])),
+  );
+  return new Set(
+    [...(present?.keys() ?? [])].filter((name) => present?.get(name)?.length !== unlocked?.get(name)?.length),
+  );
+}
+
 /** The result of the last statement, which must have no result set. */
 export function headerOf(results: readonly Result[]): Header {
   const result = results.at(-1);

@@ -17,11 +17,13 @@ import {
 } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-info.ts";
-import { arrayOf, type Statement, statementsFor, usagePrefixes, type Verb } from "./statements.ts";
+import { arrayOf, bytes, type Statement, statementsFor, usagePrefixes, type Verb } from "./statements.ts";
 import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeup-listener.ts";
 
 /** Bounds how long a transaction holds its row locks. */
 const MAX_BATCH_SIZE = 250;
+/** A cached plan of these queries could date from when the tables were empty, and scan them for each name. */
+const UNPREPARED: ReadonlySet<Verb> = new Set(["poll", "locked", "inspect"]);
 
 interface Call {
   readonly verb: Verb;
@@ -77,6 +79,7 @@ export class Database {
         this.#statements[first.verb].isBatched,
       run: (connection, commands) => this.#run(connection, commands),
       ping: (connection) => connection.runScript("SELECT 1"),
+      findLocked: (connection, names) => this.#findLocked(connection, names),
       classify,
       toError: asHoldfastError,
     });
@@ -145,8 +148,7 @@ export class Database {
     );
     if (takesChannel) values.push(this.#listener?.channel ?? null);
 
-    // A cached plan of the poll could date from when the tables were empty, and scan them for each holder.
-    const isPrepared = this.#direct.has(connection) && first.verb !== "poll";
+    const isPrepared = this.#direct.has(connection) && !UNPREPARED.has(first.verb);
     const reply = await queryJson<Reply>(connection, text, values, isPrepared ? name : undefined);
     this.#listener?.noteReply(connection);
     for (const [requestId, token] of reply.granted ?? []) this.#events.wake(requestId, token);
@@ -154,6 +156,11 @@ export class Database {
     const results: unknown[] = [];
     calls.forEach(({ index }, position) => (results[index] = reply.answers?.[position]));
     return results;
+  }
+
+  async #findLocked(connection: Connection, names: readonly string[]): Promise<readonly string[]> {
+    const [indexes] = await this.#run(connection, [{ verb: "locked", values: [arrayOf(names.map(bytes))] }]);
+    return (indexes as number[]).map((index) => names[index] as string);
   }
 
   async #connect(signal: AbortSignal): Promise<Connection> {

@@ -33,6 +33,7 @@ export type Verb =
   | "takeOver"
   | "sweep"
   | "inspect"
+  | "locked"
   | "names"
   | "poll";
 
@@ -46,6 +47,7 @@ const STATEMENTS: Readonly<Record<Verb, Statement>> = {
   takeOver: call("take_over_v1", "bytea bigint text bigint bigint bytea", false),
   sweep: call("sweep_v1", "bytea bigint", false, false),
   inspect: query("inspect", readFileSync(new URL("./queries/inspect.sql", import.meta.url), "utf8"), true),
+  locked: query("locked", readFileSync(new URL("./queries/locked.sql", import.meta.url), "utf8")),
   names: query("names", readFileSync(new URL("./queries/names.sql", import.meta.url), "utf8")),
   poll: query("poll", readFileSync(new URL("./queries/poll.sql", import.meta.url), "utf8")),
 };

@@ -1,0 +1,54 @@
+/** What the SQL pool records about its commands, connections and batches. */
+import type { Backoff } from "../../runtime/backoff.ts";
+import type { AwaitedReply } from "../../runtime/timeouts.ts";
+import type { Queued } from "./command-queue.ts";
+import type { SendOptions } from "./pool-options.ts";
+
+export interface Call<Connection, Command, Result> extends Queued {
+  readonly command: Command;
+  readonly options: SendOptions<Connection>;
+  readonly queuedAtMs: number;
+  readonly resolve: (result: Result) => void;
+  readonly reject: (error: Error) => void;
+  wasResent: boolean;
+  /** A probe found its row unlocked. If it is blocked nevertheless, further probes cannot tell when that ends. */
+  passedProbe?: boolean;
+  /** Set by the first conflict. From then on the call shares a batch only with calls of its own name. */
+  retry: { readonly untilMs: number; readonly backoff: Backoff; isBlocked?: boolean } | undefined;
+}
+
+export interface Slot<Connection> {
+  readonly connection: Connection;
+  heardAtMs: number;
+  isBusy: boolean;
+  /** Probably dead. It is destroyed once a replacement has connected, because the server may accept no new connection. */
+  isSuspect: boolean;
+}
+
+/** A batch in flight. */
+export interface Flight<Connection, Command, Result> {
+  readonly slot: Slot<Connection>;
+  calls: readonly Call<Connection, Command, Result>[];
+  /** Whether it is expected to wait for a locked row. */
+  readonly isBlocked: boolean;
+  readonly sentAtMs: number;
+  readonly timers: AwaitedReply[];
+  isPinging: boolean;
+}
+
+export function needsProbe({
+  options,
+  passedProbe,
+}: {
+  readonly options: SendOptions<unknown>;
+  readonly passedProbe?: boolean;
+}): boolean {
+  return options.name !== undefined && options.isReadOnly !== true && passedProbe !== true;
+}
+
+export function mayResend(
+  flight: { readonly isPinging: boolean },
+  call: { readonly wasResent: boolean; readonly options: SendOptions<unknown> },
+): boolean {
+  return !call.wasResent && (flight.isPinging || call.options.isIdempotent !== false);
+}
