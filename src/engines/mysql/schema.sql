@@ -41,7 +41,7 @@ CREATE TABLE IF NOT EXISTS holdfast_requests (
   token         BIGINT           NULL,                -- null: pending
   shared        TINYINT          NOT NULL,
   max_holders   INT UNSIGNED     NOT NULL,            -- the request's limit on concurrent holders (1 if exclusive)
-  expires_us    BIGINT           NOT NULL,            -- end of the lease (0 if only the minimum hold remains)
+  expires_us    BIGINT           NOT NULL,            -- end of the lease (0 or -kept_until_us if only the minimum hold remains)
   kept_until_us BIGINT           NOT NULL,            -- end of the minimum hold (0 if none)
   min_hold_us   BIGINT           NOT NULL,            -- its length, which counts from the grant
   since_us      BIGINT           NOT NULL,            -- time of the request, or of the grant

@@ -38,7 +38,7 @@ test("every file has a header, names its values, and ends its statements", () =>
 });
 
 test("packets know how many results they bring", () => {
-  assert.equal(packet("release", RELEASE).statements, 14);
+  assert.equal(packet("release", RELEASE).statements, 15);
   const both = together(plainPacket("DO 1"), packet("losses", { request_ids: [Buffer.from("a")] }));
   assert.equal(both.statements, 2);
   assert.equal(both.sql.split(";").filter((each) => each.trim() !== "").length, 2);

@@ -5,23 +5,26 @@
 --
 -- To avoid reading every shared holder again, the rule resumes from the checkpoint in the name's row (see schema.sql). The
 -- checkpoint's limit is still exact if the first holder has that limit. Without a checkpoint, the rule starts at the front.
+-- Released requests whose minimum hold is running have an `expires_us` below -@now, and are not read.
+SELECT COUNT(IF(kept_until_us <= @now, token, NULL)), MAX(expires_us) FROM holdfast_requests FORCE INDEX (by_expiry)
+WHERE name = :name AND expires_us BETWEEN -@now AND @now
+INTO @ended_holders, @last_end_us;
+
 SELECT
-  COALESCE(MAX(names.since_us) - (SELECT COUNT(expired.token) FROM holdfast_requests AS expired FORCE INDEX (by_expiry)
-    WHERE expired.name = :name AND expired.expires_us <= @now AND expired.kept_until_us <= @now), 0),
+  COALESCE(MAX(names.since_us) - @ended_holders, 0),
   COALESCE(MAX(names.max_holders), 4294967295),
-  COALESCE(MAX(names.kept_until_us), -9223372036854775807),
-  EXISTS (SELECT 1 FROM holdfast_requests AS living FORCE INDEX (by_expiry) WHERE living.name = :name AND living.expires_us > @now)
+  COALESCE(MAX(names.kept_until_us), -9223372036854775807)
 FROM holdfast_names AS names
 WHERE names.name = :name AND names.has_queue = 1 AND names.token IS NOT NULL AND names.max_holders = (
   SELECT IF(head.token IS NULL, 0, head.max_holders) FROM holdfast_requests AS head FORCE INDEX (PRIMARY)
   WHERE head.name = :name AND GREATEST(head.expires_us, head.kept_until_us) > @now ORDER BY head.position LIMIT 1)
-INTO @holders, @lowest_limit, @after, @has_lease;
+INTO @holders, @lowest_limit, @after;
 
--- A range scan also locks the row that ends it. If no lease is left, that row would belong to the next name.
+-- A range scan also locks the row that ends it. That row must not belong to the next name, so the last value is deleted separately.
 DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
-WHERE @has_lease = 1 AND name = :name AND expires_us <= @now AND kept_until_us <= @now;
-DELETE request FROM holdfast_requests AS request FORCE INDEX (PRIMARY)
-WHERE @has_lease = 0 AND name = :name AND GREATEST(expires_us, kept_until_us) <= @now;
+WHERE name = :name AND expires_us >= -@now AND expires_us < @last_end_us AND kept_until_us <= @now;
+DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
+WHERE name = :name AND expires_us = @last_end_us AND kept_until_us <= @now;
 
 -- The rule need not look beyond the first request that leaves no room for another.
 -- SET would take row locks for this subquery.

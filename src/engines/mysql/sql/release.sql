@@ -16,7 +16,8 @@ SET @now = :now;
 DO RELEASE_LOCK(:wakeup_lock);
 
 -- The request leaves: its lease is over. A row without a minimum hold is removed by the next step.
-UPDATE holdfast_requests SET expires_us = 0, kept_until_us = IF(:keep = 1, kept_until_us, 0), wakeup_lock = NULL
+-- The negated end of a minimum hold lets the index by_expiry tell running holds from ended ones.
+UPDATE holdfast_requests SET expires_us = IF(:keep = 1, -kept_until_us, 0), kept_until_us = IF(:keep = 1, kept_until_us, 0), wakeup_lock = NULL
 WHERE request_id = :request_id AND name = :name;
 
 :grant

@@ -1,5 +1,5 @@
 -- Renews requests that are still there, held or pending. A lease is never shortened.
--- :names :request_ids :ttl_us (for held ones) :pending_ttl_us
+-- :names :name (see state.sql) :request_ids :ttl_us (for held ones) :pending_ttl_us
 -- Results: `holder`, those that hold their lock in the name's row; `request`, how the others stand in their queues. A request that is
 -- in neither has lost its lock or its place in the queue.
 START TRANSACTION;

@@ -35,8 +35,8 @@ INSERT INTO holdfast_requests
 SELECT :name, COALESCE(IF(:steal = 1, MIN(queue.position) - 1, MAX(queue.position) + 1), 0), :request_id, NULL, :shared,
   :max_holders, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
 FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name
-ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us = 0, 0, GREATEST(holdfast_requests.expires_us,
-  @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
+ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us <= 0, holdfast_requests.expires_us,
+  GREATEST(holdfast_requests.expires_us, @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
 
 :grant
 

@@ -1,7 +1,7 @@
 -- How requests stand in their queues, part of request.sql and renew.sql. A pending one also learns in how many µs the earliest
 -- lease or minimum hold of its queue ends, and which wake-up lock to wait for: an exclusive request waits for the one just ahead, a
 -- shared one for the nearest exclusive one; and who holds the name, unless the text is long: elections publish values with it.
--- :names :request_ids
+-- :names :request_ids :name (the only name, or null). Only a constant name lets the server skip running minimum holds in the index.
 -- Reads @now. A waiter at the front is overdue: the previous holder stopped between handoff.sql and release.sql.
 --
 -- Thousands may wait in one queue, and all of them ask this now and then, so nothing here reads the whole queue. What is the same for
@@ -10,7 +10,7 @@
 -- does not search at all, and polls instead.
 SELECT 'request' AS result, mine.request_id, mine.token,
   IF(mine.token IS NOT NULL, NULL, IF(mine.position = queue.first_position, 0,
-    LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us)) - @now)) AS recheck_us,
+    LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us), COALESCE(queue.first_kept_us, queue.first_end_us)) - @now)) AS recheck_us,
   IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL, below.wakeup_lock,
     IF(mine.max_holders > 1 AND mine.position > queue.first_position + 100, NULL, (SELECT ahead.wakeup_lock
     FROM holdfast_requests AS ahead FORCE INDEX (PRIMARY)
@@ -24,14 +24,18 @@ LEFT JOIN (
   SELECT names.name,
     (SELECT head.position FROM holdfast_requests AS head FORCE INDEX (PRIMARY)
       WHERE head.name = names.name ORDER BY head.position LIMIT 1) AS first_position,
-    (SELECT living.expires_us FROM holdfast_requests AS living FORCE INDEX (by_expiry)
-      WHERE living.name = names.name AND living.expires_us > @now ORDER BY living.expires_us LIMIT 1) AS first_end_us,
+    IF(:name IS NULL, (SELECT living.expires_us FROM holdfast_requests AS living FORCE INDEX (by_expiry)
+      WHERE living.name = names.name AND living.expires_us > @now ORDER BY living.expires_us LIMIT 1),
+      (SELECT MIN(living.expires_us) FROM holdfast_requests AS living FORCE INDEX (by_expiry)
+      WHERE living.name = :name AND living.expires_us > @now)) AS first_end_us,
+    -(SELECT MAX(kept.expires_us) FROM holdfast_requests AS kept FORCE INDEX (by_expiry)
+      WHERE kept.name = :name AND kept.expires_us < -@now) AS first_kept_us,
     (SELECT IF(LENGTH(first.client) < 400, first.client, NULL) FROM holdfast_requests AS first FORCE INDEX (PRIMARY)
       WHERE first.name = names.name ORDER BY first.position LIMIT 1) AS holder
   FROM holdfast_names AS names WHERE names.name IN (:names) LIMIT 1000
 ) AS queue ON queue.name = mine.name
 LEFT JOIN (
   SELECT name, MIN(kept_until_us) AS kept_until_us FROM holdfast_requests FORCE INDEX (by_expiry)
-  WHERE name IN (:names) AND expires_us <= @now GROUP BY name
+  WHERE name IN (:names) AND expires_us BETWEEN IF(:name IS NULL, -9223372036854775807, -@now) AND @now GROUP BY name
 ) AS ended ON ended.name = mine.name
 WHERE mine.request_id IN (:request_ids) AND mine.expires_us > @now;
