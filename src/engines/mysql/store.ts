@@ -1,5 +1,5 @@
 /** The lease store for MySQL and MariaDB. It opens and closes its parts, and guards every operation against vanished tables. */
-import type { Queue, Traits } from "../../core/contract/engine.ts";
+import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
@@ -20,7 +20,10 @@ import { checkNamedLocks, checkWriting, judgeBinaryLog, judgeDurability, type Se
 import type { Session } from "./session.ts";
 import { sweepOnOpen, sweepPage } from "./sweep-page.ts";
 
-const NAMES_PAGE = 500;
+/** Large, because `query()` also pages through the job records, which it drops. */
+const NAMES_PAGE = 5_000;
+/** Reading the holders starts with this many rows, and multiplies the number by it until they are all read. */
+const HOLDERS_PAGE = 16;
 
 interface Parts {
   readonly server: ServerInfo;
@@ -108,15 +111,18 @@ export class MysqlStore implements LeaseStore {
     return this.#leave(name, requestId, false);
   }
 
-  async inspect(name: string): Promise<Queue> {
-    return (await this.inspectMany([name]))[0] ?? [];
+  async inspect(name: string, { holdersOnly = false }: InspectOptions = {}): Promise<Queue> {
+    if (!holdersOnly) return (await this.inspectMany([name]))[0] ?? [];
+    // Each attempt reads from the front, so that the holders come from one snapshot.
+    for (let maxRows = HOLDERS_PAGE; ; maxRows *= HOLDERS_PAGE) {
+      const [front = []] = await this.#read([name], maxRows);
+      const holders = front.filter(({ token }) => token !== null);
+      if (holders.length < maxRows) return holders;
+    }
   }
 
   async inspectMany(names: readonly string[]): Promise<readonly Queue[]> {
-    if (names.length === 0) return [];
-    const results = await this.#guarded(({ commands }) => commands.run("inspect", { names: names.map(bytes) }));
-    const queues = Map.groupBy(rowsOf(results, "request"), (row) => text(row["name"]));
-    return names.map((name) => queues.get(name)?.map(entryOf) ?? []);
+    return names.length === 0 ? [] : await this.#read(names, Number.MAX_SAFE_INTEGER);
   }
 
   async *names(prefix: string): AsyncIterable<string> {
@@ -181,6 +187,13 @@ export class MysqlStore implements LeaseStore {
 
   async #guarded<T>(operation: (parts: Parts) => Promise<T>): Promise<T> {
     return await this.#parts.recovery.run(() => operation(this.#parts));
+  }
+
+  async #read(names: readonly string[], maxRows: number): Promise<readonly Queue[]> {
+    const values = { names: names.map(bytes), max_rows: maxRows };
+    const results = await this.#guarded(({ commands }) => commands.run("inspect", values));
+    const queues = Map.groupBy(rowsOf(results, "request"), (row) => text(row["name"]));
+    return names.map((name) => queues.get(name)?.map(entryOf) ?? []);
   }
 
   async #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {

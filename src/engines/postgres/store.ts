@@ -1,5 +1,5 @@
 /** The lease store in PostgreSQL. Each operation is one call of a procedure in sql/. */
-import type { Client, Queue, Traits } from "../../core/contract/engine.ts";
+import type { Client, InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { MAX_POLLED_HOLDERS, MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
@@ -15,7 +15,8 @@ import { RecentReleases } from "./recent-releases.ts";
 import { answerOf, entryOf, NO_LIMIT, type QueueRow, type StateReply } from "./replies.ts";
 import { arrayOf, bytes } from "./statements.ts";
 
-const NAMES_PAGE = 500;
+/** Large, because `query()` also pages through the job records, which it drops. */
+const NAMES_PAGE = 5_000;
 /** The procedure can extend the grace period of some holders, but `evict` already extends it for all. */
 const NO_MIN_GRACE = "0";
 const MAX_BUSY_WAIT_MS = 1_000;
@@ -135,8 +136,11 @@ export class PostgresStore implements LeaseStore {
   }
 
   /** Concurrent calls share one query. */
-  async inspect(name: string): Promise<Queue> {
-    const rows = await this.#recovery.run(() => this.#database.send<QueueRow[]>("inspect", [bytes(name)], { name }));
+  async inspect(name: string, { holdersOnly = false }: InspectOptions = {}): Promise<Queue> {
+    const values = [bytes(name), String(holdersOnly)];
+    const rows = await this.#recovery.run(() =>
+      this.#database.send<QueueRow[]>("inspect", values, { name, isReadOnly: true }),
+    );
     return rows.map(entryOf);
   }
 

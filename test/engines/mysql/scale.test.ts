@@ -5,11 +5,14 @@ import { eventually } from "../../../engine-kit/expect.ts";
 import { CommandQueue } from "../../../src/clients/sql/command-queue.ts";
 import { heldPrefix } from "../../../src/core/contract/queue.ts";
 import { Session } from "../../../src/engines/mysql/session.ts";
+import { checkBlockedRows } from "../../sql/blocked-rows.ts";
 import { age, ask, counter, database, deadlocksOf, openTransaction, quietStoreOn, storeOn } from "./database.ts";
 
 const server = database();
 const READER = { mode: "shared", limit: Infinity };
 const states = (answers) => answers.map((each) => each.state);
+const scannedRows = async (running) =>
+  (await counter(running, "Handler_read_next")) + (await counter(running, "Handler_read_prev"));
 
 for (const [name, kind] of Object.entries({ readers: READER, semaphore: { mode: "shared", limit: 150 }, mutex: {} })) {
   test(`${name}: a request, renewal or release reads a bounded number of rows in a queue of 300`, async (t) => {
@@ -30,6 +33,58 @@ for (const [name, kind] of Object.entries({ readers: READER, semaphore: { mode: 
     }
   });
 }
+
+test("a rate limiter reads a bounded number of rows beside 100 running minimum holds", async (t) => {
+  const running = await server();
+  const { store } = await quietStoreOn(t, running);
+  const permit = (minHoldMs = 300_000) => ask("rate", { mode: "shared", limit: 101, minHoldMs });
+  const use = (each) => store.request(each).then(() => store.release("rate", each.requestId, 0n));
+  await Promise.all(Array.from({ length: 100 }, () => use(permit())));
+  const waiter = permit();
+  for (const [verb, step] of Object.entries({
+    "the last permit": () => use(permit(100_000)),
+    "a waiter": () => store.request(waiter),
+    "a keep-alive": () => store.renew([{ ...waiter, isWaiting: true }]),
+  })) {
+    const before = await scannedRows(running);
+    const answer = [await step()].flat()[0];
+    const rows = (await scannedRows(running)) - before;
+    assert.ok(rows < 50, `${verb} reads ${rows} rows`);
+    if (answer) assert.ok(answer.recheckMs > 0 && answer.recheckMs <= 100_000, `${verb}: ${answer.recheckMs}`);
+  }
+  const [beside] = await store.renew([waiter, ask("another name")]);
+  assert.ok(beside.recheckMs > 0 && beside.recheckMs <= 100_000);
+  await running.query(`UPDATE holdfast_requests SET kept_until_us = since_us, expires_us = -since_us
+    WHERE name = 'rate' AND min_hold_us = 100000000`);
+  assert.deepEqual(states(await store.renew([waiter])), ["held"]);
+  assert.equal((await store.request(permit())).state, "pending");
+});
+
+test("reading the holders does not read the waiters", async (t) => {
+  const running = await server();
+  const { store } = await quietStoreOn(t, running);
+  await Promise.all(Array.from({ length: 20 }, () => store.request(ask("observed", READER))));
+  await store.request(ask("observed"));
+  await running.query(`INSERT INTO holdfast_requests
+    WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 999)
+    SELECT name, position + n, CONCAT('copy ', n), token, shared, max_holders, expires_us, 0, 0, since_us, NULL, client
+    FROM holdfast_requests, numbers WHERE name = 'observed' AND token IS NULL`);
+  const before = await scannedRows(running);
+  assert.equal((await store.inspect("observed", { holdersOnly: true })).length, 20);
+  const rows = (await scannedRows(running)) - before;
+  assert.ok(rows < 300, `${rows} rows`);
+});
+
+test("6,000 names are listed in two round trips", async (t) => {
+  const running = await server();
+  const { store } = await quietStoreOn(t, running);
+  await running.query(`INSERT INTO holdfast_names (name, last_token, kept_until_us)
+    WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 100)
+    SELECT CONCAT('listed ', a.n, ' ', b.n), 1, 1 << 62 FROM numbers AS a, numbers AS b WHERE b.n <= 60`);
+  const { mock } = t.mock.method(Session.prototype, "run");
+  assert.equal(new Set(await Array.fromAsync(store.names("listed"))).size, 6_000);
+  assert.equal(mock.callCount(), 2);
+});
 
 test("a release that grants 200 readers reads a bounded number of rows for each", async (t) => {
   const { store, granted } = await quietStoreOn(t, await server());
@@ -121,6 +176,20 @@ for (const table of ["holdfast_names", "holdfast_requests"]) {
     await eventually(60_000, "the renewal", async () => (await store.renew(holders))[1].state === "held");
   });
 }
+
+test("many blocked rows delay a free name by a bounded number of lock timeouts", async (t) => {
+  const running = await server();
+  const { store } = await storeOn(t, running);
+  const { mock } = t.mock.method(Session.prototype, "run");
+  await checkBlockedRows(store, {
+    lockRows: async () => {
+      const sql = "SELECT * FROM holdfast_names WHERE name LIKE 'blocked%' FOR UPDATE";
+      const operator = await openTransaction(t, running, sql);
+      return () => operator.query("COMMIT");
+    },
+    lockTimeouts: () => mock.calls.filter(({ arguments: [sent] }) => sent.sql === "ROLLBACK").length,
+  });
+});
 
 test("readers that release in reverse order during renewals do not deadlock", async (t) => {
   const { store } = await storeOn(t, await server());

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { diagnose } from "../../../src/index.ts";
+import { checkBlockedRows } from "../../sql/blocked-rows.ts";
 import { leaseRequest } from "../store-model.ts";
 import { clientOn, database, locksOn, storeOn } from "./database.ts";
 import { checkLargeQueue } from "./large-queue.ts";
@@ -11,13 +12,13 @@ const server = database({ settings: { shared_preload_libraries: "pg_stat_stateme
 const LONG = { ttlMs: 600_000, pendingTtlMs: 600_000 };
 const READER = { ...LONG, mode: "shared", limit: Infinity } as const;
 
-async function costOf(work: () => Promise<unknown>) {
+async function costOf(work: () => Promise<unknown>, schema = "holdfast") {
   const running = await server();
   await running.query("CREATE EXTENSION IF NOT EXISTS pg_stat_statements; SELECT pg_stat_statements_reset()");
   await work();
   const [row] = await running.query(`
     SELECT sum(calls) AS calls, sum(shared_blks_hit + shared_blks_read) AS buffers FROM pg_stat_statements
-    WHERE userid = 'app'::regrole AND query LIKE '%holdfast.%' AND query NOT LIKE '%sweep%'`);
+    WHERE userid = 'app'::regrole AND query ~ '${schema}"?[.]' AND query NOT LIKE '%sweep%'`);
   return { calls: Number(row?.["calls"]), buffers: Number(row?.["buffers"]) };
 }
 
@@ -55,6 +56,32 @@ for (const [kind, changes] of Object.entries({ readers: READER, waiters: LONG })
     assert.ok(Number(costs[1]) < 2 * Number(costs[0]), costs.join());
   });
 }
+
+test("reading the holders does not read the waiters", async (t) => {
+  const running = await server();
+  const { store } = await storeOn(t, running, { connections: 1, schema: "observed" });
+  const inspect = () => store.inspect("a", { holdersOnly: true });
+  // A plan that is cached now would scan the table.
+  await running.query("VACUUM ANALYZE observed.requests");
+  for (let n = 0; n < 6; n++) await Promise.all(Array.from({ length: 20 }, inspect));
+  for (const changes of [READER, READER, LONG]) await store.request(leaseRequest("a", changes));
+  await running.query(`INSERT INTO observed.requests (name, position, shared, max_holders, lease_ends, since, details)
+    SELECT name, position + n, shared, max_holders, lease_ends, since, details
+    FROM observed.requests, generate_series(1, 5000) AS n WHERE token IS NULL`);
+  const { buffers } = await costOf(async () => assert.equal((await inspect()).length, 2), "observed");
+  assert.ok(buffers > 0 && buffers < 30, `${buffers} buffers`);
+});
+
+test("6,000 names are listed in two round trips", async (t) => {
+  const running = await server();
+  const { store } = await storeOn(t, running, { schema: "listed" });
+  await running.query(`INSERT INTO listed.names (name, last_token, token, lease_ends)
+    SELECT n::text::bytea, 1, 1, 'infinity' FROM generate_series(1, 6000) AS n`);
+  const list = async () => assert.equal(new Set(await Array.fromAsync(store.names(""))).size, 6_000);
+  const { calls } = await costOf(list, "listed");
+  // Each of the two may be sent again if the server is slow.
+  assert.ok(calls >= 2 && calls <= 4, String(calls));
+});
 
 test("a long transaction does not raise the cost of a lock, and doctor reports it", async (t) => {
   const running = await server();
@@ -103,6 +130,21 @@ test("a blocked row affects neither renewals nor requests for other names", asyn
   assert.equal((await free)?.state, "held");
   await operator.query("COMMIT");
   assert.equal((await blocked)?.state, "pending");
+});
+
+test("many blocked rows delay a free name by a bounded number of lock timeouts", async (t) => {
+  const running = await server();
+  const { store } = await storeOn(t, running, { commandTimeoutMs: 60_000 });
+  const operator = await clientOn(t, running.url);
+  const timeoutsInLog = () => running.output().split("due to lock timeout").length;
+  const before = timeoutsInLog();
+  await checkBlockedRows(store, {
+    lockRows: async () => {
+      await operator.query("BEGIN; SELECT FROM holdfast.names WHERE name LIKE 'blocked%' FOR UPDATE");
+      return () => operator.query("COMMIT");
+    },
+    lockTimeouts: () => timeoutsInLog() - before,
+  });
 });
 
 test("an expired waiter in the middle of a queue does not make the others poll", async (t) => {
