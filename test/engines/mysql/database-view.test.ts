@@ -146,6 +146,7 @@ test("every statement finds its rows by an index, also where one queue of 300 is
     until: bytes("b"),
     after: bytes("a"),
     page: 10,
+    max_rows: Number.MAX_SAFE_INTEGER,
     ...Object.fromEntries(
       "shared max_holders ttl_us pending_ttl_us min_hold_us keep waits steal token grace_us seconds remember_us"
         .split(" ")
@@ -155,7 +156,7 @@ test("every statement finds its rows by an index, also where one queue of 300 is
   const verbs: Verb[] = ["lock-known", "unlock", "request", "release", "renew", "losses", "evict", "wait", "granted"];
   const scans: string[] = [];
   await running.query(
-    "SET @steals = 1, @has_lease = 1, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1",
+    "SET @steals = 1, @last_end_us = 0, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1",
   );
   for (const verb of [
     ...verbs,
