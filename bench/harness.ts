@@ -1,4 +1,5 @@
 /** Interleaving and statistics. Contenders take turns, so that the machine's noise affects all of them alike. */
+import { existsSync, readFileSync } from "node:fs";
 import { cpus, totalmem } from "node:os";
 
 /** A header row followed by data rows. */
@@ -53,4 +54,19 @@ export function ratio(values: readonly number[], bases: readonly number[]): stri
 export function machine(): Record<string, string> {
   const hardware = `${cpus().length} × ${cpus()[0]?.model ?? "unknown"}, ${Math.round(totalmem() / 2 ** 30)} GiB`;
   return { machine: `${hardware}, ${process.platform} ${process.arch}, Node ${process.version}` };
+}
+
+/** Starts a stopwatch whose reading includes the share of CPU time that the hypervisor withheld. That share distorts latencies. */
+export function startRun(): () => string {
+  const [startMs, before] = [performance.now(), cpuTicks()];
+  return () => {
+    const ticks = cpuTicks().map((count, column) => count - (before[column] ?? 0));
+    const steal = ticks.length === 0 ? "" : `, with ${rounded((100 * (ticks[7] ?? 0)) / (mean(ticks) * 8))}% CPU steal`;
+    return `Measured in ${Math.round((performance.now() - startMs) / 1_000)} s${steal}.`;
+  };
+}
+
+/** The first eight columns of /proc/stat, from user to steal. Empty outside Linux. */
+function cpuTicks(): number[] {
+  return existsSync("/proc/stat") ? readFileSync("/proc/stat", "utf8").split(/\s+/).slice(1, 9).map(Number) : [];
 }

@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- [ENGINE… | scale | costs] [--previous] [--rounds N] [--uncontended-only]`
+ * `npm run bench -- [ENGINE… | scale | isolation | costs] [--previous] [--rounds N] [--uncontended-only]`
  *
  * Prints the results and rewrites their section of docs/benchmarks.md. `--previous` adds the previous release to the run; its
  * figures are printed but not published. `--uncontended-only` publishes nothing.
@@ -9,10 +9,12 @@ import { parseArgs } from "node:util";
 import { buildRelease, PREVIOUS_RELEASE } from "../scripts/releases.ts";
 import { contended } from "./contended.ts";
 import { costs } from "./costs.ts";
-import { rounded, type Table } from "./harness.ts";
+import { engineTable } from "./engine-table.ts";
+import { rounded, startRun, type Table } from "./harness.ts";
+import { ISOLATION } from "./isolation.ts";
 import { LIBRARIES, PREVIOUS } from "./libraries/index.ts";
 import { markdown, publish } from "./page.ts";
-import { scale } from "./scale.ts";
+import { SCALE } from "./scale.ts";
 import { startStore } from "./store.ts";
 import { uncontended } from "./uncontended.ts";
 
@@ -25,7 +27,7 @@ const { values, positionals } = parseArgs({
   },
 });
 
-const known = [...Object.keys(LIBRARIES), "scale", "costs"];
+const known = [...Object.keys(LIBRARIES), "scale", "isolation", "costs"];
 if (!positionals.every((name) => known.includes(name)) || !(Number(values.rounds) >= 1)) {
   console.error(`usage: npm run bench -- [${known.join("|")}]... [--previous] [--rounds N] [--uncontended-only]`);
   process.exit(64);
@@ -34,7 +36,8 @@ process.env["NODE_COMPILE_CACHE"] ??= join(import.meta.dirname, "../node_modules
 if (values.previous) await buildRelease(PREVIOUS_RELEASE);
 
 async function* measure(name: string): AsyncGenerator<Table> {
-  if (name === "scale") yield await scale(values.previous);
+  if (name === "scale") yield await engineTable(SCALE, values.previous);
+  else if (name === "isolation") yield await engineTable(ISOLATION, values.previous);
   else if (name === "costs") {
     const rows = (await costs(console.error)).map(({ engine, what, value, unit }) => [
       `${engine}: ${what}`,
@@ -51,12 +54,14 @@ async function* measure(name: string): AsyncGenerator<Table> {
 }
 
 for (const name of positionals.length > 0 ? positionals : known) {
-  const startMs = performance.now();
+  const readRun = startRun();
   const tables: Table[] = [];
   for await (const table of measure(name)) {
     console.log(`${markdown(table)}\n`);
     tables.push(table.filter(([title]) => !title?.includes(PREVIOUS)));
   }
-  console.log(`${name}: ${Math.round((performance.now() - startMs) / 1_000)} s\n`);
-  if (!values["uncontended-only"]) await publish(name, tables);
+  const note = readRun();
+  console.log(`${name}: ${note}\n`);
+  if (!values["uncontended-only"])
+    await publish(name, tables, values.previous ? `${note.slice(0, -1)}, including the previous release.` : note);
 }

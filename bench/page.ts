@@ -12,13 +12,13 @@ export function markdown([header = [], ...rows]: Table): string {
   return [header, alignment, ...rows].map((row) => `| ${row.join(" | ")} |`).join("\n");
 }
 
-export async function publish(name: string, tables: readonly Table[]): Promise<void> {
+export async function publish(name: string, tables: readonly Table[], note: string): Promise<void> {
   const facts = { date: new Date().toISOString().slice(0, 10), ...machine(), ...versions() };
   const parts: Record<string, string> = {
     environment: Object.entries(facts)
       .map(([what, value]) => `- ${what}: ${value}`)
       .join("\n"),
-    [name]: tables.map(markdown).join("\n\n"),
+    [name]: [...tables.map(markdown), note].join("\n\n"),
   };
   const text = readFileSync(PAGE, "utf8").replaceAll(/<!-- (\w+) -->.*?<!-- end -->/gs, (whole, part: string) =>
     part in parts ? `<!-- ${part} -->\n\n${parts[part]}\n\n<!-- end -->` : whole,

@@ -1,8 +1,10 @@
-/** The clients of scale.ts. It reads `WORKLOAD URL COUNT CLIENTS` lines and answers each with a `Result`. */
+/** The clients of scale.ts and isolation.ts. It reads `WORKLOAD URL COUNT CLIENTS` lines and answers each with a `Result`. */
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { LockManager } from "../src/index.ts";
+import type { HeldLock, LockManager } from "../src/index.ts";
+import { ISOLATION_WORKLOADS } from "./isolation-workloads.ts";
 import { loadHoldfast, PREVIOUS } from "./libraries/index.ts";
+import type { Run, Workload } from "./workload.ts";
 
 export interface Result {
   readonly cpuMs: number;
@@ -10,23 +12,12 @@ export interface Result {
   readonly value: number;
 }
 
-interface Run {
-  readonly locks: LockManager;
-  /** One entry per request. The clients alternate. */
-  readonly turns: readonly LockManager[];
-  readonly name: string;
-}
-
 const { connect } = await loadHoldfast(process.argv[2] === PREVIOUS);
 const heapBytes = (): number => (globalThis.gc?.(), process.memoryUsage().heapUsed);
 /** A fixed permutation, because the factor is a prime. */
 const shuffled = <T>(items: readonly T[]): T[] => items.map((_, n) => items[(n * 7_919) % items.length] as T);
 
-async function elapsedMs(work: () => Promise<unknown>): Promise<number> {
-  const startMs = performance.now();
-  await work();
-  return performance.now() - startMs;
-}
+let held: HeldLock[] = [];
 
 /** Queues the waiters behind a holder, and then serves them. */
 async function serve({ locks, turns, name }: Run, whenQueued?: () => void): Promise<void> {
@@ -40,12 +31,12 @@ async function serve({ locks, turns, name }: Run, whenQueued?: () => void): Prom
   await waiters;
 }
 
-const WORKLOADS: Record<string, (run: Run) => Promise<number | void>> = {
+const WORKLOADS: Record<string, Workload> = {
   /** Adds shared holders one at a time, and releases them out of order. */
   async shared({ turns, name }) {
-    const held = [];
-    for (const locks of turns) held.push(await locks.acquire(name, { mode: "shared" }));
-    for (const lock of shuffled(held)) await lock.release();
+    const readers = [];
+    for (const locks of turns) readers.push(await locks.acquire(name, { mode: "shared" }));
+    for (const lock of shuffled(readers)) await lock.release();
   },
   waiters: (run) => serve(run),
   /** In kB per waiter. */
@@ -54,14 +45,26 @@ const WORKLOADS: Record<string, (run: Run) => Promise<number | void>> = {
     await serve(run, () => (bytes += heapBytes()));
     return bytes / run.turns.length / 1_000;
   },
-  set: ({ locks, turns, name }) =>
-    elapsedMs(async () => await (await locks.acquireAll(turns.map((_, n) => `${name}:${n}`))).release()),
-  async query({ locks, turns, name }) {
-    const held = await Promise.all(turns.map((_, n) => locks.acquire(`${name}:${n}`)));
-    const ms = await elapsedMs(() => locks.query({ prefix: name }));
-    await Promise.all(held.map((lock) => lock.release()));
-    return ms;
+  async set({ locks, turns, name }) {
+    await (await locks.acquireAll(turns.map((_, n) => `${name}:${n}`))).release();
   },
+  async useNames({ turns, name }) {
+    const queue = turns.entries();
+    const work = async (): Promise<void> => {
+      for (const [n, locks] of queue) await locks.request(`${name}:${n}`, () => {});
+    };
+    await Promise.all(Array.from({ length: 64 }, work));
+  },
+  /** Replaces the held locks. */
+  async hold({ turns, name }) {
+    await Promise.all(held.map((lock) => lock.release()));
+    held = await Promise.all(turns.map((locks, n) => locks.acquire(`${name}:${n}`)));
+  },
+  async query({ locks, turns }) {
+    const { length } = (await locks.query()).held;
+    if (length !== turns.length) throw new Error(`query() listed ${length} of ${turns.length} locks`);
+  },
+  ...ISOLATION_WORKLOADS,
 };
 
 const managers: Record<string, LockManager> = {};
@@ -72,7 +75,7 @@ for await (const line of createInterface({ input: process.stdin })) {
     turns.push((managers[`${n % Number(clients)} ${url}`] ??= await connect(url)));
   const name = crypto.randomUUID().slice(0, 8);
   const before = process.cpuUsage();
-  const value = await WORKLOADS[workload]?.({ locks: turns[0] as LockManager, turns, name });
+  const value = await WORKLOADS[workload]?.({ locks: turns[0] as LockManager, turns, name, url, connect });
   const { user, system } = process.cpuUsage(before);
   console.log(JSON.stringify({ cpuMs: (user + system) / 1_000, value }));
 }

@@ -15,6 +15,8 @@ export interface Store {
   readonly distantUrl: string;
   /** Commands so far, as the servers count them. Redis includes the commands inside scripts. */
   commands(): Promise<number>;
+  /** Serial round trips through `distantUrl` so far. */
+  roundTrips(): Promise<number>;
   cpuMs(): number;
   stop(): Promise<unknown>;
 }
@@ -83,6 +85,7 @@ export async function startStore(engine: string, latencyMs: number): Promise<Sto
       readings++;
       return counts.reduce((sum: number, count) => sum + Number(count) - readings, 0);
     },
+    roundTrips: () => relay.ask<number>("count"),
     cpuMs() {
       for (const { server } of started) readCpu(String(server.pid), threadCpuMs);
       return [...threadCpuMs.values()].reduce((sum, ms) => sum + ms, 0);

@@ -30,7 +30,11 @@ export async function uncontended(
       command && workers > 1 ? NaN : (await program.ask<Sample>("run", url, `free${id}`, ms, 0, workers)).rate,
     );
   const warm = async (url: string, workers: number, warmUpMs: number): Promise<number[][]> => {
-    await measure(url, workers, 1, warmUpMs);
+    // Concurrently, because a client is idle for much of a cycle and needs tens of thousands of them to be fully compiled.
+    const warming = clients.filter(({ command }) => !command || workers === 1);
+    await Promise.all(
+      warming.map(({ program, id }) => program.ask("run", url, `free${id}`, warmUpMs * warming.length, 0, workers)),
+    );
     return await measure(url, workers, rounds, ROUND_MS);
   };
   await measure(store.url, 1, 1, 1);
