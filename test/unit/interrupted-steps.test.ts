@@ -79,8 +79,9 @@ test("a job that loses its lock before the record leaves the period due", async 
     clock.after(2 * TTL_MS - 1, () => (link.latencyMs = 0));
   };
   for await (const { locks, outcome, commands } of atEachCommand(run, disturb)) {
-    if (outcome.status !== "LOCK_LOST" || commands.some(writesRecord)) continue;
+    if (outcome.status === "resolved" || commands.some(writesRecord)) continue;
     assert.equal((await locks.jobStatus("a", { period: "1d" })).status, "due", `command ${commands.length}`);
+    assert.equal(outcome.status, "ENGINE_UNAVAILABLE");
     lost++;
   }
   assert.ok(lost >= 3);

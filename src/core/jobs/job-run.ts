@@ -1,7 +1,7 @@
 /** One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second run. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
-import { ConfigError, EngineUnavailableError, type LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
 import type { Client } from "../contract/engine.ts";
 import type { Marker } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
@@ -9,7 +9,7 @@ import type { Hold } from "../locks/hold.ts";
 import { labelled, withLabel } from "../locks/label.ts";
 import type { Wanted } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
-import { Restarts } from "../locks/restarts.ts";
+import { isStoreFailure, Restarts } from "../locks/restarts.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { JobCallback, JobDone, JobResult, JobStatus } from "./job.ts";
 import { JobRecords, retentionMs, runId, type RunOutcome } from "./job-records.ts";
@@ -64,8 +64,8 @@ export class JobRun {
       try {
         return await this.#lockAndRun({ ...wanted, waitMs }, retryFailed, callback);
       } catch (error) {
-        if (this.#phase === "committed" || leftMs() === 0 || !restarts.allows(error, this.#phase === "locked"))
-          throw error;
+        if (this.#phase === "committed") throw error;
+        if (leftMs() === 0 || !restarts.allows(error, this.#phase === "locked")) throw beforeStart(error);
       }
       this.#phase = "unlocked";
       await this.#requests.interruptible(restarts.pause(wanted.signal, leftMs()), wanted.signal);
@@ -185,4 +185,10 @@ export class JobRun {
     const { label, host, pid } = labelled(client);
     return { period: this.period, by: { label, host, pid }, sinceMs };
   }
+}
+
+/** A callback that has not started has lost no lock. Its period is still due, so the caller may retry as after any outage. */
+function beforeStart(error: unknown): unknown {
+  if (!(error instanceof LockLostError && isStoreFailure(error))) return error;
+  return new EngineUnavailableError("the job's lock expired before the job could start", { cause: error });
 }

@@ -45,7 +45,7 @@ export class Restarts {
 }
 
 /** An eviction or a steal is deliberate, and ends the request. */
-function isStoreFailure(error: unknown): boolean {
+export function isStoreFailure(error: unknown): boolean {
   if (error instanceof LockLostError) return error.reason === "expired" || error.reason === "session";
   return error instanceof EngineUnavailableError;
 }
