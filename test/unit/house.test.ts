@@ -139,7 +139,8 @@ test("clients of servers are never imported by the core, and elsewhere only when
     if (name === "@opentelemetry/api") return from.startsWith("src/integrations/opentelemetry/");
     if (name.startsWith("@nestjs/")) return from.startsWith("src/integrations/nest/");
     if (name in peerDependencies) return dynamic && /^src\/(engines|clients|fence)\//.test(from);
-    return name in dependencies && from.startsWith("src/cli/");
+    // A dependency must not slow down programs that do not use it.
+    return name in dependencies && dynamic && from.startsWith("src/core/jobs/");
   };
   const wrong = source.flatMap((from) =>
     importsOf(read(from))
