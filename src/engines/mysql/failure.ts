@@ -2,6 +2,7 @@
 import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 
 const CONFLICTS = new Set([
   1020, // record changed since it was read (MariaDB, innodb_snapshot_isolation)
@@ -12,6 +13,8 @@ const CONFLICTS = new Set([
   3572, // NOWAIT on MySQL
 ]);
 const READ_ONLY = new Set([1290, 1792, 1836]);
+/** A rotated password, or a login that waits for the server's authentication cache to be filled again. */
+const REJECTED_LOGINS = new Set<unknown>([1045, 1698, "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED"]);
 const DISCONNECTS = new Set([
   1047, // Galera node not ready
   1053, // server shutdown
@@ -99,9 +102,9 @@ export function toError(error: unknown): HoldfastError {
   const number = errorNumber(error);
   const prefix = number === 0 ? "the connection to MySQL failed" : `MySQL error ${number}`;
   // The driver replaces the code of an error from an authentication plugin.
-  const advice = CONFIGURATION.get(
-    text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code,
-  );
+  const key = text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code;
+  const advice = CONFIGURATION.get(key);
+  if (REJECTED_LOGINS.has(key)) return temporaryError("credentials", `${prefix}: ${advice}`, options);
   if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
   if (isLostRace(error)) {
     return new EngineUnavailableError(

@@ -1,6 +1,7 @@
 /** The checks of the server that `connect` and `holdfast doctor` share. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import type { ConfigError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { classify, isConflict, isReadOnly } from "./failure.ts";
 import type { Session } from "./session.ts";
 
@@ -78,7 +79,7 @@ export async function checkWriting(session: Session): Promise<void> {
 }
 
 export function readOnlyError(): ConfigError {
-  return new ConfigError("the MySQL server is read-only (a replica?). Connect to the primary.");
+  return temporaryError("read-only", "the MySQL server is read-only (a replica?). Connect to the primary.");
 }
 
 /** Whether named locks exclude other sessions. They do not across Galera nodes, or behind a proxy that multiplexes sessions. */

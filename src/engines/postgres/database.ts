@@ -4,6 +4,7 @@ import type { SendOptions } from "../../clients/sql/pool-options.ts";
 import { SqlPool } from "../../clients/sql/pool.ts";
 import { heed } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
 import { asHoldfastError, classify, codeOf } from "./failure.ts";
 import {
@@ -201,6 +202,8 @@ export class Database {
 
   async #initialize(connection: Connection, server: ServerInfo, signal: AbortSignal): Promise<void> {
     const { clock, driver } = this.#options;
+    if (server.isReadOnly)
+      throw temporaryError("read-only", "the PostgreSQL server is read-only: connect to the primary");
     // PGlite always runs without fsync.
     heed(
       judgeServer(server).filter(({ verdict }) => verdict === "broken" || !driver.singleSession),

@@ -2,6 +2,7 @@
 import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 
 /** Serialization failure, deadlock, lock timeout, cancellation. */
 const CONFLICT = /^(40001|40P01|55P03|57014)$/;
@@ -42,8 +43,9 @@ export function asHoldfastError(error: unknown): HoldfastError {
       "PostgreSQL refused the login: the server requires a password, as in postgres://USER:PASSWORD@HOST/DATABASE",
       cause,
     );
-  if (DENIED.test(code) || LOGIN_FAILED.test(message))
-    return new ConfigError(`PostgreSQL refused the login: ${message}`, cause);
+  if (code.startsWith("28") || LOGIN_FAILED.test(message))
+    return temporaryError("credentials", `PostgreSQL refused the login: ${message}`, cause);
+  if (DENIED.test(code)) return new ConfigError(`PostgreSQL refused the login: ${message}`, cause);
   if (MISSING.test(code)) return new MissingSchemaError(`PostgreSQL failed: ${message}`, cause);
   if (code === "25006")
     return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", cause);
