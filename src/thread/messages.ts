@@ -67,5 +67,6 @@ export type FromThread =
   | readonly [kind: "answer", call: number, value: unknown]
   | readonly [kind: "failure", call: number, error: PlainError]
   | readonly [kind: "lost", request: number, reason: LossReason, detail: string | undefined]
+  | readonly [kind: "shortened", request: number]
   | readonly [kind: "obstacle", request: number, obstacle: Obstacle]
   | readonly [kind: "changed", watch: number];

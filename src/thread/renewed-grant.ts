@@ -53,6 +53,15 @@ export class RenewedGrant {
     this.#renewed();
   }
 
+  /** Calls `listener` after publishing a shortened lease. A later deadline must wait for a renewal that is allowed. */
+  onShortened(listener: () => void): void {
+    this.#grant.onShortened?.(() => {
+      if (deadlineMs(this.#grant.lease()) >= deadlineMs(this.#lease)) return;
+      this.#renewed();
+      listener();
+    });
+  }
+
   leave(how: "release" | "discard"): Promise<void> {
     this.#end();
     return this.#grant[how]();

@@ -97,6 +97,7 @@ export class ServedEngine implements Verbs {
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
     const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
     const renewed = new RenewedGrant(grant, rules, (reason, detail) => tell(["lost", request, reason, detail]));
+    renewed.onShortened(() => tell(["shortened", request]));
     this.#grants.set(request, renewed);
     return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
   }

@@ -21,6 +21,7 @@ const FLAG_FOR_THREAD = /^--(experimental-(strip|transform)-types$|conditions=|n
 
 export interface ThreadEvents {
   lost(request: number, reason: LossReason, detail?: string): void;
+  shortened(request: number): void;
   obstacle(request: number, obstacle: Obstacle): void;
   changed(watch: number): void;
   /** The thread exited unexpectedly. */
@@ -104,6 +105,7 @@ export class ThreadConnection {
   #hear(message: FromThread): void {
     const [kind, number] = message;
     if (kind === "lost") this.#events.lost(number, message[2], message[3]);
+    else if (kind === "shortened") this.#events.shortened(number);
     else if (kind === "obstacle") this.#events.obstacle(number, message[2]);
     else if (kind === "changed") this.#events.changed(number);
     else {

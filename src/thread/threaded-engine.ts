@@ -199,6 +199,7 @@ export class ThreadedEngine implements Engine {
     const data = { source: this.#source, maxBlockedMs: this.#maxBlockedMs, signOfLife: this.#signOfLife.buffer };
     return new ThreadConnection(data, {
       lost: (request, reason, detail) => this.#grants.get(request)?.lost(reason, detail),
+      shortened: (request) => this.#grants.get(request)?.shortened?.(),
       obstacle: (request, obstacle) => void Object.assign(this.#obstacles.get(request) ?? {}, obstacle),
       changed: (watch) => this.#watches.get(watch)?.changed(),
       died,

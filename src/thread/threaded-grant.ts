@@ -10,6 +10,8 @@ const neverReleased = new FinalizationRegistry<() => void>((release) => release(
 
 export class ThreadedGrant implements Grant {
   readonly token: bigint;
+  /** The listener of `onShortened`. */
+  shortened: (() => void) | undefined;
   readonly #thread: ThreadConnection;
   readonly #request: number;
   readonly #lease: SharedLease;
@@ -79,6 +81,10 @@ export class ThreadedGrant implements Grant {
   onLoss(listener: (reason: LossReason, detail?: string) => void): void {
     this.#lossListener = listener;
     if (this.#loss !== undefined) listener(this.#loss);
+  }
+
+  onShortened(listener: () => void): void {
+    this.shortened = listener;
   }
 
   lost(reason: LossReason, detail?: string): void {

@@ -112,6 +112,8 @@ export interface Grant {
   stopRenewingAt?(atMs: number): void;
   /** Calls `listener` when the engine says that the lock is lost. At most once; not after `release`. */
   onLoss(listener: (reason: LossReason, detail?: string) => void): void;
+  /** Optional: calls `listener` when the deadline of `lease()` may have moved closer without a call to `renew`. */
+  onShortened?(listener: () => void): void;
 }
 
 /** Hints that let `inspect` read less. */

@@ -87,6 +87,7 @@ export class Hold {
     keeper.add(this);
     if (held.hasSubscribers) held.publish(this.event);
     grant.onLoss((reason, detail) => this.#lose(reason === "expired" ? this.#expiry() : reason, true, detail));
+    grant.onShortened?.(() => this.#schedule());
     if (this.#loss === undefined) this.#schedule();
   }
 
