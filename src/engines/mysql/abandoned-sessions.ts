@@ -3,7 +3,7 @@
  * connection slot and wake-up locks until `wait_timeout`.
  */
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { classify } from "./failure.ts";
+import { classify } from "./errors.ts";
 import type { Session } from "./session.ts";
 
 /** A session that is stuck in a commit survives KILL. With this many survivors, the client sends no more work. */

@@ -2,12 +2,12 @@
 import type { SendOptions } from "../../clients/sql/pool-options.ts";
 import { SqlPool } from "../../clients/sql/pool.ts";
 import { AbandonedSessions } from "./abandoned-sessions.ts";
-import type { Result } from "./client.ts";
+import type { Result } from "./mysql2.ts";
 import { connectSession } from "./connector.ts";
-import { classify, isConflict, isLostRace, toError } from "./failure.ts";
+import { classify, isConflict, isLostRace, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { bytes, lockedNames } from "./rows.ts";
-import type { ServerInfo } from "./server-info.ts";
+import { bytes, lockedNames } from "./replies.ts";
+import type { ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
 import { body, packet, type Packet, plainPacket, together, transaction, type Values, type Verb } from "./statements.ts";
 

@@ -2,10 +2,10 @@
 import { connectWithDeadline } from "../../clients/sql/connection.ts";
 import { heed } from "../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { type ConnectionSettings, prepareConnection } from "./client.ts";
-import { classify, errorCode } from "./failure.ts";
+import { type ConnectionSettings, prepareConnection } from "./mysql2.ts";
+import { classify, errorCode } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { judgeVersion } from "./server-info.ts";
+import { judgeVersion } from "./server-check.ts";
 import { Session } from "./session.ts";
 
 /** The settings of session.sql that mutual exclusion depends on. MySQL and MariaDB use different names for some. */

@@ -8,11 +8,12 @@ import {
   measure,
 } from "../../core/diagnostics/examination.ts";
 import { type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import { resolveSettings } from "./client.ts";
+import { resolveSettings } from "./mysql2.ts";
 import { openSession } from "./connector.ts";
-import { classify, toError } from "./failure.ts";
+import { classify, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { describeFormat, FORMAT, readFormat, schemaError } from "./schema.ts";
+import { describeFormat, readFormat, schemaError } from "./migration.ts";
+import { FORMAT } from "./schema.ts";
 import {
   checkNamedLocks,
   checkWriting,
@@ -20,7 +21,7 @@ import {
   judgeDurability,
   judgeVersion,
   readOnlyError,
-} from "./server-info.ts";
+} from "./server-check.ts";
 import type { Session } from "./session.ts";
 
 export function diagnose(options: ResolvedOptions): Promise<readonly Finding[]> {

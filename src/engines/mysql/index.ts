@@ -7,7 +7,7 @@ import { type MysqlOptions, resolveOptions } from "./options.ts";
 import { MysqlStore } from "./store.ts";
 
 export { schemaSql } from "./schema.ts";
-export type { ConnectionSettings, PoolLike } from "./client.ts";
+export type { ConnectionSettings, PoolLike } from "./mysql2.ts";
 export type { MysqlOptions } from "./options.ts";
 
 /**

@@ -3,7 +3,7 @@ import { booleanOption, factoryOption, numberOption, readOptions } from "../../c
 import { parseUrl } from "../../config/url.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { type ConnectionSettings, type PoolLike, poolSettings } from "./client.ts";
+import { type ConnectionSettings, type PoolLike, poolSettings } from "./mysql2.ts";
 import { EXAMPLE_URL, urlSettings } from "./url.ts";
 
 export interface MysqlOptions {

@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import type { Commands } from "./commands.ts";
-import { classify, isMissingTable } from "./failure.ts";
+import { classify, isMissingTable } from "./errors.ts";
 import type { Session } from "./session.ts";
 import { packet, plainPacket } from "./statements.ts";
 

@@ -6,10 +6,10 @@
  */
 import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Clock } from "../../runtime/clock.ts";
-import type { Header, Result, Row } from "./client.ts";
+import type { Header, Result, Row } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
-import type { Request, Requests } from "./requests.ts";
-import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./rows.ts";
+import type { Request, Requests } from "./active-requests.ts";
+import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
 import { packet, type Packet, preparedPacket, type Values, type Verb } from "./statements.ts";
 

@@ -2,9 +2,9 @@
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
-import type { Connection, Result, Row } from "./client.ts";
-import { classify } from "./failure.ts";
-import { allRows } from "./rows.ts";
+import type { Connection, Result, Row } from "./mysql2.ts";
+import { classify } from "./errors.ts";
+import { allRows } from "./replies.ts";
 import { packet, type Packet, plainPacket, type Prepared } from "./statements.ts";
 import { WakeupLocks } from "./wakeup-locks.ts";
 

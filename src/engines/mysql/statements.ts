@@ -32,8 +32,8 @@ export type Verb =
   | "evict"
   | "find-blocked"
   | "find-unused"
-  | "forget"
-  | "forget-losses"
+  | "delete-unused"
+  | "delete-losses"
   | "granted"
   | "handoff"
   | "inspect"
@@ -60,8 +60,8 @@ const FILES: Readonly<Record<Verb, string>> = {
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   "find-blocked": readFileSync(new URL("./sql/find-blocked.sql", import.meta.url), "utf8"),
   "find-unused": readFileSync(new URL("./sql/find-unused.sql", import.meta.url), "utf8"),
-  forget: readFileSync(new URL("./sql/forget.sql", import.meta.url), "utf8"),
-  "forget-losses": readFileSync(new URL("./sql/forget-losses.sql", import.meta.url), "utf8"),
+  "delete-unused": readFileSync(new URL("./sql/delete-unused.sql", import.meta.url), "utf8"),
+  "delete-losses": readFileSync(new URL("./sql/delete-losses.sql", import.meta.url), "utf8"),
   granted: readFileSync(new URL("./sql/granted.sql", import.meta.url), "utf8"),
   handoff: readFileSync(new URL("./sql/handoff.sql", import.meta.url), "utf8"),
   inspect: readFileSync(new URL("./sql/inspect.sql", import.meta.url), "utf8"),

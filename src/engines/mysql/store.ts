@@ -8,17 +8,17 @@ import { Sweeper } from "../../core/lease/sweeper.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { Commands } from "./commands.ts";
 import { openSession } from "./connector.ts";
-import { isMissingTable, toError } from "./failure.ts";
+import { isMissingTable, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { hasLostLocks } from "./presence.ts";
 import { Queues } from "./queues.ts";
-import { Renewals } from "./renewals.ts";
-import { Requests } from "./requests.ts";
-import { behind, bytes, entryOf, rowsOf, text } from "./rows.ts";
-import { changeSchema, prepareSchema } from "./schema.ts";
-import { checkNamedLocks, checkWriting, judgeBinaryLog, judgeDurability, type ServerInfo } from "./server-info.ts";
+import { Renewals } from "./renew.ts";
+import { Requests } from "./active-requests.ts";
+import { behind, bytes, entryOf, rowsOf, text } from "./replies.ts";
+import { changeSchema, prepareSchema } from "./migration.ts";
+import { checkNamedLocks, checkWriting, judgeBinaryLog, judgeDurability, type ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
-import { sweepOnOpen, sweepPage } from "./sweep-page.ts";
+import { sweepOnOpen, sweepPage } from "./sweep.ts";
 
 /** Large, because `query()` also pages through the job records, which it drops. */
 const NAMES_PAGE = 5_000;

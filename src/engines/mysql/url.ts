@@ -9,7 +9,7 @@ import {
 import { TLS_OPTIONS } from "../../config/tls.ts";
 import { decode, type ServerUrl } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import type { ConnectionSettings } from "./client.ts";
+import type { ConnectionSettings } from "./mysql2.ts";
 import { readUrlTls } from "./url-tls.ts";
 
 export const EXAMPLE_URL = "mysql://user:password@host:3306/database";

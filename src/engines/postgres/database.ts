@@ -6,7 +6,7 @@ import { heed } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
-import { asHoldfastError, classify, codeOf } from "./failure.ts";
+import { asHoldfastError, classify, codeOf } from "./errors.ts";
 import {
   checkFormat,
   findDamage,
@@ -17,9 +17,9 @@ import {
   schemaState,
 } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-info.ts";
+import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-check.ts";
 import { arrayOf, bytes, type Statement, statementsFor, usagePrefixes, type Verb } from "./statements.ts";
-import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeup-listener.ts";
+import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeups.ts";
 
 /** Bounds how long a transaction holds its row locks. */
 const MAX_BATCH_SIZE = 250;

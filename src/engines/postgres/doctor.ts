@@ -13,11 +13,11 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { type Connection, queryJson } from "./connection.ts";
 import { receivesNotifications } from "./database.ts";
-import { asHoldfastError, codeOf, PRIVILEGES_ADVICE } from "./failure.ts";
+import { asHoldfastError, codeOf, PRIVILEGES_ADVICE } from "./errors.ts";
 import { judgeFormat, judgeTables, schemaState } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { ROUTINE_NAMES } from "./schema.ts";
-import { type Catalog, judgeServer, readServer, type ServerInfo } from "./server-info.ts";
+import { type Catalog, judgeServer, readServer, type ServerInfo } from "./server-check.ts";
 import { arrayOf } from "./statements.ts";
 
 const DETAILS = readFileSync(new URL("./queries/doctor.sql", import.meta.url), "utf8");

@@ -2,10 +2,10 @@
 import { broken, type Finding, good, heed } from "../../core/diagnostics/finding.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import type { Connection } from "./connection.ts";
-import { PRIVILEGES_ADVICE } from "./failure.ts";
+import { PRIVILEGES_ADVICE } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { FORMAT, inSchema, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
-import { type Catalog, readActivity, readServer } from "./server-info.ts";
+import { type Catalog, readActivity, readServer } from "./server-check.ts";
 
 const TABLES = 3;
 const UNIQUE_KEYS = 4;

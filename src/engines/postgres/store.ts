@@ -9,7 +9,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ActiveRequests } from "./active-requests.ts";
 import { Database } from "./database.ts";
-import { MissingSchemaError } from "./failure.ts";
+import { MissingSchemaError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { RecentReleases } from "./recent-releases.ts";
 import { answerOf, entryOf, NO_LIMIT, type QueueRow, type StateReply } from "./replies.ts";

@@ -166,8 +166,8 @@ test("every statement finds its rows by an index, also where one queue of 300 is
     "inspect",
     "names",
     "find-unused",
-    "forget",
-    "forget-losses",
+    "delete-unused",
+    "delete-losses",
   ] as const) {
     for (const sql of packet(verb, values).sql.split(";")) {
       // What is assigned to a variable is explained as a SELECT of the same expression.

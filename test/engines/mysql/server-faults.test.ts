@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createConnection } from "mysql2/promise";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { classify, toError } from "../../../src/engines/mysql/failure.ts";
+import { classify, toError } from "../../../src/engines/mysql/errors.ts";
 import { eventually, pause, rejection, rejectsWith, within } from "../../../engine-kit/expect.ts";
 import { ask, database, deadlocksOf, locksOn, quietStoreOn, rowLockWait, sessionsOf, storeOn } from "./database.ts";
 

@@ -5,11 +5,11 @@
 import type { Answer, Renewal } from "../../core/contract/lease-store.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
-import type { Result } from "./client.ts";
+import type { Result } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
 import type { Queues } from "./queues.ts";
-import type { Requests } from "./requests.ts";
-import { bytes, lockedNames, micros, rowsOf, text, tokenOf } from "./rows.ts";
+import type { Requests } from "./active-requests.ts";
+import { bytes, lockedNames, micros, rowsOf, text, tokenOf } from "./replies.ts";
 import { body, packet, transaction, type Values } from "./statements.ts";
 
 /** Bounds how long a transaction keeps its names locked. */

@@ -1,7 +1,7 @@
 /** Converts between the engine's types and the values and rows of SQL statements. */
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LeaseRequest } from "../../core/contract/lease-store.ts";
-import type { Header, Result, Row } from "./client.ts";
+import type { Header, Result, Row } from "./mysql2.ts";
 import type { Values } from "./statements.ts";
 
 /** What the columns hold for readers without a limit: the largest INT UNSIGNED. */

@@ -2,7 +2,7 @@
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import type { ConfigError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
-import { classify, isConflict, isReadOnly } from "./failure.ts";
+import { classify, isConflict, isReadOnly } from "./errors.ts";
 import type { Session } from "./session.ts";
 
 export interface ServerInfo {

@@ -2,16 +2,16 @@
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/grant-poller.ts";
 import type { LossReason } from "../../runtime/errors.ts";
-import type { Row } from "./client.ts";
+import type { Row } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
 import { openSession } from "./connector.ts";
-import { isMissingTable } from "./failure.ts";
+import { isMissingTable } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { Presence } from "./presence.ts";
-import { bytes, clientOf, millis, rowsOf, text, tokenOf } from "./rows.ts";
+import { bytes, clientOf, millis, rowsOf, text, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
 import { packet, type Packet, together } from "./statements.ts";
-import { WakeupListener } from "./wakeup-listener.ts";
+import { WakeupListener } from "./wakeups.ts";
 
 export interface Request {
   readonly name: string;

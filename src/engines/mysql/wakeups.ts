@@ -9,8 +9,8 @@
  */
 import type { GrantPoller } from "../../core/lease/grant-poller.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
-import type { Row } from "./client.ts";
-import { bytes, rowsOf } from "./rows.ts";
+import type { Row } from "./mysql2.ts";
+import { bytes, rowsOf } from "./replies.ts";
 import type { Session } from "./session.ts";
 import { packet } from "./statements.ts";
 

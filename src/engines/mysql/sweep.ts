@@ -1,7 +1,7 @@
 /** Deletes unused names, one page of the table at a time. */
 import type { Commands } from "./commands.ts";
 import type { Queues } from "./queues.ts";
-import { bytes, micros, rowsOf, text } from "./rows.ts";
+import { bytes, micros, rowsOf, text } from "./replies.ts";
 
 const PAGE = 1_000;
 /** Bounds the cost of choosing a random page. */
@@ -24,13 +24,13 @@ export async function sweepPage(
   const remember_us = micros(rememberMs);
   const results = await commands.run("find-unused", { after: bytes(after), page: PAGE, remember_us }, NO_RETRY);
   const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
-  if (unused.length > 0) await commands.run("forget", { names: unused, remember_us }, NO_RETRY);
+  if (unused.length > 0) await commands.run("delete-unused", { names: unused, remember_us }, NO_RETRY);
   const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES);
   await Promise.all(expired.map((row) => queues.advance(text(row["name"]))));
   // Removing the queue has just marked these names as used.
   const dead = expired.filter((row) => row["is_unused"] === 1).map((row) => row["name"] as Uint8Array);
-  if (dead.length > 0) await commands.run("forget", { names: dead, remember_us: 0 }, NO_RETRY);
-  if (rowsOf(results, "loss").length > 0) await commands.run("forget-losses", { page: 10 * PAGE }, NO_RETRY);
+  if (dead.length > 0) await commands.run("delete-unused", { names: dead, remember_us: 0 }, NO_RETRY);
+  if (rowsOf(results, "loss").length > 0) await commands.run("delete-losses", { page: 10 * PAGE }, NO_RETRY);
   const [page] = rowsOf(results, "page");
   return Number(page?.["names"]) === PAGE ? text(page?.["last"]) : null;
 }

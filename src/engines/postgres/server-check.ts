@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type Connection, queryJson } from "./connection.ts";
-import { codeOf } from "./failure.ts";
+import { codeOf } from "./errors.ts";
 import { ROUTINE_NAMES } from "./schema.ts";
 import { arrayOf, usagePrefixes } from "./statements.ts";
 
