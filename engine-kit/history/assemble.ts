@@ -1,6 +1,6 @@
 /** Puts events together: one `Operation` per request, with everything that is known of it. */
-import type { HistoryEvent } from "./event.ts";
-import type { Absence, Disturbance, History, Operation, Write } from "./operation.ts";
+import type { Abandoned, HistoryEvent, Observed, Ran } from "./event.ts";
+import type { Absence, Disturbance, Eviction, History, Operation, Span, Write } from "./operation.ts";
 
 /** `events` in the order of their time, as `readHistory` returns them. Throws for an event of an unknown request. */
 export function assemble(events: readonly HistoryEvent[]): History {
@@ -20,6 +20,11 @@ class Assembly {
   /** The unfinished operations of each process. */
   readonly #alive = new Map<string, Set<Operation>>();
   readonly #dead = new Map<string, number>();
+  readonly #stalls: Span[] = [];
+  readonly #evictions = new Map<string, Eviction>();
+  readonly #reads: Observed[] = [];
+  readonly #jobRuns: Ran[] = [];
+  readonly #abandoned: Abandoned[] = [];
 
   add(event: HistoryEvent): void {
     switch (event.kind) {
@@ -43,8 +48,8 @@ class Assembly {
         this.#resume(event.victim, event.atMs);
         break;
       case "disturbed": {
-        const { what, atMs, breaksExclusion } = event;
-        this.#disturbances.set(event.fault, { what, fromMs: atMs, toMs: Infinity, breaksExclusion });
+        const { what, atMs, breaksExclusion, impact = "outage" } = event;
+        this.#disturbances.set(event.fault, { what, fromMs: atMs, toMs: Infinity, breaksExclusion, impact });
         break;
       }
       case "calmed": {
@@ -52,6 +57,28 @@ class Assembly {
         if (disturbance !== undefined) disturbance.toMs = event.atMs;
         break;
       }
+      case "stalled":
+        this.#stalls.push({ fromMs: event.fromMs, toMs: event.atMs });
+        break;
+      case "evicting": {
+        const { name, token, graceMs, atMs: startedAtMs } = event;
+        this.#evictions.set(event.eviction, { name, token: BigInt(token), graceMs, startedAtMs, answer: undefined });
+        break;
+      }
+      case "evicted": {
+        const eviction = this.#evictions.get(event.eviction);
+        if (eviction !== undefined) eviction.answer = { atMs: event.atMs, found: event.found };
+        break;
+      }
+      case "observed":
+        this.#reads.push(event);
+        break;
+      case "ran":
+        this.#jobRuns.push(event);
+        break;
+      case "abandoned":
+        this.#abandoned.push(event);
+        break;
       case "ended":
         break;
       default:
@@ -60,6 +87,7 @@ class Assembly {
   }
 
   history(startMs: number, endMs: number): History {
+    this.#matchEvictions();
     return {
       operations: [...this.#operations.values()],
       writes: [...this.#writes.values()],
@@ -67,9 +95,24 @@ class Assembly {
       unknownWrites: this.#unknownWrites,
       disturbances: [...this.#disturbances.values()],
       absences: this.#absences,
+      deaths: this.#dead,
+      stalls: this.#stalls,
+      evictions: [...this.#evictions.values()],
+      reads: this.#reads,
+      jobRuns: this.#jobRuns,
+      abandoned: this.#abandoned,
       startMs,
       endMs,
     };
+  }
+
+  /** Done last, because an eviction can precede the holder's record of its grant. */
+  #matchEvictions(): void {
+    if (this.#evictions.size === 0) return;
+    const latestFirst = [...this.#evictions.values()].reverse();
+    const first = new Map(latestFirst.map((each) => [`${each.token} ${each.name}`, each]));
+    for (const operation of this.#operations.values())
+      operation.eviction = first.get(`${operation.token} ${operation.name}`);
   }
 
   #request(id: string, event: HistoryEvent & { kind: "requested" }): void {
@@ -91,6 +134,9 @@ class Assembly {
       refused: undefined,
       // A kill is recorded before it happens, so the process may still record events.
       killedAtMs: this.#dead.get(process),
+      ttlsMs: event.ttlMs === undefined ? undefined : [event.ttlMs],
+      minHoldMs: event.minHoldMs,
+      indirect: event.indirect,
     };
     this.#operations.set(id, operation);
     let alive = this.#alive.get(process);
@@ -111,6 +157,13 @@ class Assembly {
         break;
       case "held":
         operation.untilMs = Math.max(operation.untilMs, event.untilMs);
+        break;
+      case "renewing":
+        operation.ttlsMs = [...(operation.ttlsMs ?? []), event.ttlMs];
+        operation.untilMs = Math.min(operation.untilMs, atMs + event.ttlMs);
+        break;
+      case "reserving":
+        operation.reservedForMs = event.forMs;
         break;
       case "lost":
         operation.lost ??= { atMs, why: event.why };

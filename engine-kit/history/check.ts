@@ -9,9 +9,11 @@ import { tokens } from "./checks/tokens.ts";
 import { writes } from "./checks/writes.ts";
 import { draw } from "./drawing.ts";
 import type { HistoryEvent } from "./event.ts";
-import { byName, type History } from "./operation.ts";
+import { groupBy, type History } from "./operation.ts";
+import { strictViolations } from "./strict/check.ts";
+import type { StrictOptions } from "./strict/evidence.ts";
 import { Timeline } from "./timeline.ts";
-import type { Judged, Violation } from "./violation.ts";
+import type { Check, Judged, Violation } from "./violation.ts";
 
 export interface HistoryOptions {
   /** How long a lock may stay free while a request waits, in milliseconds without a fault. Default: L1 is not checked. */
@@ -25,22 +27,31 @@ export interface HistoryOptions {
   readonly complete?: boolean | undefined;
 }
 
-export interface HistoryReport {
+export interface HistoryReport<Kind extends Check = Judged> {
   /** The violations, in time order. */
-  readonly violations: readonly Violation[];
+  readonly violations: readonly Violation<Kind>[];
   /** Overlaps during a fault with `breaksExclusion`. */
-  readonly excused: readonly Violation[];
+  readonly excused: readonly Violation<Kind>[];
   readonly requests: number;
   readonly grants: number;
   readonly writes: number;
   /** Renders a violation as a text timeline. */
-  readonly draw: (violation: Violation) => string;
+  readonly draw: (violation: Violation<Check>) => string;
 }
 
-/** Checks `events`, which must be in time order, as `readHistory` returns them. */
-export function checkHistory(events: readonly HistoryEvent[], options: HistoryOptions = {}): HistoryReport {
+/** Checks `events`, which must be in time order, as `readHistory` returns them. `strict` adds the checks of `StrictCheck`. */
+export function checkHistory(
+  events: readonly HistoryEvent[],
+  options: HistoryOptions & { readonly strict: StrictOptions },
+): HistoryReport<Check>;
+export function checkHistory(events: readonly HistoryEvent[], options?: HistoryOptions): HistoryReport;
+export function checkHistory(
+  events: readonly HistoryEvent[],
+  options: HistoryOptions & { readonly strict?: StrictOptions } = {},
+): HistoryReport<Check> {
   const history = assemble(events);
-  const found = [...judge(history, options)].sort((left, right) => left.fromMs - right.fromMs);
+  const strict = options.strict === undefined ? [] : strictViolations(history, options.strict);
+  const found = [...judge(history, options), ...strict].sort((left, right) => left.fromMs - right.fromMs);
   return {
     violations: found.filter(({ excuse }) => excuse === undefined),
     excused: found.filter(({ excuse }) => excuse !== undefined),
@@ -55,9 +66,9 @@ function* judge(
   history: History,
   { passesOnWithinMs, fifoPeriods = [], complete = false }: HistoryOptions,
 ): Generator<Violation> {
-  const disturbed = new Timeline(history.disturbances);
+  const disturbed = new Timeline(history.disturbances.filter(({ impact }) => impact !== "none"));
   const broken = new Timeline(history.disturbances.filter(({ breaksExclusion }) => breaksExclusion));
-  for (const operations of byName(history.operations).values()) {
+  for (const operations of groupBy(history.operations, ({ name }) => name).values()) {
     yield* exclusion(operations, broken);
     yield* tokens(operations, broken);
     yield* ownership(operations, disturbed);
@@ -71,8 +82,10 @@ function* judge(
 }
 
 /** Counts the violations of each guarantee. */
-export function countByPromise(violations: readonly Violation[]): Partial<Record<Judged, number>> {
-  const counts: Partial<Record<Judged, number>> = {};
+export function countByPromise<Kind extends Check = Judged>(
+  violations: readonly Violation<Kind>[],
+): Partial<Record<Kind, number>> {
+  const counts: Partial<Record<Kind, number>> = {};
   for (const { promise } of violations) counts[promise] = (counts[promise] ?? 0) + 1;
   return counts;
 }

@@ -1,9 +1,9 @@
 /** A violation as a time line in text: one line per request, time from left to right. */
 import { endingOf, holdEndMs, pendingEndMs, type Ending, type History, type Operation } from "./operation.ts";
-import type { Violation } from "./violation.ts";
+import type { Check, Violation } from "./violation.ts";
 
 const WIDTH = 72;
-const MOST_LINES = 12;
+const MAX_LINES = 12;
 /** How much is shown before and after, as a share of what matters. */
 const BORDER = 0.25;
 
@@ -12,7 +12,7 @@ const LEGEND =
   ". waits   [ granted   = relies on it   R releases   D deadline   L lost   K killed   W write   x refused";
 
 /** The picture, the times of what it shows, and what the letters mean. */
-export function draw(history: History, violation: Violation): string {
+export function draw(history: History, violation: Violation<Check>): string {
   const scale = new Scale(violation);
   const operations = shown(history, violation, scale);
   const width = Math.max(...operations.map((each) => label(each).length), 8);
@@ -37,7 +37,7 @@ class Scale {
   readonly fromMs: number;
   readonly toMs: number;
 
-  constructor({ operations, fromMs, toMs }: Violation) {
+  constructor({ operations, fromMs, toMs }: Violation<Check>) {
     const begin = Math.min(fromMs, ...operations.map((each) => each.grantedAtMs ?? each.requestedAtMs));
     const ends = operations.map((each) => Math.min(holdEndMs(each), each.releasedAtMs ?? Infinity));
     const end = Math.max(toMs, ...ends.filter((each) => Number.isFinite(each)));
@@ -93,7 +93,7 @@ function line(history: History, operation: Operation, scale: Scale): string {
 }
 
 /** Those concerned, and others of the same name at that time. */
-function shown(history: History, { operations }: Violation, scale: Scale): Operation[] {
+function shown(history: History, { operations }: Violation<Check>, scale: Scale): Operation[] {
   const [first] = operations;
   const others = history.operations.filter(
     (each) =>
@@ -102,7 +102,7 @@ function shown(history: History, { operations }: Violation, scale: Scale): Opera
       each.requestedAtMs <= scale.toMs &&
       Math.min(each.grantedAtMs === undefined ? pendingEndMs(each) : holdEndMs(each)) >= scale.fromMs,
   );
-  return [...operations, ...others].slice(0, MOST_LINES);
+  return [...operations, ...others].slice(0, MAX_LINES);
 }
 
 function label({ process, token, mode }: Operation): string {

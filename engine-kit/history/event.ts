@@ -15,6 +15,11 @@ export interface Requested extends Told {
   readonly mode: LockMode;
   /** The maximum number of shared holders, or null for no limit. */
   readonly limit: number | null;
+  /** The lease, if it differs from `StrictOptions.leaseMs`. */
+  readonly ttlMs?: number | undefined;
+  readonly minHoldMs?: number | undefined;
+  /** The request also waits for something else, and may hold the name meanwhile: a member of a set, or a takeover. */
+  readonly indirect?: boolean | undefined;
 }
 
 /** The request was observed in the engine's queue, so later requests must queue behind it. */
@@ -37,6 +42,66 @@ export interface Held extends Told {
   readonly kind: "held";
   readonly id: string;
   readonly untilMs: number;
+}
+
+/** Recorded before `renew({ ttlMs })` is called. A shorter lease moves the deadline forward. */
+export interface Renewing extends Told {
+  readonly kind: "renewing";
+  readonly id: string;
+  readonly ttlMs: number;
+}
+
+/** The name may stay reserved for `forMs` after this hold is released, as after an ownership transfer. */
+export interface Reserving extends Told {
+  readonly kind: "reserving";
+  readonly id: string;
+  readonly forMs: number;
+}
+
+/** Recorded before `evict` is called. `eviction` is unique in the history. */
+export interface Evicting extends Told {
+  readonly kind: "evicting";
+  readonly eviction: string;
+  readonly name: string;
+  readonly token: string;
+  readonly graceMs: number;
+}
+
+/** `evict` resolved to `found`. */
+export interface Evicted extends Told {
+  readonly kind: "evicted";
+  readonly eviction: string;
+  readonly found: boolean;
+}
+
+/** A read that began at `fromMs` reported these holders of a name. */
+export interface Observed extends Told {
+  readonly kind: "observed";
+  readonly name: string;
+  /** The call, for example "query". */
+  readonly source: string;
+  readonly fromMs: number;
+  readonly tokens: readonly string[];
+}
+
+/** A scheduled job ran for `period`, and must not run for it again. */
+export interface Ran extends Told {
+  readonly kind: "ran";
+  readonly job: string;
+  readonly period: string;
+}
+
+/** `lead()` settled although nothing asked it to stop. */
+export interface Abandoned extends Told {
+  readonly kind: "abandoned";
+  readonly name: string;
+  readonly why: string;
+}
+
+/** The machine did not schedule the recording process since `fromMs`. Time bounds do not count this interval. */
+export interface Stalled extends Told {
+  readonly kind: "stalled";
+  readonly fromMs: number;
 }
 
 /** The holder learned that it lost the lock. */
@@ -103,13 +168,21 @@ export interface Resumed extends Told {
   readonly victim: string;
 }
 
-/** A fault affects the engine or network until the matching `calmed`. Liveness is not checked in between. */
+/**
+ * What a fault may do. In an "outage", holders may lose their locks and requests may fail. During a "delay", requests may
+ * wait or fail, but holders keep their locks. With "none", every guarantee applies.
+ */
+export type Impact = "outage" | "delay" | "none";
+
+/** A fault affects the engine or network until the matching `calmed`. */
 export interface Disturbed extends Told {
   readonly kind: "disturbed";
   readonly fault: string;
   readonly what: string;
   /** The fault violates an assumption that mutual exclusion depends on. */
   readonly breaksExclusion: boolean;
+  /** Default: "outage". */
+  readonly impact?: Impact | undefined;
 }
 
 export interface Calmed extends Told {
@@ -127,6 +200,14 @@ export type HistoryEvent =
   | Queued
   | Granted
   | Held
+  | Renewing
+  | Reserving
+  | Evicting
+  | Evicted
+  | Observed
+  | Ran
+  | Abandoned
+  | Stalled
   | Lost
   | Releasing
   | Released

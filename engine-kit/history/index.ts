@@ -1,6 +1,7 @@
 /** Histories of locks: recorded by any number of processes, checked against the promises of the model. */
 export { checkHistory, countByPromise, type HistoryOptions, type HistoryReport } from "./check.ts";
-export type { HistoryEvent } from "./event.ts";
+export type { StrictOptions } from "./strict/evidence.ts";
+export type { HistoryEvent, Impact } from "./event.ts";
 export {
   historyArray,
   historyFile,
@@ -12,4 +13,4 @@ export {
   type RecordedWish,
 } from "./recorder.ts";
 export type { Operation } from "./operation.ts";
-export type { Judged, Violation } from "./violation.ts";
+export type { Check, Judged, StrictCheck, Violation } from "./violation.ts";

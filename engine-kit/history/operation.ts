@@ -1,5 +1,6 @@
 /** The requests, writes and faults of an assembled history. */
 import type { LockMode } from "../../src/index.ts";
+import type { Abandoned, Impact, Observed, Ran } from "./event.ts";
 
 export type Ending = "released" | "lost" | "deadline" | "killed" | "open";
 
@@ -23,6 +24,27 @@ export interface Operation {
   refused: { readonly atMs: number; readonly why: string } | undefined;
   /** When its process was killed, if that was before anything else had ended it. */
   killedAtMs: number | undefined;
+  /** Every lease length that the request named. */
+  ttlsMs?: readonly number[] | undefined;
+  readonly minHoldMs?: number | undefined;
+  readonly indirect?: boolean | undefined;
+  /** How long the name may stay reserved after the release. */
+  reservedForMs?: number | undefined;
+  /** The first attempt to evict the holder. */
+  eviction?: Eviction | undefined;
+}
+
+export interface Eviction {
+  readonly name: string;
+  readonly token: bigint;
+  readonly graceMs: number;
+  readonly startedAtMs: number;
+  answer: { readonly atMs: number; readonly found: boolean } | undefined;
+}
+
+export interface Span {
+  readonly fromMs: number;
+  readonly toMs: number;
 }
 
 /** A fenced write. */
@@ -42,6 +64,7 @@ export interface Disturbance {
   readonly fromMs: number;
   toMs: number;
   readonly breaksExclusion: boolean;
+  readonly impact: Impact;
 }
 
 export interface Absence {
@@ -59,13 +82,22 @@ export interface History {
   readonly unknownWrites: readonly string[];
   readonly disturbances: readonly Disturbance[];
   readonly absences: readonly Absence[];
+  /** When each killed process was killed. */
+  readonly deaths: ReadonlyMap<string, number>;
+  readonly stalls: readonly Span[];
+  readonly evictions: readonly Eviction[];
+  readonly reads: readonly Observed[];
+  readonly jobRuns: readonly Ran[];
+  readonly abandoned: readonly Abandoned[];
   readonly startMs: number;
   readonly endMs: number;
 }
 
 /** Until when the holder relied on the lock: its deadline, its loss, the beginning of its release, its death. */
-export function holdEndMs({ untilMs, lost, releasingAtMs, killedAtMs }: Operation): number {
-  return Math.min(untilMs, lost?.atMs ?? Infinity, releasingAtMs ?? Infinity, killedAtMs ?? Infinity);
+export function holdEndMs({ untilMs, lost, releasingAtMs, killedAtMs, eviction }: Operation): number {
+  // An eviction overrides mutual exclusion after its grace period.
+  const evictedAtMs = eviction === undefined ? Infinity : eviction.startedAtMs + eviction.graceMs;
+  return Math.min(untilMs, lost?.atMs ?? Infinity, releasingAtMs ?? Infinity, killedAtMs ?? Infinity, evictedAtMs);
 }
 
 export function endingOf(operation: Operation): Ending {
@@ -81,13 +113,13 @@ export function pendingEndMs({ grantedAtMs, refused, killedAtMs }: Operation): n
   return Math.min(grantedAtMs ?? Infinity, refused?.atMs ?? Infinity, killedAtMs ?? Infinity);
 }
 
-/** The operations of each name. */
-export function byName(operations: readonly Operation[]): Map<string, Operation[]> {
-  const names = new Map<string, Operation[]>();
-  for (const operation of operations) {
-    const list = names.get(operation.name);
-    if (list === undefined) names.set(operation.name, [operation]);
-    else list.push(operation);
+/** Groups `items` by `keyOf`, keeping their order. */
+export function groupBy<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
+  const groups = new Map<string, T[]>();
+  for (const item of items) {
+    const group = groups.get(keyOf(item));
+    if (group === undefined) groups.set(keyOf(item), [item]);
+    else group.push(item);
   }
-  return names;
+  return groups;
 }

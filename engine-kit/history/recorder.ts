@@ -39,6 +39,11 @@ export interface RecordedWish {
   readonly mode?: LockMode | undefined;
   /** The maximum number of shared holders. Default: no limit. */
   readonly limit?: number | undefined;
+  /** The lease. Default: `StrictOptions.leaseMs`. */
+  readonly ttlMs?: number | undefined;
+  readonly minHoldMs?: number | undefined;
+  /** The request also waits for something else, and may hold the name meanwhile: a member of a set, or a takeover. */
+  readonly indirect?: boolean | undefined;
 }
 
 /** The part of `HeldLock` that the recorder needs. */
@@ -62,11 +67,32 @@ export class HistoryRecorder {
   }
 
   /** Call before sending the request. */
-  request({ name, mode = "exclusive", limit }: RecordedWish): RecordedRequest {
+  request({ name, mode = "exclusive", limit, ttlMs, minHoldMs, indirect }: RecordedWish): RecordedRequest {
     const id = this.newId();
     const most = mode === "exclusive" ? 1 : (limit ?? Infinity);
-    this.tell({ kind: "requested", id, name, mode, limit: Number.isFinite(most) ? most : null });
+    const details = {
+      ...(ttlMs === undefined ? {} : { ttlMs }),
+      ...(minHoldMs === undefined ? {} : { minHoldMs }),
+      ...(indirect === undefined ? {} : { indirect }),
+    };
+    this.tell({ kind: "requested", id, name, mode, limit: Number.isFinite(most) ? most : null, ...details });
     return new RecordedRequest(this, id, this.#clock);
+  }
+
+  /**
+   * Call before reading the holders of `name`, and pass their tokens to the returned function. `lagMs` is how far the
+   * source may be behind, for example an observer that polls.
+   */
+  reading(name: string, source: string, lagMs: number = 0): (tokens: readonly bigint[]) => void {
+    const fromMs = this.#clock.monotonicMs() - lagMs;
+    return (tokens) => this.tell({ kind: "observed", name, source, fromMs, tokens: tokens.map(String) });
+  }
+
+  /** Call before `evict`, and pass its result to the returned function. */
+  evicting(name: string, token: bigint, graceMs: number = 0): (found: boolean) => void {
+    const eviction = this.newId();
+    this.tell({ kind: "evicting", eviction, name, token: String(token), graceMs });
+    return (found) => this.tell({ kind: "evicted", eviction, found });
   }
 
   tell(event: Untold<HistoryEvent>, atMs: number = this.#clock.monotonicMs()): void {
@@ -113,6 +139,16 @@ export class RecordedRequest {
     const atMs = this.#clock.monotonicMs();
     const leftMs = lock.remainingMs();
     if (leftMs > 0) this.#recorder.tell({ kind: "held", id: this.id, untilMs: atMs + leftMs }, atMs);
+  }
+
+  /** Call before `renew({ ttlMs })`, and call `look` after it. */
+  renewing(ttlMs: number): void {
+    this.#recorder.tell({ kind: "renewing", id: this.id, ttlMs });
+  }
+
+  /** Call before `handOver`, together with `releasing`. */
+  reserving(forMs: number): void {
+    this.#recorder.tell({ kind: "reserving", id: this.id, forMs });
   }
 
   lost(why: string): void {

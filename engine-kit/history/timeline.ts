@@ -1,24 +1,41 @@
 /** Spans of time that excuse or delay: a small index over disturbances. */
-import type { Disturbance } from "./operation.ts";
+import type { Disturbance, Span } from "./operation.ts";
 
-export class Timeline {
+export class Timeline<T extends Span = Disturbance> {
   /** By their beginning; `latestEndMs[i]` is the latest end among the first i + 1. */
-  readonly #spans: readonly Disturbance[];
+  readonly #spans: readonly T[];
   readonly #latestEndMs: number[] = [];
 
-  constructor(spans: readonly Disturbance[]) {
+  constructor(spans: readonly T[]) {
     this.#spans = spans.toSorted((left, right) => left.fromMs - right.fromMs);
     let latest = -Infinity;
     for (const { toMs } of this.#spans) this.#latestEndMs.push((latest = Math.max(latest, toMs)));
   }
 
   /** A span that overlaps [fromMs, toMs]. Cost: logarithmic, and linear in the spans that overlap. */
-  overlapping(fromMs: number, toMs: number): Disturbance | undefined {
+  overlapping(fromMs: number, toMs: number): T | undefined {
+    const [latest] = this.allOverlapping(fromMs, toMs);
+    return latest;
+  }
+
+  /** The spans that overlap [fromMs, toMs], latest first. */
+  *allOverlapping(fromMs: number, toMs: number): Generator<T> {
     for (let index = this.#lastBefore(toMs); index >= 0 && (this.#latestEndMs[index] ?? 0) >= fromMs; index--) {
       const span = this.#spans[index];
-      if (span !== undefined && span.toMs >= fromMs) return span;
+      if (span !== undefined && span.toMs >= fromMs) yield span;
     }
-    return undefined;
+  }
+
+  /** How much of [fromMs, toMs] lies within any span. */
+  coveredMs(fromMs: number, toMs: number): number {
+    let coveredMs = 0;
+    let cursor = fromMs;
+    for (const span of [...this.allOverlapping(fromMs, toMs)].reverse()) {
+      const endMs = Math.min(span.toMs, toMs);
+      coveredMs += Math.max(0, endMs - Math.max(span.fromMs, cursor));
+      cursor = Math.max(cursor, endMs);
+    }
+    return coveredMs;
   }
 
   /** The longest stretch of [fromMs, toMs] without any span; undefined when there is none. */

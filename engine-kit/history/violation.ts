@@ -4,8 +4,23 @@ import type { Operation } from "./operation.ts";
 /** The guarantees that the checker covers. "order" is FIFO order. */
 export type Judged = "S1" | "S2" | "S3" | "S4" | "L1" | "L5" | "order";
 
-export interface Violation {
-  readonly promise: Judged;
+/** The checks that `HistoryOptions` with `strict` adds. docs/guarantees.md states them. */
+export type StrictCheck =
+  | "prompt-grant"
+  | "release"
+  | "reads"
+  | "retention"
+  | "availability"
+  | "process-order"
+  | "min-hold"
+  | "eviction"
+  | "job-once"
+  | "campaign";
+
+export type Check = Judged | StrictCheck;
+
+export interface Violation<Kind extends Check = Judged> {
+  readonly promise: Kind;
   /** One sentence. */
   readonly text: string;
   /** The operations involved, offenders first. */

@@ -1,10 +1,10 @@
 /** L1: a free lock passes on in time and no permit is lost. L5: every request gets an answer. */
-import { holdEndMs, pendingEndMs, type Absence, type History, type Operation } from "../operation.ts";
+import { groupBy, holdEndMs, pendingEndMs, type Absence, type History, type Operation } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { duration, type Violation } from "../violation.ts";
-import { Room } from "./room.ts";
+import { type Judge, Room } from "./room.ts";
 
-interface Step {
+export interface Step {
   readonly atMs: number;
   readonly what: "waits" | "gives up" | "holds" | "leaves";
   readonly operation: Operation;
@@ -20,7 +20,6 @@ export function* progress(
   disturbed: Timeline,
   withinMs: number,
 ): Generator<Violation> {
-  const room = new Room();
   const late: Violation[] = [];
   const judge = (waiter: Operation, sinceMs: number, toMs: number, why: string): void => {
     const calm = toMs - sinceMs > withinMs ? disturbed.longestCalm(sinceMs, toMs) : undefined;
@@ -28,14 +27,19 @@ export function* progress(
     const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} although it was available: ${why}`;
     late.push({ promise: "L1", text, operations: [waiter], ...calm });
   };
-  const all = steps(operations, absences, endMs);
+  replay(steps(operations, absences, endMs), endMs, judge);
+  yield* late;
+}
+
+/** Calls `judge` for every interval in which a request waited for an available lock. `all` must be in time order. */
+export function replay(all: readonly Step[], endMs: number, judge: Judge): void {
+  const room = new Room();
   for (let index = 0; index < all.length;) {
     const atMs = all[index]?.atMs ?? endMs;
     for (; all[index]?.atMs === atMs; index++) apply(room, all[index]);
     room.turn(atMs, judge);
   }
   room.end(endMs, judge);
-  yield* late;
 }
 
 function apply(room: Room, step: Step | undefined): void {
@@ -48,12 +52,7 @@ function apply(room: Room, step: Step | undefined): void {
 }
 
 function steps(operations: readonly Operation[], absences: readonly Absence[], endMs: number): Step[] {
-  const away = new Map<string, Absence[]>();
-  for (const absence of absences) {
-    const list = away.get(absence.process);
-    if (list === undefined) away.set(absence.process, [absence]);
-    else list.push(absence);
-  }
+  const away = groupBy(absences, ({ process }) => process);
   const all: Step[] = [];
   for (const operation of operations) {
     const pendingMs = Math.min(pendingEndMs(operation), endMs);
@@ -70,7 +69,7 @@ function steps(operations: readonly Operation[], absences: readonly Absence[], e
 }
 
 /** [fromMs, toMs] without the time during which its process did not run. */
-function present(fromMs: number, toMs: number, absences: readonly Absence[]): [number, number][] {
+export function present(fromMs: number, toMs: number, absences: readonly Absence[]): [number, number][] {
   const spans: [number, number][] = [];
   let cursor = fromMs;
   for (const absence of absences) {

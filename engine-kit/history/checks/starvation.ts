@@ -22,10 +22,9 @@ export function* starvation(
     const fromMs = Math.max(waiter.requestedAtMs, period.fromMs);
     const toMs = Math.min(pendingEndMs(waiter), period.toMs, endMs);
     if (toMs - fromMs <= withinMs) continue;
-    const pauses = absences
-      .filter(({ process }) => process === waiter.process)
-      .map((absence) => ({ ...absence, what: "paused", breaksExclusion: false }));
-    const calm = new Timeline([...disturbances, ...pauses]).longestCalm(fromMs, toMs);
+    const pauses = absences.filter(({ process }) => process === waiter.process);
+    const faults = disturbances.filter(({ impact }) => impact !== "none");
+    const calm = new Timeline<Period>([...faults, ...pauses]).longestCalm(fromMs, toMs);
     if (calm === undefined || calm.toMs - calm.fromMs <= withinMs) continue;
     const { length } = operations.filter(
       ({ requestedAtMs, grantedAtMs = Infinity }) => requestedAtMs > calm.fromMs && grantedAtMs < calm.toMs,

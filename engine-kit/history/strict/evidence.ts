@@ -1,0 +1,122 @@
+/** What a history proves about the store and the machine. Every strict check reports only what this evidence cannot explain. */
+import { groupBy, type Absence, type History, type Operation, type Span } from "../operation.ts";
+import { Timeline } from "../timeline.ts";
+
+export interface StrictOptions {
+  /** The lease of a request that recorded none. On a session engine, record none and pass the session's lease. */
+  readonly leaseMs: number;
+  /** How long after its lease an abandoned request may remain in the store. Default: 0. */
+  readonly expiryLagMs?: number | undefined;
+  /** How long a handoff, or a withdrawal in the background, may take. Stalls do not count. */
+  readonly promptMs: number;
+  /** Whether the engine serves the requests of one process in order. Default: false. */
+  readonly processOrder?: boolean | undefined;
+  /** How soon a holder learns of its eviction. Default: not checked. */
+  readonly evictionNoticeMs?: number | undefined;
+}
+
+/** A renewal has two thirds of the lease to succeed, and needs several processes to be scheduled in that time. */
+const STALL_SHARE_OF_LEASE = 1 / 4;
+/** The error codes with which an engine fails a request. */
+const FAILURES = new Set(["ENGINE_UNAVAILABLE", "CONFIG", "NOT_SUPPORTED"]);
+
+export class Evidence {
+  readonly history: History;
+  readonly options: StrictOptions;
+  /** Faults that may delay or fail a request. */
+  readonly faults: Timeline;
+  /** Faults that may cost a holder its lock. */
+  readonly outages: Timeline;
+  /** Faults that void mutual exclusion. */
+  readonly broken: Timeline;
+  readonly #stalls: Timeline<Span>;
+  readonly #absences: ReadonlyMap<string, readonly Absence[]>;
+
+  constructor(history: History, options: StrictOptions) {
+    const { disturbances, stalls, absences } = history;
+    this.history = history;
+    this.options = options;
+    this.faults = new Timeline(disturbances.filter(({ impact }) => impact !== "none"));
+    this.outages = new Timeline(disturbances.filter(({ impact }) => impact === "outage"));
+    this.broken = new Timeline(disturbances.filter(({ breaksExclusion }) => breaksExclusion));
+    this.#stalls = new Timeline(stalls);
+    this.#absences = groupBy(absences, ({ process }) => process);
+  }
+
+  absencesOf(process: string): readonly Absence[] {
+    return this.#absences.get(process) ?? [];
+  }
+
+  wasPaused(process: string, fromMs: number, toMs: number): boolean {
+    return this.absencesOf(process).some((absence) => absence.fromMs <= toMs && absence.toMs >= fromMs);
+  }
+
+  /** The length of [fromMs, toMs] without the time in which the machine stalled any process. */
+  runningMs(fromMs: number, toMs: number): number {
+    return toMs - fromMs - this.#stalls.coveredMs(fromMs, toMs);
+  }
+
+  /** Whether stalls within [fromMs, toMs] were long enough to make the lease of `operation` expire. */
+  wasStarved(operation: Operation, fromMs: number, toMs: number): boolean {
+    const shortestMs = Math.min(...(operation.ttlsMs ?? [this.options.leaseMs]));
+    return this.#stalls.coveredMs(fromMs, toMs) > STALL_SHARE_OF_LEASE * shortestMs;
+  }
+
+  longestLeaseMs({ ttlsMs }: Operation): number {
+    return Math.max(...(ttlsMs ?? [this.options.leaseMs]));
+  }
+
+  /** Whether the request ended with an error of the engine, rather than by a timeout or an abort. */
+  failed({ refused }: Operation): boolean {
+    return refused !== undefined && FAILURES.has(refused.why);
+  }
+
+  /** The latest time at which the store may still have kept the request, as a holder, a waiter or a reservation. */
+  goneAtMs(operation: Operation): number {
+    const { grantedAtMs, releasedAtMs, refused, killedAtMs, minHoldMs = 0, reservedForMs = 0 } = operation;
+    const endMs = releasedAtMs ?? refused?.atMs ?? killedAtMs ?? Infinity;
+    if (endMs === Infinity) return Infinity;
+    const confirmedMs = this.#confirmedAtMs(operation);
+    if (confirmedMs !== undefined)
+      return Math.max(confirmedMs + reservedForMs, grantedAtMs === undefined ? 0 : grantedAtMs + minHoldMs);
+    // A command that a fault or a pause delayed may still have started a lease when that ended.
+    const delays = [
+      ...this.faults.allOverlapping(operation.requestedAtMs, endMs + this.options.promptMs),
+      ...this.absencesOf(operation.process).filter(({ fromMs }) => fromMs <= endMs + this.options.promptMs),
+    ];
+    const lastCommandMs = this.#afterRunning(Math.max(endMs, ...delays.map(({ toMs }) => toMs)));
+    const leaseMs = Math.max(this.longestLeaseMs(operation), minHoldMs, reservedForMs);
+    // The store may grant an abandoned waiter just before its lease expires, which starts another lease.
+    return lastCommandMs + (grantedAtMs === undefined ? 2 : 1) * leaseMs + (this.options.expiryLagMs ?? 0);
+  }
+
+  /** When the store had removed the request, or undefined if it may have been left to expire. */
+  #confirmedAtMs(operation: Operation): number | undefined {
+    const { process, requestedAtMs, releasedAtMs, refused, lost, untilMs } = operation;
+    if (releasedAtMs !== undefined) {
+      // A release also resolves when the lease expires.
+      const isConfirmed = lost === undefined && releasedAtMs < untilMs;
+      return isConfirmed && this.faults.overlapping(requestedAtMs, releasedAtMs) === undefined
+        ? releasedAtMs
+        : undefined;
+    }
+    if (refused === undefined || this.failed(operation)) return undefined;
+    const withdrawnMs = this.#afterRunning(refused.atMs);
+    const isInterrupted =
+      this.faults.overlapping(requestedAtMs, withdrawnMs) !== undefined ||
+      this.wasPaused(process, refused.atMs, withdrawnMs) ||
+      (this.history.deaths.get(process) ?? Infinity) <= withdrawnMs;
+    return isInterrupted ? undefined : withdrawnMs;
+  }
+
+  /** The time at which `promptMs` without stalls have passed since `fromMs`. */
+  #afterRunning(fromMs: number): number {
+    if (fromMs === Infinity) return Infinity;
+    let toMs = fromMs + this.options.promptMs;
+    for (;;) {
+      const missingMs = this.options.promptMs - this.runningMs(fromMs, toMs);
+      if (missingMs < 1) return toMs;
+      toMs += missingMs;
+    }
+  }
+}
