@@ -1,14 +1,21 @@
 /** Converts the errors of the Redis client layer to Holdfast errors. */
 import { isUnavailableCommand, RedisReplyError, withTlsAdvice } from "../../clients/redis/index.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 
 const PRIVILEGES = "docs/engines/redis.md lists the required commands";
 export const USE_CLUSTER = "use a redis+cluster:// URL or a Cluster client";
 
-/** Replies that a retry does not change. */
-const PERMANENT: readonly (readonly [RegExp, string])[] = [
+type Explanations = readonly (readonly [RegExp, string])[];
+
+/** Either a mistake or a password rotation in progress. */
+const REJECTED_LOGIN: Explanations = [
   [/^NOAUTH/, "the Redis server requires a password, as in redis://:PASSWORD@HOST"],
   [/^(WRONGPASS|ERR invalid password|ERR AUTH)/, "the Redis server rejected the user name or password"],
+];
+
+/** Replies that a retry does not change. */
+const PERMANENT: Explanations = [
   [
     /(permissions to|can't) access .*\bkeys?\b/,
     "the Redis ACL must allow the keys under the configured prefix (~holdfast:* by default, otherwise ~PREFIX*)",
@@ -28,7 +35,10 @@ export function toEngineError(error: unknown): HoldfastError {
         cause,
       );
     }
-    const explanation = PERMANENT.find(([pattern]) => pattern.test(message))?.[1];
+    const explain = (table: Explanations) => table.find(([pattern]) => pattern.test(message))?.[1];
+    const rejection = explain(REJECTED_LOGIN);
+    if (rejection !== undefined) return temporaryError("credentials", `${rejection}: ${message}`, cause);
+    const explanation = explain(PERMANENT);
     if (explanation !== undefined) return new ConfigError(`${explanation}: ${message}`, cause);
     if (isUnavailableCommand(error))
       return new ConfigError(`the Redis server denied a command (${PRIVILEGES}): ${message}`, cause);

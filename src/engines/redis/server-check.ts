@@ -6,7 +6,8 @@ import {
   replyCode,
   type ServerInfo,
 } from "../../clients/redis/index.ts";
-import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { broken, type Finding, good, heed, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { USE_CLUSTER } from "./errors.ts";
 import { keyOf } from "./keys.ts";
 import { PROBE } from "./scripts.ts";
@@ -78,6 +79,13 @@ function judgeFailedProbe(error: Error): Finding {
     return unknown("format", `unknown: ${error.message}`);
   }
   throw error;
+}
+
+/** Throws `ConfigError` if the server is unusable, and warns if it is unsafe. A replica may be promoted later. */
+export function requireMaster(info: ServerInfo): void {
+  const { verdict, found, advice } = judgeRole(info);
+  if (verdict === "broken") throw temporaryError("read-only", `${found}: ${advice}`);
+  heed(judgeMaster(info), "HOLDFAST_REDIS_EVICTION");
 }
 
 export function judgeMaster(info: ServerInfo): Finding[] {

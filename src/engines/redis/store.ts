@@ -13,7 +13,7 @@ import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
-import { checkServer, judgeMaster } from "./server-check.ts";
+import { checkServer, requireMaster } from "./server-check.ts";
 import type { RedisStoreOptions } from "./settings.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
@@ -163,7 +163,7 @@ export class RedisStore implements LeaseStore {
     const { prefix, rememberMs } = this.#options;
     const wakeups = new Wakeups(this.#options, events);
     const [{ masters, findings, isSharded }] = await Promise.all([checkServer(redis, prefix), wakeups.open(redis)]);
-    for (const { info } of masters) heed(judgeMaster(info), "HOLDFAST_REDIS_EVICTION");
+    for (const { info } of masters) requireMaster(info);
     heed(findings, "HOLDFAST_REDIS_CLUSTER");
     if (wakeups.obstacle !== undefined) {
       this.traits = { ...this.traits, wakeups: "recheck" };
