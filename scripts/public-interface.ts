@@ -100,8 +100,14 @@ class Surface {
     const exports = [...this.#module(path).exported]
       .filter((each) => each !== "default")
       .sort()
-      .map((each) => this.#add(path, each));
-    return { name, docs, exports: exports.filter((each) => each !== undefined) };
+      .flatMap((each) => {
+        const declaration = this.#add(path, each);
+        // An alias is listed under the name that programs import.
+        return declaration === undefined
+          ? []
+          : [declaration.name === each ? declaration : { ...declaration, name: each }];
+      });
+    return { name, docs, exports };
   }
 
   get declarations(): Declaration[] {

@@ -8,7 +8,7 @@ import { before, test } from "node:test";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { install, pack, ROOT } from "../consumers/packed.ts";
 import { typeBreaks } from "./type-compatibility.ts";
-import { KNOWN_DIFFERENCES } from "./type-differences.ts";
+import { AMENDMENTS, KNOWN_DIFFERENCES } from "./type-differences.ts";
 
 const cwd = (await temporaryDirectory("api")).path;
 const load = createRequire(join(cwd, "main.js"));
@@ -21,9 +21,8 @@ before(async () => {
   packed.remove();
 });
 
-for (const fixture of fixtures) {
-  const release = basename(fixture, ".txt").slice(4);
-  const released = readFileSync(join(import.meta.dirname, fixture), "utf8")
+function exportsOf(release) {
+  return readFileSync(join(import.meta.dirname, `fixtures/api-${release}.txt`), "utf8")
     .trim()
     .split("\n")
     .slice(1)
@@ -31,6 +30,55 @@ for (const fixture of fixtures) {
       const [entry, kind, name, generics, ...members] = line.split(" ");
       return { entry, kind, name, generics: Number(generics), members };
     });
+}
+
+function assertCompiles(program) {
+  writeFileSync(join(cwd, "program.mts"), program);
+  const flags = "--noEmit --strict --skipLibCheck --module nodenext --target esnext --types node program.mts";
+  const compiler = [join(ROOT, "node_modules/typescript/bin/tsc"), ...flags.split(" ")];
+  const { status, stdout } = spawnSync(process.execPath, compiler, { cwd, encoding: "utf8" });
+  assert.equal(status, 0, stdout);
+}
+
+test("mocks, wrappers and exhaustive switch statements written for 2f4b707 compile", () => {
+  assertCompiles(readFileSync(join(import.meta.dirname, "fixtures/implementer-2f4b707.txt"), "utf8"));
+});
+
+test("no difference is accepted for 2f4b707 or a later release", () => {
+  for (const table of [AMENDMENTS, KNOWN_DIFFERENCES]) assert.deepEqual(Object.keys(table), ["a60aa81", "c7df3b7"]);
+});
+
+test("the gate reports a new required member and a new variant of a union", (t) => {
+  const injections = [
+    [/interface LockManager .*\{/, "$& injected(): void;"],
+    [/interface QueryResult .*\{/, "$& readonly injected: boolean;"],
+    [/type JobResult<T> = /, '$&{ readonly status: "injected" } | '],
+    [/type LossReason = /, '$&"injected" | '],
+  ];
+  for (const file of globSync(join(cwd, "node_modules/holdfast/dist/**/*.d.ts"))) {
+    const original = readFileSync(file, "utf8");
+    t.after(() => writeFileSync(file, original));
+    writeFileSync(
+      file,
+      injections.reduce((text, [from, to]) => text.replace(from, to), original),
+    );
+  }
+  const breaks = typeBreaks(cwd, "2f4b707", exportsOf("2f4b707"));
+  const expected = [
+    "supply LockManager",
+    "supply QueryResult",
+    "read ScheduledJobs.oncePer",
+    "read LockLostError.reason",
+  ];
+  assert.deepEqual(
+    expected.filter((check) => !breaks.has(check)),
+    [],
+  );
+});
+
+for (const fixture of fixtures) {
+  const release = basename(fixture, ".txt").slice(4);
+  const released = exportsOf(release);
 
   test(`the types of ${release} and their members are still declared`, () => {
     const lines = released.flatMap(({ entry, name, generics, members }, n) => [
@@ -42,15 +90,7 @@ for (const fixture of fixtures) {
         return `type M${n}_${m} = ${owner}["${member.replace(".", "")}"];`;
       }),
     ]);
-    writeFileSync(join(cwd, "program.mts"), lines.join("\n"));
-    const flags = "--noEmit --strict --skipLibCheck --module nodenext --target esnext --types node program.mts".split(
-      " ",
-    );
-    const { status, stdout } = spawnSync(process.execPath, [join(ROOT, "node_modules/typescript/bin/tsc"), ...flags], {
-      cwd,
-      encoding: "utf8",
-    });
-    assert.equal(status, 0, stdout);
+    assertCompiles(lines.join("\n"));
   });
 
   test(`the types of ${release} are compatible, apart from the known differences`, () => {

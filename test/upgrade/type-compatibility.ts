@@ -6,6 +6,9 @@ import { dirname, join } from "node:path";
 import { ROOT } from "../consumers/packed.ts";
 import { AMENDMENTS } from "./type-differences.ts";
 
+/** For generic types whose constraint rejects `string`. */
+const TYPE_ARGUMENTS = { OptionValues: "{}" };
+
 /** Removes what would make two copies of one declaration incompatible. */
 const structural = (text) =>
   text.replaceAll(/^ +(#private|private \w+);\n/gm, "").replaceAll("unique symbol", "symbol");
@@ -42,7 +45,11 @@ export function typeBreaks(cwd, release, released): Map<string, string> {
     const isValue = kind !== "type" && kind !== "interface";
     if (isValue) check(`use ${shown}`, `typeof New${n}`, `typeof Old${n}`);
     if (isValue && kind !== "class") continue;
-    const parameters = generics ? `<${Array(generics).fill("string").join()}>` : "";
+    const parameters = generics
+      ? `<${Array(generics)
+          .fill(TYPE_ARGUMENTS[name] ?? "string")
+          .join()}>`
+      : "";
     const [current, old] = [`New${n}${parameters}`, `Old${n}${parameters}`];
     if (!isValue) check(`supply ${shown}`, old, current);
     if (members.length === 0) check(`read ${shown}`, current, old);
