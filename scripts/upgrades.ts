@@ -2,7 +2,7 @@
 import { run } from "node:test";
 
 const SUITES = ["sqlite", "redis", "redlock", "postgres", "mysql", "zookeeper", "mixed-fleet-long"];
-const COLUMNS = ["opens", "held lock kept", "minimum hold kept", "tokens increase", "mixed fleet"];
+const COLUMNS = ["opens", "held lock kept", "minimum hold kept", "tokens increase", "mixed fleet", "rollback"];
 
 const rows = new Map<string, Map<string, string>>();
 for await (const event of run({ files: SUITES.map((name) => `test/upgrade/${name}.test.ts`) })) {

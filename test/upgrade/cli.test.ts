@@ -15,16 +15,19 @@ const OPERANDS = {
   run: ["a", "-c", "true"],
   lead: ["a", "-c", "true"],
   show: ["a"],
+  clear: ["a"],
   evict: ["a", "1"],
   sql: ["mysql"],
   completion: ["zsh"],
 };
+const VALUES = { N: "2", PERIOD: "1d", ZONE: "Europe/Berlin" };
+const NEEDS_PERIOD = ["--time-zone", "--retry-failed"];
 const fixture = (name) => join(import.meta.dirname, "fixtures", name);
 const { path } = await temporaryDirectory("cli-upgrade");
 const cli = cliAt(MAIN, path);
 const fields = jsonFields(cli, ["doctor"]);
 
-for (const commit of ["c7df3b7", "a60aa81"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707"]) {
   const { flags, exitCodes, json } = JSON.parse(readFileSync(fixture(`cli-${commit}.json`), "utf8"));
 
   test(`cli ${commit}: commands and flags are accepted`, () => {
@@ -33,8 +36,9 @@ for (const commit of ["c7df3b7", "a60aa81"]) {
       for (const [flag, argument] of spellings.map((spelling) => spelling.split(" "))) {
         // A short flag follows its long form.
         if (flag.startsWith("--")) long = flag.slice(2);
-        const values = argument === undefined ? [] : [argument === "N" ? "2" : "1.5s"];
-        const given = parseCommandLine([command, ...(OPERANDS[command] ?? []), flag, ...values]);
+        const values = argument === undefined ? [] : [VALUES[argument] ?? "1.5s"];
+        const period = NEEDS_PERIOD.includes(flag) ? ["--once-per", "1d"] : [];
+        const given = parseCommandLine([command, ...(OPERANDS[command] ?? []), ...period, flag, ...values]);
         assert.deepEqual([given.has(long), given.text(long)], [true, values[0]], `${command} ${flag}`);
       }
     }

@@ -1,4 +1,4 @@
-/** Two processes of the previous release and two of this one share a store, under the history checker. */
+/** Two processes of the previous release and two of this one share a store, under the history checker; then a rollback. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
@@ -54,5 +54,28 @@ for (const engine of SHARED_ENGINES) {
     // Either release may create the store, and either may connect after the other.
     await runFleet(t, engine, ["old1", "new1", "old2", "new2"]);
     await runFleet(t, engine, ["new1", "old1", "new2", "old2"]);
+  });
+
+  test(`${engine} ${PREVIOUS_RELEASE}: rollback`, { timeout: 120_000 }, async (t) => {
+    const store = await startStore(engine);
+    const managers = [];
+    t.after(() => Promise.all(managers.map((locks) => locks.close())).then(() => store.stop()));
+    const open = async (release) =>
+      managers[managers.push(await (await import(MODULES[release])).connect(store.url)) - 1];
+    const job = { period: "1d", runKey: "before the rollback" };
+    const current = await open("new");
+    const released = await current.request("released", ({ token }) => token);
+    const held = await current.acquire("held");
+    assert.equal((await current.oncePer("job", job, () => {})).status, "ran");
+    if (current.traits.minHold) await current.request("kept", { minHoldMs: 3_600_000 }, () => {});
+
+    const previous = await open("old");
+    assert.equal(await previous.tryAcquire("held"), null);
+    await held.release();
+    await current.close();
+    assert.ok((await previous.acquire("held")).token > held.token);
+    assert.ok((await previous.acquire("released")).token > released);
+    assert.equal((await previous.oncePer("job", job, () => {})).status, "done");
+    if (current.traits.minHold) assert.equal(await previous.tryAcquire("kept"), null);
   });
 }

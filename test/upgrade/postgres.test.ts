@@ -1,4 +1,4 @@
-/** Opens and migrates a database that a60aa81 wrote. */
+/** Opens and migrates databases that earlier releases wrote. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
@@ -9,55 +9,58 @@ import { clientOn, database, locksOn, storeOn, warningsOf } from "../engines/pos
 import { checkLargeQueue } from "../engines/postgres/large-queue.ts";
 
 const server = database();
-const FIXTURE = readFileSync(new URL("fixtures/postgres-a60aa81.sql", import.meta.url), "utf8");
+const fixtureOf = (commit) => readFileSync(new URL(`fixtures/postgres-${commit}.dump`, import.meta.url), "utf8");
+const FIXTURE = fixtureOf("a60aa81");
 
-async function restore(t: TestContext) {
+async function restore(t: TestContext, commit = "a60aa81") {
   const running = await server();
   const owner = await clientOn(t, running.url);
-  await owner.query(`DROP SCHEMA IF EXISTS holdfast CASCADE; ${FIXTURE}`);
+  await owner.query(`DROP SCHEMA IF EXISTS holdfast CASCADE; ${fixtureOf(commit)}`);
   const format = async () => (await diagnose(running.url)).find(({ subject }) => subject === "format")?.found;
   return { running, owner, format, open: (options = {}) => locksOn(t, running, options) };
 }
 
-test("postgres a60aa81: opens", async (t) => {
-  const { open, format } = await restore(t);
-  assert.equal(await format(), "format version 1");
-  const { held, pending } = await (await open()).query();
-  assert.deepEqual(
-    [...held, ...pending].map(({ name }) => name),
-    ["held", "kept", "queued", "queued", "queued"],
-  );
-  assert.equal(await format(), "format version 2");
-});
+for (const [commit, version] of Object.entries({ a60aa81: 1, "2f4b707": 2 })) {
+  test(`postgres ${commit}: opens`, async (t) => {
+    const { open, format } = await restore(t, commit);
+    assert.equal(await format(), `format version ${version}`);
+    const { held, pending } = await (await open()).query();
+    assert.deepEqual(
+      [...held, ...pending].map(({ name }) => name),
+      ["held", "kept", "queued", "queued", "queued"],
+    );
+    assert.equal(await format(), "format version 2");
+  });
 
-test("postgres a60aa81: held lock kept", async (t) => {
-  const { open, owner } = await restore(t);
-  const locks = await open();
-  assert.equal(await locks.tryAcquire("held"), null);
-  assert.equal(await locks.tryAcquire("queued", { mode: "shared" }), null);
-  // The calls of an old client.
-  await owner.query("CALL holdfast.release_v1('{queued,queued}', '{reader-1,reader-2}', '{t,t}', NULL, NULL)");
-  const { rows } = await owner.query(
-    "CALL holdfast.renew_v1('{held,queued}', '{holder,writer}', '{1,1}', '{1,1}', NULL, NULL)",
-  );
-  const [holder, writer] = JSON.parse(rows[0].answer).answers;
-  assert.deepEqual([holder.state, writer.state], ["held", "held"]);
-  await owner.query(`CALL holdfast.evict_v1('held', ${holder.token}, 0, NULL, NULL)`);
-  assert.ok(await locks.tryAcquire("held"));
-});
+  test(`postgres ${commit}: held lock kept`, async (t) => {
+    const { open, owner } = await restore(t, commit);
+    const locks = await open();
+    assert.equal(await locks.tryAcquire("held"), null);
+    assert.equal(await locks.tryAcquire("queued", { mode: "shared" }), null);
+    // The calls of an old client.
+    await owner.query("CALL holdfast.release_v1('{queued,queued}', '{reader-1,reader-2}', '{t,t}', NULL, NULL)");
+    const { rows } = await owner.query(
+      "CALL holdfast.renew_v1('{held,queued}', '{holder,writer}', '{1,1}', '{1,1}', NULL, NULL)",
+    );
+    const [holder, writer] = JSON.parse(rows[0].answer).answers;
+    assert.deepEqual([holder.state, writer.state], ["held", "held"]);
+    await owner.query(`CALL holdfast.evict_v1('held', ${holder.token}, 0, NULL, NULL)`);
+    assert.ok(await locks.tryAcquire("held"));
+  });
 
-test("postgres a60aa81: minimum hold kept", async (t) => {
-  const { open, owner } = await restore(t);
-  // The release is in the fixture's future too, and would keep the name by itself.
-  await owner.query("UPDATE holdfast.names SET lease_ends = now() - interval '1 day' WHERE name = 'kept'");
-  assert.equal(await (await open()).tryAcquire("kept"), null);
-});
+  test(`postgres ${commit}: minimum hold kept`, async (t) => {
+    const { open, owner } = await restore(t, commit);
+    // The release is in the fixture's future too, and would keep the name by itself.
+    await owner.query("UPDATE holdfast.names SET lease_ends = now() - interval '1 day' WHERE name = 'kept'");
+    assert.equal(await (await open()).tryAcquire("kept"), null);
+  });
 
-test("postgres a60aa81: tokens increase", async (t) => {
-  const { open, owner } = await restore(t);
-  const { rows } = await owner.query("SELECT last_token FROM holdfast.names WHERE name = 'free'");
-  assert.equal((await (await open()).acquire("free")).token, BigInt(rows[0].last_token) + 1n);
-});
+  test(`postgres ${commit}: tokens increase`, async (t) => {
+    const { open, owner } = await restore(t, commit);
+    const { rows } = await owner.query("SELECT last_token FROM holdfast.names WHERE name = 'free'");
+    assert.equal((await (await open()).acquire("free")).token, BigInt(rows[0].last_token) + 1n);
+  });
+}
 
 test("concurrent starts all succeed", async (t) => {
   const { open, format } = await restore(t);

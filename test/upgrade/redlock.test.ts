@@ -18,7 +18,7 @@ const onAll = (...command) => Promise.all(servers.map((server) => server.command
 const runIdOf = async (server) => /run_id:(\w+)/.exec(await server.command("INFO", "server"))[1];
 
 /** Loads a fixture as if it had just been written. Timestamps move; tokens do not. */
-async function restore(t, commit, { isRestarted = commit === "a60aa81" } = {}) {
+async function restore(t, commit, { isRestarted = commit !== "c7df3b7" } = {}) {
   const fixture = JSON.parse(readFileSync(new URL(`fixtures/redlock-${commit}.json`, import.meta.url), "utf8"));
   const ageMs = Date.now() - fixture.writtenAtMs;
   const shift = (digits) => String(Number(digits) + (digits.length === 13 ? ageMs : Math.floor(ageMs / 1_000)));
@@ -60,7 +60,7 @@ async function assertHeld(locks, fixture) {
   assert.ok(held[0].remainingMs > 3_000_000);
 }
 
-for (const commit of ["c7df3b7", "a60aa81"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707"]) {
   test(`redlock ${commit}: opens`, async (t) => {
     const { engine, open } = await restore(t, commit);
     const { found } = (await diagnose(engine())).find(({ subject }) => subject === "format");

@@ -1,4 +1,4 @@
-/** Records what each earlier release leaves on three Redlock nodes: `node test/upgrade/write-redlock-fixtures.ts`. */
+/** Records what a release leaves on three Redlock nodes: `node test/upgrade/write-redlock-fixtures.ts COMMIT...`. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -19,7 +19,7 @@ async function dump({ url }) {
   return keys;
 }
 
-for (const commit of ["c7df3b7", "a60aa81"]) {
+for (const commit of process.argv.slice(2)) {
   const { connect } = await import(pathToFileURL(join(await buildRelease(commit), "dist/index.js")).href);
   const servers = await Promise.all([0, 1, 2].map(() => startRedis({ open: true })));
   const locks = await connect(
