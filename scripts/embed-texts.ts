@@ -10,20 +10,14 @@ function literal(text: string): string {
   return `\`${text.replace(/[\\`]|\$\{/g, "\\$&")}\``;
 }
 
-/** The command line reads its version from package.json, and nothing else. */
-function textOf(path: string): string {
-  const text = readFileSync(path, "utf8");
-  if (!path.endsWith("package.json")) return text;
-  const { version } = JSON.parse(text) as { version: string };
-  return JSON.stringify({ version });
-}
-
 /** Replaces every such call in the JavaScript of `compiled`, whose source is in `source`. */
 export function embedTexts(source: string, compiled: string): void {
   for (const name of globSync("**/*.js", { cwd: compiled })) {
     const path = join(compiled, name);
     const code = readFileSync(path, "utf8");
-    const changed = code.replaceAll(TEXT_FILE, (_, file: string) => literal(textOf(join(source, dirname(name), file))));
+    const changed = code.replaceAll(TEXT_FILE, (_, file: string) =>
+      literal(readFileSync(join(source, dirname(name), file), "utf8")),
+    );
     if (changed === code) continue;
     const withoutImport = changed.replace(ONLY_IMPORT, "");
     writeFileSync(path, withoutImport.includes("readFileSync(") ? changed : withoutImport);

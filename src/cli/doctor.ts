@@ -1,5 +1,6 @@
 /** `holdfast doctor`: checks whether the store is configured safely, and prints advice. */
 import { diagnose, type Finding } from "../index.ts";
+import { VERSION } from "../runtime/version.ts";
 import type { Arguments } from "./arguments.ts";
 import { EXIT } from "./exit-codes.ts";
 import { lookOf, print, printJson } from "./output.ts";
@@ -14,8 +15,9 @@ const PLAIN = "\x1b[0m";
 export async function doctor(given: Arguments): Promise<number> {
   const store = chooseStore(given, process.env);
   const findings = (await diagnose(await engineOf(store))).map(withoutPasswords);
+  const heading = `${printable(store.shown)} (holdfast ${VERSION})`;
   if (given.has("json")) await printJson(findings);
-  else await print(`${printable(store.shown)}\n${findings.map(linesOf).join("")}${summaryOf(findings)}\n`);
+  else await print(`${heading}\n${findings.map(linesOf).join("")}${summaryOf(findings)}\n`);
   if (findings.some(({ verdict }) => verdict === "broken")) return EXIT.unreachable;
   return findings.some(({ verdict }) => verdict === "unsafe") ? EXIT.failure : EXIT.ok;
 }

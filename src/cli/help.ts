@@ -1,5 +1,5 @@
 /** --help and --version, from the table of commands. */
-import { readFileSync } from "node:fs";
+import { VERSION } from "../runtime/version.ts";
 import { COMMANDS, type CommandSpec, type OptionSpec } from "./commands.ts";
 import { EXIT } from "./exit-codes.ts";
 import { print } from "./output.ts";
@@ -8,9 +8,7 @@ const WIDTH = 80;
 const INDENT = 27;
 
 export async function printVersion(): Promise<number> {
-  const text = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
-  const { version } = JSON.parse(text) as { version: string };
-  await print(`holdfast ${version}\n`);
+  await print(`holdfast ${VERSION}\n`);
   return EXIT.ok;
 }
 

@@ -1,6 +1,7 @@
 /** The command `holdfast doctor`: what it prints, and its exit codes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import manifest from "../../package.json" with { type: "json" };
 import { freePort } from "../../servers/free-port.ts";
 import type { Finding } from "../../src/index.ts";
 import { holdfast } from "../cli/command-line.ts";
@@ -28,6 +29,7 @@ test("--json: one array; a server that is not there is a finding, and the exit c
 
 test("the default store is examined as the first command would find it", async () => {
   const { code, stdout } = await holdfast(["doctor"], { env: { HOLDFAST_URL: undefined } }).finished;
+  assert.ok(stdout.split("\n")[0]?.endsWith(`(holdfast ${manifest.version})`), stdout);
   // In memory where the directory of temporary files is.
   assert.match(stdout, /locks\.db (is not there|does not exist)/);
   assert.equal(code, stdout.includes("UNSAFE") ? 1 : 0);

@@ -17,6 +17,7 @@ import {
   type TracerProvider,
 } from "@opentelemetry/api";
 import { systemClock } from "../../runtime/clock.ts";
+import { VERSION } from "../../runtime/version.ts";
 import type { AcquireEvent, HoldEvent, JobEvent, RunEvent } from "../../index.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
 
@@ -48,7 +49,7 @@ interface Ongoing {
  */
 export class HoldfastInstrumentation {
   readonly instrumentationName: string = "holdfast";
-  readonly instrumentationVersion: string = "0.1.0";
+  readonly instrumentationVersion: string = VERSION;
   #config: HoldfastInstrumentationConfig;
   #tracer: Tracer = trace.getTracer(this.instrumentationName, this.instrumentationVersion);
   #instruments: Instruments;
