@@ -4,6 +4,8 @@ import type { CaseDefinition } from "../case.ts";
 import { aborted, nowMs, pause, rejectsWith, runningTime, within } from "../expect.ts";
 
 const MINUTE_MS = 60_000;
+const DEFAULT_TTL_MS = 30_000;
+const MAX_BLOCKED_MS = 10_000;
 
 export const COMBINATIONS: readonly CaseDefinition[] = [
   {
@@ -28,18 +30,24 @@ export const COMBINATIONS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/killed-waiter-with-a-long-lease",
-    title: "a crashed waiter does not block the queue for a long ttlMs",
+    title: "a crashed waiter blocks the queue for at most 10 s, with the default ttlMs or a longer one",
     needs: { traits: ["lease"], peers: "sharing" },
     body: async (stage) => {
       const [locks, peer] = await Promise.all([stage.connect(), stage.peer()]);
-      const holder = await locks.acquire(stage.name);
-      void peer.acquire("lock", stage.name, { ttlMs: 60 * MINUTE_MS });
-      await stage.pending(locks, 1);
+      const holders = [];
+      for (const ttlMs of [DEFAULT_TTL_MS, 60 * MINUTE_MS]) {
+        const name = `${stage.name} ${ttlMs}`;
+        holders.push(await locks.acquire(name));
+        void peer.acquire(name, name, { ttlMs });
+        await stage.pending(locks, 1, name);
+      }
       await peer.kill();
       await runningTime(500); // Lets a keep-alive in flight arrive while the request is still pending.
-      await holder.release();
-      const blockedMs = (await stage.queue(locks)).held[0]?.remainingMs ?? 0;
-      assert.ok(blockedMs <= MINUTE_MS, `the crashed waiter holds the lock for ${blockedMs} ms`);
+      for (const holder of holders) {
+        await holder.release();
+        const blockedMs = (await locks.query({ name: holder.name })).held[0]?.remainingMs ?? 0;
+        assert.ok(blockedMs <= MAX_BLOCKED_MS, `the crashed waiter holds the lock for ${blockedMs} ms`);
+      }
     },
   },
   {

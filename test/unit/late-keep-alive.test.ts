@@ -8,9 +8,10 @@ import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect, type HeldLock, LockLostError, type LockManager } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
-const TTL_MS = 30_000;
+/** Short enough that a wake-up grants the lock without a renewal. */
+const TTL_MS = 10_000;
 /** By then a waiter has sent its first keep-alive: its pending lease is 10 s. */
-const KEEP_ALIVE_SENT_MS = 4_000;
+const KEEP_ALIVE_SENT_MS = 3_100;
 
 /** A store that loses the hint that a request was stolen, and whose renewals arrive when the test says so. */
 class LateStore extends MemoryStore {

@@ -7,9 +7,11 @@ import { ManualClock } from "../../src/testing/manual-clock.ts";
 function silentEngine() {
   const clock = new ManualClock();
   const [queue, renewed] = [[], []];
-  const answer = ({ requestId, ttlMs }) => {
+  const answer = ({ requestId, ttlMs, pendingTtlMs }) => {
     if (!queue.includes(requestId)) return { state: "gone", reason: "expired" };
-    return queue[0] === requestId ? { state: "held", token: 1n, ttlMs } : { state: "pending", ttlMs, recheckMs: null };
+    return queue[0] === requestId
+      ? { state: "held", token: 1n, ttlMs }
+      : { state: "pending", ttlMs: pendingTtlMs, recheckMs: null };
   };
   const store = {
     request: async (request) => (queue.push(request.requestId), answer(request)),
@@ -22,7 +24,7 @@ function silentEngine() {
   return { clock, queue, renewed, request };
 }
 
-test("waiters far back renew once per third of a lease, and notice a lost wake-up as early as others after moving up", async () => {
+test("waiters renew every three seconds, which also makes up for a lost wake-up", async () => {
   const { clock, renewed, request } = silentEngine();
   const holder = await request();
   const controllers = Array.from({ length: 299 }, () => new AbortController());
@@ -31,7 +33,7 @@ test("waiters far back renew once per third of a lease, and notice a lost wake-u
   void request().then((grant) => (last = grant));
   await clock.advance(0);
   await clock.advance(9_100);
-  assert.equal(renewed.length, 100 * 2 + 200);
+  assert.equal(renewed.length, 300 * 3);
   for (const controller of controllers) controller.abort();
   await holder.discard();
   await clock.advance(3_400);

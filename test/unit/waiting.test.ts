@@ -12,8 +12,8 @@ async function contended(options) {
   return { clock, other, held, waiter, ...ours };
 }
 
-test("after any wait two thirds of the lease are left, with no extra round trip up to the default TTL", async () => {
-  for (const ttlMs of [1_000, 10_000, 30_000, 120_000]) {
+test("after any wait two thirds of the lease are left, and only a TTL above ten seconds costs a round trip", async () => {
+  for (const ttlMs of [1_000, 10_000, 14_000, 30_000, 120_000]) {
     for (const waitedMs of [0, 299, 330, 3_300, 9_990, 47_000]) {
       const { clock, held, waiter, link } = await contended({ ttlMs, graceMs: ttlMs / 2 });
       await clock.advance(waitedMs);
@@ -21,7 +21,9 @@ test("after any wait two thirds of the lease are left, with no extra round trip 
       await held.release();
       await clock.settle();
       assert.ok(waiter.value.remainingMs() >= (2 * ttlMs) / 3);
-      assert.equal(link.calls.length, ttlMs > 30_000 ? 1 : 0);
+      assert.equal(link.calls.length, ttlMs > 10_000 ? 1 : 0);
+      await clock.advance(ttlMs);
+      assert.equal(waiter.value.signal.aborted, false);
     }
   }
 });
@@ -36,12 +38,14 @@ test("a callback that blocks the event loop does not use up the lease of one gra
   assert.ok(remainingMs >= 20_000);
 });
 
-test("a crashed waiter with a long TTL blocks the queue for ten seconds", async () => {
-  const { clock, held, link, other } = await contended({ ttlMs: 3_600_000, graceMs: 600_000 });
-  link.isDown = true;
-  await held.release();
-  await clock.advance(10_000);
-  assert.ok(await other.locks.tryAcquire("a"));
+test("a crashed waiter blocks the queue for at most ten seconds, whatever its TTL", async () => {
+  for (const options of [{}, { ttlMs: 15_000 }, { ttlMs: 3_600_000, graceMs: 600_000 }]) {
+    const { clock, held, link, other } = await contended(options);
+    link.isDown = true;
+    await held.release();
+    await clock.advance(10_000);
+    assert.ok(await other.locks.tryAcquire("a"), JSON.stringify(options));
+  }
 });
 
 for (const [waitMs, outageMs] of [

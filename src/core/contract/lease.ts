@@ -8,8 +8,7 @@ import type { Lease } from "./engine.ts";
 
 const MARGIN_SHARE = 0.01;
 const MARGIN_MS = 2;
-const SHORT_PENDING_TTL_MS = 10_000;
-const MAX_PENDING_TTL_MS = 30_000;
+const MAX_PENDING_TTL_MS = 10_000;
 /** Renewals that fall into the same share of a TTL go out together. */
 const GRID_SHARE = 30;
 
@@ -19,21 +18,16 @@ export function marginMs(ttlMs: number): number {
 }
 
 /**
- * The lease of a waiting request. Up to the default TTL it is the full lease, so a wake-up needs no further round trip. With a
- * longer TTL a crashed waiter would block the queue for too long: it waits on a short lease and renews when it is granted.
+ * The lease of a waiting request, which is how long a crashed waiter can block its queue. A waiter with a longer `ttlMs` renews
+ * when it is granted. A store that is unavailable to a waiter for this long counts as an outage.
  */
 export function pendingTtlMs(ttlMs: number): number {
-  return ttlMs <= MAX_PENDING_TTL_MS ? ttlMs : SHORT_PENDING_TTL_MS;
+  return Math.min(ttlMs, MAX_PENDING_TTL_MS);
 }
 
-/** How long the store may be unavailable to a waiter before that counts as an outage. */
-export function outageThresholdMs(ttlMs: number): number {
-  return Math.min(ttlMs, SHORT_PENDING_TTL_MS);
-}
-
-/** When a waiter renews: early enough for its lease to stay fresh, and often enough to make up for a lost wake-up, if one can come. */
-export function keepAliveDueMs({ from, ttlMs }: Lease, isFarBack: boolean = false): number {
-  return renewalDueMs({ from, ttlMs: Math.min(0.9 * ttlMs, isFarBack ? Infinity : SHORT_PENDING_TTL_MS) });
+/** When a waiter renews: slightly earlier than a holder, so that its lease is still fresh when a wake-up arrives. */
+export function keepAliveDueMs({ from, ttlMs }: Lease): number {
+  return renewalDueMs({ from, ttlMs: 0.9 * ttlMs });
 }
 
 /** Whether a caller that asked for `ttlMs` may receive the lock: at least two thirds of that must be left. */

@@ -4,14 +4,12 @@ import type { Clock } from "../../runtime/clock.ts";
 import type { LeaseStore } from "../contract/lease-store.ts";
 import type { ReleaseRetries } from "./release-retries.ts";
 import type { RenewalBatches } from "./renewal-batches.ts";
-import type { WaiterRanks } from "./waiter-ranks.ts";
 
 export interface LeaseConnection {
   readonly store: LeaseStore;
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly renewals: RenewalBatches;
-  readonly ranks: WaiterRanks;
   readonly releases: ReleaseRetries;
   /** Whom the store's events concern, by request id: a request while it is pending, its grant afterwards. */
   readonly requests: Map<string, { check(): void }>;

@@ -12,7 +12,6 @@ import { PendingRequest } from "./pending-request.ts";
 import { ReleaseRetries } from "./release-retries.ts";
 import { RenewalBatches } from "./renewal-batches.ts";
 import { takeOver } from "./take-over.ts";
-import { WaiterRanks } from "./waiter-ranks.ts";
 
 /** How long `close` waits for pending releases. The remaining leases then expire. */
 const CLOSE_PATIENCE_MS = 2_000;
@@ -38,7 +37,6 @@ export class LeaseEngine implements Engine {
       clock,
       alarms,
       renewals: new RenewalBatches(store),
-      ranks: new WaiterRanks(),
       releases: new ReleaseRetries(clock, alarms),
       requests: new Map(),
     };

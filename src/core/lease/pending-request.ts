@@ -12,7 +12,6 @@ import {
   keepAliveDueMs,
   laterLease,
   MAX_REFRESHES,
-  outageThresholdMs,
   pendingTtlMs,
   remainingMs,
   slowStoreError,
@@ -79,7 +78,6 @@ export class PendingRequest {
   /** When the first of the consecutive failures was seen. Monotonic. */
   #failingSinceMs: number | undefined;
   #alarm: Alarm | undefined;
-  #alarmAtMs = 0;
   #backoff: Backoff | undefined;
 
   constructor(connection: LeaseConnection, spec: RequestSpec, hasWaited: boolean) {
@@ -123,8 +121,10 @@ export class PendingRequest {
   granted(token: bigint): void {
     if (this.#settle === undefined) return;
     this.#isGranted = true;
+    // A short waiting lease is always renewed, even if it is fresh: it may leave no room for `graceMs`.
+    const hasFullLease = this.request.pendingTtlMs === this.request.ttlMs;
     if (!this.#answeredOnce) this.#wokenWith = token;
-    else if (this.#unbroken && this.#isFresh(this.#now())) this.#end(token);
+    else if (hasFullLease && this.#unbroken && this.#isFresh(this.#now())) this.#end(token);
     else this.check();
   }
 
@@ -142,13 +142,6 @@ export class PendingRequest {
         answer.state === "busy" ? this.#checkFailed(busyError(this.request.name)) : this.#answered(answer, sentAt),
       (error: unknown) => this.#checkFailed(error),
     );
-  }
-
-  /** From now on it may be granted, so a lost wake-up must again cost at most the short keep-alive interval. */
-  movedUp(): void {
-    const now = this.#now();
-    const dueMs = keepAliveDueMs({ from: now, ttlMs: this.request.pendingTtlMs });
-    if (dueMs < this.#alarmAtMs) this.#after(dueMs - now.monoMs, () => this.check());
   }
 
   #ask(tries: number): void {
@@ -187,7 +180,7 @@ export class PendingRequest {
 
   #untilOutageMs(): number {
     const confirmedAtMs = this.#lease?.from.monoMs ?? -Infinity;
-    return confirmedAtMs + outageThresholdMs(this.request.ttlMs) - this.#connection.clock.monotonicMs();
+    return confirmedAtMs + this.request.pendingTtlMs - this.#connection.clock.monotonicMs();
   }
 
   #outlasts(error: unknown): boolean {
@@ -245,9 +238,8 @@ export class PendingRequest {
     this.#hasWaited = true;
     const wokenWith = this.#wokenWith;
     this.#wokenWith = undefined;
-    const { clock, ranks } = this.#connection;
-    const keepAliveMs =
-      this.#lease === undefined ? 0 : keepAliveDueMs(this.#lease, ranks.rank(this)) - clock.monotonicMs();
+    const { clock } = this.#connection;
+    const keepAliveMs = this.#lease === undefined ? 0 : keepAliveDueMs(this.#lease) - clock.monotonicMs();
     this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
     if (wokenWith !== undefined) this.granted(wokenWith);
     else if (this.#checkAgain) {
@@ -293,7 +285,6 @@ export class PendingRequest {
   #finish(outcome: Outcome | undefined): void {
     const settle = this.#settle;
     this.#alarm?.cancel();
-    if (this.#hasWaited) this.#connection.ranks.remove(this);
     this.#settle = undefined;
     this.#fail = undefined;
     if (outcome === undefined || outcome === "busy") this.#connection.requests.delete(this.request.requestId);
@@ -304,13 +295,12 @@ export class PendingRequest {
   #after(delayMs: number, run: () => void): void {
     const { alarms, clock } = this.#connection;
     this.#alarm?.cancel();
-    this.#alarmAtMs = clock.monotonicMs() + delayMs;
-    this.#alarm = alarms.set(this.#alarmAtMs, run);
+    this.#alarm = alarms.set(clock.monotonicMs() + delayMs, run);
   }
 
   /** How long to wait before the next try; grows until an answer comes. */
   #retryMs(): number {
-    const longestMs = Math.max(FIRST_RETRY_MS, outageThresholdMs(this.request.ttlMs) / 6);
+    const longestMs = Math.max(FIRST_RETRY_MS, this.request.pendingTtlMs / 6);
     this.#backoff ??= new Backoff(this.#connection.clock, FIRST_RETRY_MS, longestMs);
     return this.#backoff.next();
   }
