@@ -2,7 +2,9 @@
  * Server conditions that are either a mistake or a step of maintenance. They keep the code `CONFIG`, so that a plain
  * `connect` fails at once. Engines mark them, and callers that were told to wait retry them.
  */
-import { ConfigError } from "./errors.ts";
+import type { Clock } from "./clock.ts";
+import { ConfigError, EngineUnavailableError } from "./errors.ts";
+import { warn } from "./warning.ts";
 
 /** `read-only`: a replica, or a primary during a switchover. `credentials`: the server rejected the login. */
 export type TemporaryCondition = "read-only" | "credentials";
@@ -12,10 +14,42 @@ const CONDITION = Symbol.for("holdfast.temporaryCondition");
 
 /** Creates a `ConfigError` for which `temporaryConditionOf` returns `condition`. */
 export function temporaryError(condition: TemporaryCondition, message: string, options?: ErrorOptions): ConfigError {
-  return Object.defineProperty(new ConfigError(message, options), CONDITION, { value: condition });
+  return markTemporary(new ConfigError(message, options), condition);
 }
 
-/** Returns undefined for any error that `temporaryError` did not create. */
+/** Marks an error of any class, for example one that wraps a marked error. Does nothing without a condition. */
+export function markTemporary<T extends Error>(error: T, condition: TemporaryCondition | undefined): T {
+  return condition === undefined ? error : Object.defineProperty(error, CONDITION, { value: condition });
+}
+
+/** Returns undefined for an unmarked error. */
 export function temporaryConditionOf(error: unknown): TemporaryCondition | undefined {
   return (error as { readonly [CONDITION]?: TemporaryCondition } | null | undefined)?.[CONDITION];
+}
+
+/** Whether the same call may succeed later: the store is unavailable, or is in a temporary condition. */
+export function isRetryable(error: unknown): error is EngineUnavailableError | ConfigError {
+  return error instanceof EngineUnavailableError || temporaryConditionOf(error) !== undefined;
+}
+
+/** Longer than any backoff. It ends an episode whose callers have all given up. */
+const EPISODE_GAP_MS = 30_000;
+/** When each engine last reported a temporary condition. Monotonic. */
+const episodes = new WeakMap<object, number>();
+
+/** Called before a retry. Warns once per episode of `engine` if `error` is a temporary condition. */
+export function warnOfRetry(engine: { readonly clock: Clock }, error: unknown): void {
+  const condition = temporaryConditionOf(error);
+  if (condition === undefined) return;
+  const nowMs = engine.clock.monotonicMs();
+  const isNew = nowMs - (episodes.get(engine) ?? -Infinity) > EPISODE_GAP_MS;
+  episodes.set(engine, nowMs);
+  if (!isNew) return;
+  const state = condition === "read-only" ? "is read-only" : "rejects the credentials";
+  warn("HOLDFAST_RETRYING", `retrying while the store ${state}: ${(error as Error).message}`);
+}
+
+/** Called when an operation that had failed succeeds, so that the next condition warns again. */
+export function endEpisode(engine: object): void {
+  episodes.delete(engine);
 }

@@ -8,11 +8,13 @@ import {
   type LossReason,
   NotSupportedError,
 } from "../runtime/errors.ts";
+import { markTemporary, type TemporaryCondition, temporaryConditionOf } from "../runtime/temporary-condition.ts";
 
 export interface PlainError {
   readonly code: string;
   readonly message: string;
   readonly cause: string | undefined;
+  readonly condition: TemporaryCondition | undefined;
   /** Present for a `LockLostError`. */
   readonly lost: { readonly name: string; readonly reason: LossReason } | undefined;
 }
@@ -25,15 +27,16 @@ export function toPlain(error: unknown): PlainError {
     code: String(code),
     message,
     cause: cause instanceof Error ? String(cause) : undefined,
+    condition: temporaryConditionOf(error),
     lost: lockName === undefined || reason === undefined ? undefined : { name: lockName, reason },
   };
 }
 
-export function fromPlain({ code, message, cause, lost }: PlainError): HoldfastError {
+export function fromPlain({ code, message, cause, condition, lost }: PlainError): HoldfastError {
   const options = cause === undefined ? {} : { cause: new Error(cause) };
   if (lost !== undefined) return Object.assign(new LockLostError(lost.name, lost.reason, options), { message });
-  if (code === "CONFIG") return new ConfigError(message, options);
+  if (code === "CONFIG") return markTemporary(new ConfigError(message, options), condition);
   if (code === "CLOSED") return new ClosedError(message);
   if (code === "NOT_SUPPORTED") return new NotSupportedError(message);
-  return new EngineUnavailableError(message, options);
+  return markTemporary(new EngineUnavailableError(message, options), condition);
 }

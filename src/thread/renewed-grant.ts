@@ -3,8 +3,8 @@
  * that of a crashed process would.
  */
 import type { Alarm, Alarms } from "../runtime/alarms.ts";
-import type { Clock } from "../runtime/clock.ts";
-import type { Grant, Lease } from "../core/contract/engine.ts";
+import { endEpisode, warnOfRetry } from "../runtime/temporary-condition.ts";
+import type { Engine, Grant, Lease } from "../core/contract/engine.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import { deadlineMs, pendingTtlMs, renewalDueMs } from "../core/contract/lease.ts";
 import { SharedLease, type SignOfLife } from "./shared-lease.ts";
@@ -13,7 +13,7 @@ import { SharedLease, type SignOfLife } from "./shared-lease.ts";
 const RETRY_SHARE = 1 / 20;
 
 export interface RenewalRules {
-  readonly clock: Clock;
+  readonly engine: Engine;
   readonly alarms: Alarms;
   readonly signOfLife: SignOfLife;
   readonly maxBlockedMs: number;
@@ -34,6 +34,7 @@ export class RenewedGrant {
   #lease: Lease;
   #alarm: Alarm | undefined;
   #isRenewing = false;
+  #hasFailed = false;
   #isOver = false;
 
   constructor(grant: Grant, rules: RenewalRules, lost: (reason: LossReason, detail?: string) => void) {
@@ -43,7 +44,7 @@ export class RenewedGrant {
     this.#lease = grant.lease();
     this.shared.write(this.#lease);
     this.#takeByMs =
-      rules.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs) + (rules.isTransfer ? rules.maxBlockedMs : 0);
+      rules.engine.clock.monotonicMs() + pendingTtlMs(this.#lease.ttlMs) + (rules.isTransfer ? rules.maxBlockedMs : 0);
     this.#schedule();
     grant.onLoss((reason, detail) => this.#lose(reason, detail));
   }
@@ -74,8 +75,8 @@ export class RenewedGrant {
 
   #schedule(): void {
     if (this.#isOver) return;
-    const { alarms, clock } = this.#rules;
-    const retryAtMs = clock.monotonicMs() + this.#lease.ttlMs * RETRY_SHARE;
+    const { alarms, engine } = this.#rules;
+    const retryAtMs = engine.clock.monotonicMs() + this.#lease.ttlMs * RETRY_SHARE;
     this.#alarm?.cancel();
     const takeByMs = this.shared.takenAtMs === 0 ? this.#takeByMs : Infinity;
     const renewAtMs = Math.max(renewalDueMs(this.#lease), retryAtMs);
@@ -83,7 +84,7 @@ export class RenewedGrant {
   }
 
   #wake(): void {
-    const now = this.#rules.clock.monotonicMs();
+    const now = this.#rules.engine.clock.monotonicMs();
     if (now >= this.#takeByMs && this.shared.withdraw()) {
       // The caller has not received the grant, so it can pass to the next waiter.
       void this.leave("discard");
@@ -107,8 +108,12 @@ export class RenewedGrant {
     this.#isRenewing = true;
     try {
       await this.renew();
-    } catch {
+      if (this.#hasFailed) endEpisode(this.#rules.engine);
+      this.#hasFailed = false;
+    } catch (error) {
       // Retried until the lease expires. A loss is reported through `onLoss`.
+      this.#hasFailed = true;
+      warnOfRetry(this.#rules.engine, error);
     }
     this.#isRenewing = false;
   }

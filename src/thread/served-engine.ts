@@ -95,7 +95,7 @@ export class ServedEngine implements Verbs {
     const { engine, alarms } = this.#open;
     const { maxBlockedMs, signOfLife, tell } = this.#service;
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
-    const rules = { clock: engine.clock, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
+    const rules = { engine, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
     const renewed = new RenewedGrant(grant, rules, (reason, detail) => tell(["lost", request, reason, detail]));
     renewed.onShortened(() => tell(["shortened", request]));
     this.#grants.set(request, renewed);

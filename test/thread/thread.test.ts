@@ -165,3 +165,19 @@ test("the engine's description of a loss reaches the main thread", async (t) => 
   await rejectsWith("LOCK_LOST", lock.renew());
   assert.match(lock.signal.reason.message, /its table was dropped/);
 });
+
+test("a temporary condition in the thread is retried for a call that waits", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  const locks = await connect(threaded(moduleUrl("changing-engine", t), options));
+  t.after(() => locks.close());
+  await rejectsWith("CONFIG", locks.acquire("refused"));
+  assert.equal(await locks.request("refused", { waitMs: 60_000 }, () => "granted"), "granted");
+});
+
+test("a lease that becomes shorter in the thread moves the holder's alarm", async (t) => {
+  const locks = await connect(threaded(moduleUrl("changing-engine", t), options));
+  t.after(() => locks.close());
+  const { signal } = await locks.acquire("a", { ttlMs: 1_000_000, graceMs: 450_000 });
+  await locks.query({ name: "a" });
+  await eventually(10_000, "the grace period begins", () => signal.aborted);
+});

@@ -4,6 +4,7 @@ import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { connect, EngineUnavailableError } from "../../src/index.ts";
 import { sleep } from "../../src/runtime/clock.ts";
+import { temporaryError } from "../../src/runtime/temporary-condition.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 const OPERATIONS = ["open", "request", "renew", "release", "withdraw", "evict", "handOver", "takeOver", "inspect"];
@@ -13,7 +14,7 @@ export function createWorld() {
   const space = new MemorySpace();
   async function join(defaults = {}) {
     const store = new MemoryStore(space, clock);
-    const link = { isDown: false, isDeaf: false, latencyMs: 0, calls: [], reconnect: () => {} };
+    const link = { isDown: false, condition: undefined, isDeaf: false, latencyMs: 0, calls: [], reconnect: () => {} };
     const open = store.open.bind(store);
     store.open = (events) => {
       link.reconnect = () => events.checkAll();
@@ -29,6 +30,7 @@ export function createWorld() {
       store[operation] = async (...parameters) => {
         link.calls.push([operation, ...parameters]);
         if (link.isDown) throw new EngineUnavailableError("the store is down");
+        if (link.condition) throw temporaryError(link.condition, `the server says ${link.condition}`);
         const result = await original(...parameters);
         if (link.latencyMs > 0) await sleep(clock, link.latencyMs);
         return result;
@@ -48,4 +50,11 @@ export function track(promise) {
     (error) => Object.assign(state, { status: error.code ?? error.name, value: error }),
   );
   return state;
+}
+
+/** Returns the messages of the warnings with `code` that the test emits from now on. */
+export function watchWarnings(t, code) {
+  const messages = [];
+  t.mock.method(process, "emitWarning", (message, options) => options.code === code && messages.push(message));
+  return messages;
 }

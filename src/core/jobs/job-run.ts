@@ -59,7 +59,7 @@ export class JobRun {
     const { clock } = this.#requests;
     const untilMs = clock.monotonicMs() + wanted.waitMs;
     const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-    const restarts = new Restarts(this.#requests, wanted.waitMs);
+    const restarts = new Restarts(this.#requests, wanted);
     for (let { waitMs } = wanted; ; waitMs = leftMs()) {
       try {
         return await this.#lockAndRun({ ...wanted, waitMs }, retryFailed, callback);

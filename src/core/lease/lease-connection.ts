@@ -1,11 +1,13 @@
 /** The state shared by the requests and grants of one lease engine. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
+import type { Engine } from "../contract/engine.ts";
 import type { LeaseStore } from "../contract/lease-store.ts";
 import type { ReleaseRetries } from "./release-retries.ts";
 import type { RenewalBatches } from "./renewal-batches.ts";
 
 export interface LeaseConnection {
+  readonly engine: Engine;
   readonly store: LeaseStore;
   readonly clock: Clock;
   readonly alarms: Alarms;

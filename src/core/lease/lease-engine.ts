@@ -33,6 +33,7 @@ export class LeaseEngine implements Engine {
     this.#store = store;
     const alarms = new Alarms(clock);
     this.#connection = {
+      engine: this,
       store,
       clock,
       alarms,

@@ -5,6 +5,13 @@
 import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
+import {
+  endEpisode,
+  isRetryable,
+  markTemporary,
+  temporaryConditionOf,
+  warnOfRetry,
+} from "../../runtime/temporary-condition.ts";
 import type { Lease, Obstacle, RequestSpec } from "../contract/engine.ts";
 import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import {
@@ -71,6 +78,8 @@ export class PendingRequest {
   /** The token of a wake-up that came before the first answer. */
   #wokenWith: bigint | undefined;
   #slowAnswers = 0;
+  #wasOnlyRefused = true;
+  #withdrawForMs: number;
   /** Whether this request, or the lapsed one that it replaces, has been told to wait. Only then does it outlast an outage. */
   #hasWaited: boolean;
   /** The store has granted it, so its next renewal has a holder's priority. */
@@ -84,6 +93,7 @@ export class PendingRequest {
     this.#connection = connection;
     this.#outageMs = spec.outageMs ?? 0;
     this.#hasWaited = hasWaited;
+    this.#withdrawForMs = spec.ttlMs;
     this.isInner = spec.isInner === true;
     this.#obstacle = spec.obstacle;
     this.request = leaseRequestOf(spec, connection.clock);
@@ -156,20 +166,30 @@ export class PendingRequest {
   #askFailed(error: unknown, tries: number): void {
     if (this.#settle === undefined) return;
     this.#noteFailure(error);
-    if ((error instanceof EngineUnavailableError && tries < ASK_TRIES) || this.#outlasts(error)) {
+    if (temporaryConditionOf(error) === undefined) this.#wasOnlyRefused = false;
+    if (this.#outlasts(error)) warnOfRetry(this.#connection.engine, error);
+    if ((isRetryable(error) && tries < ASK_TRIES) || this.#outlasts(error)) {
       // Only the reply may have been lost, so the retry has the same request id.
       this.#after(this.#retryMs(), () => this.#ask(tries + 1));
-    } else this.abandon(error);
+    } else {
+      // The server refused every attempt, and would refuse the retries of a withdrawal as well.
+      if (this.#wasOnlyRefused) this.#withdrawForMs = 0;
+      this.abandon(error);
+    }
   }
 
   #checkFailed(error: unknown): void {
     this.#asking = false;
     if (this.#settle === undefined) return;
     this.#noteFailure(error);
+    warnOfRetry(this.#connection.engine, error);
     const leftMs = this.#untilOutageMs();
     if (leftMs > 0) this.#after(Math.min(this.#retryMs(), leftMs), () => this.check());
     else if (this.#outlasts(error)) this.#after(this.#retryMs(), () => this.check());
-    else this.abandon(new EngineUnavailableError("the store became unavailable while waiting", { cause: error }));
+    else {
+      const outage = new EngineUnavailableError("the store became unavailable while waiting", { cause: error });
+      this.abandon(markTemporary(outage, temporaryConditionOf(error)));
+    }
   }
 
   #noteFailure(error: unknown): void {
@@ -184,13 +204,14 @@ export class PendingRequest {
   }
 
   #outlasts(error: unknown): boolean {
-    if (!this.#hasWaited || !(error instanceof EngineUnavailableError)) return false;
+    if (!this.#hasWaited || !isRetryable(error)) return false;
     return this.#connection.clock.monotonicMs() - (this.#failingSinceMs ?? 0) < this.#outageMs;
   }
 
   #answered(answer: Answer, sentAt: Instant): void {
     this.#asking = false;
     this.#backoff = undefined;
+    if (this.#failingSinceMs !== undefined) endEpisode(this.#connection.engine);
     this.#failingSinceMs = undefined;
     this.#isGranted = answer.state === "held";
     if (this.#obstacle?.isOutage === true) this.#obstacle.isOutage = false;
@@ -275,11 +296,14 @@ export class PendingRequest {
 
   #withdraw(): void {
     const { clock, releases, store } = this.#connection;
-    const { name, requestId, ttlMs } = this.request;
+    const { name, requestId } = this.request;
     const added = this.#added;
     this.#finish(undefined);
     // The withdrawal must not overtake the command that adds the request.
-    void releases.release(() => added.then(() => store.withdraw(name, requestId)), clock.monotonicMs() + ttlMs);
+    void releases.release(
+      () => added.then(() => store.withdraw(name, requestId)),
+      clock.monotonicMs() + this.#withdrawForMs,
+    );
   }
 
   #finish(outcome: Outcome | undefined): void {

@@ -4,6 +4,7 @@
  */
 import type { Clock } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { warn } from "../../runtime/warning.ts";
 import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
 import { MIN_POLLED_GRACE_MS } from "./grant-poller.ts";
@@ -103,7 +104,7 @@ export class SchemaRecovery {
       this.#missingSinceMs = undefined;
       return true;
     } catch (error) {
-      if (!(error instanceof EngineUnavailableError)) throw error;
+      if (!isRetryable(error)) throw error;
       this.#retryAtMs = this.#settings.clock.monotonicMs() + RETRY_MS;
       return false;
     }

@@ -2,7 +2,7 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Grant, RequestSpec } from "../contract/engine.ts";
-import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { isFresh, slowStoreError } from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
@@ -26,7 +26,7 @@ export async function takeOver(connection: LeaseConnection, spec: RequestSpec, t
       if (isFresh(lease, spec.ttlMs, instant(clock))) return new LeaseGrant(connection, request, answer.token, lease);
     } catch (error) {
       failure = error;
-      if (!(error instanceof EngineUnavailableError)) break;
+      if (!isRetryable(error)) break;
       // Only the reply may have been lost. A retry with the same request id is idempotent.
       await sleep(clock, backoff.next());
     }

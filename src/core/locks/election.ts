@@ -5,7 +5,8 @@
 import { isCausedBy } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { detached } from "../../runtime/context.ts";
-import { ConfigError, EngineUnavailableError, LockLostError } from "../../runtime/errors.ts";
+import { ConfigError, LockLostError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { valueProblem } from "../contract/name.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
@@ -29,18 +30,21 @@ export interface Election {
   /**
    * Campaigns and runs `callback` in each term. Resigns and settles when the callback returns or throws, `signal`
    * aborts, or the manager shuts down gracefully. After a lost term it waits for the callback, ignores its error and
-   * campaigns again. Retries while the store is unavailable. `term.signal` aborts on loss, on shutdown and with
+   * campaigns again. Retries while the store is unavailable, is read-only or rejects the credentials. `term.signal` aborts on loss, on shutdown and with
    * `signal`.
    */
   lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void>;
-  /** Waits until elected and returns the term, which lasts until it is released or lost. Errors: as for `acquire`. */
+  /**
+   * Waits until elected and returns the term, which lasts until it is released or lost. Retries while the store is read-only or
+   * rejects the credentials. Errors: as for `acquire`.
+   */
   campaign(options?: CampaignOptions): Promise<HeldLock>;
   /** Returns the current leader, or null. */
   leader(): Promise<Leader | null>;
   /**
    * Yields the current leader and each new one, or null while there is none. Rapid changes may be merged. Polls every
    * `everyMs` unless the engine sends notifications. Ends on a graceful shutdown; throws `EngineUnavailableError` if
-   * the store is unavailable.
+   * the store is unavailable. Retries while it is read-only or rejects the credentials.
    */
   observe(options: ObserveOptions): AsyncIterable<Leader | null>;
 }
@@ -98,7 +102,7 @@ export class QueueElection implements Election {
       } catch (error) {
         if (signal.aborted || this.#requests.isShutdown(error)) return null;
         // A loss here: the term was over before it reached us.
-        if (!(error instanceof EngineUnavailableError || error instanceof LockLostError)) throw error;
+        if (!(isRetryable(error) || error instanceof LockLostError)) throw error;
       }
       await keeper.during(pause(clock, retry.next(), signal, this.#requests.closing));
     }
@@ -133,6 +137,11 @@ export class QueueElection implements Election {
       const problem = valueProblem(value);
       if (problem !== undefined) throw new ConfigError(problem);
     }
-    return { ...this.#requests.check(this.#name, { signal }, this.#defaults), isElection: true, value };
+    return {
+      ...this.#requests.check(this.#name, { signal }, this.#defaults),
+      isElection: true,
+      isPatient: true,
+      value,
+    };
   }
 }

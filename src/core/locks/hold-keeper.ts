@@ -1,9 +1,10 @@
 /** The holds of one lock manager: their alarms, the watch on the clocks, their end, and what keeps the process alive. */
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
-import type { Engine, Traits } from "../contract/engine.ts";
+import type { Traits } from "../contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import { Drain, type DrainedHold } from "./drain.ts";
+import type { ManagedEngine } from "./managed-engine.ts";
 
 /** How often the two clocks are compared while something is held. A suspended machine is noticed this soon after it wakes. */
 const CLOCK_CHECK_MS = 1_000;
@@ -14,6 +15,7 @@ interface KeptHold extends DrainedHold {
 }
 
 export class HoldKeeper {
+  readonly engine: ManagedEngine;
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly traits: Traits;
@@ -28,7 +30,9 @@ export class HoldKeeper {
   #alive: Timer | undefined;
   #checkingClocks = false;
 
-  constructor({ clock, traits, renewsItself }: Engine) {
+  constructor(engine: ManagedEngine) {
+    const { clock, traits, renewsItself } = engine;
+    this.engine = engine;
     this.clock = clock;
     this.alarms = new Alarms(clock);
     this.traits = traits;

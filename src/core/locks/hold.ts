@@ -8,9 +8,10 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { serializable } from "../../runtime/json.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { warn } from "../../runtime/warning.ts";
 import type { Grant } from "../contract/engine.ts";
-import { ClosedError, EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
+import { ClosedError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import {
   deadlineMs,
   isFresh,
@@ -151,7 +152,7 @@ export class Hold {
         refreshes++;
       } catch (error) {
         // The loss at the deadline bounds these retries.
-        if (!(error instanceof EngineUnavailableError)) throw error;
+        if (!isRetryable(error)) throw error;
         await this.#keeper.during(sleep(clock, backoff.next(), signal));
       }
     }
@@ -409,12 +410,14 @@ export class Hold {
     };
     this.#renewGrant().then(
       () => {
+        if (this.#retry !== undefined) this.#keeper.engine.endEpisode();
         this.#retry = undefined;
         this.#renewalError = undefined;
         settled();
       },
       (error: unknown) => {
         this.#renewalError = error;
+        this.#keeper.engine.warnOfRetry(error);
         // After a suspend only the wall clock shows that the lease has expired, and the alarm would come too late.
         if (remainingMs(this.#grant.lease(), instant(this.#keeper.clock)) <= 0) this.#lose("expired", false);
         // Retried until the deadline. The engine reports a definite loss through `onLoss`.

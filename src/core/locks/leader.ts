@@ -7,6 +7,7 @@ import { warnUnknown } from "../../config/known-options.ts";
 import { labelled, type LabelledClient } from "./label.ts";
 import { describe } from "./options.ts";
 import type { Requests } from "./requests.ts";
+import { Restarts } from "./restarts.ts";
 
 export interface Leader extends LabelledClient {
   /** The term's fencing token, which increases from term to term. */
@@ -60,16 +61,21 @@ export async function* observeLeader(
   if (signal.aborted) return;
   requests.checkOpen();
   const { clock, engine, keeper } = requests;
+  const patiently = <T>(read: () => Promise<T>): Promise<T> =>
+    new Restarts(requests, { waitMs: Infinity, isPatient: true }).repeat(
+      () => requests.interruptible(read(), signal),
+      signal,
+    );
   let change = new AbortController();
   let stopWatching: (() => void) | undefined;
   let seen: bigint | null | undefined;
   try {
-    await keeper.during(requests.interruptible(engine.open(), signal));
+    await keeper.during(patiently(() => engine.open()));
     stopWatching = engine.watch?.(name, () => change.abort());
     while (!signal.aborted) {
       // Made before asking: a change that comes after the answer then ends the pause below.
       change = new AbortController();
-      const leader = await requests.interruptible(currentLeader(requests, name), signal);
+      const leader = await patiently(() => currentLeader(requests, name));
       if (signal.aborted) return;
       if (seen !== (leader?.token ?? null)) {
         seen = leader?.token ?? null;

@@ -2,6 +2,7 @@
 import type { Clock } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import type { Markers } from "../contract/markers.ts";
 import { completeTraits, type CompatibleEngine as GivenEngine } from "./deprecated.ts";
@@ -54,6 +55,15 @@ export class ManagedEngine implements Engine {
   get watch(): Engine["watch"] {
     const watch = this.#engine.watch?.bind(this.#engine);
     return watch && ((name, changed) => detached(() => watch(name, changed)));
+  }
+
+  /** Shares its episodes with the engine, which retries for its own waiters. */
+  warnOfRetry(error: unknown): void {
+    warnOfRetry(this.#engine, error);
+  }
+
+  endEpisode(): void {
+    endEpisode(this.#engine);
   }
 
   /** Resolves immediately if the engine is open. */

@@ -45,7 +45,10 @@ export interface TryOptions extends LeaseOptions {
 }
 
 export interface AcquireOptions extends TryOptions {
-  /** Rejects with `LockTimeoutError` after this many milliseconds; 0 makes one attempt. Default: no timeout. */
+  /**
+   * Rejects with `LockTimeoutError` after this many milliseconds; 0 makes one attempt. A request with `waitMs` also waits while
+   * the store is read-only or rejects the credentials. Default: no timeout.
+   */
   waitMs?: number | undefined;
   /** Withdraws the request while it is pending; ignored once granted. */
   signal?: AbortSignal | undefined;
@@ -86,6 +89,8 @@ export interface Wanted {
   readonly maxHoldMs: number;
   readonly graceMs: number;
   readonly waitMs: number;
+  /** Whether the caller asked to wait, with `waitMs` or by campaigning, so that temporary conditions are retried. */
+  readonly isPatient: boolean;
   readonly signal: AbortSignal | undefined;
   readonly ifAvailable: boolean;
   readonly steal: boolean;
@@ -144,6 +149,7 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
     ifAvailable,
     steal,
     waitMs,
+    isPatient: given.waitMs !== undefined && waitMs > 0,
     isElection: false,
     obstacle,
     value: undefined,

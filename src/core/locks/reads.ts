@@ -1,6 +1,6 @@
 /** Bounds the load of a manager's reads, so that a burst of them cannot delay the renewals of its locks. */
 import { setImmediate } from "../../runtime/clock.ts";
-import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Engine, Queue } from "../contract/engine.ts";
 import { queryEngine, type QueryFilter, type QueryResult } from "./query.ts";
 
@@ -69,7 +69,7 @@ export class Reads {
       return await run();
     } catch (error) {
       // Otherwise the waiting scans would time out one after another.
-      if (error instanceof EngineUnavailableError) {
+      if (isRetryable(error)) {
         for (const turn of this.#waitingScans) turn.reject(error);
         this.#waitingScans.clear();
       }

@@ -3,7 +3,13 @@ import { hostname } from "node:os";
 import { isCausedBy, unlessAborted } from "../../runtime/abort.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
-import { ClosedError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import {
+  ClosedError,
+  EngineUnavailableError,
+  LockLostError,
+  LockTimeoutError,
+  NOT_ANSWERED,
+} from "../../runtime/errors.ts";
 import { slowStoreError } from "../contract/lease.ts";
 import { newRequestId } from "../contract/name.ts";
 import { acquiring, running, traced } from "./channels.ts";
@@ -24,9 +30,8 @@ import {
 } from "./options.ts";
 import { checkPending } from "./pending-limit.ts";
 import { Reads } from "./reads.ts";
+import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
 
-/** How long a request without `waitMs` keeps waiting while the store is unavailable. */
-export const MAX_OUTAGE_MS = 60_000;
 const CLOSING = "this lock manager is closing and grants no more locks";
 
 export class Requests {
@@ -306,8 +311,37 @@ export class Requests {
     this.checkOpen();
     checkPending(this.#pending);
     const spec = this.#specOf(name, wanted);
-    if (!spec.wait || wanted.waitMs === Infinity) return this.engine.request(spec, wanted.signal);
-    return this.inTime(spec.name, wanted, (signal) => this.engine.request(spec, signal));
+    if (!spec.wait || !wanted.isPatient) return this.engine.request(spec, wanted.signal);
+    return this.inTime(spec.name, wanted, (signal) =>
+      this.engine.request(spec, signal).catch((error: unknown) => this.#retry(spec, wanted, signal, error)),
+    );
+  }
+
+  /** Repeats a request that failed with `error`, if that is a temporary condition. */
+  async #retry(
+    spec: RequestSpec,
+    wanted: Wanted,
+    signal: AbortSignal | undefined,
+    error: unknown,
+  ): Promise<Grant | null> {
+    const restarts = new Restarts(this, wanted);
+    const { obstacle = {} } = wanted;
+    let failure = error;
+    while (signal?.aborted !== true && restarts.allows(failure)) {
+      try {
+        obstacle.reason = NOT_ANSWERED;
+        await restarts.pause(signal);
+        this.checkOpen();
+        const grant = await this.engine.request(spec, signal);
+        this.engine.endEpisode();
+        return grant;
+      } catch (next) {
+        // The store has refused every attempt until the timeout, and its error says why.
+        if (next instanceof LockTimeoutError && obstacle.reason === NOT_ANSWERED) break;
+        failure = next;
+      }
+    }
+    throw failure;
   }
 
   /** Creates the timeout error, including the holder or outage that the engine reported. */

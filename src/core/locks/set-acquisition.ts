@@ -28,7 +28,7 @@ export class SetAcquisition {
     this.#requests = requests;
     this.#names = names;
     this.#wanted = wanted;
-    this.#restarts = new Restarts(requests, wanted.waitMs);
+    this.#restarts = new Restarts(requests, wanted);
   }
 
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
