@@ -4,7 +4,8 @@ import { isatty } from "node:tty";
 import { inheritedDescriptors } from "../platform/inherited-descriptors.ts";
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
-import { EngineUnavailableError, LockLostError } from "../runtime/errors.ts";
+import { LockLostError } from "../runtime/errors.ts";
+import { isRetryable } from "../runtime/temporary-condition.ts";
 import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
@@ -95,7 +96,7 @@ async function tryUntilStoreWorks(run: Run): Promise<number> {
       return await runLocked(run);
     } catch (error) {
       const leftMs = untilMs - systemClock.monotonicMs();
-      if (!(error instanceof EngineUnavailableError) || launched.hasBegun || leftMs <= 0) throw error;
+      if (!isRetryable(error) || launched.hasBegun || leftMs <= 0) throw error;
       if (tries === 1 && !options.quiet) {
         say(`${error.message}; retrying for ${describeMs(options.storeWaitMs)} (--store-wait)`);
       }
