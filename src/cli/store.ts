@@ -1,6 +1,7 @@
 /** Selects the store and connects to it. */
 import { closeSync, existsSync, mkdirSync, openSync, readSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { followLogins } from "../config/rotated-login.ts";
 import { urlText } from "../config/url.ts";
 import type { SqliteOptions } from "../engines/sqlite/index.ts";
 import { stateDirectory } from "../platform/state-directory.ts";
@@ -13,6 +14,8 @@ import { hideUrl, redactUrl } from "./secrets.ts";
 
 export interface Store {
   readonly url: string;
+  /** The `--url-file`, if it can be read again. */
+  readonly file?: string | undefined;
   /** Without credentials. */
   readonly shown: string;
   /** No URL was given: the locks are this user's, on this machine. */
@@ -48,7 +51,29 @@ export function chooseStore(given: Arguments, environment: NodeJS.ProcessEnv): S
   const shown = redactUrl(url);
   // Other users can read a process's arguments with ps.
   if (given.has("url") && shown !== url) process.title = `holdfast ${given.command.name}`;
-  return { url, shown, isDefault: false, isEmbedded: /^sqlite:/i.test(url), imports };
+  // A pipe can be read only once.
+  const isRegularFile = file !== undefined && statSync(file, { throwIfNoEntry: false })?.isFile() === true;
+  const store = { url, shown, isDefault: false, isEmbedded: /^sqlite:/i.test(url), imports };
+  return isRegularFile ? { ...store, file } : store;
+}
+
+/** Returns the URL that `file` has now, or `fallback` while the file is missing or being rewritten. */
+function rereadUrl(file: string, fallback: string): string {
+  try {
+    const url = urlText(readUrlFile(file));
+    hideUrl(url);
+    return url;
+  } catch {
+    return fallback;
+  }
+}
+
+/** The URL for a new lock manager, whose connections then follow later changes of the login in `--url-file`. */
+function currentUrl({ url, file }: Store): string {
+  if (file === undefined) return url;
+  let latest = rereadUrl(file, url);
+  followLogins(latest, () => (latest = rereadUrl(file, latest)));
+  return latest;
 }
 
 function readUrlFile(file: string): string {
@@ -109,7 +134,7 @@ export async function withLocks<T>(
 export async function engineOf(store: Store, embedded: Omit<SqliteOptions, "path"> = {}): Promise<string | Engine> {
   useProjectDrivers();
   for (const specifier of store.imports) await importModule(specifier);
-  if (!store.isEmbedded) return store.url;
+  if (!store.isEmbedded) return currentUrl(store);
   if (store.isDefault) makeStateDirectory(dirname(store.shown));
   const { fromUrl } = await withoutExperimentWarning(() => import("../engines/sqlite/index.ts"));
   return fromUrl(store.url, embedded);

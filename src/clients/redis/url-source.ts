@@ -3,6 +3,7 @@
  * reconnect while idle, verify certificates against resolved addresses, and can separate ASKING from its command.
  */
 import { checkServerIdentity, type ConnectionOptions } from "node:tls";
+import { currentLogin } from "../../config/rotated-login.ts";
 import { serverName } from "../../config/tls.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import {
@@ -25,7 +26,8 @@ type Routing = Pick<Source, "openDedicated"> & Partial<Source>;
 
 /** Does not connect. Rejects with `ConfigError` if no supported driver is installed. */
 export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Promise<Source> {
-  const { library, dial } = await loadDialer(url.library, settings);
+  const { library, dial: dialAs } = await loadDialer(url.library, settings);
+  const dial: Dial = (target, ...rest) => dialAs({ ...target, ...currentLogin(target) }, ...rest);
   const routing = { single, sentinel, cluster }[url.topology](url, dial, settings);
   return {
     library,

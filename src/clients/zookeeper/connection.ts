@@ -1,4 +1,5 @@
 /** One connection to one server, from the first byte to the last: handshake, pings, time-outs, replies, events. */
+import { currentLogin } from "../../config/rotated-login.ts";
 import { type Clock, instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
@@ -178,7 +179,7 @@ export class Connection {
     this.#answeredForSession = true;
     if (sasl === undefined || response.timeoutMs <= 0) this.#attach(response);
     else {
-      this.#login = { exchange: new SaslExchange(sasl, clock), response };
+      this.#login = { exchange: new SaslExchange(currentLogin(sasl) as SaslOptions, clock), response };
       this.send(this.#login.exchange.start());
     }
   }

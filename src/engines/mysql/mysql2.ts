@@ -1,5 +1,6 @@
 /** The part of `mysql2` that the engine uses. It is typed structurally, because the package is an optional peer dependency. */
 import { isIP } from "node:net";
+import { currentLogin, type Login } from "../../config/rotated-login.ts";
 import { type Driver, importFailure, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 
@@ -103,8 +104,11 @@ export async function prepareConnection(settings: ConnectionSettings): Promise<(
   const { default: driver } = await loadDriver(MYSQL2);
   const config = await resolveSettings(settings);
   return () => {
+    const { username, password } = currentLogin({ username: config["user"], password: config["password"] } as Login);
     const connection = driver.createConnection({
       ...config,
+      user: username,
+      password,
       connectTimeout: 0,
       multipleStatements: true,
       supportBigNumbers: true,

@@ -1,6 +1,7 @@
 /** Converts a URL to options for `pg`. TLS is resolved here, because pg lets any ssl parameter discard its `ssl` option. */
 import { readFileSync } from "node:fs";
 import type { ConnectionOptions } from "node:tls";
+import { currentLogin } from "../../config/rotated-login.ts";
 import {
   booleanOption,
   checkUnknownParameters,
@@ -69,8 +70,15 @@ export function pgOptions({ username, password, hosts, path, parameters }: Serve
   if (!Number.isInteger(port) || port < 1 || port > 65_535) throw new ConfigError("port must be between 1 and 65535");
   // pg would replace `ssl` if it found this in the URL.
   query.delete("sslnegotiation");
+  const login = { username: query.get("user") ?? undefined, password: query.get("password") ?? undefined };
   return {
-    connectionString: `postgres://${encodedPath(path) || "/"}?${query.toString()}`,
+    /** Read for each new connection. */
+    get connectionString(): string {
+      const { username: user, password: secret } = currentLogin(login);
+      if (user !== undefined) query.set("user", user);
+      if (secret !== undefined) query.set("password", secret);
+      return `postgres://${encodedPath(path) || "/"}?${query.toString()}`;
+    },
     // Without `host`, older versions of pg verify an IP address against the name "localhost".
     ssl: ssl && { ...ssl, ...(query.get("host") && { host: query.get("host") }) },
     sslnegotiation: parameters.get("sslnegotiation"),
