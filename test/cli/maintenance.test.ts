@@ -42,7 +42,8 @@ async function storeWithFile(t, engine) {
 }
 
 for (const engine of Object.keys(ROTATE)) {
-  test(`${engine}: a holder reconnects with the new password in --url-file`, async (t) => {
+  // With the old password, the release would be retried until the lease expires.
+  test(`${engine}: a holder reconnects with the new password in --url-file`, { timeout: 50_000 }, async (t) => {
     const { directory, file, rotatedUrl, rotate } = await storeWithFile(t, engine);
     const line = "echo started; until [ -e finish ]; do sleep 0.05; done";
     const running = holdfast(["run", "a", "--url-file", file, "--ttl", "60s", "-c", line], { cwd: directory });
