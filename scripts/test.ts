@@ -3,7 +3,8 @@
  *
  *   npm test                        one deployment of each engine
  *   npm run test:all                also *-long.test.ts: other topologies, servers and driver versions
- *   npm test -- sqlite cli          only files whose path contains one of the words
+ *   npm run test:fast               the core and the memory engine, without any server
+ *   npm test -- sqlite cli          only files whose path contains one of the words; add --all for long files
  *   npm test -- --jobs 1            one file at a time
  *   npm test -- --list              print the files without running them
  *   npm test -- --runtime 22.13.0   with another Node version, installed into .runtimes on first use
@@ -23,6 +24,7 @@ import { summary } from "./test-runner/summary.ts";
 /** The slowest files start first, so that the others fill the gaps. */
 const SLOW_FILES =
   /conformance|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|many-locks|mysql\/close|paused-owner/;
+const FAST_FILES = /^test\/(unit|runtime|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
@@ -30,6 +32,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     all: { type: "boolean", default: false },
+    fast: { type: "boolean", default: false },
     list: { type: "boolean", default: false },
     jobs: { type: "string" },
     runtime: { type: "string" },
@@ -41,16 +44,24 @@ function usage(message: string): never {
   process.exit(2);
 }
 
-function selectedFiles(): string[] {
-  const words = positionals.map((word) => word.replaceAll(sep, "/"));
+/** A word matches whole parts of a path, so that `cli` does not select `client`. */
+function matches(file: string, word: string): boolean {
+  const parts = (text: string): string =>
+    `/${text
+      .split(/[\\/.-]/)
+      .filter(Boolean)
+      .join("/")}/`;
+  return parts(file).includes(parts(word));
+}
+
+function matchingFiles(): string[] {
   return (
     globSync("test/**/*.test.ts")
       .map((file) => file.replaceAll(sep, "/"))
       // test/consumers runs these against the packed package.
       .filter((file) => !file.startsWith("test/consumers/programs/"))
-      .filter((file) =>
-        words.length > 0 ? words.some((word) => file.includes(word)) : values.all || !file.endsWith("-long.test.ts"),
-      )
+      .filter((file) => !values.fast || FAST_FILES.test(file))
+      .filter((file) => positionals.length === 0 || positionals.some((word) => matches(file, word)))
       .sort((a, b) => Number(SLOW_FILES.test(b)) - Number(SLOW_FILES.test(a)) || a.localeCompare(b))
   );
 }
@@ -60,7 +71,9 @@ async function runWithNode(version: string): Promise<boolean> {
   const env = { ...process.env };
   if (Number.parseInt(version) < 23)
     env["NODE_OPTIONS"] = "--experimental-strip-types --disable-warning=ExperimentalWarning";
-  const flags = [...(values.all ? ["--all"] : []), ...(values.jobs === undefined ? [] : ["--jobs", values.jobs])];
+  const flags = [values.all && "--all", values.fast && "--fast", values.jobs && `--jobs=${values.jobs}`].filter(
+    (flag) => typeof flag === "string",
+  );
   return spawnSync(node, [import.meta.filename, ...flags, ...positionals], { stdio: "inherit", env }).status === 0;
 }
 
@@ -84,7 +97,10 @@ async function runTests(files: readonly string[]): Promise<boolean> {
 }
 
 if (!/^[1-9]\d*$/.test(values.jobs ?? "1")) usage(`--jobs must be a positive integer; received ${values.jobs}.`);
-const files = selectedFiles();
+const matching = matchingFiles();
+const files = matching.filter((file) => values.all || !file.endsWith("-long.test.ts"));
+if (positionals.length > 0 && files.length < matching.length)
+  console.error(`Long test files not selected: ${matching.length - files.length}. Add --all to run them.`);
 if (files.length === 0) usage(`No test file matches ${positionals.join(" or ")}.`);
 if (values.list) console.log(files.join("\n"));
 else process.exitCode = (await (values.runtime === undefined ? runTests(files) : runWithNode(values.runtime))) ? 0 : 1;

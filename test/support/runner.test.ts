@@ -16,17 +16,21 @@ const start = () => requireProgram("holdfast-absent", { what: "AbsentDB", brew: 
 let server;
 `;
 
-async function runProject(files: Record<string, string>, CI = "") {
+async function runProject(files: Record<string, string>, CI = "", flags = []) {
   const { path } = await temporaryDirectory("runner");
   mkdirSync(join(path, "test"));
   writeFileSync(join(path, "package.json"), '{ "type": "module" }');
   for (const [name, source] of Object.entries(files))
     writeFileSync(join(path, `test/${name}.test.ts`), PRELUDE + source);
-  const { status, stdout } = spawnSync(process.execPath, [join(import.meta.dirname, "../../scripts/test.ts")], {
-    cwd: path,
-    env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined },
-    encoding: "utf8",
-  });
+  const { status, stdout } = spawnSync(
+    process.execPath,
+    [join(import.meta.dirname, "../../scripts/test.ts"), ...flags],
+    {
+      cwd: path,
+      env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined },
+      encoding: "utf8",
+    },
+  );
   const [retries, counts] = stdout.trimEnd().split("\n").slice(-2);
   return { status, stdout, retries, counts };
 }
@@ -67,4 +71,12 @@ test("a missing server is a failure in CI", async () => {
     "true",
   );
   assert.deepEqual([status, counts], [1, "1 passed, 1 failed, 1 skipped"]);
+});
+
+test("a filter matches whole words, and selects long files only with --all", async () => {
+  const files = { cli: "", client: "", "cli-long": "" };
+  const listed = async (...flags) =>
+    (await runProject(files, "", ["--list", "cli", ...flags])).stdout.trim().split("\n");
+  assert.deepEqual(await listed(), ["test/cli.test.ts"]);
+  assert.deepEqual(await listed("--all"), ["test/cli-long.test.ts", "test/cli.test.ts"]);
 });
