@@ -1,12 +1,14 @@
 /** A fence in ZooKeeper: a znode stores the latest token, and every transaction checks that znode's version. */
 import { ConfigError, EngineUnavailableError, StaleTokenError } from "../runtime/errors.ts";
 import {
+  type CreatedNode,
   type TransactionRequest,
   TransactionError,
   type TransactionResult,
   type ZooKeeper,
   ZooKeeperError,
 } from "../clients/zookeeper/index.ts";
+import { createWithParents } from "../clients/zookeeper/parents.ts";
 import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, checkResource, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
 
@@ -79,11 +81,12 @@ class VersionFence implements ZooKeeperFence {
   }
 
   async #create(path: string, mark: Mark): Promise<number | undefined> {
-    const parts = path.split("/").slice(1);
-    for (let depth = 1; depth < parts.length; depth++) {
-      await unlessThere(this.#client.create(`/${parts.slice(0, depth).join("/")}`));
-    }
-    const created = await unlessThere(this.#client.create(path, format(mark)));
+    const create = (): Promise<CreatedNode | undefined> => unlessThere(this.#client.create(path, format(mark)));
+    const created = await create().catch(async (error: unknown) => {
+      if (!isCode(error, "NO_NODE")) throw error;
+      await createWithParents(this.#client, this.#root);
+      return await create();
+    });
     return created?.stat.version;
   }
 

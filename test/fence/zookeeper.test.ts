@@ -3,7 +3,8 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
 import { zookeeperFence } from "../../src/fence/index.ts";
-import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
+import { READ_ACL, ZooKeeper } from "../../src/clients/zookeeper/index.ts";
+import { connect } from "../../src/index.ts";
 import { guardCases, refuses, type Guarded } from "./guard-cases.ts";
 
 let server: ZooKeeperServer;
@@ -80,4 +81,25 @@ test("ZooKeeper: a node that holds something else is not overwritten; wrong root
     assert.throws(() => zookeeperFence(client, { root }), { code: "CONFIG" }, root);
   }
   await assert.rejects(zookeeperFence(client).enter("", 1n), { code: "CONFIG" });
+});
+
+test("accounts share the parents of their roots, but not the roots", async (t) => {
+  const login = async (user) => {
+    const auth = [{ scheme: "digest", secret: `${user}:secret` }];
+    const zk = await ZooKeeper.connect(server.address, { auth });
+    t.after(() => zk.close());
+    return zk;
+  };
+  for (const user of ["billing", "orders"]) {
+    await zookeeperFence(await login(user), { root: `/fences/team/${user}` }).enter("row", { token: 1n });
+    await (await connect(`zookeeper://${user}:secret@${server.address}/services/team/${user}`)).close();
+    for (const parent of ["fences", "services"]) {
+      await assert.rejects(client.getChildren(`/${parent}/team/${user}`), { code: "NO_AUTH" });
+    }
+  }
+  // An account needs no permission on the existing ancestors of its root.
+  await client.create("/closed");
+  await client.create("/closed/open");
+  await client.setAcl("/closed", READ_ACL);
+  await zookeeperFence(client, { root: "/closed/open/fence" }).enter("row", { token: 1n });
 });

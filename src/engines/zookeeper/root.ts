@@ -3,6 +3,7 @@
  * is then recreated at a later time, so an offset derived from that time keeps tokens increasing.
  */
 import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
+import { createWithParents } from "../../clients/zookeeper/parents.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, ignore, maybeApplied } from "./errors.ts";
 import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./format.ts";
@@ -95,12 +96,15 @@ export class RootState {
 
   /** `~recipe` comes first, so that it decides a race with a format 1 client. */
   async #createRoot(): Promise<void> {
-    const { root } = this.#options;
-    const parts = root.split("/").filter((part) => part !== "");
-    for (let depth = 1; depth <= parts.length; depth++) await this.#create(`/${parts.slice(0, depth).join("/")}`, "");
-    await this.#create(childPath(root, RECIPE_NODE), UPGRADE_NOTICE);
+    const { root, acl } = this.#options;
+    const recipe = childPath(root, RECIPE_NODE);
+    await this.#create(recipe, UPGRADE_NOTICE).catch(async (error: unknown) => {
+      if (!hasCode(error, "NO_NODE")) throw error;
+      await createWithParents(this.#zk, root, acl);
+      await this.#create(recipe, UPGRADE_NOTICE);
+    });
     // Fails if the node belongs to a format 1 client with other credentials.
-    await this.#zk.getData(childPath(root, RECIPE_NODE));
+    await this.#zk.getData(recipe);
   }
 
   async #writeLocksNode(existing: NodeData | undefined): Promise<void> {
