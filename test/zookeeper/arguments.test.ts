@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { digestId, parseConnectionString, ZooKeeper, ZooKeeperError } from "../../src/clients/zookeeper/index.ts";
-import { HostList, hostText } from "../../src/clients/zookeeper/hosts.ts";
+import { HostList } from "../../src/clients/zookeeper/host-list.ts";
+import { hostText } from "../../src/clients/zookeeper/hosts.ts";
 import { Chroot, checkPath } from "../../src/clients/zookeeper/paths.ts";
 import { DEFAULT_SYNC_LIMIT_MS, sessionTiming, toSyncLimitMs } from "../../src/clients/zookeeper/timing.ts";
 import { systemClock } from "../../src/runtime/clock.ts";

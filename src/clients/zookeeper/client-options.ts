@@ -9,7 +9,8 @@ import { parseConnectionString } from "./hosts.ts";
 import { Chroot } from "./paths.ts";
 import { DEFAULT_MAX_PACKET_BYTES, DEFAULT_MAX_REPLY_BYTES, PASSWORD_BYTES } from "./protocol.ts";
 import type { SessionIdentity, SessionOptions } from "./session-options.ts";
-import { openSocket, type OpenSocket, type TlsOptions } from "./socket.ts";
+import type { OpenSocket, TlsOptions } from "./socket.ts";
+import { MAX_SYNC_LIMIT_SHARE } from "./timing.ts";
 
 export interface ClientOptions extends DeprecatedClientOptions {
   /** The requested session timeout, from 1,000 to 3,600,000 ms. The server may adjust it. Default: 30,000. */
@@ -56,7 +57,6 @@ export interface AuthOptions {
 const DEFAULT_SESSION_TIMEOUT_MS = 30_000;
 const DEFAULT_MAX_REQUESTS = 100_000;
 const DEFAULT_LATE_PING_MS = 75;
-export const LARGEST_SYNC_LIMIT_SHARE = 0.9;
 
 export function sessionOptions(servers: string, options: ClientOptions): { session: SessionOptions; chroot: Chroot } {
   const { hosts, chroot: prefix } = parseConnectionString(servers);
@@ -84,7 +84,7 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
       options.syncLimitMs ?? options.leaderLagMs,
       0,
       0,
-      sessionTimeoutMs * LARGEST_SYNC_LIMIT_SHARE,
+      sessionTimeoutMs * MAX_SYNC_LIMIT_SHARE,
     ),
     connectWithinMs: within(
       "connectTimeoutMs",
@@ -94,7 +94,7 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
       3_600_000,
     ),
     tls: options.tls,
-    openSocket: options.openSocket ?? options.openWire ?? openSocket,
+    openSocket: options.openSocket ?? options.openWire,
     auth: auth.map(credential),
     sasl,
     identity: options.session,

@@ -1,15 +1,10 @@
 /** The client: every operation of a ZooKeeper session as a promise. Knows nothing of locks. */
 import type { Instant } from "../../runtime/clock.ts";
 import { type Acl, CREATOR_ACL, OPEN_ACL } from "./acl.ts";
-import {
-  type AuthOptions,
-  type ClientOptions,
-  credential,
-  LARGEST_SYNC_LIMIT_SHARE,
-  sessionOptions,
-} from "./client-options.ts";
+import { type AuthOptions, type ClientOptions, credential, sessionOptions } from "./client-options.ts";
 import { EphemeralPaths } from "./ephemeral-paths.ts";
 import { invalidArgument, NO_NODE } from "./errors.ts";
+import type { Host } from "./hosts.ts";
 import * as operations from "./operations.ts";
 import type {
   AuthenticatedId,
@@ -33,6 +28,7 @@ import type {
 } from "./request-options.ts";
 import { Session } from "./session.ts";
 import type { SessionIdentity, SessionState } from "./session-options.ts";
+import { MAX_SYNC_LIMIT_SHARE } from "./timing.ts";
 import { multi, type TransactionPart, type TransactionResult } from "./transactions.ts";
 import { kindOf, onSuccess, sharing, WATCH_TYPES, type Watcher, type WatchType } from "./watches.ts";
 
@@ -83,14 +79,29 @@ export class ZooKeeper {
     return this.#session.server;
   }
 
+  /** The current server, with the address to which its name was resolved. @internal */
+  get peer(): Host | undefined {
+    return this.#session.peer;
+  }
+
   /** The session id, which is the `ephemeralOwner` of its nodes, and its secret password. */
   get session(): SessionIdentity {
     return this.#session.identity;
   }
 
-  /** The negotiated session timeout. */
+  /** The negotiated session timeout. It decreases if the session moves to a server with a lower maximum. */
   get sessionTimeoutMs(): number {
     return this.#session.timeoutMs;
+  }
+
+  /** @internal */
+  get syncLimitMs(): number {
+    return this.#session.syncLimitMs;
+  }
+
+  /** Calls `listener` when the session timeout has decreased or the sync limit has increased. @internal */
+  onShortened(listener: () => void): void {
+    this.#session.shortenedListeners.add(listener);
   }
 
   /** The send time of the latest acknowledged request or ping. */
@@ -110,7 +121,7 @@ export class ZooKeeper {
 
   /** Changes the option `syncLimitMs`, for example after reading it from the server. */
   setSyncLimit(syncLimitMs: number): void {
-    if (!(syncLimitMs >= 0 && syncLimitMs <= this.sessionTimeoutMs * LARGEST_SYNC_LIMIT_SHARE)) {
+    if (!(syncLimitMs >= 0 && syncLimitMs <= this.sessionTimeoutMs * MAX_SYNC_LIMIT_SHARE)) {
       throw invalidArgument(
         `syncLimitMs must be between 0 and 90% of the session timeout of ${this.sessionTimeoutMs} ms; received ${syncLimitMs}`,
       );
@@ -299,6 +310,11 @@ export class ZooKeeper {
    */
   close(): Promise<void> {
     return this.#session.close();
+  }
+
+  /** Disconnects without closing the session, whose ephemeral nodes remain until it expires. @internal */
+  abandon(): void {
+    this.#session.abandon();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

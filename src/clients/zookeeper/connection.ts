@@ -21,6 +21,13 @@ import { SaslExchange, type SaslOptions } from "./sasl.ts";
 import type { OpenSocket, TlsOptions, ClientSocket } from "./socket.ts";
 import type { SessionTiming } from "./timing.ts";
 
+/**
+ * - "refused": the server closed the connection instead of responding. It does so while it has no leader, and when it
+ *   has seen fewer transactions than the session.
+ * - "timed-out": the handshake did not complete in time.
+ */
+export type HandshakeFailure = "refused" | "timed-out";
+
 export interface ConnectionOptions {
   readonly host: Host;
   readonly tls: TlsOptions | undefined;
@@ -33,6 +40,8 @@ export interface ConnectionOptions {
   readonly latePingMs: number;
   readonly connectTimeoutMs: number;
   readonly connectRequest: ConnectRequest;
+  /** The server has responded to the connect request and applied the timeout, even if authentication then fails. */
+  onResponse(response: ConnectResponse, sentAt: Instant): void;
   /**
    * The server has answered for the session. `sentAt`: the instant before it was asked. Returns what to send before everything
    * else and the time-outs from now on; undefined closes the connection.
@@ -42,11 +51,8 @@ export interface ConnectionOptions {
   onAnswer(sentAt: Instant, zxid: bigint): void;
   onEvent(event: ServerEvent): void;
   onAuth(errorCode: number): void;
-  /**
-   * Called once, at the end. `refused`: the server was asked for the session, and the connection ended without an answer. Servers do
-   * that while they have no leader, and when they have seen less than the session.
-   */
-  onEnd(cause: Error, refused: boolean): void;
+  /** Called once. */
+  onEnd(cause: Error, failure: HandshakeFailure | undefined): void;
 }
 
 export class Connection {
@@ -89,12 +95,12 @@ export class Connection {
     socket.on("error", (error) => this.#end(error));
     socket.on("close", () => this.#end(this.#loss("the server closed the connection")));
     this.#timer = startTimeout(clock, connectTimeoutMs, () =>
-      this.#end(this.#loss(`no response within ${Math.round(connectTimeoutMs)} ms`)),
+      this.#end(this.#loss(`no response within ${Math.round(connectTimeoutMs)} ms`), "timed-out"),
     );
   }
 
   get host(): Host {
-    return this.#options.host;
+    return { ...this.#options.host, address: this.#socket.remoteAddress };
   }
 
   /** The session may send requests. */
@@ -177,6 +183,8 @@ export class Connection {
     const { sasl, clock } = this.#options;
     const response = readConnectResponse(body);
     this.#answeredForSession = true;
+    this.#options.onResponse(response, this.#askedAt);
+    if (this.#ended) return;
     if (sasl === undefined || response.timeoutMs <= 0) this.#attach(response);
     else {
       this.#login = { exchange: new SaslExchange(currentLogin(sasl) as SaslOptions, clock), response };
@@ -291,13 +299,13 @@ export class Connection {
     return new ZooKeeperError("CONNECTION_LOSS", `${hostText(this.#options.host)}: ${why}`);
   }
 
-  #end(cause: Error): void {
+  #end(cause: Error, failure?: "timed-out"): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#timer.cancel();
     this.#latePingTimer?.cancel();
     this.#socket.destroy();
-    this.#options.onEnd(cause, this.#asked && !this.#answeredForSession);
+    this.#options.onEnd(cause, failure ?? (this.#asked && !this.#answeredForSession ? "refused" : undefined));
   }
 }
 

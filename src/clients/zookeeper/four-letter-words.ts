@@ -11,22 +11,32 @@ export interface WordOptions {
   readonly tls?: TlsOptions | undefined;
   readonly withinMs: number;
   readonly clock: Clock;
+  /** Cancels the command. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** Sends a command such as `srvr` on a new connection and returns its output. Rejects with "UNREACHABLE". */
-export function fourLetterWord(host: Host, word: string, { tls, withinMs, clock }: WordOptions): Promise<string> {
+export function fourLetterWord(host: Host, word: string, options: WordOptions): Promise<string> {
+  const { tls, withinMs, clock, signal } = options;
   return new Promise((resolve, reject) => {
+    signal?.throwIfAborted();
     const chunks: Buffer[] = [];
     let size = 0;
-    const fail = (why: string, cause?: Error): void => {
+    const stop = (): void => {
       late.cancel();
       alive.cancel();
+      signal?.removeEventListener("abort", onAbort);
+    };
+    const onAbort = (): void => fail("cancelled");
+    const fail = (why: string, cause?: Error): void => {
+      stop();
       socket.destroy();
       reject(new ZooKeeperError("UNREACHABLE", `${hostText(host)} did not respond to ${word}: ${why}`, { cause }));
     };
     const socket = openSocket(host, tls, () => socket.write(word));
     const alive = clock.stayAlive();
     const late = startTimeout(clock, withinMs, () => fail(`timed out after ${withinMs} ms`));
+    signal?.addEventListener("abort", onAbort);
     socket.on("error", (error) => fail(error.message, error));
     socket.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
@@ -34,8 +44,7 @@ export function fourLetterWord(host: Host, word: string, { tls, withinMs, clock 
       if (size > LONGEST_ANSWER_BYTES) fail("the response is too long");
     });
     socket.on("close", () => {
-      late.cancel();
-      alive.cancel();
+      stop();
       resolve(Buffer.concat(chunks).toString());
     });
   });
@@ -57,7 +66,7 @@ export async function ensembleSettings(host: Host, options: WordOptions): Promis
     fourLetterWord(host, "conf", options),
   ]);
   return {
-    serving: server !== "" && !/not currently serving/.test(server + settings),
+    serving: server !== "" && settings !== "" && !/not currently serving/.test(server + settings),
     standalone: /^Mode: standalone$/m.test(server),
     tickTimeMs: numberIn(settings, "tickTime"),
     syncLimit: numberIn(settings, "syncLimit"),

@@ -1,10 +1,11 @@
 /** Connection strings: `host:port,host:port/chroot`, as ZooKeeper's other clients write them. */
-import type { Clock } from "../../runtime/clock.ts";
 import { invalidArgument } from "./errors.ts";
 
 export interface Host {
   readonly host: string;
   readonly port: number;
+  /** Selects one of the name's addresses. @internal */
+  readonly address?: string | undefined;
 }
 
 export interface ConnectionString {
@@ -50,30 +51,4 @@ function invalidHosts(): Error {
 
 export function hostText({ host, port }: Host): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
-
-/** The hosts in a random order, again and again: so many clients spread over the servers. */
-export class HostList {
-  readonly #hosts: Host[];
-  #next = 0;
-
-  constructor(hosts: readonly Host[], clock: Clock) {
-    this.#hosts = [...hosts];
-    for (let last = this.#hosts.length - 1; last > 0; last--) {
-      const other = Math.floor(clock.random() * (last + 1));
-      const [left, right] = [this.#hosts[last], this.#hosts[other]];
-      if (left !== undefined && right !== undefined) [this.#hosts[last], this.#hosts[other]] = [right, left];
-    }
-  }
-
-  get size(): number {
-    return this.#hosts.length;
-  }
-
-  next(): Host {
-    const host = this.#hosts[this.#next % this.#hosts.length];
-    this.#next++;
-    if (host === undefined) throw invalidArgument("no host");
-    return host;
-  }
 }

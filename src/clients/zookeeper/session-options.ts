@@ -23,7 +23,8 @@ export interface SessionIdentity {
 export interface SessionOptions {
   readonly hosts: readonly Host[];
   readonly tls: TlsOptions | undefined;
-  readonly openSocket: OpenSocket;
+  /** Undefined: Node's sockets. */
+  readonly openSocket: OpenSocket | undefined;
   readonly clock: Clock;
   readonly sessionTimeoutMs: number;
   readonly syncLimitMs: number;

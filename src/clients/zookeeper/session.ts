@@ -5,33 +5,35 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, type Instant, sleep, type Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
-import { Connection, type ConnectionOptions } from "./connection.ts";
+import { Connection, type ConnectionOptions, type HandshakeFailure } from "./connection.ts";
 import { type Credential, Credentials } from "./credentials.ts";
 import { SessionExpiredError, ZooKeeperError } from "./errors.ts";
-import { type Host, HostList, hostText } from "./hosts.ts";
+import { HostList } from "./host-list.ts";
+import { type Host, hostText } from "./hosts.ts";
 import { closeSession, type Operation } from "./operations.ts";
 import { type ConnectResponse, NO_PASSWORD } from "./records.ts";
 import { RequestQueue } from "./request-queue.ts";
 import type { SessionIdentity, SessionOptions, SessionState, SubmitOptions } from "./session-options.ts";
+import { openSocket } from "./socket.ts";
 import { type SessionTiming, sessionTiming } from "./timing.ts";
 import { Watches } from "./watches.ts";
 
-/** "used": something was answered on it; "refused": see `ConnectionOptions.onEnd`; "failed": anything else. */
-type ConnectionEnd = "used" | "refused" | "failed";
+/** "used": it carried at least one reply. "rejected": the server rejected the SASL login. */
+type ConnectionEnd = HandshakeFailure | "used" | "rejected" | "failed";
 
-const FIRST_DELAY_MS = 20;
-const LONGEST_DELAY_MS = 500;
-const CLOSE_WITHIN_MS = 2_000;
-/**
- * How long a new connection may take to answer for the session; twice as long after each one that never did, for servers that are slow. A
- * server that is starting may accept a connection and forget it.
- */
-const FIRST_ANSWER_MS = 1_000;
+const MIN_DELAY_MS = 20;
+const MAX_DELAY_MS = 500;
+/** While the session is valid, a delay between attempts takes at most this share of its remaining time. */
+const MAX_DELAY_SHARE = 1 / 10;
+const CLOSE_TIMEOUT_MS = 2_000;
+/** Short, because a frozen or starting server accepts a connection and never responds. */
+const MIN_HANDSHAKE_TIMEOUT_MS = 1_000;
 /** While there is no connection, requests that have waited too long are looked for so many times in the longest wait. */
 const WAIT_CHECKS = 10;
 
 export class Session {
   readonly watches: Watches;
+  readonly shortenedListeners: Set<() => void> = new Set();
   readonly #options: SessionOptions;
   readonly #hosts: HostList;
   readonly #requests: RequestQueue;
@@ -48,8 +50,9 @@ export class Session {
   /** The instant before the newest answered packet was sent. */
   #confirmedAt: Instant;
   #connection: Connection | undefined;
-  /** Connections in a row that were given up without an answer. */
-  #unanswered = 0;
+  /** Handshakes that have timed out since the last successful one. */
+  #timeouts = 0;
+  #minHandshakeTimeoutMs = MIN_HANDSHAKE_TIMEOUT_MS;
   #lastFailure: Error = new ZooKeeperError("CONNECTION_LOSS", "the handshake has not completed");
   #closing: Promise<void> | undefined;
   /** Runs while requests wait for a connection. */
@@ -79,11 +82,20 @@ export class Session {
     return this.#connection?.attached === true ? hostText(this.#connection.host) : undefined;
   }
 
+  /** Unlike `server`, already set when the state changes to "connected". */
+  get peer(): Host | undefined {
+    return this.#connection?.host;
+  }
+
+  get syncLimitMs(): number {
+    return this.#syncLimitMs;
+  }
+
   get identity(): SessionIdentity {
     return this.#identity;
   }
 
-  /** What the server agreed to. */
+  /** The shortest timeout that a server has negotiated. A new leader restores the original, so a longer one is unsafe. */
   get timeoutMs(): number {
     return this.#timeoutMs;
   }
@@ -125,7 +137,7 @@ export class Session {
     const attached = Promise.withResolvers<void>();
     const stop = this.onState((state) => (state === "connected" ? attached.resolve() : attached.reject(this.#endedBy)));
     const timeout = startTimeout(clock, connectWithinMs, () => this.#end("closed", this.#unreachable()));
-    const onAbort = (): void => this.#end("closed", closedError());
+    const onAbort = (): void => this.abandon();
     signal?.addEventListener("abort", onAbort, { once: true });
     this.#updateAlive();
     void this.#run();
@@ -168,12 +180,18 @@ export class Session {
   /** From now on; see `ClientOptions.syncLimitMs`. */
   setSyncLimit(syncLimitMs: number): void {
     this.#syncLimitMs = syncLimitMs;
+    this.#updateTiming();
+  }
+
+  #updateTiming(): void {
+    const { validMs } = this.#timing;
     this.#timing = this.#newTiming();
     this.#connection?.setTiming(this.#timing);
+    if (this.#timing.validMs < validMs) for (const listener of this.shortenedListeners) listener();
   }
 
   #newTiming(): SessionTiming {
-    return sessionTiming(this.#timeoutMs, this.#syncLimitMs, this.#hosts.size);
+    return sessionTiming(this.#timeoutMs, this.#syncLimitMs, this.#options.hosts.length);
   }
 
   /** Whether an idle session keeps the process alive. A request that waits for its answer always does. */
@@ -188,123 +206,137 @@ export class Session {
     return this.#closing;
   }
 
+  abandon(): void {
+    this.#end("closed", closedError());
+  }
+
   async #close(): Promise<void> {
     if (this.#connection?.attached === true) {
       const answered = this.submit(closeSession()).catch(() => {});
-      await Promise.race([answered, sleep(this.#options.clock, CLOSE_WITHIN_MS, this.#over.signal).catch(() => {})]);
+      await Promise.race([answered, sleep(this.#options.clock, CLOSE_TIMEOUT_MS, this.#over.signal).catch(() => {})]);
     }
     this.#end("closed", closedError());
   }
 
   async #run(): Promise<void> {
     const { clock } = this.#options;
-    let backoff = new Backoff(clock, FIRST_DELAY_MS, LONGEST_DELAY_MS);
+    let backoff = new Backoff(clock, MIN_DELAY_MS, MAX_DELAY_MS);
     let delayMs = 0;
     let failures = 0;
     let refusals = 0;
+    let rejections = 0;
     while (this.#endedBy === undefined) {
       const host = this.#hosts.next();
       let end = await this.#connect(host);
       refusals = end === "used" ? 0 : refusals + (end === "refused" ? 1 : 0);
-      // One server alone may be behind the others, or believe that it is still their leader.
-      if (end === "refused" && refusals >= this.#hosts.size && (await this.#isKnown(host))) {
+      // A single refusal may come from a lagging server or a deposed leader.
+      if (end === "refused" && refusals >= this.#hosts.size && (await this.#probe(host))) {
         end = await this.#connect(host);
-        // It serves, and still has less than this session has seen: an older backup was restored.
+        // The server is serving, yet has fewer transactions than the session has seen: a backup was restored.
         if (end === "refused" && this.remainingMs() <= 0) this.#end("expired", new SessionExpiredError());
       }
-      if (end === "used") [failures, backoff] = [0, new Backoff(clock, FIRST_DELAY_MS, LONGEST_DELAY_MS)];
+      // A password is changed one server at a time, so the others may still accept it.
+      rejections = end === "rejected" ? rejections + 1 : 0;
+      if (rejections > 0 && (rejections >= this.#hosts.size || this.remainingMs() <= 0)) {
+        this.#end("closed", this.#lastFailure as ZooKeeperError);
+      }
+      if (end === "used") [failures, backoff] = [0, new Backoff(clock, MIN_DELAY_MS, MAX_DELAY_MS)];
       // The delay grows once per round through all servers.
       if (failures++ % this.#hosts.size === 0) delayMs = backoff.next();
-      await sleep(clock, delayMs, this.#over.signal).catch(() => {});
+      if (end === "timed-out") continue;
+      const limitMs = Math.max(this.#timeToReconnectMs() * MAX_DELAY_SHARE, MIN_DELAY_MS);
+      await sleep(clock, Math.min(delayMs, limitMs), this.#over.signal).catch(() => {});
     }
   }
 
-  /** Lives as long as the connection. */
+  /** Infinite if there is no session yet, or its deadline has passed. */
+  #timeToReconnectMs(): number {
+    const remainingMs = this.remainingMs();
+    return this.#state === "suspended" && remainingMs > 0 ? remainingMs : Infinity;
+  }
+
+  /** Doubles after each round of timeouts, for slow servers, but leaves time to try every server before the deadline. */
+  #handshakeTimeoutMs(): number {
+    const { size } = this.#hosts;
+    const minMs = this.#minHandshakeTimeoutMs;
+    const doubledMs = minMs * 2 ** Math.floor(this.#timeouts / size);
+    return Math.min(doubledMs, Math.max(this.#timeToReconnectMs() / size, minMs), this.#timing.connectTimeoutMs);
+  }
+
   #connect(host: Host): Promise<ConnectionEnd> {
-    let end: ConnectionEnd = "failed";
-    return this.#open(host, this.#lastZxid, {
-      onAttach: (response, sentAt) => this.#attach(response, sentAt),
-      onAnswer: (sentAt, zxid) => {
-        end = "used";
-        if (zxid > 0n) this.#lastZxid = zxid;
-        this.#confirm(sentAt);
-      },
-      onEnd: (cause) => this.#connectionLost(cause),
-    }).then((refused) => (refused ? "refused" : end));
+    return this.#open(host, this.#lastZxid, (response, sentAt) => this.#attach(response, sentAt));
   }
 
   /**
-   * Asks a server that has refused whether it knows the session at all. A server that has lost its data refuses for ever, because it has
-   * seen less than the session; but it says that a session is unknown when the session claims to have seen nothing.
+   * Checks whether a server that refused the session still knows it. A server that has lost its data refuses forever,
+   * because it has seen fewer transactions, but it reports the expiry to a client that claims to have seen none.
    */
-  async #isKnown(host: Host): Promise<boolean> {
+  async #probe(host: Host): Promise<boolean> {
     if (this.#lastZxid === 0n || this.#endedBy !== undefined) return false;
-    let known = false;
-    await this.#open(host, 0n, {
-      onAttach: (response) => {
-        known = this.#isOurs(response);
-        if (!known) this.#end("expired", new SessionExpiredError());
-        return undefined;
-      },
-      onAnswer: () => {},
-      onEnd: () => {},
+    let isKnown = false;
+    await this.#open(host, 0n, (response) => {
+      isKnown = this.#isOurs(response);
+      if (!isKnown) this.#end("expired", new SessionExpiredError());
+      return undefined;
     });
-    return known;
+    return isKnown;
   }
 
-  /** Resolves when the connection has ended, to whether the server refused it. */
-  #open(
-    host: Host,
-    lastZxid: bigint,
-    events: Pick<ConnectionOptions, "onAttach" | "onAnswer"> & { onEnd(cause: Error): void },
-  ): Promise<boolean> {
+  /** Resolves when the connection has ended. */
+  #open(host: Host, lastZxid: bigint, onAttach: ConnectionOptions["onAttach"]): Promise<ConnectionEnd> {
     const { clock } = this.#options;
-    const connectTimeoutMs = Math.min(this.#timing.connectTimeoutMs, FIRST_ANSWER_MS * 2 ** this.#unanswered);
-    const givenUpAtMs = clock.monotonicMs() + connectTimeoutMs;
-    let answered = false;
-    return new Promise((resolve) => {
-      try {
-        this.#connection = new Connection({
-          ...this.#options,
-          host,
-          requests: this.#requests,
-          connectTimeoutMs,
-          connectRequest: {
-            lastZxid,
-            timeoutMs: this.#options.sessionTimeoutMs,
-            sessionId: this.#identity.id,
-            password: this.#identity.password,
-          },
-          onAttach: (response, sentAt) => {
-            answered = true;
-            return events.onAttach(response, sentAt);
-          },
-          onAnswer: (sentAt, zxid) => events.onAnswer(sentAt, zxid),
-          onEvent: (event) => this.watches.deliver(event),
-          onAuth: (errorCode) => {
-            const error = this.#credentials.answer(errorCode);
-            if (error !== undefined) this.#end("closed", error);
-          },
-          onEnd: (cause, refused) => {
-            this.#connection = undefined;
-            if (answered) this.#unanswered = 0;
-            else if (clock.monotonicMs() >= givenUpAtMs) this.#unanswered++;
-            if (isAuthFailure(cause)) this.#end("closed", cause);
-            events.onEnd(cause);
-            resolve(refused);
-          },
-        });
-      } catch (error) {
-        // The options for TLS cannot be used: trying again does not help.
-        this.#end(
-          "closed",
-          new ZooKeeperError("INVALID_ARGUMENT", "cannot open a socket with these options. Check the TLS settings.", {
-            cause: error,
-          }),
-        );
-        resolve(false);
-      }
-    });
+    const { id: sessionId, password } = this.#identity;
+    const { promise, resolve } = Promise.withResolvers<ConnectionEnd>();
+    const startMs = clock.monotonicMs();
+    let stage: "handshake" | "attached" | "used" = "handshake";
+    try {
+      this.#connection = new Connection({
+        ...this.#options,
+        openSocket: this.#options.openSocket ?? ((...args) => openSocket(...args, this.#hosts.lookupFor(host))),
+        host,
+        requests: this.#requests,
+        connectTimeoutMs: this.#handshakeTimeoutMs(),
+        connectRequest: { lastZxid, timeoutMs: this.#timeoutMs, sessionId, password },
+        onResponse: (response, sentAt) => this.#renegotiate(response, sentAt),
+        onAttach: (response, sentAt) => {
+          stage = "attached";
+          this.#timeouts = 0;
+          this.#minHandshakeTimeoutMs = Math.max(MIN_HANDSHAKE_TIMEOUT_MS, 1.5 * (clock.monotonicMs() - startMs));
+          return onAttach(response, sentAt);
+        },
+        onAnswer: (sentAt, zxid) => {
+          stage = "used";
+          if (zxid > 0n) this.#lastZxid = zxid;
+          this.#confirm(sentAt);
+        },
+        onEvent: (event) => this.watches.deliver(event),
+        onAuth: (errorCode) => {
+          const error = this.#credentials.answer(errorCode);
+          if (error !== undefined) this.#end("closed", error);
+        },
+        onEnd: (cause, failure) => {
+          this.#connection = undefined;
+          if (failure === "timed-out") this.#timeouts++;
+          const isRejected = isAuthFailure(cause);
+          if (isRejected && (this.#state !== "suspended" || stage !== "handshake")) this.#end("closed", cause);
+          this.#connectionLost(cause);
+          resolve(failure ?? (isRejected ? "rejected" : stage === "used" ? "used" : "failed"));
+        },
+      });
+    } catch (error) {
+      const message = "cannot open a socket with these options. Check the TLS settings.";
+      this.#end("closed", new ZooKeeperError("INVALID_ARGUMENT", message, { cause: error }));
+      resolve("failed");
+    }
+    return promise;
+  }
+
+  /** Each handshake sets the timeout again, within the limits of that server. */
+  #renegotiate(response: ConnectResponse, sentAt: Instant): void {
+    if (this.#state !== "suspended" || !this.#isOurs(response) || response.timeoutMs >= this.#timeoutMs) return;
+    this.#timeoutMs = response.timeoutMs;
+    this.#confirm(sentAt);
+    this.#updateTiming();
   }
 
   #attach(response: ConnectResponse, sentAt: Instant): { first: Buffer[]; timing: SessionTiming } | undefined {
@@ -314,8 +346,10 @@ export class Session {
     }
     if (response.timeoutMs <= 0) return undefined;
     this.#identity = { id: response.sessionId, password: response.password };
-    this.#timeoutMs = response.timeoutMs;
-    this.#timing = this.#newTiming();
+    if (this.#state === "connecting") {
+      this.#timeoutMs = response.timeoutMs;
+      this.#timing = this.#newTiming();
+    }
     this.#confirm(sentAt);
     const first = [...this.#credentials.packets(), ...this.watches.resetPackets(this.#lastZxid)];
     const before = this.#state;

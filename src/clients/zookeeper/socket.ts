@@ -1,5 +1,5 @@
 /** Opens the socket of a connection: plain TCP or TLS, IPv4 or IPv6. */
-import { connect as connectTcp, type Socket } from "node:net";
+import { connect as connectTcp, type LookupFunction, type Socket } from "node:net";
 import { connect as connectTls, type ConnectionOptions } from "node:tls";
 import { serverName } from "../../config/tls.ts";
 import type { Host } from "./hosts.ts";
@@ -12,6 +12,8 @@ export type TlsOptions = true | Omit<ConnectionOptions, "host" | "port" | "socke
 
 /** The socket methods that the client uses. */
 export interface ClientSocket {
+  /** @internal */
+  readonly remoteAddress?: string | undefined;
   on(event: "data", listener: (chunk: Buffer) => void): unknown;
   on(event: "error", listener: (error: Error) => void): unknown;
   on(event: "close", listener: () => void): unknown;
@@ -24,11 +26,17 @@ export interface ClientSocket {
 export type OpenSocket = (host: Host, tls: TlsOptions | undefined, onOpen: () => void) => ClientSocket;
 
 /** Calls `onOpen` once bytes can be sent, for TLS after the handshake. The socket does not keep the process alive. */
-export function openSocket({ host, port }: Host, tls: TlsOptions | undefined, onOpen: () => void): Socket {
+export function openSocket(
+  { host, port, address }: Host,
+  tls: TlsOptions | undefined,
+  onOpen: () => void,
+  lookup?: LookupFunction,
+): Socket {
+  const target = { host: address ?? host, port };
   const socket =
     tls === undefined
-      ? connectTcp({ host, port, noDelay: true }, onOpen)
-      : connectTls({ ...serverName(host), ...(tls === true ? {} : tls), host, port }, onOpen);
+      ? connectTcp({ lookup, ...target, noDelay: true }, onOpen)
+      : connectTls({ lookup, ...serverName(host), ...(tls === true ? {} : tls), ...target }, onOpen);
   socket.setNoDelay(true);
   return socket.unref();
 }
