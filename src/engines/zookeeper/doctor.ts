@@ -6,8 +6,8 @@ import { newRequestId } from "../../core/contract/name.ts";
 import { fourLetterWord, type Host, parseConnectionString, type ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError } from "./errors.ts";
 import { FORMAT, readFormat } from "./format.ts";
+import { ServerCheck } from "./server-check.ts";
 import { connectClient, type SessionSettings } from "./sessions.ts";
-import { askSyncLimit, checkSessionTimeout, type SyncLimit } from "./sync-limit.ts";
 
 const OLDEST = 3.06;
 /** Loses data: ZOOKEEPER-4925. */
@@ -74,17 +74,11 @@ function judgeServers(hosts: readonly Host[], answers: readonly string[]): Findi
   );
 }
 
-async function judgeSession(
-  zk: ZooKeeper,
-  { clock, tls, sessionTimeoutMs, ...given }: SessionSettings,
-): Promise<Finding> {
-  const limit: SyncLimit =
-    given.syncLimitMs === undefined
-      ? await askSyncLimit(zk, { clock, tls, withinMs: ASK_WITHIN_MS })
-      : { ms: given.syncLimitMs, known: true };
-  checkSessionTimeout(zk.sessionTimeoutMs, limit, sessionTimeoutMs);
+async function judgeSession(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
+  const { sessionTimeoutMs } = settings;
+  const limit = await new ServerCheck(settings).start(zk);
   const found = `the session timeout is ${zk.sessionTimeoutMs} ms and the lease is ${zk.sessionTimeoutMs - limit.ms} ms`;
-  if (limit.isAssumed) {
+  if (limit.source !== "known") {
     const advice = "set syncLimitMs, or add conf to 4lw.commands.whitelist";
     return unknown("session", `${found}, assuming the default tickTime and syncLimit`, advice);
   }

@@ -10,9 +10,7 @@ import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "
 import { ClosedError, ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
-import type { WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError, isSessionOver } from "./errors.ts";
-import { lockPath } from "./lock-path.ts";
 import { AGAIN, type LockRequest } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { MarkerNodes } from "./markers.ts";
@@ -20,6 +18,7 @@ import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./queue-reade
 import { QueueRequest } from "./queue-request.ts";
 import { type SessionSettings, Sessions } from "./sessions.ts";
 import { UnfairRequest } from "./unfair-request.ts";
+import { watchQueue } from "./wakeups.ts";
 
 const FIRST_RETRY_MS = 50;
 const MAX_RETRY_MS = 1_000;
@@ -110,32 +109,12 @@ export class ZooKeeperEngine implements Engine {
     return await this.#inSession((session) => this.#reader.evict(session, name, token));
   }
 
-  /** A persistent watch on the container of the name, set again in each new session; needs ZooKeeper 3.6. */
   watch(name: string, changed: () => void): () => void {
-    let stopped = false;
-    let watched: { readonly zk: ZooKeeper; readonly path: string } | undefined;
-    const watcher = ({ type }: WatchEvent): void => {
-      changed();
-      if (type === "lost" && !stopped) void set();
-    };
-    const set = async (): Promise<void> => {
-      try {
-        const { zk, root, generations } = await this.#session();
-        watched = { zk, path: lockPath(root, name, generations.of(name)) };
-        // Before 3.9, a session has one kind of persistent watch per path, so this must match QueueFeed.
-        await zk.addWatch(watched.path, watcher, { recursive: true });
-        changed(); // what happened before the watch was set was not seen
-      } catch {
-        // Then observers are not told, and look now and then.
-      }
-      if (stopped) unset();
-    };
-    const unset = (): void => void watched?.zk.removeWatches(watched.path, watcher).catch(() => {});
-    void set();
-    return () => {
-      stopped = true;
-      unset();
-    };
+    return watchQueue(name, changed, {
+      clock: this.clock,
+      session: () => this.#session(),
+      closed: this.#sessions.closed,
+    });
   }
 
   withdraw(reason: ClosedError): void {
@@ -177,17 +156,19 @@ export class ZooKeeperEngine implements Engine {
     return await this.#session();
   }
 
-  /** Retries `work` in a new session if the current one turns out to have expired. */
+  /** Runs `work` on current data. Retries it in a new session if the current one turns out to have expired. */
   async #inSession<T>(work: (session: LockSession) => Promise<T>): Promise<T> {
-    try {
+    for (let attempt = 1; ; attempt++) {
+      let session: LockSession | undefined;
       try {
-        return await work(await this.#session());
+        session = await this.#session();
+        await session.catchUp();
+        return await work(session);
       } catch (error) {
-        if (!isSessionOver(error) || this.#closing !== undefined) throw error;
-        return await work(await this.#session());
+        if (this.#closing !== undefined) throw new ClosedError();
+        if (isSessionOver(error) && attempt === 1) continue;
+        throw session === undefined ? engineError(error) : await session.explain(error);
       }
-    } catch (error) {
-      throw engineError(error);
     }
   }
 }

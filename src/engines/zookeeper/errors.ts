@@ -1,14 +1,13 @@
 /** What errors of the ZooKeeper client mean for a lock. */
 import { withCertificateAdvice } from "../../config/tls.ts";
-import { ClosedError, ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../clients/zookeeper/index.ts";
 
 /** Errors that only a change of the settings can end. */
 const SETTINGS = new Set<ZooKeeperErrorCode>([
   "NO_AUTH",
-  "AUTH_FAILED",
   "INVALID_ACL",
-  "SASL_REQUIRED",
   "QUOTA_EXCEEDED",
   "UNIMPLEMENTED",
   "NO_CHILDREN_FOR_EPHEMERALS",
@@ -22,7 +21,7 @@ const ADVICE: Partial<Record<ZooKeeperErrorCode, string>> = {
   UNIMPLEMENTED: ". ZooKeeper 3.6 or later is required.",
 };
 
-export function hasCode(error: unknown, code: ZooKeeperErrorCode): boolean {
+export function hasCode(error: unknown, code: ZooKeeperErrorCode): error is ZooKeeperError {
   return error instanceof ZooKeeperError && error.code === code;
 }
 
@@ -43,12 +42,19 @@ export function isSessionOver(error: unknown): boolean {
   return hasCode(error, "SESSION_EXPIRED") || hasCode(error, "CLOSED");
 }
 
+function withAdvice({ message, code }: ZooKeeperError): string {
+  return `ZooKeeper: ${message}${ADVICE[code] ?? ""}`;
+}
+
+/** A rejected login, which may be a password rotation in progress. */
+export function loginError(error: ZooKeeperError): ConfigError {
+  return temporaryError("credentials", withAdvice(error), { cause: error });
+}
+
 /** The library's error for an error of the client; other errors stay as they are. */
 export function engineError(error: unknown): unknown {
   if (error instanceof HoldfastError || !(error instanceof ZooKeeperError)) return error;
-  if (error.code === "CLOSED") return new ClosedError();
-  if (SETTINGS.has(error.code)) {
-    return new ConfigError(`ZooKeeper: ${error.message}${ADVICE[error.code] ?? ""}`, { cause: error });
-  }
+  if (error.code === "AUTH_FAILED" || error.code === "SASL_REQUIRED") return loginError(error);
+  if (SETTINGS.has(error.code)) return new ConfigError(withAdvice(error), { cause: error });
   return new EngineUnavailableError(`ZooKeeper: ${withCertificateAdvice(error.message)}`, { cause: error });
 }

@@ -4,7 +4,7 @@
  */
 import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { engineError, hasCode, isSessionOver } from "./errors.ts";
+import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 import { type HeldNode, NodeGrant } from "./node-grant.ts";
 
@@ -96,7 +96,7 @@ export abstract class LockRequest {
     } catch (error) {
       this.cleanUp();
       if (isSessionOver(error) || hasCode(error, "SESSION_FULL")) return AGAIN;
-      throw engineError(error);
+      throw await this.session.explain(error);
     }
   }
 

@@ -6,6 +6,7 @@ import type { Lease } from "../../core/contract/engine.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import type { Acl, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { Containers } from "./containers.ts";
+import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { engineError, hasCode, isSessionOver, maybeApplied } from "./errors.ts";
 import { Generations } from "./generations.ts";
 import type { RootState } from "./root.ts";
@@ -16,14 +17,19 @@ export interface LockSessionOptions {
   readonly alarms: Alarms;
   readonly root: string;
   readonly acl: Acl | undefined;
-  /** How much earlier than its time-out the session may end although a server still answers. */
-  readonly syncLimitMs: number;
   readonly rootState: RootState;
 }
 
 /** A session with less left than this for the paths of its nodes gets no new requests. Far more than one path can take. */
 const LEAST_PATH_BYTES = 64 * 1024;
 const RETRY_REMOVAL_MS = 250;
+const MAX_BARRIER_ATTEMPTS = 4;
+
+export interface SessionListener {
+  ended(): void;
+  /** The lease has become shorter. */
+  shortened?(): void;
+}
 
 export class LockSession {
   readonly zk: ZooKeeper;
@@ -32,34 +38,39 @@ export class LockSession {
   readonly root: string;
   readonly acl: Acl | undefined;
   readonly rootState: RootState;
-  /** For how long after an answered request no server can have ended the session. */
-  readonly leaseMs: number;
   readonly containers: Containers;
   readonly generations: Generations = new Generations();
   readonly #queues = new Map<string, SessionQueue>();
-  readonly #endListeners = new Set<() => void>();
+  readonly #listeners = new Set<SessionListener>();
+  #barrier: Promise<void> | undefined;
   /** Removals that have to wait for a connection. */
   #removals: (() => Promise<unknown>)[] = [];
   /** Requests and grants that live in this session. */
   #users = 0;
   #retired = false;
 
-  constructor(zk: ZooKeeper, { clock, alarms, root, acl, syncLimitMs, rootState }: LockSessionOptions) {
+  constructor(zk: ZooKeeper, { clock, alarms, root, acl, rootState }: LockSessionOptions) {
     this.zk = zk;
     this.clock = clock;
     this.alarms = alarms;
     this.root = root;
     this.acl = acl;
-    this.leaseMs = zk.sessionTimeoutMs - syncLimitMs;
     this.containers = new Containers(zk, clock, acl);
     this.rootState = rootState;
     zk.onState((state) => {
       if (state === "connected") for (const remove of this.#removals.splice(0)) void this.removeSurely(remove);
       if (!this.over) return;
-      const listeners = [...this.#endListeners];
-      this.#endListeners.clear();
-      for (const listener of listeners) listener();
+      for (const listener of this.#listeners) listener.ended();
+      this.#listeners.clear();
     });
+    zk.onShortened(() => {
+      for (const listener of this.#listeners) listener.shortened?.();
+    });
+  }
+
+  /** How long the session lasts after an acknowledged request. It can decrease at a reconnect. */
+  get leaseMs(): number {
+    return this.zk.sessionTimeoutMs - this.zk.syncLimitMs;
   }
 
   get over(): boolean {
@@ -85,10 +96,24 @@ export class LockSession {
     return this.rootState.tokenOffset + czxid;
   }
 
-  /** Calls `listener` once, when the session ends. Returns what takes the listener away. */
-  onEnd(listener: () => void): () => void {
-    this.#endListeners.add(listener);
-    return () => this.#endListeners.delete(listener);
+  /** Returns a function that removes the listener. */
+  listen(listener: SessionListener): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Resolves once reads reflect every earlier write of any client. In an ensemble it commits a transaction that changes
+   * nothing, because a deposed leader answers `sync` without a quorum. Callers in the same turn share it.
+   */
+  catchUp(): Promise<void> {
+    return (this.#barrier ??= Promise.resolve().then(() => this.#passBarrier()));
+  }
+
+  /** Like `engineError`, but reports a denied operation as a rejected login if the root has become inaccessible too. */
+  async explain(error: unknown): Promise<unknown> {
+    const rootError = hasCode(error, "NO_AUTH") && (await this.rootState.refresh().catch((cause: unknown) => cause));
+    return temporaryConditionOf(rootError) === undefined ? engineError(error) : rootError;
   }
 
   /** The state that this session's requests share for `container`. It is kept until all of them have called `leaveQueue`. */
@@ -100,7 +125,6 @@ export class LockSession {
 
   leaveQueue(queue: SessionQueue): void {
     if (--queue.users === 0) this.#queues.delete(queue.container);
-    queue.dropUnneededFeed();
   }
 
   /** A request or a grant begins to use the session. */
@@ -144,6 +168,20 @@ export class LockSession {
           this.alarms.set(this.clock.monotonicMs() + RETRY_REMOVAL_MS, () => void this.removeSurely(remove));
         }
         return;
+      }
+    }
+  }
+
+  async #passBarrier(): Promise<void> {
+    this.#barrier = undefined;
+    if (this.zk.syncLimitMs === 0) return await this.zk.sync(this.root);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.zk.check(this.root, -1);
+      } catch (error) {
+        // A failed transaction is committed by a quorum as well.
+        if (hasCode(error, "NO_NODE") || hasCode(error, "NO_AUTH")) return;
+        if (!maybeApplied(error) || attempt === MAX_BARRIER_ATTEMPTS) throw error;
       }
     }
   }

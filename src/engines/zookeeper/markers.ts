@@ -37,7 +37,7 @@ export class MarkerNodes implements Markers {
 
   async set(name: string, ttlMs: number, client: Client): Promise<void> {
     const { zk, acl, clock } = this.#session;
-    await retryConflicts(async () => {
+    await retryConflicts(this.#session, async () => {
       const [previous, nowMs] = await Promise.all([this.#read(name), this.#serverTimeMs()]);
       const entry = `${Math.ceil(nowMs + ttlMs)}.${newRequestId(clock)}.${encodeName(name)}`;
       const { hour, indexed, record } = this.#paths(entry);
@@ -53,7 +53,7 @@ export class MarkerNodes implements Markers {
   }
 
   get(name: string): Promise<Marker | null> {
-    return retryConflicts(async () => {
+    return retryConflicts(this.#session, async () => {
       const found = await this.#read(name);
       if (found === undefined) return null;
       const expiresMs = expiryOf(found.entry);
@@ -65,7 +65,7 @@ export class MarkerNodes implements Markers {
   }
 
   delete(name: string): Promise<void> {
-    return retryConflicts(async () => {
+    return retryConflicts(this.#session, async () => {
       const found = await this.#read(name);
       if (found !== undefined) await this.#session.zk.multi(this.#removal(found.entry));
     });
@@ -74,7 +74,7 @@ export class MarkerNodes implements Markers {
   async #read(name: string): Promise<{ entry: string; marker: Marker } | undefined> {
     const { zk } = this.#session;
     const path = `${this.#records}/${encodeName(name)}`;
-    const [, node] = await Promise.all([zk.sync(path, { more: true }), zk.getData(path).catch(ignore("NO_NODE"))]);
+    const node = await zk.getData(path).catch(ignore("NO_NODE"));
     if (node === undefined) return undefined;
     const [, entry, client = ""] = RECORD.exec(node.data.toString()) ?? [];
     if (entry === undefined)
@@ -135,13 +135,14 @@ function hourOf(ms: number): number {
 }
 
 /** Starts over after a lost reply or a concurrent change. */
-async function retryConflicts<T>(work: () => Promise<T>): Promise<T> {
+async function retryConflicts<T>(session: LockSession, work: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await work();
     } catch (error) {
       const isConflict = maybeApplied(error) || hasCode(error, "NO_NODE") || hasCode(error, "NODE_EXISTS");
       if (!isConflict || attempt === MAX_ATTEMPTS) throw error;
+      await session.catchUp();
     }
   }
 }

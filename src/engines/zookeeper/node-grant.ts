@@ -30,6 +30,7 @@ export class NodeGrant implements Grant {
   readonly #stopListening: () => void;
   #watchAlarm: Alarm | undefined;
   #listener: ((reason: LossReason) => void) | undefined;
+  #onShortened: (() => void) | undefined;
   #loss: LossReason | undefined;
   #released: Promise<void> | undefined;
 
@@ -38,7 +39,10 @@ export class NodeGrant implements Grant {
     this.#session = session;
     this.#node = node;
     session.retain();
-    this.#stopListening = session.onEnd(() => this.#lose("session"));
+    this.#stopListening = session.listen({
+      ended: () => this.#lose("session"),
+      shortened: () => this.#onShortened?.(),
+    });
     this.#watchIn(WATCH_AFTER_MS);
     if (session.over) this.#lose("session");
   }
@@ -72,6 +76,10 @@ export class NodeGrant implements Grant {
   onLoss(listener: (reason: LossReason) => void): void {
     this.#listener = listener;
     if (this.#loss !== undefined) listener(this.#loss);
+  }
+
+  onShortened(listener: () => void): void {
+    this.#onShortened = listener;
   }
 
   /** Resolves when the node is gone or the lease is over. In the second case the removal goes on afterwards. */

@@ -21,7 +21,7 @@ export interface NodeListener {
 /** A request that waits longer than this also watches its own node. */
 const WATCH_OWN_AFTER_MS = 1_000;
 /** ZooKeeper does not lose events. As a precaution, nodes are read again after this fraction of the lease. */
-export const RECHECK_SHARE: number = 2 / 3;
+const RECHECK_SHARE = 2 / 3;
 
 export class NodeWatcher {
   readonly #context: WatchContext;

@@ -7,14 +7,12 @@ import { hasCode, maybeApplied } from "./errors.ts";
 import { clientData } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { isValid, namePrefix, parseName, type QueuedRequest } from "./node-name.ts";
-import type { SessionQueue } from "./session-queue.ts";
+import type { OwnPlace, SessionQueue } from "./session-queue.ts";
 
-export interface OwnNode extends OnlyChild {
+export interface OwnNode extends OnlyChild, OwnPlace {
   readonly queue: SessionQueue;
   readonly path: string;
   readonly request: QueuedRequest;
-  /** The `QueueView.mark` of its creation. */
-  readonly mark: number;
 }
 
 export class OwnNodes {
@@ -33,12 +31,18 @@ export class OwnNodes {
     this.#data = clientData(spec);
   }
 
-  /** Creates a node, and `container` if necessary. The queue's view then covers the node and its predecessors. */
-  async create(container: string): Promise<OwnNode> {
-    const { containers } = this.#session;
+  /** Creates a node, and `container` if necessary. `check` can throw to cancel an attempt. */
+  create(container: string, check: () => void): Promise<OwnNode> {
     const queue = this.#session.enterQueue(container);
     this.#queues = this.#queues.concat(queue);
+    return queue.creations.run(() => this.#createWithRetry(queue, check));
+  }
+
+  async #createWithRetry(queue: SessionQueue, check: () => void): Promise<OwnNode> {
+    const { containers } = this.#session;
+    const { container } = queue;
     for (;;) {
+      check();
       try {
         return await containers.createIn(container, () => this.#create(queue, containers.enter(container)));
       } catch (error) {
@@ -79,8 +83,8 @@ export class OwnNodes {
       acl,
       more,
     });
-    // After a failed probe, the listing below reports the error.
-    const probing = more ? view.probe(queue.hasFeed).catch(() => undefined) : undefined;
+    // After a failed probe, a later listing reports the error.
+    const probing = more ? view.probe(queue.hasWaiters).catch(() => undefined) : undefined;
     const { path, stat } = await creating.catch(async (error: unknown) => {
       // The next attempt can be sent with a listing only once this one has returned.
       if (hasCode(error, "NO_NODE")) await probing;
@@ -89,13 +93,15 @@ export class OwnNodes {
     const node = (this.#node = ownNode(queue, path, stat.czxid, mark));
     if (!isValid(node.sequence)) return node;
     if (last !== undefined && follows(last, node)) view.addOnlyChild(node.request, mark);
-    else if (!view.add(node.request, mark, await probing)) await view.list();
+    else view.add(node.request, mark, await probing);
     return node;
   }
 
-  /** A node is ours if it has our request id and belongs to this session. A new connection sees all effects of the lost one. */
+  /** A node is ours if it has our request id and belongs to this session. */
   async #find(queue: SessionQueue): Promise<OwnNode | undefined> {
     const { zk } = this.#session;
+    // The new server may not have applied the creation yet. An overlooked node would block the queue until the session ends.
+    await this.#session.catchUp();
     const { mark } = queue.view;
     for (const child of await queue.view.list()) {
       if (!child.startsWith(this.#namePrefix)) continue;
@@ -110,5 +116,5 @@ export class OwnNodes {
 function ownNode(queue: SessionQueue, path: string, czxid: bigint, mark: number): OwnNode {
   const request = parseName(path.slice(queue.container.length + 1));
   if (request === undefined) throw new ProtocolError("the server created a sequential node without a sequence number");
-  return { queue, path, request, sequence: request.sequence, czxid, mark };
+  return { queue, path, request, name: request.name, sequence: request.sequence, czxid, mark };
 }

@@ -23,15 +23,13 @@ export const fairQueue: QueueReader = {
   async inspect(session, name, holdersOnly) {
     const entries: QueueEntry[] = [];
     for (const { container, queue } of await generationsOf(session, name)) {
-      // While an earlier generation has requests, nobody holds the lock in a later one.
-      const held = entries.length === 0 ? heldPrefix(queue) : 0;
-      const wanted = holdersOnly ? queue.slice(0, held) : queue;
-      const nodes = await Promise.all(wanted.map((request) => read(session.zk, `${container}/${request.name}`)));
-      for (const [index, request] of wanted.entries()) {
-        const node = nodes[index];
-        if (node !== undefined) entries.push(entryOf(session, request, node, index < held, node.data.toString()));
+      const found = await readNodes(session.zk, container, queue, holdersOnly);
+      // While an earlier generation has requests, a later one has no holder.
+      const held = entries.length === 0 ? heldPrefix(found) : 0;
+      for (const [index, { node, ...request }] of found.entries()) {
+        entries.push(entryOf(session, request, node, index < held, node.data.toString()));
       }
-      if (holdersOnly && queue.length > 0) break;
+      if (holdersOnly && entries.length > 0) break;
     }
     return entries;
   },
@@ -80,6 +78,26 @@ export async function namesOf({ zk, root }: LockSession, prefix: string): Promis
   return new Set(names.filter((name) => name.startsWith(prefix)));
 }
 
+/** Reads the nodes that still exist. If a holder has left since the listing, its successor is read instead. */
+async function readNodes(
+  zk: ZooKeeper,
+  container: string,
+  queue: readonly QueuedRequest[],
+  holdersOnly: boolean,
+): Promise<(QueuedRequest & { node: NodeData })[]> {
+  const found: (QueuedRequest & { node: NodeData })[] = [];
+  const unread = [...queue];
+  for (;;) {
+    const batch = unread.splice(0, holdersOnly ? heldPrefix([...found, ...unread]) - found.length : Infinity);
+    if (batch.length === 0) return found;
+    const nodes = await Promise.all(batch.map(({ name }) => read(zk, `${container}/${name}`)));
+    for (const [index, request] of batch.entries()) {
+      const node = nodes[index];
+      if (node !== undefined) found.push({ ...request, node });
+    }
+  }
+}
+
 async function generationsOf(
   { zk, root }: LockSession,
   name: string,
@@ -93,15 +111,8 @@ async function generationsOf(
   }
 }
 
-/** As of now: the server first catches up with its leader. Both requests go in one write. */
 async function childrenOf(zk: ZooKeeper, path: string): Promise<string[]> {
-  zk.sync(path, { more: true }).catch(() => {}); // when it fails, the list fails too
-  try {
-    return (await zk.getChildren(path)).children;
-  } catch (error) {
-    if (hasCode(error, "NO_NODE")) return [];
-    throw error;
-  }
+  return (await zk.getChildren(path).catch(ignore("NO_NODE")))?.children ?? [];
 }
 
 function read(zk: ZooKeeper, path: string): Promise<NodeData | undefined> {

@@ -64,7 +64,7 @@ export class QueueRequest extends LockRequest {
     const sealed: string[] = [];
     for (let generation = generations.of(name); ; generation++) {
       const container = lockPath(root, name, generation);
-      const node = await this.#nodes.create(container);
+      const node = await this.#nodes.create(container, () => this.throwIfWithdrawn());
       this.throwIfWithdrawn();
       if (isValid(node.sequence)) return { node, generation, sealed };
       // The marker comes before our node goes and before anything is created in the next generation: so the container stays.
@@ -104,16 +104,18 @@ export class QueueRequest extends LockRequest {
   }
 
   #waitForFront(own: OwnNode): WaitEnd | Promise<WaitEnd> {
-    const { queue, request, mark } = own;
+    const { queue } = own;
+    const { wait } = this.spec;
     this.throwIfWithdrawn();
     this.#node = own;
-    this.#ahead = indexOf(queue.view.requests, request);
-    const state = queue.stateOf(request);
-    if (state !== "busy") return state;
-    if (this.spec.wait) return queue.wait(request, own.path, (data) => this.noteHolder(data));
-    // The view may contain requests that were deleted before this one was made. A feed has reported those, unless it is catching up.
-    const isCurrent = queue.view.isListedSince(mark) || (queue.hasFeed && !queue.view.isListing);
-    return isCurrent ? state : queue.view.list().then(() => queue.stateOf(request));
+    const state = queue.stateOf(own);
+    this.#ahead = state === "unlisted" ? Infinity : indexOf(queue.view.requests, own);
+    if (state === "front" || state === "deleted") return state;
+    // Behind another waiter of this session, the listing is deferred until that one leaves, and then serves many requests.
+    if (wait && (state === "busy" || queue.hasWaiters))
+      return queue.wait(own, own.path, (data) => this.noteHolder(data));
+    // An older view may contain requests that were deleted before this one was made.
+    return queue.view.isListedSince(own.mark) ? "busy" : queue.view.list().then(() => this.#waitForFront(own));
   }
 
   #heldNode(node: OwnNode): HeldNode {

@@ -5,7 +5,7 @@
  */
 import type { ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode } from "./errors.ts";
-import { indexOf, isValid, type QueuedRequest, queueOf } from "./node-name.ts";
+import { indexOf, type QueuedRequest, queueOf } from "./node-name.ts";
 
 /** Listing a queue of this length costs no more than reading the container's metadata. */
 const SHORT_QUEUE = 16;
@@ -38,10 +38,6 @@ export class QueueView {
     return this.#sent;
   }
 
-  get isListing(): boolean {
-    return this.#inFlight !== undefined || this.#next !== undefined;
-  }
-
   isListedSince(mark: number): boolean {
     return this.#applied > mark;
   }
@@ -56,29 +52,22 @@ export class QueueView {
     return this.#next ?? this.#send();
   }
 
-  /** Sends the read that accompanies a creation, and resolves to the `containerCzxid` for `add`. */
-  async probe(hasFeed: boolean): Promise<bigint | undefined> {
-    const shouldList = this.requests.length <= SHORT_QUEUE || (this.#isInterleaved && !hasFeed);
+  /** Sends the read that accompanies a creation, and resolves to the `containerCzxid` for `add`. With `canDefer`, a long queue is not listed. */
+  async probe(canDefer: boolean): Promise<bigint | undefined> {
+    const shouldList = this.requests.length <= SHORT_QUEUE || (this.#isInterleaved && !canDefer);
     if (!shouldList || this.#inFlight !== undefined) return (await this.#zk.exists(this.#container))?.czxid;
     await this.list();
     return undefined;
   }
 
-  /** Adds a request that this session created at `mark`. Returns false if unknown requests may precede it. */
-  add(request: QueuedRequest, mark: number, containerCzxid: bigint | undefined): boolean {
+  /** Adds a request that this session created at `mark`, unless unknown requests may precede it. */
+  add(request: QueuedRequest, mark: number, containerCzxid: bigint | undefined): void {
     this.#isInterleaved = request.sequence !== this.#lastOwnSequence + 1;
     this.#lastOwnSequence = request.sequence;
-    if (this.isListedSince(mark)) return true;
     const isSameContainer = containerCzxid !== undefined && containerCzxid === this.#containerCzxid;
-    return isSameContainer && (this.append(request) || indexOf(this.requests, request) >= 0);
-  }
-
-  /** Adds a request if it directly follows the last known one, so that a missed event can never hide a predecessor. */
-  append(request: QueuedRequest): boolean {
-    if (request.sequence !== this.#lastSequence + 1 || !isValid(request.sequence)) return false;
+    if (this.isListedSince(mark) || !isSameContainer || request.sequence !== this.#lastSequence + 1) return;
     this.requests.push(request);
     this.#lastSequence = request.sequence;
-    return true;
   }
 
   /** Adds a request that is known to have been the only child when it was created at `mark`. */

@@ -5,7 +5,7 @@
 import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { createWithParents } from "../../clients/zookeeper/parents.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { hasCode, ignore, maybeApplied } from "./errors.ts";
+import { hasCode, ignore, loginError, maybeApplied } from "./errors.ts";
 import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./format.ts";
 import { childPath } from "./lock-path.ts";
 
@@ -71,6 +71,8 @@ export class RootState {
         if ((await this.#step(previous)) && !this.#isStale) return;
       } catch (error) {
         this.#isStale = true;
+        // The server accepts any digest password, so a wrong one first shows here.
+        if (hasCode(error, "NO_AUTH")) throw loginError(error);
         if (!maybeApplied(error) && !hasCode(error, "BAD_VERSION") && !hasCode(error, "NO_NODE")) throw error;
       }
     }

@@ -4,15 +4,21 @@
  */
 import { heldPrefix, watched } from "../../core/contract/queue.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
+import { CreationOrder } from "./creation-order.ts";
 import { indexOf, insertionPoint, parseName, type Place, type QueuedRequest } from "./node-name.ts";
 import { NodeWatcher, type WatchContext } from "./node-watcher.ts";
-import { QueueFeed } from "./queue-feed.ts";
 import { QueueView } from "./queue-view.ts";
 
 /** A request reaches the front of the queue, finds the lock busy and must not wait, or has its node deleted. */
 export type WaitEnd = "front" | "busy" | "deleted";
 
-interface Waiter extends Place {
+/** A request of this session. */
+export interface OwnPlace extends Place {
+  /** The `QueueView.mark` of its creation. */
+  readonly mark: number;
+}
+
+interface Waiter extends OwnPlace {
   readonly outcome: PromiseWithResolvers<WaitEnd>;
   /** Watches the waiter's own node. */
   readonly watcher: NodeWatcher;
@@ -23,21 +29,17 @@ interface Waiter extends Place {
 const INFORMED_WAITERS = 64;
 /** Reading one node costs about as much as this many names in a listing. */
 const NAMES_PER_READ = 16;
-/** A feed costs two events per request of any session, and saves a listing per own request. It pays off from this many of those. */
-const FEED_FROM = 16;
 
 export class SessionQueue {
   readonly view: QueueView;
   readonly container: string;
+  readonly creations: CreationOrder = new CreationOrder();
   /** The requests and grants that use it. */
   users: number = 0;
   readonly #context: WatchContext;
   /** In queue order. */
   readonly #waiters: Waiter[] = [];
   #watcher: NodeWatcher | undefined;
-  #feed: QueueFeed | undefined;
-  /** Names listed and nodes watched while a feed would have paid off. */
-  #spent = 0;
   #blockers = "";
   #holder: { readonly name: string; readonly data: string } | undefined;
   /** A watched node has changed. If that unblocks no waiter, other predecessors may have been deleted as well. */
@@ -49,47 +51,30 @@ export class SessionQueue {
     this.#context = context;
     this.container = container;
     this.view = new QueueView(context.zk, container, () => {
-      const missing = this.#waiters.filter((waiter) => indexOf(this.view.requests, waiter) < 0);
+      const missing = this.#waiters.filter((waiter) => this.#isDeleted(waiter));
       for (const waiter of missing) this.endWait(waiter, "deleted");
-      this.#spend(this.view.requests.length);
       this.#schedule();
     });
   }
 
-  get hasFeed(): boolean {
-    return this.#feed?.isActive === true;
+  get hasWaiters(): boolean {
+    return this.#waiters.length > 0;
   }
 
-  /** The threshold is lower than the one for starting, so that a feed does not flap. */
-  dropUnneededFeed(): void {
-    if (this.#feed === undefined || this.users >= FEED_FROM / 2) return;
-    this.#feed.stop();
-    this.#feed = undefined;
-    this.#spent = 0;
-    this.#schedule();
-  }
-
-  relist(): void {
-    this.view.list().catch(this.#fail);
-  }
-
-  nodeCreated(path: string): void {
-    const request = this.#requestAt(path);
-    if (request !== undefined) this.view.append(request);
-  }
-
-  /** The state of a request that has been added to the view. */
-  stateOf(request: QueuedRequest): WaitEnd {
+  /** "unlisted": the view does not reach the request yet. */
+  stateOf(request: OwnPlace): WaitEnd | "unlisted" {
     const index = indexOf(this.view.requests, request);
-    return index < 0 ? "deleted" : index < heldPrefix(this.view.requests) ? "front" : "busy";
+    if (index < 0) return this.#isDeleted(request) ? "deleted" : "unlisted";
+    return index < heldPrefix(this.view.requests) ? "front" : "busy";
   }
 
-  /** Waits with a request whose state is "busy". Rejects when the server cannot be reached. */
-  wait(request: QueuedRequest, path: string, onHolder: Waiter["onHolder"]): Promise<WaitEnd> {
+  /** Waits with a request that is "busy" or "unlisted". Rejects when the server cannot be reached. */
+  wait(request: OwnPlace, path: string, onHolder: Waiter["onHolder"]): Promise<WaitEnd> {
     const watcher = new NodeWatcher(this.#context, this);
     const waiter = {
       name: request.name,
       sequence: request.sequence,
+      mark: request.mark,
       outcome: Promise.withResolvers<WaitEnd>(),
       watcher,
       onHolder,
@@ -133,12 +118,8 @@ export class SessionQueue {
     if (request?.requestId !== undefined && request.mode === "exclusive") this.view.remove(request, true);
   }
 
-  /** Starts a feed once doing without has cost as much as a few listings. */
-  #spend(names: number): void {
-    const { length } = this.view.requests;
-    if (this.#feed !== undefined || this.users < FEED_FROM) return;
-    this.#spent += names;
-    if (this.#spent > 3 * length) this.#feed = new QueueFeed(this.#context, this.container, this);
+  #isDeleted(request: OwnPlace): boolean {
+    return this.view.isListedSince(request.mark) && indexOf(this.view.requests, request) < 0;
   }
 
   /** Deferred, so that many changes in one turn are handled together. */
@@ -157,12 +138,9 @@ export class SessionQueue {
     if (this.#holder !== undefined && this.#holder.name !== requests[0]?.name) this.#setHolder(undefined);
     for (let first = this.#waiters[0]; first !== undefined; first = this.#waiters[0]) {
       const index = indexOf(requests, first);
-      if (index >= held) {
+      if (index >= held || (index < 0 && !this.#isDeleted(first))) {
         if (this.#isRefreshing) return;
-        // A feed reports every deletion. The one watch remains to identify the holder and to notice an outage.
-        const blocker = requests[index]?.limit === 1 ? index - 1 : 0;
-        if (this.hasFeed) this.#watch(requests.slice(blocker, blocker + 1));
-        else if (this.#hasChanged) this.#refresh(index).catch(this.#fail);
+        if (this.#hasChanged || index < 0) this.#refresh(index).catch(this.#fail);
         else this.#watch(watched(requests, index).flatMap((position) => requests[position] ?? []));
         return;
       }
@@ -175,7 +153,6 @@ export class SessionQueue {
     const key = blockers.map(({ name }) => name).join();
     if (key === this.#blockers) return;
     this.#blockers = key;
-    if (blockers.length > 1) this.#spend(blockers.length);
     const paths = blockers.map((blocker) => this.#pathOf(blocker));
     this.#watcher ??= new NodeWatcher(this.#context, this);
     this.#watcher.nextChange(paths).then(() => {
@@ -185,7 +162,7 @@ export class SessionQueue {
     }, this.#fail);
   }
 
-  /** Finds out which of the first `count` requests still exist. */
+  /** Finds out which of the first `count` requests still exist; -1 lists all of them. */
   async #refresh(count: number): Promise<void> {
     const { requests } = this.view;
     const check = async (path: string): Promise<void> => {
@@ -193,7 +170,7 @@ export class SessionQueue {
     };
     this.#isRefreshing = true;
     try {
-      if (count * NAMES_PER_READ > requests.length) await this.view.list();
+      if (count < 0 || count * NAMES_PER_READ > requests.length) await this.view.list();
       else await Promise.all(requests.slice(0, count).map((request) => check(this.#pathOf(request))));
     } finally {
       this.#hasChanged = this.#isRefreshing = false;

@@ -15,7 +15,7 @@ import {
 import { engineError } from "./errors.ts";
 import { LockSession } from "./lock-session.ts";
 import { RootState } from "./root.ts";
-import { askSyncLimit, checkSessionTimeout, type SyncLimit } from "./sync-limit.ts";
+import { ServerCheck } from "./server-check.ts";
 
 export interface SessionSettings {
   readonly clock: Clock;
@@ -45,14 +45,14 @@ export class Sessions {
   readonly #alarms: Alarms;
   readonly #closing = new AbortController();
   readonly #open = new Set<LockSession>();
+  readonly #serverCheck: ServerCheck;
   #latest: LockSession | undefined;
   #opening: Promise<void> | undefined;
-  #syncLimitMs: number | undefined;
 
   constructor(settings: SessionSettings, alarms: Alarms) {
     this.#settings = settings;
     this.#alarms = alarms;
-    this.#syncLimitMs = settings.syncLimitMs;
+    this.#serverCheck = new ServerCheck(settings, this.closed);
   }
 
   /** The last session that was opened. It may be over, or full. */
@@ -102,36 +102,27 @@ export class Sessions {
     } catch (error) {
       // Not awaited, because an unresponsive server would delay the error.
       void zk?.close();
+      this.closed.throwIfAborted();
       throw engineError(error);
     }
   }
 
   async #prepare(zk: ZooKeeper, leftMs: number): Promise<LockSession> {
-    const { clock, root, acl, sessionTimeoutMs } = this.#settings;
-    const syncLimit = await this.#syncLimit(zk, leftMs / 2);
-    checkSessionTimeout(zk.sessionTimeoutMs, syncLimit, sessionTimeoutMs);
-    zk.setSyncLimit(syncLimit.ms);
+    const { clock, root, acl } = this.#settings;
+    await this.#serverCheck.start(zk, leftMs / 2);
     const before = this.#latest;
     const rootState = new RootState(zk, this.#settings);
     const previous = before && { tokenOffset: before.rootState.tokenOffset, lastZxid: before.zk.lastZxid };
     // A follower that is merely behind must not be mistaken for a restored backup.
     if (previous !== undefined) await zk.sync();
     await rootState.refresh(previous);
-    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, syncLimitMs: syncLimit.ms, rootState });
+    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, rootState });
   }
 
   #use(session: LockSession): void {
     this.#latest?.retire();
     this.#latest = session;
     this.#open.add(session);
-    session.onEnd(() => this.#open.delete(session));
-  }
-
-  /** Asked once: what a server has said is kept, a guess is not. */
-  async #syncLimit(zk: ZooKeeper, withinMs: number): Promise<SyncLimit> {
-    if (this.#syncLimitMs !== undefined) return { ms: this.#syncLimitMs, known: true };
-    const limit = await askSyncLimit(zk, { clock: this.#settings.clock, tls: this.#settings.tls, withinMs });
-    if (limit.known) this.#syncLimitMs = limit.ms;
-    return limit;
+    session.listen({ ended: () => this.#open.delete(session) });
   }
 }

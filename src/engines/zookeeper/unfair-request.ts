@@ -9,7 +9,7 @@
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { NodeData, TransactionRequest } from "../../clients/zookeeper/index.ts";
-import { hasCode, maybeApplied } from "./errors.ts";
+import { hasCode, ignore, maybeApplied } from "./errors.ts";
 import { lockPath } from "./lock-path.ts";
 import { type AGAIN, clientData, LockRequest } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
@@ -98,22 +98,24 @@ export class UnfairRequest extends LockRequest {
       ...(this.#isListed ? [{ kind: "delete", path: this.#waitingPath } as const] : []),
     ];
     const creating = zk.multi(parts, { more: true });
-    const reading = zk.getData(this.#heldPath);
+    const read = (): Promise<NodeData | undefined> => zk.getData(this.#heldPath).catch(ignore("NO_NODE"));
+    const reading = read();
     reading.catch(() => {}); // awaited below
     try {
       await creating;
       this.#isListed = false;
     } catch (error) {
-      // Somebody has the lock: another, or we ourselves, when the reply to an earlier try was lost.
-      if (!hasCode(error, "NODE_EXISTS") && !maybeApplied(error)) {
+      if (maybeApplied(error)) {
+        // The new server may not have applied the transaction yet.
+        await this.session.catchUp();
+        return await read();
+      }
+      if (!hasCode(error, "NODE_EXISTS")) {
         if (this.#isListed) this.#isListed = (await zk.exists(this.#waitingPath)) !== null;
         throw error;
       }
     }
-    return await reading.catch((error: unknown) => {
-      if (hasCode(error, "NO_NODE")) return undefined;
-      throw error;
-    });
+    return await reading;
   }
 
   #isOurs({ data, stat }: NodeData): boolean {

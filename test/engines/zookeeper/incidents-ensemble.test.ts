@@ -5,7 +5,7 @@ import { ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { startEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
-import { within } from "../../../engine-kit/expect.ts";
+import { eventually, stillPending, within } from "../../../engine-kit/expect.ts";
 
 const SESSION_MS = 60_000;
 
@@ -38,4 +38,24 @@ test("incidents 48, 57: members are killed, the leader too: what is held stays h
   } finally {
     await locks.close();
   }
+});
+
+test("a leader without a quorum answers no reads, and a read-only member counts as unavailable", async (t) => {
+  const ensemble = await startEnsemble({ syncLimit: 40, java: ["-Dreadonlymode.enabled=true"] });
+  t.after(() => ensemble.stop());
+  const leader = await ensemble.leader();
+  const followers = ensemble.servers.filter((each) => each !== leader);
+  const locks = await connect(`${leader.url}?sessionTimeoutMs=${SESSION_MS}`);
+  t.after(() => locks.close());
+  const { token } = await locks.acquire("term");
+  for (const follower of followers) follower.freeze();
+  const reads = [locks.election("term").leader(), locks.query().then(({ held }) => held[0])];
+  await stillPending(500, "the reads", Promise.race(reads));
+  for (const follower of followers) follower.thaw();
+  for (const read of reads) assert.equal((await read).token, token);
+  await locks.close();
+
+  await Promise.all(followers.map((follower) => follower.kill()));
+  await eventually(SESSION_MS, "read-only mode", async () => (await leader.ask("isro").catch(() => "")) === "ro");
+  await assert.rejects(connect(`${leader.url}?connectTimeoutMs=500`), { code: "ENGINE_UNAVAILABLE" });
 });

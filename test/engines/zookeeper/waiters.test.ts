@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { after, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { eventually } from "../../../engine-kit/expect.ts";
+import { eventually, within } from "../../../engine-kit/expect.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, ZOOKEEPER_AUTH as auth, zookeeperUrl } from "../../../servers/zookeeper.ts";
 import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
@@ -138,41 +139,97 @@ async function fill(sessions, name, permits, count) {
   return held;
 }
 
-test("alternating sessions fill and drain a semaphore without listing it each time, and leave no watch", async (t) => {
+test("alternating sessions fill and drain a semaphore, and leave no watch", async (t) => {
   const sessions = [await open(t), await open(t), await open(t)];
-  const held = await fill(sessions, "alternating", 300, 300);
-  for (let index = 0; index < 60; index++) assert.equal(await sessions[0].locks.tryAcquire("alternating"), null);
+  const held = await fill(sessions, "alternating", 60, 60);
   const admitted = [];
   for (let index = 0; index < 60; index++) {
     void sessions[index % 3].locks
-      .semaphore("alternating", { permits: 300 })
+      .semaphore("alternating", { permits: 60 })
       .acquire()
       .then((lock) => admitted.push(lock));
   }
-  await hasNodes("/alternating", 360);
+  await hasNodes("/alternating", 120);
   for (let released = 1; released <= 60; released++) {
     await held.splice((released * 37) % held.length, 1)[0].release();
     assert.ok(admitted.length <= released);
   }
   await eventually(60_000, "all waiters", () => admitted.length === 60);
-  const listed = sessions.reduce((sum, { counts }) => sum + counts.listed, 0);
-  assert.ok(listed < 15_000, `${listed} names listed`);
-  await Promise.all([...held, ...admitted].map((lock) => lock.release()));
+  await Promise.all(admitted.map((lock) => lock.release()));
   await eventually(60_000, "only the root is watched", () => sessions.every(({ client }) => client.watchCount === 1));
 });
 
-test("a reader does not pass a writer whose creation event it has missed", async (t) => {
-  const sessions = [await open(t), await open(t)];
-  const [{ client, locks }, other] = sessions;
-  const addWatch = client.addWatch.bind(client);
-  let missed = 0;
-  client.addWatch = (path, watcher, options) =>
-    addWatch(path, (event) => (event.path.includes("-x-lock-") ? missed++ : watcher(event)), options);
-  const held = await fill(sessions, "missed", 1_000, 100);
-  const writer = other.locks.request("missed", () => {});
-  await eventually(60_000, "the event", () => missed > 0);
-  assert.equal(await locks.tryAcquire("missed", { mode: "shared" }), null);
-  await Promise.all([...held.map((lock) => lock.release()), writer]);
+test("waiters of alternating sessions are served in order without a listing each", async (t) => {
+  const sessions = [await open(t), await open(t), await open(t)];
+  const holder = await sessions[0].locks.acquire("deferred");
+  const order = [];
+  const served = [];
+  for (let index = 0; index < 300; index++) {
+    served.push(sessions[index % 3].locks.request("deferred", () => order.push(index)));
+    while ((await zk.exists("/deferred")).numChildren < index + 2);
+  }
+  await Promise.all([holder.release(), ...served]);
+  assert.deepEqual(order, [...served.keys()]);
+  const listed = sessions.reduce((sum, { counts }) => sum + counts.listed, 0);
+  assert.ok(listed < 5_000, `${listed} names listed`);
+});
+
+test("a release that is read together with an older listing is not forgotten", async (t) => {
+  const [holding, { locks, client }] = [await open(t), await open(t)];
+  const [kept, released] = await fill([holding], "together", 2, 2);
+  const wait = () => locks.semaphore("together", { permits: 2 }).acquire();
+  const first = wait();
+  await eventually(60_000, "both holders are watched", () => client.watchCount >= 3);
+  const getChildren = client.getChildren;
+  client.getChildren = async (path) => {
+    const listing = await getChildren(path);
+    await released.release();
+    await client.sync(); // the deletion event precedes this reply
+    return listing;
+  };
+  assert.equal(await locks.tryAcquire("together"), null);
+  // Shorter than the precautionary recheck.
+  await (await within(10_000, "the waiter", first)).release();
+  await kept.release();
+});
+
+test("requests for an unused name are granted in call order", async (t) => {
+  const { locks } = await open(t);
+  for (let round = 0; round < 20; round++) {
+    const order = [];
+    await Promise.all([0, 1, 2].map((index) => locks.request(`new${round}`, () => order.push(index))));
+    assert.deepEqual(order, [0, 1, 2]);
+  }
+});
+
+test("a request that has to be sent again is not overtaken by a later one", async (t) => {
+  const proxy = await startFaultProxy(server.port);
+  const engine = zookeeperEngine({ url: zookeeperUrl(proxy.address) });
+  const locks = await connect(engine);
+  t.after(() => locks.close().then(() => proxy.close()));
+  const holder = await locks.acquire("resent");
+  const order = [];
+  proxy.set({ toServer: "drop" });
+  const first = locks.request("resent", () => order.push(0));
+  await setImmediate();
+  proxy.set({ toServer: "pass", refuse: true });
+  proxy.reset();
+  await eventually(60_000, "the disconnect", () => engine.session.zk.state === "suspended");
+  const second = locks.request("resent", () => order.push(1));
+  proxy.set({ refuse: false });
+  await hasNodes("/resent", 3);
+  await Promise.all([holder.release(), first, second]);
+  assert.deepEqual(order, [0, 1]);
+});
+
+test("leader() reports the successor if the leader resigns during the read", async (t) => {
+  const [{ locks }, reader] = [await open(t), await open(t)];
+  const first = await locks.acquire("succession");
+  const second = locks.acquire("succession");
+  await hasNodes("/succession", 2);
+  const getChildren = reader.client.getChildren;
+  reader.client.getChildren = (path) => getChildren(path).finally(() => first.release());
+  assert.equal((await reader.locks.election("succession").leader())?.token, (await second).token);
 });
 
 test("a watcher does not inherit the async context in which its client connected", async (t) => {

@@ -1,0 +1,93 @@
+/**
+ * Checks, on every connection, that the session timeout leaves enough for a lease. A server can keep answering pings after
+ * losing its leader, so the lease is the timeout minus that sync limit.
+ */
+import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import {
+  DEFAULT_SYNC_LIMIT_MS,
+  ensembleSettings,
+  toSyncLimitMs,
+  type WordOptions,
+  type ZooKeeper,
+} from "../../clients/zookeeper/index.ts";
+import type { SessionSettings } from "./sessions.ts";
+
+const READ_TIMEOUT_MS = 5_000;
+/** The smallest share of the session timeout that must remain for the lease. */
+const MIN_LEASE_SHARE = 1 / 4;
+
+export interface SyncLimit {
+  readonly ms: number;
+  /** "assumed": the server does not permit `conf`. "unavailable": it did not respond. Both use ZooKeeper's defaults. */
+  readonly source: "known" | "assumed" | "unavailable";
+}
+
+export class ServerCheck {
+  readonly #settings: SessionSettings;
+  readonly #signal: AbortSignal | undefined;
+  #latest: SyncLimit = { ms: DEFAULT_SYNC_LIMIT_MS, source: "unavailable" };
+
+  constructor(settings: SessionSettings, signal?: AbortSignal) {
+    this.#settings = settings;
+    this.#signal = signal;
+  }
+
+  /**
+   * Checks the current connection and applies its sync limit. Rejects with `ConfigError` or `EngineUnavailableError`. If a
+   * later connection fails the check, the session is abandoned, and the next one reports the error.
+   */
+  async start(zk: ZooKeeper, timeoutMs = READ_TIMEOUT_MS): Promise<SyncLimit> {
+    zk.onState((state) => {
+      if (state === "connected") this.#check(zk, READ_TIMEOUT_MS).catch(() => zk.abandon());
+    });
+    zk.onShortened(() => {
+      if (zk.sessionTimeoutMs < minTimeoutMs(zk.syncLimitMs)) zk.abandon();
+    });
+    return await this.#check(zk, Math.min(timeoutMs, READ_TIMEOUT_MS));
+  }
+
+  async #check(zk: ZooKeeper, withinMs: number): Promise<SyncLimit> {
+    const { clock, tls, syncLimitMs, sessionTimeoutMs } = this.#settings;
+    const limit: SyncLimit | undefined =
+      syncLimitMs === undefined
+        ? await readSyncLimit(zk, { clock, tls, withinMs, signal: this.#signal })
+        : { ms: syncLimitMs, source: "known" };
+    this.#latest = limit ?? this.#latest;
+    checkSessionTimeout(zk.sessionTimeoutMs, this.#latest, sessionTimeoutMs);
+    // Members differ during a rolling restart, so a session keeps the largest value.
+    if (this.#latest.ms > zk.syncLimitMs) zk.setSyncLimit(this.#latest.ms);
+    return this.#latest;
+  }
+}
+
+/** Undefined if the server is unreachable or has no leader. */
+async function readSyncLimit({ peer }: ZooKeeper, options: WordOptions): Promise<SyncLimit | undefined> {
+  const settings = peer && (await ensembleSettings(peer, options).catch(() => undefined));
+  if (settings === undefined) return undefined;
+  const { serving, standalone, tickTimeMs, syncLimit } = settings;
+  if (standalone) return { ms: 0, source: "known" };
+  if (tickTimeMs !== undefined && syncLimit !== undefined) {
+    return { ms: toSyncLimitMs(tickTimeMs, syncLimit), source: "known" };
+  }
+  return serving ? { ms: DEFAULT_SYNC_LIMIT_MS, source: "assumed" } : undefined;
+}
+
+function minTimeoutMs(syncLimitMs: number): number {
+  return Math.ceil(syncLimitMs / (1 - MIN_LEASE_SHARE));
+}
+
+function checkSessionTimeout(negotiatedMs: number, { ms, source }: SyncLimit, requestedMs: number): void {
+  const minMs = minTimeoutMs(ms);
+  if (negotiatedMs >= minMs) return;
+  if (source === "unavailable") {
+    throw new EngineUnavailableError(
+      `the ZooKeeper server did not report its sync limit, and a session of ${negotiatedMs} ms is too short for the ` +
+        `default of ${ms} ms. Set syncLimitMs, or set sessionTimeoutMs to at least ${minMs}.`,
+    );
+  }
+  const setting = negotiatedMs < requestedMs ? "the servers' maxSessionTimeout" : "sessionTimeoutMs";
+  throw new ConfigError(
+    `${setting} must be at least ${minMs}; ${negotiatedMs} ms is too short, because a server can keep responding ` +
+      `for ${ms} ms after losing its leader (syncLimitMs)`,
+  );
+}
