@@ -27,9 +27,10 @@ async function ensemble(behaviorOf, limits = { timeoutMs: 30_000, handshakeMs: 0
     queueMicrotask(onOpen);
     return socket;
   };
-  let zk;
-  void ZooKeeper.connect("a,b,c", { clock, openSocket, syncLimitMs: 12_000 }).then((client) => (zk = client.unref()));
-  while (zk === undefined) await clock.advance(10);
+  const connecting = ZooKeeper.connect("a,b,c", { clock, openSocket, syncLimitMs: 12_000 });
+  // A slow handshake succeeds only after the timeout has doubled.
+  await clock.advance(limits.handshakeMs * 5);
+  const zk = (await connecting).unref();
   await Promise.all([zk.sync(), clock.advance(1)]);
   return { clock, sockets, zk };
 }

@@ -7,7 +7,8 @@ import { Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
-import { ClosedError, ConfigError, EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { ClosedError, ConfigError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { engineError, isSessionOver } from "./errors.ts";
@@ -74,12 +75,12 @@ export class ZooKeeperEngine implements Engine {
       if (spec.wait && outage === undefined) obstacle.reason = NOT_ANSWERED;
       const session = this.#sessions.current;
       const request = session && this.#begin(session, spec);
-      let failure: EngineUnavailableError | undefined;
+      let failure: Error | undefined;
       try {
         const grant = await (request?.grant(signal) ?? this.#sessions.renew(this.#ending(spec, signal)));
         if (grant !== undefined && grant !== AGAIN) return grant;
       } catch (error) {
-        if (!(error instanceof EngineUnavailableError) || signal?.aborted) throw error;
+        if (!isRetryable(error) || signal?.aborted) throw error;
         failure = error;
       } finally {
         if (request !== undefined) this.#requests.delete(request);
@@ -91,6 +92,7 @@ export class ZooKeeperEngine implements Engine {
       const nowMs = this.clock.monotonicMs();
       outage ??= { untilMs: nowMs + outageMs, backoff: new Backoff(this.clock, FIRST_RETRY_MS, MAX_RETRY_MS) };
       if (!wasQueued || nowMs >= outage.untilMs) throw failure;
+      warnOfRetry(this, failure);
       obstacle.isOutage = true;
       obstacle.reason = failure.message;
       await sleep(this.clock, outage.backoff.next(), this.#ending(spec, signal));

@@ -112,8 +112,12 @@ export class LockSession {
 
   /** Like `engineError`, but reports a denied operation as a rejected login if the root has become inaccessible too. */
   async explain(error: unknown): Promise<unknown> {
-    const rootError = hasCode(error, "NO_AUTH") && (await this.rootState.refresh().catch((cause: unknown) => cause));
-    return temporaryConditionOf(rootError) === undefined ? engineError(error) : rootError;
+    try {
+      if (hasCode(error, "NO_AUTH")) await this.rootState.refresh();
+    } catch (rootError) {
+      if (temporaryConditionOf(rootError) !== undefined) return rootError;
+    }
+    return engineError(error);
   }
 
   /** The state that this session's requests share for `container`. It is kept until all of them have called `leaveQueue`. */

@@ -64,6 +64,10 @@ test("a session survives one server that rejects its login, and a new session fo
   );
   const { engine, locks } = await open(t, urlOf(proxies.map(({ address }) => address).join()));
   const lock = await locks.acquire("login");
+  const other = await open(t, urlOf(server.address));
+  const blocker = await other.locks.acquire("queued");
+  const waiting = locks.acquire("queued");
+  await eventually(SOON_MS, "the waiter", () => engine.session.zk.watchCount >= 4);
   const current = proxies.findIndex(({ address }) => address === engine.session.zk.server);
   rejecting.add(1 - current);
   proxies[current].reset();
@@ -75,7 +79,11 @@ test("a session survives one server that rejects its login, and a new session fo
   await assert.rejects(engine.inspect("login"), isRejectedLogin);
   await assert.rejects(connect(urlOf(proxies[0].address)), isRejectedLogin);
   rejecting.clear();
-  await locks.request("after login", () => {});
+  // The node of the rejected session remains until that session expires.
+  await blocker.release();
+  await eventually(SOON_MS, "the new node", async () => (await other.engine.inspect("queued")).length === 2);
+  await other.engine.evict("queued", (await other.engine.inspect("queued"))[0].token);
+  await within(SOON_MS, "the waiter", waiting);
 });
 
 test("losing access to the root is a rejected login; a single denied name is not", async (t) => {

@@ -163,12 +163,13 @@ test("waiters of alternating sessions are served in order without a listing each
   const sessions = [await open(t), await open(t), await open(t)];
   const holder = await sessions[0].locks.acquire("deferred");
   const order = [];
-  const served = [];
+  const served: Promise<unknown>[] = [];
   for (let index = 0; index < 300; index++) {
     served.push(sessions[index % 3].locks.request("deferred", () => order.push(index)));
     while ((await zk.exists("/deferred")).numChildren < index + 2);
   }
-  await Promise.all([holder.release(), ...served]);
+  await holder.release();
+  await Promise.all(served);
   assert.deepEqual(order, [...served.keys()]);
   const listed = sessions.reduce((sum, { counts }) => sum + counts.listed, 0);
   assert.ok(listed < 5_000, `${listed} names listed`);
@@ -180,7 +181,7 @@ test("a release that is read together with an older listing is not forgotten", a
   const wait = () => locks.semaphore("together", { permits: 2 }).acquire();
   const first = wait();
   await eventually(60_000, "both holders are watched", () => client.watchCount >= 3);
-  const getChildren = client.getChildren;
+  const getChildren = client.getChildren.bind(client);
   client.getChildren = async (path) => {
     const listing = await getChildren(path);
     await released.release();
@@ -227,8 +228,8 @@ test("leader() reports the successor if the leader resigns during the read", asy
   const first = await locks.acquire("succession");
   const second = locks.acquire("succession");
   await hasNodes("/succession", 2);
-  const getChildren = reader.client.getChildren;
-  reader.client.getChildren = (path) => getChildren(path).finally(() => first.release());
+  const getChildren = reader.client.getChildren.bind(reader.client);
+  reader.client.getChildren = (path) => getChildren(path).then((listing) => first.release().then(() => listing));
   assert.equal((await reader.locks.election("succession").leader())?.token, (await second).token);
 });
 
