@@ -36,7 +36,7 @@ export class ServerCheck {
    * Checks the current connection and applies its sync limit. Rejects with `ConfigError` or `EngineUnavailableError`. If a
    * later connection fails the check, the session is abandoned, and the next one reports the error.
    */
-  async start(zk: ZooKeeper, timeoutMs = READ_TIMEOUT_MS): Promise<SyncLimit> {
+  async start(zk: ZooKeeper, timeoutMs: number = READ_TIMEOUT_MS): Promise<SyncLimit> {
     zk.onState((state) => {
       if (state === "connected") this.#check(zk, READ_TIMEOUT_MS).catch(() => zk.abandon());
     });
