@@ -208,7 +208,7 @@ export class Acquisition {
   #releaseClaim({ requestId, askedNodes }: Claim, mode: Release["mode"]): void {
     const { group, releases } = this.#parts;
     const untilMs = this.#now() + this.#leaseMs;
-    void releaseVotes(group, releases, { name: this.#spec.name, requestId, askedNodes, untilMs, mode, inParts: false });
+    void releaseVotes(group, releases, { name: this.#spec.name, requestId, askedNodes, untilMs, mode });
   }
 
   #grantOf(requestId: string, askedNodes: AskedNodes, { token, from, voters }: Majority): RedlockGrant {
@@ -248,10 +248,8 @@ export class Acquisition {
     const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
     const nowMs = this.#now();
-    const firstVoters = this.#contended || this.#silentTries > 0 ? undefined : pace.firstVoters(nowMs);
     const request = {
       name,
-      firstVoters,
       requestId,
       leaseMs,
       proposal: proposals.next(name),
@@ -263,7 +261,7 @@ export class Acquisition {
     void ballot.then(() => pace.end());
     const release = (wake: boolean): Promise<void> => {
       const mode = wake ? wakingMode(name, this.#claim !== undefined, proposals) : ([""] as const);
-      return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode, inParts: false });
+      return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
     };
     let result: BallotResult;
     try {

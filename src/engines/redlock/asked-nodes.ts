@@ -3,11 +3,8 @@
  * resent after NOSCRIPT can be overtaken by the release, which would leave an orphaned vote.
  */
 import type { RedlockNode } from "./node.ts";
-import type { VoteCall } from "./vote-runs.ts";
 
 interface Asked {
-  /** A vote that may not have been sent yet. */
-  readonly deferred: VoteCall | undefined;
   unanswered: number;
   whenAnswered: (() => void)[] | undefined;
 }
@@ -21,14 +18,10 @@ export class AskedNodes {
     return this.#released;
   }
 
-  get size(): number {
-    return this.#asked.size;
-  }
-
   /** `node` is sent a command that may set the lock. */
-  asked(node: RedlockNode, deferred?: VoteCall): void {
+  asked(node: RedlockNode): void {
     const asked = this.#asked.get(node);
-    if (asked === undefined) this.#asked.set(node, { deferred, unanswered: 1, whenAnswered: undefined });
+    if (asked === undefined) this.#asked.set(node, { unanswered: 1, whenAnswered: undefined });
     else asked.unanswered++;
   }
 
@@ -44,9 +37,6 @@ export class AskedNodes {
   /** Returns the nodes that may have voted. */
   release(): RedlockNode[] {
     this.#released = true;
-    for (const [node, { deferred }] of this.#asked) {
-      if (deferred !== undefined && node.cancel(deferred)) this.#asked.delete(node);
-    }
     return [...this.#asked.keys()];
   }
 

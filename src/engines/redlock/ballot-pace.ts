@@ -5,16 +5,12 @@
 import type { Clock } from "../../runtime/clock.ts";
 
 const MOST_BALLOTS = 128;
-/** A hold this short, followed this quickly by another request, indicates a tight loop. */
-const BRIEF_MS = 1;
 const LIKELY_HELD_MS = 10;
 
 export class BallotPace {
   readonly #waiting = new Set<() => void>();
   #underWay = 0;
   #averageMs = 1;
-  #briefVoters: ReadonlySet<number> | undefined;
-  #releasedAtMs = 0;
   #handedOffName: string | undefined;
   #handedOffAtMs = 0;
   readonly #clock: Clock;
@@ -48,20 +44,6 @@ export class BallotPace {
     }
     this.#waiting.delete(next);
     next();
-  }
-
-  /** `voters`: the nodes that decided the ballot. */
-  released(voters: ReadonlySet<number>, grantedAtMs: number, nowMs: number): void {
-    this.#briefVoters = nowMs - grantedAtMs < BRIEF_MS ? voters : undefined;
-    this.#releasedAtMs = nowMs;
-  }
-
-  /**
-   * In a tight loop of brief holds, the majority that decided the previous ballot. The other nodes are then asked 6 ms later, or
-   * not at all if the lock has been released by then. The protocol treats that like a slow or lost message.
-   */
-  firstVoters(nowMs: number): ReadonlySet<number> | undefined {
-    return nowMs - this.#releasedAtMs < BRIEF_MS + 2 * this.#averageMs ? this.#briefVoters : undefined;
   }
 
   readonly handedOff = (name: string): void => {

@@ -12,9 +12,6 @@ import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { VoteCount } from "./vote-count.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
-/** Added to the delay of a deferred vote, so that it outlasts a round trip and a brief hold on a local network. */
-const DEFERRAL_MS = 4;
-
 export interface BallotRequest {
   readonly name: string;
   readonly requestId: string;
@@ -24,8 +21,6 @@ export interface BallotRequest {
   readonly proposal: number;
   /** JSON, shown by `query()`. */
   readonly client: string;
-  /** See `BallotPace.firstVoters`. If undefined, all nodes are asked immediately. */
-  readonly firstVoters: ReadonlySet<number> | undefined;
   /** Collects every node that is asked, because each may have voted. */
   readonly askedNodes: AskedNodes;
 }
@@ -86,7 +81,7 @@ export class Ballot {
 
   #start(): void {
     const { nodes } = this.#group;
-    const { name, requestId, leaseMs, proposal, client, askedNodes, firstVoters } = this.#request;
+    const { name, requestId, leaseMs, proposal, client, askedNodes } = this.#request;
     const key = lockKey(name);
     const keepMs = leaseMs + this.#group.settings.rememberMs;
     const args = [`${requestId}|`, String(keepMs), counterText(proposal), `${leaseMs}||${client}`];
@@ -110,10 +105,8 @@ export class Ballot {
           this.#withhold(node, messageOf(error));
         },
       };
-      const isDeferred = able.length === nodes.length && firstVoters?.has(node.index) === false;
-      askedNodes.asked(node, isDeferred ? call : undefined);
-      if (isDeferred) node.callLater(call, DEFERRAL_MS);
-      else node.call(call);
+      askedNodes.asked(node);
+      node.call(call);
     }
     this.#wait();
   }
@@ -181,11 +174,7 @@ export class Ballot {
     this.#raise();
     if (!this.#isOpen) return;
     const { state, token } = this.#votes;
-    if (state === "open") {
-      const needsAll = this.#request.firstVoters !== undefined && this.#busy.size + this.#silent.size > 0;
-      if (needsAll) for (const node of this.#group.nodes) node.flush();
-      return;
-    }
+    if (state === "open") return;
     this.#isOpen = false;
     if (this.#timeout !== undefined) this.#group.timeouts.remove(this.#timeout);
     if (state === "won" && token !== undefined) {

@@ -43,7 +43,6 @@ export class RedlockGrant implements Grant {
   readonly name: string;
   readonly #parts: GrantParts;
   readonly #won: WonBallot;
-  readonly #grantedAtMs: number;
   #lease: Lease;
   #ttlMs: number;
   /** Nodes whose votes arrived while the lease was running. */
@@ -60,7 +59,6 @@ export class RedlockGrant implements Grant {
   constructor(parts: GrantParts, won: WonBallot) {
     this.#parts = parts;
     this.#won = won;
-    this.#grantedAtMs = parts.group.clock.monotonicMs();
     this.#lease = won.lease;
     this.#ttlMs = won.ttlMs;
     this.#takenUntilMs = won.lease.from.monoMs + won.leaseMs;
@@ -113,7 +111,7 @@ export class RedlockGrant implements Grant {
     const { state } = await passing;
     if (state === "passed") return;
     const untilMs = group.clock.monotonicMs() + leaseMs;
-    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: ["wake"], inParts: false });
+    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: ["wake"] });
     if (state === "evicted") throw new LockLostError(name, "evicted");
     if (state === "refused") throw new LockLostError(name, "expired");
     throw new EngineUnavailableError(
@@ -206,7 +204,6 @@ export class RedlockGrant implements Grant {
   #takeVotesBack(): Promise<void> {
     this.#parts.forget(this);
     const { name, requestId, askedNodes, contended } = this.#won;
-    if (!contended) this.#parts.pace.released(this.#voters, this.#grantedAtMs, this.#parts.group.clock.monotonicMs());
     const untilMs = this.#takenUntilMs;
     const mode = wakingMode(name, contended, this.#parts.proposals);
     const release = {
@@ -215,7 +212,6 @@ export class RedlockGrant implements Grant {
       askedNodes,
       untilMs,
       mode,
-      inParts: !contended,
       onHandoff: this.#parts.pace.handedOff,
     };
     return releaseVotes(this.#parts.group, this.#parts.releases, release);

@@ -63,7 +63,7 @@ export class RedlockNode {
     this.source = source;
     this.#parts = parts;
     const { clock, inFlight, changed, settings } = parts;
-    this.#runs = new VoteRuns(clock, (calls) => this.#sendCalls(calls));
+    this.#runs = new VoteRuns((calls) => this.#sendCalls(calls));
     this.#connection = new NodeConnection({
       clock,
       inFlight,
@@ -166,13 +166,8 @@ export class RedlockNode {
   }
 
   /** Sends a vote or a release, batched with the other calls of this event loop turn. */
-  call(call: VoteCall): void {
-    this.#runs.add(call);
-  }
-
-  /** Defers a call until the next one, for at most 2 ms + `extraMs`. */
-  callLater(call: VoteCall, extraMs = 0): void {
-    this.#runs.addLater(call, extraMs);
+  call(call: VoteCall, withNext = false): void {
+    this.#runs.add(call, withNext);
   }
 
   /** Sends a call once, as soon as there is a connection, and ignores the result. */
@@ -180,16 +175,6 @@ export class RedlockNode {
     const call: VoteCall = { key, args, done: () => {}, failed: () => {} };
     if (this.connected) this.call(call);
     else if (this.#onReconnect.length < MAX_CALLS_ON_RECONNECT) this.#onReconnect.push(call);
-  }
-
-  /** Withdraws a call unless it has been sent. Returns whether it did. */
-  cancel(call: VoteCall): boolean {
-    return this.#runs.cancel(call);
-  }
-
-  /** Sends deferred calls now. */
-  flush(): void {
-    this.#runs.flush();
   }
 
   /** Runs a script whose reply starts {verdict, s, µs}; resolves to the reply. One round trip. */

@@ -15,8 +15,6 @@ export interface Release {
   readonly untilMs: number;
   /** The release mode; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
   readonly mode: readonly ["" | "drop" | "wake"] | readonly ["next", proposal: string];
-  /** Whether to release on a majority first. The other nodes follow with their next call, within 2 ms. */
-  readonly inParts: boolean;
   /** Called for each node that gives the lock to a waiter. */
   readonly onHandoff?: (name: string) => void;
 }
@@ -27,53 +25,39 @@ export function wakingMode(name: string, hasWaited: boolean, proposals: Proposal
 }
 
 /**
- * Asks every node that was asked for a vote: one that did not answer may have voted as well. Resolves when a majority is free of the
- * request, which is enough for the next one; the rest goes on in the background until `untilMs`. Never rejects.
+ * Sends the release to every node that was asked for a vote, because one that did not respond may have voted too. Resolves when
+ * another request can obtain a majority; the remaining nodes are retried in the background until `untilMs`. Never rejects.
  */
-export function releaseVotes(
-  { nodes, settings }: NodeGroup,
-  releases: ReleaseRetries,
-  release: Release,
-): Promise<void> {
-  const { name, requestId, askedNodes, untilMs, mode, inParts } = release;
+export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release: Release): Promise<void> {
+  const { name, requestId, askedNodes, untilMs, mode } = release;
+  const { nodes, quorum } = group.settings;
   const question = { key: lockKey(name), args: [`${requestId}|`, ...mode], release };
-  const asked = askedNodes.size;
-  /** Nodes that have not confirmed yet that they are free of the request. */
-  const left = new Set(askedNodes.release());
-  // A node whose deferred vote was cancelled may still have the vote of our previous request, so it does not count as free.
-  const cancelled = asked - left.size;
-  const missing = (): number => settings.quorum - (nodes.length - cancelled - left.size);
+  const unconfirmed = new Set(askedNodes.release());
+  let freeVoters = 0;
   return new Promise((resolve) => {
     const releaseAll = (): Promise<void> =>
       new Promise((released, failed) => {
-        let unanswered = left.size;
+        let unanswered = unconfirmed.size;
         if (unanswered === 0) released();
         const answered = (node: RedlockNode, error?: unknown): void => {
-          if (error === undefined) left.delete(node);
-          if (missing() <= 0) resolve();
+          if (error === undefined) {
+            unconfirmed.delete(node);
+            if (node.hasVote && group.isInStep(node) && ++freeVoters === quorum) resolve();
+          }
           if (--unanswered > 0) return;
-          if (left.size === 0) released();
+          // A node that was not asked is free too, but it may be down. It counts only once the others have had their chance.
+          if (nodes - unconfirmed.size >= quorum) resolve();
+          if (unconfirmed.size === 0) released();
           else failed(error);
         };
-        const [now, later] = inParts ? split(left, askedNodes, missing()) : [[...left], []];
-        for (const node of now) releaseOn(node, question, mode[0] === "drop", (error) => answered(node, error));
-        for (const node of later) releaseOn(node, question, true, (error) => answered(node, error));
+        for (const node of unconfirmed) releaseOn(node, question, mode[0] === "drop", (error) => answered(node, error));
       });
     void releases.release(releaseAll, untilMs).then(() => {
       resolve();
       // A frozen node executes a buffered vote when it resumes, and its lease starts only then.
-      for (const node of left) node.callWhenConnected(question.key, question.args);
+      for (const node of unconfirmed) node.callWhenConnected(question.key, question.args);
     });
   });
-}
-
-/** Selects `now` nodes to ask first, preferring those that have already responded. */
-function split(nodes: ReadonlySet<RedlockNode>, askedNodes: AskedNodes, now: number): [RedlockNode[], RedlockNode[]] {
-  const fast: RedlockNode[] = [];
-  const slow: RedlockNode[] = [];
-  for (const node of nodes) (fast.length < now && askedNodes.isAnswered(node) ? fast : slow).push(node);
-  while (fast.length < now && slow.length > 0) fast.push(slow.shift() as RedlockNode);
-  return [fast, slow];
 }
 
 interface Question {
@@ -82,7 +66,7 @@ interface Question {
   readonly release: Release;
 }
 
-function releaseOn(node: RedlockNode, question: Question, later: boolean, answered: (error?: unknown) => void): void {
+function releaseOn(node: RedlockNode, question: Question, withNext: boolean, answered: (error?: unknown) => void): void {
   const { key, args, release } = question;
   const { askedNodes } = release;
   const call: VoteCall = {
@@ -96,6 +80,5 @@ function releaseOn(node: RedlockNode, question: Question, later: boolean, answer
     },
     failed: answered,
   };
-  if (later) node.callLater(call);
-  else node.call(call);
+  node.call(call, withNext);
 }
