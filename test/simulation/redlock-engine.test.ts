@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { Ballot } from "../../src/engines/redlock/ballot.ts";
 import { play, programOf, type SettingKind } from "./play.ts";
 import type { Program } from "./program.ts";
 import { keepPromises } from "./promises.ts";
@@ -108,17 +107,4 @@ test("processes that arrive more than a round trip apart are served in order", a
     const grants = await grantsOf(seed, [0, 3, 1, 2], 12, 50);
     assert.equal(grants.map(({ process }) => /\d/.exec(process)[0]).join(), "0,3,1,2");
   }
-});
-
-test("a recent waiter usually receives the lock without a ballot", async (t) => {
-  const { mock } = t.mock.method(Ballot, "hold");
-  let handoffs = 0;
-  for (let seed = 1; seed <= 10; seed++) {
-    mock.resetCalls();
-    const [, second] = await grantsOf(seed, [0, 1], 10, 20);
-    const ballots = await Promise.all(mock.calls.map(({ result }) => Promise.resolve(result)));
-    if (!ballots.some(({ token }) => String(token) === second.token)) handoffs++;
-  }
-  // In the other seeds the claim has aged, or the nodes' counters differ.
-  assert.ok(handoffs >= 5, `${handoffs} of 10`);
 });

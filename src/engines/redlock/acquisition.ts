@@ -1,4 +1,4 @@
-/** How one request gets its lock: by a ballot, or by a claim that the nodes serve while it waits between ballots. */
+/** How one request gets its lock: by a ballot, between which it waits with a claim. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, RequestSpec } from "../../core/contract/engine.ts";
@@ -7,10 +7,12 @@ import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { Ballot, type BallotResult, type Majority } from "./ballot.ts";
+import type { BallotPace } from "./ballot-pace.ts";
 import { Claim } from "./claim.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./local-queue.ts";
-import { type Release, releaseVotes, wakingMode } from "./release.ts";
+import type { Proposals } from "./proposals.ts";
+import { type Release, releaseVotes } from "./release.ts";
 import { nodeLeaseMs } from "./settings.ts";
 import type { WakeupListener } from "./wakeup-listener.ts";
 
@@ -18,6 +20,8 @@ export interface AcquisitionParts extends GrantParts {
   /** The wake-up channel of this process. */
   readonly channel: string;
   readonly wakeups: WakeupListener;
+  readonly pace: BallotPace;
+  readonly proposals: Proposals;
   /** Aborted when the engine withdraws its requests. */
   readonly withdrawing: AbortSignal;
   /** Called with the reason at the same time: a listener here costs a request much less than one of the signal. */
@@ -109,12 +113,9 @@ export class Acquisition {
       await this.#turn(queue, request);
       if (queue.outageSinceMs === undefined) await this.#listen(queue, request);
       else this.#silentTries = SILENT_TRIES;
-    } else if (this.#parts.pace.isLikelyHeld(this.#spec.name) && this.#parts.wakeups.subscriptions > 0) {
-      this.#contended = true;
-      await this.#listen(queue, request, true);
     }
     for (;;) {
-      const outcome = this.#handedOff() ?? (await this.#attempt(true));
+      const outcome = await this.#attempt(true);
       if (!(outcome instanceof RedlockGrant) && outcome.state === "silent") {
         await this.#afterSilence(outcome, queue);
         continue;
@@ -138,7 +139,7 @@ export class Acquisition {
   /** Must follow a `wait` that rejects. The nodes may have chosen this request, and the other waiters are asleep. */
   abandon(): void {
     if (this.#claim === undefined) return;
-    this.#releaseClaim(this.#claim, wakingMode(this.#spec.name, true, this.#parts.proposals));
+    this.#releaseClaim(this.#claim, "next");
   }
 
   /** Waits until this request is the first of its queue. */
@@ -148,61 +149,24 @@ export class Acquisition {
   }
 
   /** Waits until the lock may be free: for a wake-up, until the leases in the way end, or for a keep-alive period. */
-  async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest, replacesBallot = false): Promise<void> {
+  async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
     const { wakeups, pace, group } = this.#parts;
     await this.#orAborted(wakeups.open());
-    const claim = wakeups.subscriptions >= group.settings.quorum ? this.#newClaim() : undefined;
-    const served = claim === undefined ? [] : [claim.served];
-    const freeInMs = await this.#orAborted(Promise.race([queue.listen(claim), ...served]));
-    if (freeInMs > 0 && replacesBallot) {
-      // Without a majority, a ballot finds the reason.
-      if (freeInMs === Infinity) return;
-      queue.isConfirmed = true;
-      this.#note({ state: "busy", freeInMs, held: true, highest: 0, holder: queue.holder });
-    }
-    if (freeInMs > 0) {
-      const periodMs = Math.min(pendingTtlMs / 3, wakeups.subscriptions > 0 ? Infinity : POLL_MS);
-      const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
-      await this.#orAborted(queue.nextWakeup(Math.min(freeInMs + 1, keepAliveMs)));
-    }
+    const isSubscribed = wakeups.subscriptions >= group.settings.quorum;
+    if (isSubscribed) this.#claim = new Claim(this.#newRequestId(), group.nodeTimeMs(this.#startedAtMs), this.#client);
+    const periodMs = Math.min(pendingTtlMs / 3, isSubscribed ? Infinity : POLL_MS);
+    const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
+    await this.#orAborted(queue.waitUntilFree(isSubscribed ? this.#claim : undefined, keepAliveMs));
     // A random delay keeps the woken processes from voting simultaneously and splitting the votes.
     if (queue.processesTold > 1) {
       const spreadMs = queue.processesTold * Math.max(1, pace.averageMs);
-      const pause = sleep(group.clock, Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
-      await this.#orAborted(Promise.race([pause, ...served]));
+      await this.#pause(Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
     }
-  }
-
-  #newClaim(): Claim {
-    const { group } = this.#parts;
-    const ticket = group.nodeTimeMs(this.#startedAtMs);
-    this.#claim = new Claim(group, {
-      requestId: this.#newRequestId(),
-      ticket,
-      ttlMs: this.#spec.ttlMs,
-      client: this.#client,
-    });
-    return this.#claim;
   }
 
   /** Each ballot and each claim has its own id, so that a late release cannot take the votes of the next one. */
   #newRequestId(): string {
     return `${this.#parts.channel}.${newRequestId(this.#parts.group.clock)}`;
-  }
-
-  /** The grant, if a majority has voted for the claim and most of the lease is left. */
-  #handedOff(): RedlockGrant | undefined {
-    const claim = this.#claim;
-    if (claim === undefined || claim.askedNodes.released) return undefined;
-    this.#signal?.throwIfAborted();
-    const majority = claim.majority();
-    if (majority === undefined) return undefined;
-    const { ttlMs, graceMs } = this.#spec;
-    const leftMs = remainingMs({ from: majority.from, ttlMs }, instant(this.#parts.group.clock));
-    if (leftMs < ttlMs / 3 + Math.max(graceMs, ttlMs / 3)) return undefined;
-    const grant = this.#grantOf(claim.requestId, claim.askedNodes, majority);
-    this.#parts.add(grant);
-    return grant;
   }
 
   #releaseClaim({ requestId, askedNodes }: Claim, mode: Release["mode"]): void {
@@ -244,7 +208,7 @@ export class Acquisition {
     const { group, releases, proposals, pace } = this.#parts;
     const { name, ttlMs } = this.#spec;
     const leaseMs = this.#leaseMs;
-    if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, ["drop"]);
+    if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, "drop");
     const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
     const nowMs = this.#now();
@@ -260,7 +224,7 @@ export class Acquisition {
     const ballot = Ballot.hold(group, request);
     void ballot.then(() => pace.end());
     const release = (wake: boolean): Promise<void> => {
-      const mode = wake ? wakingMode(name, this.#claim !== undefined, proposals) : ([""] as const);
+      const mode = wake && this.#claim !== undefined ? "next" : "wake";
       return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
     };
     let result: BallotResult;

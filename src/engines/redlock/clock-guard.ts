@@ -68,16 +68,6 @@ export class ClockGuard {
     return clock !== undefined && !clock.isDisputed && nowMs - clock.outOfStepAtMs >= this.#options.quarantineMs;
   }
 
-  /**
-   * Whether a published message shows a forward jump. It has no round trip and bounds the clock from one side only, so it is not
-   * kept as a sample.
-   */
-  isAhead(node: number, receivedMs: number, nodeMs: number): boolean {
-    const clock = this.#clocks.get(node);
-    if (clock === undefined) return true;
-    return nodeMs - receivedMs - Math.min(clock.older.high, clock.newer.high) > this.#options.maxSkewMs;
-  }
-
   /** The median of the nodes' clocks minus our monotonic clock. */
   get offsetMs(): number {
     const offsets = this.#freshOffsets(-Infinity);

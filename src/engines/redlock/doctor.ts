@@ -210,7 +210,6 @@ async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, 
   const listener = new WakeupListener(channel, nodes, clock, settings.connectTimeoutMs, {
     isNeeded: () => false,
     released,
-    voted: () => {},
     expires: () => {},
     evicted: () => {},
     missed: () => {},

@@ -99,10 +99,8 @@ export class RedlockEngine implements Engine {
     const wakeups = new WakeupListener(this.#channel, group.nodes, this.clock, this.#settings.connectTimeoutMs, {
       isNeeded: () => group.isActive,
       released: (name, node, processes) => this.#localQueues.get(name)?.released(node, processes),
-      voted: (name, node, vote) => this.#localQueues.get(name)?.voted(node, vote),
       expires: (name, ms) => this.#localQueues.get(name)?.wakeWithin(ms + 1),
       evicted: (name) => {
-        this.#localQueues.get(name)?.claim?.invalidate();
         this.#grants.get(name)?.forEach((grant) => void grant.renew().catch(() => {}));
       },
       missed: () => this.#localQueues.forEach((queue) => queue.wake()),
@@ -252,7 +250,7 @@ export class RedlockEngine implements Engine {
       renewals: new Renewals(group),
       channel: this.#channel,
       proposals: new Proposals(this.clock),
-      pace: new BallotPace(this.clock),
+      pace: new BallotPace(),
       withdrawing: this.#withdrawing.signal,
       onWithdraw: this.#onWithdraw,
       wakeups,

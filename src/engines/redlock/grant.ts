@@ -5,20 +5,16 @@ import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { remainingMs, renewedLease } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import type { BallotPace } from "./ballot-pace.ts";
 import { handedOverId, passOn } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renewals.ts";
-import type { Proposals } from "./proposals.ts";
-import { releaseVotes, wakingMode } from "./release.ts";
+import { releaseVotes } from "./release.ts";
 import { checkTtl, nodeLeaseMs } from "./settings.ts";
 
 export interface GrantParts {
   readonly group: NodeGroup;
   readonly releases: ReleaseRetries;
   readonly renewals: Renewals;
-  readonly pace: BallotPace;
-  readonly proposals: Proposals;
   /** Called when the grant ends. */
   forget(grant: RedlockGrant): void;
 }
@@ -111,7 +107,7 @@ export class RedlockGrant implements Grant {
     const { state } = await passing;
     if (state === "passed") return;
     const untilMs = group.clock.monotonicMs() + leaseMs;
-    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: ["wake"] });
+    void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: "wake" });
     if (state === "evicted") throw new LockLostError(name, "evicted");
     if (state === "refused") throw new LockLostError(name, "expired");
     throw new EngineUnavailableError(
@@ -205,15 +201,8 @@ export class RedlockGrant implements Grant {
     this.#parts.forget(this);
     const { name, requestId, askedNodes, contended } = this.#won;
     const untilMs = this.#takenUntilMs;
-    const mode = wakingMode(name, contended, this.#parts.proposals);
-    const release = {
-      name,
-      requestId,
-      askedNodes,
-      untilMs,
-      mode,
-      onHandoff: this.#parts.pace.handedOff,
-    };
-    return releaseVotes(this.#parts.group, this.#parts.releases, release);
+    // The vote of a request that has waited may have cleared the record's mark that others are waiting.
+    const mode = contended ? "next" : "wake";
+    return releaseVotes(this.#parts.group, this.#parts.releases, { name, requestId, askedNodes, untilMs, mode });
   }
 }

@@ -1,5 +1,6 @@
 /** Combines the nodes' reports of holders, waiters and names, and evicts holders. */
 import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
+import { isClaimId } from "./claim.ts";
 import type { Announcement } from "./local-queue.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
@@ -44,21 +45,16 @@ export async function inspectMany(group: NodeGroup, lockNames: readonly string[]
 function queueOf(group: NodeGroup, reports: readonly NodeReport[]): Queue {
   const waiting = new Map<string, Announcement>();
   for (const report of reports) for (const [channel, view] of report.waiting) waiting.set(channel, view);
-  // A node that missed a handoff still lists the holder as a waiter.
-  const isGranted = ({ only }: Announcement): boolean =>
-    only !== undefined && reports.filter(({ lock }) => lock?.requestId === only).length >= group.settings.quorum;
-  const pending = [...waiting.values()]
-    .filter((each) => !isGranted(each))
-    .flatMap(({ clientId, host, pid, waiting: requests }) =>
-      requests.map(({ sinceMs, value }): QueueEntry => ({
-        ...SOLE,
-        token: null,
-        client: { clientId, host, pid },
-        sinceMs,
-        remainingMs: null,
-        value,
-      })),
-    );
+  const pending = [...waiting.values()].flatMap(({ clientId, host, pid, waiting: requests }) =>
+    requests.map(({ sinceMs, value }): QueueEntry => ({
+      ...SOLE,
+      token: null,
+      client: { clientId, host, pid },
+      sinceMs,
+      remainingMs: null,
+      value,
+    })),
+  );
   return [...holderOf(group, reports), ...pending.sort((left, right) => left.sinceMs - right.sinceMs)];
 }
 
@@ -108,7 +104,7 @@ function lockOf(record: string, nowMs: number): LockView | undefined {
     /^([^|]*)\|(\d+)\|\d\|(\d+)\|(\d+)\|(\d+)\|(\d*)\|(.*)$/s.exec(record) ?? [];
   const fromMs = Number(seconds) * 1_000 + Number(micros) / 1_000;
   const leftMs = fromMs + Number(leaseMs) - nowMs;
-  if (client === undefined || leftMs <= 0) return undefined;
+  if (client === undefined || leftMs <= 0 || isClaimId(requestId)) return undefined;
   const { value, ...shown } = JSON.parse(client) as Client & { value?: string };
   return {
     requestId,

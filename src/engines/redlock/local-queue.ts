@@ -6,7 +6,7 @@ import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
 import type { BallotPace } from "./ballot-pace.ts";
-import type { Claim, PublishedVote } from "./claim.ts";
+import type { Claim } from "./claim.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { ANNOUNCE, claimsKey, lockKey, waitKey } from "./scripts.ts";
@@ -26,8 +26,6 @@ export interface LocalQueueParts {
 export interface Announcement extends Client {
   /** Whether the process makes claims. It must be the first property, where vote.lua looks for it. */
   readonly claims?: boolean;
-  /** The request id of the claim, if no other request waits. It must be the second property. */
-  readonly only?: string | undefined;
   readonly waiting: readonly { readonly sinceMs: number; readonly value?: string | undefined }[];
 }
 
@@ -54,7 +52,7 @@ export class LocalQueue {
   readonly #parts: LocalQueueParts;
   readonly #client: Client;
   readonly #requests: LocalRequest[] = [];
-  /** The nodes that have reported a release or a vote since the latest `listen`. */
+  /** The nodes that have reported a release or a reservation during the current wait. */
   readonly #releasedOn = new Set<number>();
   #processesTold = 0;
   #wake: (() => void) | undefined;
@@ -62,16 +60,12 @@ export class LocalQueue {
   #wakeAtMs = Infinity;
   #claim: Claim | undefined;
   #isClaimSent = false;
-  /** The nodes delete the latest announcement when they serve or release its claim. */
-  #endsWithClaim = false;
   #isAnnounced = false;
-  #nextAnnouncement: Promise<number> | undefined;
+  #nextAnnouncement: Promise<void> | undefined;
   /** A majority has reported the lock as taken, so the requests here outlast an outage. */
   isConfirmed = false;
   /** The outage that the first request has met. It applies to those behind it as well. */
   outageSinceMs: number | undefined;
-  /** The client that a node last reported as the holder, as JSON. May be empty. */
-  holder = "";
   #outage: string | undefined;
 
   constructor(parts: LocalQueueParts, name: string, client: Client) {
@@ -87,11 +81,6 @@ export class LocalQueue {
   /** How many processes the last release woke. */
   get processesTold(): number {
     return this.#processesTold;
-  }
-
-  /** The latest claim that a request in this queue has made. */
-  get claim(): Claim | undefined {
-    return this.#claim;
   }
 
   join(request: LocalRequest): void {
@@ -121,32 +110,36 @@ export class LocalQueue {
       this.wake();
       this.#requests[0]?.onTurn?.();
     }
-    const isHandedOff = index === 0 && this.#endsWithClaim && this.#claim?.askedNodes.released === false;
-    if (this.#isAnnounced && !isHandedOff && index < MOST_SHOWN) this.#withdraw(request);
+    if (this.#isAnnounced && index < MOST_SHOWN) this.#withdraw(request);
     if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
   /**
-   * Tells the nodes who waits, so that releases wake this process from now on; to be repeated before the announcement ends.
-   * Resolves to the time in ms after which a majority of the nodes will be free of others by itself; 0: now. One round trip.
+   * Announces the waiters, so that releases wake this process. Resolves when a majority of the nodes may be free, or after
+   * `timeoutMs`, which must be shorter than the announcement lasts. Only the first request may call it.
    */
-  listen(claim: Claim | undefined): Promise<number> {
+  waitUntilFree(claim: Claim | undefined, timeoutMs: number): Promise<void> {
     this.#claim = claim;
     this.#isClaimSent = false;
     this.#wakeAtMs = Infinity;
     this.#releasedOn.clear();
-    return this.#announce();
+    this.#processesTold = 0;
+    void this.#announce();
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+      this.wakeWithin(timeoutMs);
+    });
   }
 
   /** Tells the nodes that `request` waits no more. Closing waits for their answers. */
   #withdraw({ pendingTtlMs }: LocalRequest): void {
     const { releases, group } = this.#parts;
     const told = this.#announce();
-    void releases.release(() => told.then(() => {}), group.clock.monotonicMs() + pendingTtlMs);
+    void releases.release(() => told, group.clock.monotonicMs() + pendingTtlMs);
   }
 
   /** Changes made before the announcement is sent share it. It is paced like a ballot, so that renewals do not queue behind a burst. */
-  #announce(): Promise<number> {
+  #announce(): Promise<void> {
     const { pace } = this.#parts;
     this.#nextAnnouncement ??= Promise.resolve(pace.begin()).then(() => {
       this.#nextAnnouncement = undefined;
@@ -155,10 +148,9 @@ export class LocalQueue {
     return this.#nextAnnouncement;
   }
 
-  /** Resolves when all nodes have responded or, if a request is waiting, as soon as a majority is free. */
-  async #send(): Promise<number> {
+  /** Resolves when all nodes have responded. */
+  async #send(): Promise<void> {
     const { group, channel } = this.#parts;
-    const { quorum } = group.settings;
     const shown = this.#requests.slice(0, MOST_SHOWN);
     const lastingMs = Math.ceil(Math.max(0, ...shown.map(({ pendingTtlMs }) => pendingTtlMs)));
     this.#isAnnounced = lastingMs > 0;
@@ -166,49 +158,23 @@ export class LocalQueue {
     const waiting = shown.map(({ sinceMs, value }) => ({ sinceMs, value }));
     const claim = this.#isClaimSent || this.#claim?.askedNodes.released ? undefined : this.#claim;
     this.#isClaimSent = true;
-    const only = shown.length === 1 ? claim?.requestId : undefined;
-    this.#endsWithClaim = only !== undefined;
-    const who = JSON.stringify({
-      claims: this.#claim !== undefined,
-      only,
-      clientId,
-      host,
-      pid,
-      waiting,
-    } satisfies Announcement);
-    const args = [channel, String(lastingMs), who, String(MOST_PROCESSES)];
+    const announcement: Announcement = { claims: this.#claim !== undefined, clientId, host, pid, waiting };
+    const args = [channel, String(lastingMs), JSON.stringify(announcement), String(MOST_PROCESSES)];
     const keys = [lockKey(this.name), waitKey(this.name), claimsKey(this.name)];
-    return await new Promise((resolve) => {
-      /** In ms, for each node that has answered, how long it is still taken. */
-      const takenFor: number[] = [];
-      let unanswered = 0;
-      const settle = (): void => {
-        takenFor.sort((left, right) => left - right);
-        const freeInMs = takenFor[quorum - 1] ?? Infinity;
-        if (unanswered === 0 || (freeInMs === 0 && shown.length > 0)) resolve(freeInMs);
-      };
-      for (const node of group.nodes) {
-        if (!node.hasVote) continue;
-        unanswered++;
-        claim?.askedNodes.asked(node);
-        node.eval(ANNOUNCE, keys, claim ? [...args, ...claim.argsFor(node)] : args).then(
-          (reply) => {
-            claim?.askedNodes.answered(node);
-            unanswered--;
-            if (typeof reply[4] === "string") this.holder = reply[4];
-            // A quarantined node counts as taken. Otherwise the request would retry in a busy loop.
-            takenFor.push(Math.max(Number(reply[3]), group.outOfStepMs(node)));
-            settle();
-          },
-          () => {
-            claim?.askedNodes.answered(node);
-            unanswered--;
-            settle();
-          },
-        );
-      }
-      if (unanswered === 0) settle();
-    });
+    /** How long each node that has responded remains taken. */
+    const takenForMs: number[] = [];
+    const announceOn = async (node: RedlockNode): Promise<void> => {
+      claim?.askedNodes.asked(node);
+      const reply = await node
+        .eval(ANNOUNCE, keys, [...args, ...(claim?.argsFor(node, group.settings) ?? [])])
+        .finally(() => claim?.askedNodes.answered(node));
+      // A quarantined node counts as taken. Otherwise the request would retry in a busy loop.
+      takenForMs.push(Math.max(Number(reply[3]), group.outOfStepMs(node)));
+      const freeInMs = takenForMs.sort((left, right) => left - right)[group.settings.quorum - 1];
+      if (freeInMs === 0) this.wake();
+      else if (freeInMs !== undefined) this.wakeWithin(freeInMs + 1);
+    };
+    await Promise.allSettled(group.nodes.filter((node) => node.hasVote).map(announceOn));
   }
 
   /** A node says that the name was released there. Wakes the first request once a majority has said so, or a moment later. */
@@ -220,20 +186,6 @@ export class LocalQueue {
     else this.wakeWithin(GATHER_MS);
   }
 
-  voted(node: RedlockNode, vote: PublishedVote): void {
-    if (this.#claim?.voted(node, vote)) this.released(node.index, 1);
-  }
-
-  /** Resolves with the next wake-up, or after `ms`. Only the first request may wait here. */
-  nextWakeup(ms: number): Promise<void> {
-    const { group } = this.#parts;
-    if (this.#releasedOn.size >= group.settings.quorum) return Promise.resolve();
-    return new Promise((resolve) => {
-      this.#wake = resolve;
-      this.wakeWithin(ms);
-    });
-  }
-
   /** Wakes the first request. */
   wake(): void {
     this.#alarm?.cancel();
@@ -243,11 +195,12 @@ export class LocalQueue {
     wake?.();
   }
 
-  /** Shortens the wait that follows the latest `listen`, even if it has not begun yet. */
+  /** Shortens the current wait, if there is one. */
   wakeWithin(ms: number): void {
-    this.#wakeAtMs = Math.min(this.#wakeAtMs, this.#parts.group.clock.monotonicMs() + ms);
-    if (this.#wake === undefined) return;
+    const atMs = this.#parts.group.clock.monotonicMs() + ms;
+    if (this.#wake === undefined || atMs >= this.#wakeAtMs) return;
+    this.#wakeAtMs = atMs;
     this.#alarm?.cancel();
-    this.#alarm = this.#parts.alarms.set(this.#wakeAtMs, () => this.wake());
+    this.#alarm = this.#parts.alarms.set(atMs, () => this.wake());
   }
 }

@@ -116,11 +116,6 @@ export class NodeGroup {
     return !this.settings.clockGuard || this.#guard.inStep(node.index, this.clock.monotonicMs());
   }
 
-  /** Whether `nodeMs`, which `node` has just published, shows that its clock jumped forward. */
-  isAhead(node: RedlockNode, nodeMs: number): boolean {
-    return this.settings.clockGuard && this.#guard.isAhead(node.index, this.clock.monotonicMs(), nodeMs);
-  }
-
   /** Converts our monotonic time to the nodes' time, on which clients agree even if their own clocks differ. */
   nodeTimeMs(monotonicMs: number): number {
     return Math.max(0, monotonicMs + this.#guard.offsetMs);

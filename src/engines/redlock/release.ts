@@ -3,8 +3,7 @@ import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import type { Proposals } from "./proposals.ts";
-import { counterText, lockKey } from "./scripts.ts";
+import { lockKey } from "./scripts.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
 export interface Release {
@@ -14,14 +13,7 @@ export interface Release {
   /** When the leases on the nodes end by themselves, on our monotonic clock. */
   readonly untilMs: number;
   /** The release mode; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
-  readonly mode: readonly ["" | "drop" | "wake"] | readonly ["next", proposal: string];
-  /** Called for each node that gives the lock to a waiter. */
-  readonly onHandoff?: (name: string) => void;
-}
-
-/** A request that has waited may have a claim, and its ballot may have cleared the record's mark that others are waiting. */
-export function wakingMode(name: string, hasWaited: boolean, proposals: Proposals): Release["mode"] {
-  return hasWaited ? ["next", counterText(proposals.next(name))] : ["wake"];
+  readonly mode: "drop" | "wake" | "next";
 }
 
 /**
@@ -31,7 +23,7 @@ export function wakingMode(name: string, hasWaited: boolean, proposals: Proposal
 export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release: Release): Promise<void> {
   const { name, requestId, askedNodes, untilMs, mode } = release;
   const { nodes, quorum } = group.settings;
-  const question = { key: lockKey(name), args: [`${requestId}|`, ...mode], release };
+  const question = { key: lockKey(name), args: [`${requestId}|`, mode], askedNodes };
   const unconfirmed = new Set(askedNodes.release());
   let freeVoters = 0;
   return new Promise((resolve) => {
@@ -50,7 +42,7 @@ export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release
           if (unconfirmed.size === 0) released();
           else failed(error);
         };
-        for (const node of unconfirmed) releaseOn(node, question, mode[0] === "drop", (error) => answered(node, error));
+        for (const node of unconfirmed) releaseOn(node, question, mode === "drop", (error) => answered(node, error));
       });
     void releases.release(releaseAll, untilMs).then(() => {
       resolve();
@@ -63,17 +55,20 @@ export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release
 interface Question {
   readonly key: string;
   readonly args: readonly string[];
-  readonly release: Release;
+  readonly askedNodes: AskedNodes;
 }
 
-function releaseOn(node: RedlockNode, question: Question, withNext: boolean, answered: (error?: unknown) => void): void {
-  const { key, args, release } = question;
-  const { askedNodes } = release;
+function releaseOn(
+  node: RedlockNode,
+  question: Question,
+  withNext: boolean,
+  answered: (error?: unknown) => void,
+): void {
+  const { key, args, askedNodes } = question;
   const call: VoteCall = {
     key,
     args,
-    done: (answer) => {
-      if (answer === "2") release.onHandoff?.(release.name);
+    done: () => {
       // Answers come in order. Only a vote that had to be sent again, because the node had forgotten the script, comes behind.
       if (askedNodes.isAnswered(node)) answered();
       else askedNodes.whenAnswered(node, () => releaseOn(node, question, false, answered));

@@ -48,7 +48,7 @@ export async function takeOver(
     }
     const untilMs = clock.monotonicMs() + leaseMs;
     if (state === "refused" || state === "evicted") {
-      void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: ["wake"] });
+      void releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode: "wake" });
       return null;
     }
     for (const node of askedNodes.release()) void releases.release(() => undo(parts, node, passing), untilMs);

@@ -1,15 +1,12 @@
 /** Wake-ups from the nodes: one channel for this process, on every node. Opened for the first waiter or long hold. */
 import type { Clock } from "../../runtime/clock.ts";
 import { Link } from "../../clients/redis/link.ts";
-import type { PublishedVote } from "./claim.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
 
 export interface WakeupEvents {
   /** One node has released `name` and woken `processes` processes. */
   released(name: string, node: number, processes: number): void;
-  /** A node has served a claim of this process. */
-  voted(name: string, node: RedlockNode, vote: PublishedVote): void;
   /** `name` has passed to another process, whose lease ends in `ms`. */
   expires(name: string, ms: number): void;
   /** Our lock of `name` was taken away by hand. */
@@ -110,8 +107,5 @@ function passOn(events: WakeupEvents, node: RedlockNode, message: string): void 
   if (event === "released") events.released(name, node.index, Number(detail));
   else if (event === "expires") events.expires(name, Number(detail));
   else if (event === "evicted") events.evicted(name);
-  else if (event === "vote") {
-    const [counter, atMs, voteKey = "", requestId = ""] = detail.split(",");
-    events.voted(name, node, { counter: Number(counter), atMs: Number(atMs), voteKey, requestId });
-  }
+  else if (event === "vote") events.released(name, node.index, 1);
 }

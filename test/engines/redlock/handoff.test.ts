@@ -1,10 +1,8 @@
-/** A release passes the lock to the oldest claim. */
+/** A release reserves the lock for the oldest claim. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { Redis } from "ioredis";
 import { eventually } from "../../../engine-kit/expect.ts";
-import { Claim } from "../../../src/engines/redlock/claim.ts";
-import { ClockGuard } from "../../../src/engines/redlock/clock-guard.ts";
 import {
   ANNOUNCE,
   CHANNEL_PREFIX,
@@ -14,7 +12,6 @@ import {
   VOTE_KEY,
   waitKey,
 } from "../../../src/engines/redlock/scripts.ts";
-import { systemClock } from "../../../src/runtime/clock.ts";
 import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
 import { startDeployment } from "./deployment.ts";
 
@@ -36,21 +33,15 @@ async function heldNode(t) {
   const keys = [lockKey(name), waitKey(name), claimsKey(name)];
   const announce = (channel, who, ...claim) =>
     server.command("EVAL", ANNOUNCE.source, 3, ...keys, channel, 600_000, JSON.stringify(who), 256, ...claim);
-  const next = Number((await vote(voteKey, "holder.1|", 900_000, 0, "600000||{}")).split("\n")[1]) + 1;
+  await vote(voteKey, "holder.1|", 900_000, 0, "600000||{}");
   return {
-    next,
     announce,
-    claim: (channel, ticket, { freshMs = 600_000, key = voteKey, leaseMs = 600_000 } = {}) =>
-      announce(
-        channel,
-        { claims: true, only: `${channel}.1` },
-        `${channel}.1|`,
-        freshMs,
-        `${ticket}|${key}|900000|${leaseMs}|{}`,
-      ),
+    /** Earlier releases ask for a full lease until `freshUntilMs`. */
+    claim: (channel, ticket, freshUntilMs = 0) =>
+      announce(channel, { claims: true }, `${channel}.1|`, `${freshUntilMs}|${ticket}|${voteKey}|900000|600000|{}`),
     /** Resolves to what was published. */
-    async release(id = "holder.1", mode = ["wake"], key = voteKey) {
-      await vote(key, `${id}|`, ...mode);
+    async release(id = "holder.1", mode = "wake") {
+      await vote(voteKey, `${id}|`, mode);
       await subscriber.ping();
       return messages
         .splice(0)
@@ -58,44 +49,32 @@ async function heldNode(t) {
         .sort((left, right) => left.localeCompare(right));
     },
     record: async () => (await server.command("GET", lockKey(name))).split("|"),
-    leftovers: () => server.command("EXISTS", waitKey(name), claimsKey(name)),
   };
 }
 
-test("claims are served once each, by ticket, with increasing counters", async (t) => {
+test("claims are served once each, by ticket, and the others learn when the reservation expires", async (t) => {
   const node = await heldNode(t);
   await node.claim("a", 10);
   await node.claim("b", 9);
-  assert.deepEqual(await node.release(), [`b vote|${node.next}`]);
-  assert.deepEqual(await node.release("holder.1", ["next", 0]), []);
-  assert.deepEqual(await node.release("b.1", ["next", node.next + 5]), [`a vote|${node.next + 5}`]);
-  assert.deepEqual(await node.release("a.1", ["next", 0]), []);
-  assert.equal(await node.leftovers(), 0);
+  assert.deepEqual(await node.release(), ["a expires|250", "b vote|0"]);
+  assert.deepEqual(await node.release("b.1", "next"), ["a vote|0", "b expires|250"]);
+  assert.deepEqual(await node.release("a.1", "next"), ["a released|2", "b released|2"]);
 });
 
-test("claims that are disconnected, dropped or made under another member list are skipped", async (t) => {
+test("claims that are disconnected or dropped are skipped", async (t) => {
   const node = await heldNode(t);
   await node.claim("gone", 1);
-  await node.claim("a", 2, { key: "former" });
   await node.claim("b", 3);
-  await node.release("b.1", ["drop"]);
-  assert.deepEqual(await node.release(), ["a released|3", "b released|3"]);
+  await node.release("b.1", "drop");
+  assert.deepEqual(await node.release(), ["b released|2"]);
   assert.equal((await node.record()).length, 1);
 });
 
-test("an old claim receives a brief reservation, and the others learn when it ends", async (t) => {
+test("a waiter that dies unnoticed blocks the name for 250 ms, however recent its claim is", async (t) => {
   const node = await heldNode(t);
-  await node.claim("a", 1, { freshMs: 0 });
-  await node.claim("b", 2);
-  assert.deepEqual(await node.release(), ["a vote|0", "b expires|250"]);
+  await node.claim("a", 1, Date.now() + 600_000);
+  await node.release();
   assert.equal((await node.record())[5], "250");
-});
-
-test("waiters learn that the next holder has a shorter lease", async (t) => {
-  const node = await heldNode(t);
-  await node.claim("a", 1, { leaseMs: 700 });
-  await node.claim("b", 2);
-  assert.deepEqual(await node.release(), [`a vote|${node.next}`, "b expires|700"]);
 });
 
 test("while a waiter makes no claims, all waiters compete", async (t) => {
@@ -103,38 +82,6 @@ test("while a waiter makes no claims, all waiters compete", async (t) => {
   await node.claim("a", 1);
   await node.announce("b", { clientId: "earlier release" });
   assert.deepEqual(await node.release(), ["a released|2", "b released|2"]);
-});
-
-test("a node whose vote key has changed serves no claim", async (t) => {
-  const node = await heldNode(t);
-  await node.claim("a", 1, { key: "former" });
-  assert.deepEqual(await node.release("holder.1", ["wake"], "former"), ["a released|1"]);
-});
-
-test("a claim wins only with a majority for one token that passes both guards", () => {
-  const guard = new ClockGuard({ maxSkewMs: 250, quarantineMs: 60_000 });
-  for (const index of [0, 1]) guard.sample(index, 0, 1, 1_000);
-  const group = {
-    clock: systemClock,
-    settings: { quorum: 2 },
-    isInStep: (node) => !node.isOutOfStep,
-    isAhead: ({ index }, atMs) => guard.isAhead(index, 100, atMs),
-  };
-  const first = { index: 0, voteKey: "key" };
-  const second = { index: 1, voteKey: "key" };
-  const tokenWith = (change, node = second, counter = 7) => {
-    const claim = new Claim(group, { requestId: "id" });
-    const vote = { requestId: "id", voteKey: "key", counter, atMs: 1_100 };
-    claim.voted(first, vote);
-    claim.voted(node, { ...vote, ...change });
-    return claim.majority()?.token;
-  };
-  assert.equal(tokenWith({}), 7);
-  for (const change of [{ counter: 8 }, { requestId: "earlier" }, { voteKey: "former" }, { atMs: 1_400 }])
-    assert.equal(tokenWith(change), undefined, JSON.stringify(change));
-  assert.equal(tokenWith({}, first), undefined);
-  assert.equal(tokenWith({}, { ...second, isOutOfStep: true }), undefined);
-  assert.equal(tokenWith({}, second, 0), undefined);
 });
 
 test("a ticket ignores the client's wall clock, and an aborted waiter leaves nothing behind", async () => {

@@ -98,7 +98,7 @@ async function renew(requestId: string, token: number | string, leaseMs = 60_000
   return [verdict, ...answers];
 }
 
-async function release(requestId: string, wake = ""): Promise<boolean> {
+async function release(requestId: string, wake = "drop"): Promise<boolean> {
   return (await vote([lockKey("a")], KEY, [[`${requestId}|`, wake]]))[0] === "1";
 }
 

@@ -1,34 +1,33 @@
--- Votes and releases, in the order in which they were made: one run for up to 16 of them.
+-- Up to 16 votes and releases, in the order in which they were made.
 --
--- KEYS[1] vote key of the node: what clients have to show (see members.ts)   KEYS[2 …] for each call: record of the name
+-- KEYS[1] vote key of the node (see members.ts)   KEYS[2 …] for each call, the record of the name
 -- ARGV[1] the vote key as the client knows it; "" with the restart guard off
 -- then for each call
 --   a vote:    request id and "|"; lease + rememberMs, ms; proposed counter, 16 digits; "lease||client" (see below)
 --   a release: request id and "|"; then one of
---     ""               notify nobody
---     "drop"           the same, and delete the request's claim (see announce.lua)
---     "wake"           serve the waiters if the record says that there are any
---     "next", counter  delete the request's claim, and serve the waiters if the name is free, proposing this counter
+--     "drop"  delete the request's claim (see announce.lua) and notify no waiter
+--     "wake"  serve the waiters if the record says that there are any
+--     "next"  delete the request's claim, and serve the waiters if the name is free
 --
--- Returns one text, "s|µs" and an answer to each call, with line feeds in between; s is 0 where no call needed the time. To a
--- release: "2" if the lock went to a claim, otherwise "1" or "0", whether there was a vote. To a vote:
+-- Returns one string: "s|µs" and a response to each call, separated by line feeds. s is 0 if no call needed the time. A release
+-- returns "1" or "0", whether there was a vote. A vote returns one of:
 --   digits                            the vote: the counter, now raised
---   "busy|counter|ms left|channel|client"  another request has the lock: its counter, what is left of its lease, its wake-up
---                                     channel, and its client, unless that is long (elections publish values with it)
---   "no-vote"                         the server has no vote, or the client does not know its process and its list of members
---   "end"                             the counter has reached its end
+--   "busy|counter|ms left|channel|client"  another request has the lock: its counter, its remaining lease, its wake-up channel,
+--                                     and its client, unless that is long (elections publish values with it)
+--   "no-vote"                         the node may not vote, or the client does not know its run id and member list
+--   "end"                             the counter is exhausted
 --
 -- Serving the waiters publishes
---   "probe|0|name"                              to find out whether the process of a claim is still connected
---   "vote|counter,ms,vote key,request id|name"  to the oldest claim; the counter is 0 for a reservation
---   "expires|ms|name"                           to the other processes, if the new lease ends before the released one would have
---   "released|number of processes|name"         to every process instead, if there is no claim or some process makes none
+--   "probe|0|name"                          to find out whether the process of a claim is still connected
+--   "vote|0,ms,vote key,request id|name"    to the oldest claim, for which the name is now reserved
+--   "expires|ms|name"                       to the other processes: when that reservation expires
+--   "released|number of processes|name"     to every process instead, if there is no claim or some process makes none
 --
--- The record of a name is its counter (16 digits) while nobody has the lock. Otherwise it is
+-- The record of a free name is its counter (16 digits). Otherwise it is
 --   "request id|counter|waiting|s|µs|lease|since|client"
--- waiting: "1" when a process waits; s, µs and lease: when the lease was set and for how many ms; since: when the lock was taken, ms,
--- empty before the first renewal. The record outlives the lease by rememberMs. This script is most of what a lock costs a server. So
--- the common cases take records apart by position, write no number as a text, and use no other keys.
+-- waiting: "1" if a process waits; s, µs and lease: when the lease was set and for how many ms; since: when the lock was acquired,
+-- in ms, empty before the first renewal. The record outlives the lease by rememberMs. This script is most of what a lock costs a
+-- server, so the common cases split records by position, format no numbers and use no other keys.
 local KEYS, ARGV, call, sub = KEYS, ARGV, redis.call, string.sub
 local time, vote_key
 
@@ -51,16 +50,7 @@ local function next_counter(counter, text, time, vote_key_name)
   if counter <= 9007199254740991 then return text end
 end
 
--- An announcement of nothing but this claim ends with it, which saves its process a command.
-local function delete_claim(prefix, name, id, is_final)
-  if redis.call("HDEL", prefix .. "claims:" .. name, id) == 0 or not is_final then return end
-  local wait_key, channel = prefix .. "wait:" .. name, string.match(id, "^[^.]*")
-  local only = string.match(redis.call("HGET", wait_key, channel) or "", '^%d+|{"claims":true,"only":"([^"]*)')
-  if only == string.sub(id, 1, -2) then redis.call("HDEL", wait_key, channel) end
-end
-
--- Returns true if the lock went to a claim.
-local function serve_waiters(prefix, name, record, counter, proposal)
+local function serve_waiters(prefix, name, counter)
   local RESERVATION_MS = 250
   local waiting = call("HGETALL", prefix .. "wait:" .. name)
   if #waiting == 0 then return end
@@ -75,8 +65,7 @@ local function serve_waiters(prefix, name, record, counter, proposal)
     return (tonumber(plain) or 0) + (tonumber(prefixed) or 0) > 0
   end
 
-  -- A restarted node may still store its old vote key. The releaser's key proves that this server process may vote.
-  local channels, hands_off = {}, ARGV[1] == "" or ARGV[1] == vote_key
+  local channels, hands_off = {}, true
   for n = 1, #waiting, 2 do
     if tonumber(string.match(waiting[n + 1], "^%d+")) > now_ms then
       channels[#channels + 1] = waiting[n]
@@ -85,7 +74,7 @@ local function serve_waiters(prefix, name, record, counter, proposal)
     end
   end
 
-  local token = hands_off and next_counter(counter, proposal, time, KEYS[1])
+  local token = hands_off and next_counter(counter, "0", time, KEYS[1])
   local claims = token and call("HGETALL", prefix .. "claims:" .. name) or {}
   while #claims > 0 do
     local first, lowest
@@ -95,24 +84,17 @@ local function serve_waiters(prefix, name, record, counter, proposal)
     end
     local claim = table.remove(claims, first)
     local id = table.remove(claims, first - 1)
-    local expiry, fresh_until, shown_key, keep_ms, lease, client = string.match(claim, "^(%d+)|(%d+)|%d+|([^|]*)|(%d+)|(%d+)|(.*)$")
+    local expiry, shown_key, keep_ms, client = string.match(claim, "^(%d+)|%d+|%d+|([^|]*)|(%d+)|%d+|(.*)$")
     local chosen = string.match(id, "^[^.]*")
-    -- The vote cannot serve as the probe: PUBLISH does not count subscribers on a replica, so a vote may never be taken back.
-    local is_served = tonumber(expiry) > now_ms and shown_key == ARGV[1] and publish(chosen, "probe|0")
-    delete_claim(prefix, name, id, is_served)
-    if is_served then
-      local is_fresh = now_ms < tonumber(fresh_until)
-      if not is_fresh then lease = RESERVATION_MS end
-      local vote = id .. token .. "|1|" .. time[1] .. "|" .. time[2] .. "|" .. lease .. "||" .. client
-      call("SET", prefix .. "lock:" .. name, vote, "PX", keep_ms)
-      publish(chosen, string.format("vote|%s,%.0f,%s,%s", is_fresh and token or "0", now_ms, shown_key, sub(id, 1, -2)))
-      local s, us, old_lease = string.match(record, "^[^|]*|%d+|%d|(%d+)|(%d+)|(%d+)|")
-      if not is_fresh or s and now_ms + lease < s * 1000 + math.floor(us / 1000) + old_lease then
-        for _, channel in ipairs(channels) do
-          if channel ~= chosen then publish(channel, "expires|" .. lease) end
-        end
+    call("HDEL", prefix .. "claims:" .. name, id)
+    if tonumber(expiry) > now_ms and publish(chosen, "probe|0") then
+      local reservation = id .. token .. "|1|" .. time[1] .. "|" .. time[2] .. "|" .. RESERVATION_MS .. "||" .. client
+      call("SET", prefix .. "lock:" .. name, reservation, "PX", keep_ms)
+      publish(chosen, string.format("vote|0,%.0f,%s,%s", now_ms, shown_key, sub(id, 1, -2)))
+      for _, channel in ipairs(channels) do
+        if channel ~= chosen then publish(channel, "expires|" .. RESERVATION_MS) end
       end
-      return true
+      return
     end
   end
   for _, channel in ipairs(channels) do publish(channel, "released|" .. #channels) end
@@ -123,7 +105,7 @@ for index = 2, #KEYS do
   local key, request_id, option = KEYS[index], ARGV[at], ARGV[at + 1]
   local record, answer = call("GET", key), "0"
 
-  if option == "wake" or option == "" or option == "next" or option == "drop" then
+  if option == "wake" or option == "next" or option == "drop" then
     local length, counter, serves = #request_id, record, option == "next"
     if record and sub(record, 1, length) == request_id then
       answer, counter = "1", sub(record, length + 1, length + 16)
@@ -134,11 +116,11 @@ for index = 2, #KEYS do
     if serves or option == "drop" then
       local prefix = sub(KEYS[1], 1, -14)
       local name = sub(key, #prefix + 6)
-      delete_claim(prefix, name, request_id, serves)
+      call("HDEL", prefix .. "claims:" .. name, request_id)
       counter = serves and tonumber(counter)
-      if counter and serve_waiters(prefix, name, record, counter, option == "next" and ARGV[at + 2] or "0") then answer = "2" end
+      if counter then serve_waiters(prefix, name, counter) end
     end
-    at = at + (option == "next" and 3 or 2)
+    at = at + 2
   else
     if not time then time, vote_key = call("TIME"), call("GET", KEYS[1]) end
     local counter = tonumber(record or 0)
