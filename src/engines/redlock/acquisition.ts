@@ -11,7 +11,6 @@ import type { BallotPace } from "./ballot-pace.ts";
 import { Claim } from "./claim.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./local-queue.ts";
-import type { Proposals } from "./proposals.ts";
 import { type Release, releaseVotes } from "./release.ts";
 import { nodeLeaseMs } from "./settings.ts";
 import type { WakeupListener } from "./wakeup-listener.ts";
@@ -21,7 +20,6 @@ export interface AcquisitionParts extends GrantParts {
   readonly channel: string;
   readonly wakeups: WakeupListener;
   readonly pace: BallotPace;
-  readonly proposals: Proposals;
   /** Aborted when the engine withdraws its requests. */
   readonly withdrawing: AbortSignal;
   /** Called with the reason at the same time: a listener here costs a request much less than one of the signal. */
@@ -177,7 +175,6 @@ export class Acquisition {
 
   #grantOf(requestId: string, askedNodes: AskedNodes, { token, from, voters }: Majority): RedlockGrant {
     const { name, ttlMs } = this.#spec;
-    this.#parts.proposals.heard(name, token);
     return new RedlockGrant(this.#parts, {
       name,
       requestId,
@@ -205,26 +202,18 @@ export class Acquisition {
   }
 
   async #holdBallot(retries: boolean): Promise<RedlockGrant | Failure> {
-    const { group, releases, proposals, pace } = this.#parts;
+    const { group, releases, pace } = this.#parts;
     const { name, ttlMs } = this.#spec;
     const leaseMs = this.#leaseMs;
     if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, "drop");
     const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
-    const nowMs = this.#now();
-    const request = {
-      name,
-      requestId,
-      leaseMs,
-      proposal: proposals.next(name),
-      client: this.#client,
-      askedNodes,
-    };
-    const untilMs = nowMs + leaseMs;
-    const ballot = Ballot.hold(group, request);
+    const untilMs = this.#now() + leaseMs;
+    const ballot = Ballot.hold(group, { name, requestId, leaseMs, client: this.#client, askedNodes });
     void ballot.then(() => pace.end());
-    const release = (wake: boolean): Promise<void> => {
-      const mode = wake && this.#claim !== undefined ? "next" : "wake";
+    // Even a request that will retry wakes the waiters: one of them may have gone to sleep because of these votes.
+    const release = (isFinal: boolean): Promise<void> => {
+      const mode = isFinal && this.#claim !== undefined ? "next" : "wake";
       return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
     };
     let result: BallotResult;
@@ -236,9 +225,7 @@ export class Acquisition {
       throw error;
     }
     if (result.state !== "won") {
-      proposals.heard(name, result.highest);
       this.#contended ||= result.state === "busy";
-      // A request that will retry sends no wake-up, which would only add competitors.
       const released = release(!retries);
       if (!retries && result.state === "silent") this.#cleanup = Promise.all([this.#cleanup, released]);
       this.#note(result);
@@ -256,7 +243,7 @@ export class Acquisition {
         `a majority of the nodes responds too slowly for a ttlMs of ${ttlMs}. Increase ttlMs.`,
       );
     }
-    return { state: "busy", freeInMs: 0, held: false, highest: result.token };
+    return { state: "busy", held: false };
   }
 
   /** Records the reason for a timeout error. */

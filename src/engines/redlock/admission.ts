@@ -36,6 +36,7 @@ export interface AdmissionParts {
   readonly clock: Clock;
   readonly alarms: Alarms;
   readonly isActive: () => boolean;
+  readonly isInStep: (node: RedlockNode) => boolean;
   /** Servers got or lost their votes. */
   readonly votesChanged: () => void;
 }
@@ -278,16 +279,20 @@ export class Admission {
     return Math.min(ownMs, writtenMs);
   }
 
-  /** The highest counter that `needed` servers know of any name. Rejects when fewer answer. */
+  /** An upper bound of every counter on `needed` servers. Rejects when fewer respond. */
   async #highestCounter(sources: readonly RedlockNode[], needed: number): Promise<number> {
-    const counters: number[] = [];
+    const bounds: { node: RedlockNode; high: number; clock: number }[] = [];
     const read = async (node: RedlockNode): Promise<void> => {
-      const [, , , id, counter] = await node.eval(HIGHEST_COUNTER, [NODE_KEY], []);
-      if (id === node.view.record.id) counters.push(Number(counter));
+      const [, seconds, micros, id, high] = await node.eval(HIGHEST_COUNTER, [NODE_KEY], []);
+      const clock = (Number(seconds) + 1) * 1_000_000 + Number(micros);
+      if (id === node.view.record.id) bounds.push({ node, high: Number(high), clock });
     };
     await Promise.allSettled(sources.map(read));
-    if (counters.length < needed) throw new Error("a node went away, or lost its data");
-    return Math.max(...counters);
+    if (bounds.length < needed) throw new Error("a node has disconnected or lost its data");
+    // Proposals follow the median clock, so a clock that is out of step bounds nothing and would only inflate the tokens.
+    const inStep = bounds.filter(({ node }) => this.#parts.isInStep(node));
+    const clocks = (inStep.length > 0 ? inStep : bounds).map(({ clock }) => clock);
+    return Math.max(...bounds.map(({ high }) => high), ...clocks);
   }
 
   /** Gives the node the list and, if it is a member, its vote. Does nothing when the node has changed since we looked. */

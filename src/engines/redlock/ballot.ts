@@ -9,6 +9,7 @@ import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
+import { undecidedMs } from "./settings.ts";
 import { VoteCount } from "./vote-count.ts";
 import type { VoteCall } from "./vote-runs.ts";
 
@@ -17,8 +18,6 @@ export interface BallotRequest {
   readonly requestId: string;
   /** The length of the lease on the nodes. */
   readonly leaseMs: number;
-  /** The token that we would like to have. */
-  readonly proposal: number;
   /** JSON, shown by `query()`. */
   readonly client: string;
   /** Collects every node that is asked, because each may have voted. */
@@ -29,32 +28,23 @@ export interface Majority {
   readonly token: number;
   /** The instant before anything was sent. */
   readonly from: Instant;
-  /** By index. A ballot still adds the nodes whose votes arrive later. */
+  /** The indices of the nodes that store the token. Those whose votes arrive later are still added. */
   readonly voters: ReadonlySet<number>;
 }
 
 export type BallotResult =
   | ({ readonly state: "won" } & Majority)
-  /**
-   * `freeInMs` is the time until a majority is free without a release. `held` is true if one request may have a
-   * majority, and false if the votes are split. `holder` is a client that a node voted for, as JSON.
-   */
-  | {
-      readonly state: "busy";
-      readonly freeInMs: number;
-      readonly held: boolean;
-      readonly highest: number;
-      readonly holder?: string;
-    }
+  /** `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON. */
+  | { readonly state: "busy"; readonly held: boolean; readonly holder?: string }
   /** Too few nodes voted. `outdated`: some are there without a vote, which may change at any moment. */
-  | { readonly state: "silent"; readonly why: string; readonly highest: number; readonly outdated: boolean };
+  | { readonly state: "silent"; readonly why: string; readonly outdated: boolean };
 
 export class Ballot {
   readonly #group: NodeGroup;
   readonly #request: BallotRequest;
   readonly #votes: VoteCount;
-  /** For each node that voted for another request, the remaining lease and that request's wake-up channel. */
-  readonly #busy = new Map<number, { leftMs: number; channel: string }>();
+  /** For each node that voted for another request, the age of that vote and the request's wake-up channel. */
+  readonly #busy = new Map<number, { ageMs: number; channel: string }>();
   /** Why nodes did not vote at all. */
   readonly #silent = new Map<number, string>();
   readonly #done: (result: BallotResult) => void;
@@ -62,7 +52,6 @@ export class Ballot {
   readonly #voters = new Set<number>();
   #timeout: AwaitedReply | undefined;
   #isOpen = true;
-  #highest = 0;
   #holder = "";
   #outdated = false;
 
@@ -81,9 +70,11 @@ export class Ballot {
 
   #start(): void {
     const { nodes } = this.#group;
-    const { name, requestId, leaseMs, proposal, client, askedNodes } = this.#request;
+    const { name, requestId, leaseMs, client, askedNodes } = this.#request;
     const key = lockKey(name);
     const keepMs = leaseMs + this.#group.settings.rememberMs;
+    // The clock of this client may be wrong, and a token that is ahead of the nodes' clocks would not survive their data.
+    const proposal = Math.floor(this.#group.nodeTimeMs(this.#from.monoMs) * 1_000);
     const args = [`${requestId}|`, String(keepMs), counterText(proposal), `${leaseMs}||${client}`];
     const able: RedlockNode[] = [];
     for (const node of nodes) {
@@ -142,17 +133,15 @@ export class Ballot {
   #answered(node: RedlockNode, answer: string): void {
     const vote = Number(answer);
     if (vote > 0) {
-      this.#highest = Math.max(this.#highest, vote);
       if (!this.#group.isInStep(node)) return this.#withhold(node, "its clock is out of sync");
-      this.#voters.add(node.index);
+      if (vote <= (this.#votes.token ?? Infinity)) this.#voters.add(node.index);
       this.#votes.voted(node.index, vote);
       return this.#decide();
     }
-    const [verdict, counter, leftMs, channel = "", ...holder] = answer.split("|");
+    const [verdict, ageMs, channel = "", ...holder] = answer.split("|");
     if (verdict === "no-vote") return this.#withoutVote(node);
     if (verdict !== "busy") return this.#withhold(node, "the token counter of this lock is exhausted");
-    this.#highest = Math.max(this.#highest, Number(counter));
-    this.#busy.set(node.index, { leftMs: Number(leftMs), channel });
+    this.#busy.set(node.index, { ageMs: Number(ageMs), channel });
     this.#holder = holder.join("|");
     this.#votes.withheld(node.index);
     this.#decide();
@@ -174,7 +163,7 @@ export class Ballot {
     this.#raise();
     if (!this.#isOpen) return;
     const { state, token } = this.#votes;
-    if (state === "open") return;
+    if (state === "open" || (state === "lost" && this.#awaitsHolder())) return;
     this.#isOpen = false;
     if (this.#timeout !== undefined) this.#group.timeouts.remove(this.#timeout);
     if (state === "won" && token !== undefined) {
@@ -189,7 +178,7 @@ export class Ballot {
     const suspect = this.#group.nodes.find((node) => this.#voters.has(node.index) && !this.#group.isInStep(node));
     if (suspect === undefined) return undefined;
     const why = `${suspect.address}: its clock is out of sync`;
-    return { state: "silent", why, highest: this.#highest, outdated: false };
+    return { state: "silent", why, outdated: false };
   }
 
   #raise(): void {
@@ -211,28 +200,42 @@ export class Ballot {
   #raised(node: RedlockNode, accepted: boolean): void {
     if (accepted) this.#votes.accepted(node.index);
     else this.#votes.refused(node.index);
+    if (!accepted && !this.#isOpen) this.#voters.delete(node.index);
     this.#decide();
+  }
+
+  /** Whether the outstanding responses can still show that another request holds the lock. */
+  #awaitsHolder(): boolean {
+    const { nodes, quorum } = this.#group.settings;
+    const answered = this.#group.nodes.filter(
+      ({ index }) => this.#busy.has(index) || this.#silent.has(index) || this.#votes.hasVoted(index),
+    );
+    return answered.length < nodes && this.#silent.size <= nodes - quorum && !this.#isHeld();
+  }
+
+  /**
+   * Nodes that did not respond may complete another request's majority. That is assumed only of a request that is too old to be a
+   * competing attempt; otherwise two competitors could each take the other for the holder.
+   */
+  #isHeld(): boolean {
+    const { settings } = this.#group;
+    const unknown = settings.nodes - this.#votes.votes - this.#busy.size;
+    return [...Map.groupBy(this.#busy.values(), ({ channel }) => channel).values()].some((votes) => {
+      const isDecided = votes.some(({ ageMs }) => ageMs >= undecidedMs(settings));
+      return votes.length + (isDecided ? unknown : 0) >= settings.quorum;
+    });
   }
 
   #lost(): BallotResult {
     const { nodes, settings } = this.#group;
-    const highest = this.#highest;
-    if (this.#silent.size > settings.nodes - settings.quorum) {
-      const why = nodes.flatMap(({ index, address }) => {
-        const reason = this.#silent.get(index);
-        return reason === undefined ? [] : [`${address}: ${reason}`];
-      });
-      return { state: "silent", why: why.join("; "), highest, outdated: this.#outdated };
+    if (this.#silent.size <= settings.nodes - settings.quorum) {
+      return { state: "busy", held: this.#isHeld(), holder: this.#holder };
     }
-    const lefts = [...this.#busy.values()].map(({ leftMs }) => leftMs).sort((left, right) => left - right);
-    const missing = settings.quorum - this.#votes.votes;
-    const votesOf = new Map<string, number>();
-    for (const { channel } of this.#busy.values()) votesOf.set(channel, (votesOf.get(channel) ?? 0) + 1);
-    // Nodes that have not answered may have voted for the process with the most votes.
-    const unknown = settings.nodes - this.#votes.votes - this.#busy.size;
-    const held = Math.max(0, ...votesOf.values()) + unknown >= settings.quorum;
-    const freeInMs = missing > 0 ? (lefts[missing - 1] ?? lefts.at(-1) ?? 0) : 0;
-    return { state: "busy", freeInMs, held, highest, holder: this.#holder };
+    const why = nodes.flatMap(({ index, address }) => {
+      const reason = this.#silent.get(index);
+      return reason === undefined ? [] : [`${address}: ${reason}`];
+    });
+    return { state: "silent", why: why.join("; "), outdated: this.#outdated };
   }
 }
 

@@ -68,10 +68,10 @@ export class ClockGuard {
     return clock !== undefined && !clock.isDisputed && nowMs - clock.outOfStepAtMs >= this.#options.quarantineMs;
   }
 
-  /** The median of the nodes' clocks minus our monotonic clock. */
+  /** The median of the nodes' clocks minus our monotonic clock. Of two medians the lower, because tokens follow it. */
   get offsetMs(): number {
     const offsets = this.#freshOffsets(-Infinity);
-    return offsets[offsets.length >> 1] ?? 0;
+    return offsets[(offsets.length - 1) >> 1] ?? 0;
   }
 
   /** The remaining quarantine in ms, or 0 if the node's vote counts. */

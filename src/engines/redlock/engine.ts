@@ -19,7 +19,6 @@ import { LocalQueue, type LocalRequest } from "./local-queue.ts";
 import { RedlockMarkers } from "./markers.ts";
 import { NodeGroup } from "./node-group.ts";
 import type { Server } from "./node.ts";
-import { Proposals } from "./proposals.ts";
 import { Renewals } from "./renewals.ts";
 import { checkTtl, type Settings } from "./settings.ts";
 import { WakeupListener } from "./wakeup-listener.ts";
@@ -249,7 +248,6 @@ export class RedlockEngine implements Engine {
       releases: this.#releases,
       renewals: new Renewals(group),
       channel: this.#channel,
-      proposals: new Proposals(this.clock),
       pace: new BallotPace(),
       withdrawing: this.#withdrawing.signal,
       onWithdraw: this.#onWithdraw,

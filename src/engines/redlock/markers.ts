@@ -47,12 +47,12 @@ export class RedlockMarkers implements Markers {
   }
 
   async #supersede(name: string, versions: readonly Version[], json: string, ttlMs: number): Promise<void> {
-    const { clock, settings } = this.#group();
+    const group = this.#group();
     const previous = Number(newestOf(versions).record.slice(0, VERSION_DIGITS));
     // The clock orders this version after one that has expired on every node that responded.
-    const version = Math.max(previous + 1, Math.floor(clock.wallMs() * 1_000));
+    const version = Math.max(previous + 1, Math.floor(group.nodeTimeMs(group.clock.monotonicMs()) * 1_000));
     const record = `${String(version).padStart(VERSION_DIGITS, "0")}|${json}`;
-    await this.#merge(name, { record, ttlMs: Math.ceil(ttlMs) + settings.maxClockSkewMs });
+    await this.#merge(name, { record, ttlMs: Math.ceil(ttlMs) + group.settings.maxClockSkewMs });
   }
 
   /** Offers a version to the nodes and resolves to their previous versions. */

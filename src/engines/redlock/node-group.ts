@@ -55,7 +55,8 @@ export class NodeGroup {
     };
     this.nodes = servers.map((server, index) => new RedlockNode(index, server, parts));
     const votesChanged = (): void => this.#tellChange();
-    this.#admission = new Admission({ nodes: this.nodes, settings, clock, alarms, votesChanged, isActive });
+    const isInStep = (node: RedlockNode): boolean => this.isInStep(node);
+    this.#admission = new Admission({ nodes: this.nodes, settings, clock, alarms, votesChanged, isActive, isInStep });
   }
 
   /**

@@ -7,12 +7,13 @@ import type { ConfigError } from "../../runtime/errors.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
-import type { Script } from "../../clients/redis/script.ts";
+import { replyCode } from "../../clients/redis/errors.ts";
+import { newRequestId } from "../../core/contract/name.ts";
 import type { ClockGuard } from "./clock-guard.ts";
 import { formatProblem, settingsProblem } from "./node-check.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
-import { FORMAT, NODE_KEY, VOTE, VOTE_KEY } from "./scripts.ts";
+import { FORMAT, NODE_KEY, type NodeScript, replacedConnectionKey, VOTE, VOTE_KEY } from "./scripts.ts";
 import { patienceMs, type Settings } from "./settings.ts";
 import { type VoteCall, VoteRuns } from "./vote-runs.ts";
 
@@ -52,6 +53,8 @@ export class RedlockNode {
   readonly #onReconnect: VoteCall[] = [];
   /** The run id that was read on the latest connection. */
   #run = "";
+  /** Setting this key disables the commands of the latest connection; see connection-check.lua. */
+  #connectionKey = "";
   #record: NodeRecord = NO_RECORD;
   #isOutdated = false;
   #voteKey: string | undefined;
@@ -178,10 +181,12 @@ export class RedlockNode {
   }
 
   /** Runs a script whose reply starts {verdict, s, µs}; resolves to the reply. One round trip. */
-  eval(script: Script, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
+  eval(script: NodeScript, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
     this.#runs.flush();
-    const command: [string, ...string[]] = ["evalsha", script.sha, String(keys.length)];
+    const command: [string, ...string[]] = ["evalsha", script.sha, ""];
     for (const key of keys) command.push(this.source.written(key));
+    if (script.checksConnection) command.push(this.#connectionKey);
+    command[2] = String(command.length - 3);
     for (const arg of args) command.push(arg);
     const read = (reply: unknown, sentMs: number): readonly unknown[] => {
       const fields = reply as readonly unknown[];
@@ -192,7 +197,7 @@ export class RedlockNode {
   }
 
   /** Like `eval`, for a script whose first argument is the vote key. Rejects if the node may not vote. */
-  async evalAsVoter(script: Script, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
+  async evalAsVoter(script: NodeScript, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
     const { voteKey } = this;
     if (voteKey !== undefined) {
       const reply = await this.eval(script, keys, [voteKey, ...args]);
@@ -235,9 +240,9 @@ export class RedlockNode {
   #sendCalls(calls: readonly VoteCall[]): Promise<readonly string[]> {
     const { source } = this;
     const voteKey = this.#voteKey ?? "none";
-    const command: [string, ...string[]] = ["evalsha", VOTE.sha, String(1 + calls.length), source.written(VOTE_KEY)];
+    const command: [string, ...string[]] = ["evalsha", VOTE.sha, String(2 + calls.length), source.written(VOTE_KEY)];
     for (const { key } of calls) command.push(source.written(key));
-    command.push(voteKey);
+    command.push(this.#connectionKey, voteKey);
     for (const { args } of calls) for (const arg of args) command.push(arg);
     const read = (reply: unknown, sentMs: number): readonly string[] => {
       const [time = "", ...answers] = String(reply).split("\n");
@@ -255,7 +260,9 @@ export class RedlockNode {
       connection.send(["info"]),
       connection.send(["time"]),
       connection.send(this.#recordCommand()),
+      this.#disablePrevious(connection),
     ]);
+    this.#connectionKey = this.source.written(replacedConnectionKey(newRequestId(this.#parts.clock)));
     const [seconds, micros] = time as readonly unknown[];
     this.#sampleClock(sentMs, seconds, micros, this.#parts.clock.monotonicMs());
     this.connections++;
@@ -267,6 +274,16 @@ export class RedlockNode {
     this.#problem =
       settingsProblem(this.address, settings) ?? formatProblem(this.address, this.#record, this.#parts.settings);
     if (this.#problem !== undefined) throw this.#problem;
+  }
+
+  async #disablePrevious(connection: Connection): Promise<void> {
+    if (this.#connectionKey === "") return;
+    try {
+      await connection.send(["set", this.#connectionKey, "1", "px", String(this.#parts.settings.rememberMs)]);
+    } catch (error) {
+      // A server that refuses writes can still be read, and a late vote costs availability only.
+      if (replyCode(error) === undefined) throw error;
+    }
   }
 
   #recordCommand(): Command {

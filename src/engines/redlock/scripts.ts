@@ -1,12 +1,23 @@
-/** The commands of a node: Lua scripts that stand beside this file, and the keys that they use. */
+/** The Lua scripts of a node, and the keys that they use. */
 import { readFileSync } from "node:fs";
 import { createScript, type Script } from "../../clients/redis/script.ts";
 
-export const VOTE: Script = createScript(readFileSync(new URL("./scripts/vote.lua", import.meta.url), "utf8"));
+export interface NodeScript extends Script {
+  /** Takes `replacedConnectionKey` as an additional last key. */
+  readonly checksConnection?: true;
+}
+
+const CONNECTION_CHECK = readFileSync(new URL("./scripts/connection-check.lua", import.meta.url), "utf8");
+
+function checked(source: string): NodeScript {
+  return { ...createScript(CONNECTION_CHECK + source), checksConnection: true };
+}
+
+export const VOTE: NodeScript = checked(readFileSync(new URL("./scripts/vote.lua", import.meta.url), "utf8"));
+export const RENEW: NodeScript = checked(readFileSync(new URL("./scripts/renew.lua", import.meta.url), "utf8"));
+export const PASS_ON: NodeScript = checked(readFileSync(new URL("./scripts/pass-on.lua", import.meta.url), "utf8"));
+export const ANNOUNCE: NodeScript = checked(readFileSync(new URL("./scripts/announce.lua", import.meta.url), "utf8"));
 export const RAISE: Script = createScript(readFileSync(new URL("./scripts/raise.lua", import.meta.url), "utf8"));
-export const RENEW: Script = createScript(readFileSync(new URL("./scripts/renew.lua", import.meta.url), "utf8"));
-export const PASS_ON: Script = createScript(readFileSync(new URL("./scripts/pass-on.lua", import.meta.url), "utf8"));
-export const ANNOUNCE: Script = createScript(readFileSync(new URL("./scripts/announce.lua", import.meta.url), "utf8"));
 export const EVICT: Script = createScript(readFileSync(new URL("./scripts/evict.lua", import.meta.url), "utf8"));
 export const INSPECT: Script = createScript(readFileSync(new URL("./scripts/inspect.lua", import.meta.url), "utf8"));
 export const IDENTIFY: Script = createScript(readFileSync(new URL("./scripts/identify.lua", import.meta.url), "utf8"));
@@ -40,7 +51,7 @@ export const PREFIX = "holdfast:redlock:";
 export const MARKER_PREFIX: string = `${PREFIX}marker:`;
 /**
  * The record of the node: its format, who it is (id, former_id, run, replaced), whether it has voted (locks), its deployment (members, ttl, key:
- * see members.ts), and bounds for the counters of names (high, floor, floor_at: see vote.lua).
+ * see members.ts), and bounds for the counters of names (high, floor: see vote.lua; floor_at, which only earlier releases read).
  */
 export const NODE_KEY: string = `${PREFIX}node`;
 /** Stores the key that clients must present for a vote. It is separate from the record because every vote reads it. */
@@ -48,6 +59,10 @@ export const VOTE_KEY: string = `${NODE_KEY}:vote-key`;
 export const LOCK_PREFIX: string = `${PREFIX}lock:`;
 /** The prefix of each process's wake-up channel. */
 export const CHANNEL_PREFIX: string = `${PREFIX}wakeup:`;
+
+export function replacedConnectionKey(connectionId: string): string {
+  return `${PREFIX}replaced-connection:${connectionId}`;
+}
 
 export function lockKey(name: string): string {
   return LOCK_PREFIX + name;

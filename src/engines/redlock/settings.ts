@@ -113,6 +113,11 @@ export function patienceMs({ nodeTimeoutMs }: Settings): number {
   return Math.max(250, 5 * nodeTimeoutMs);
 }
 
+/** How long the votes of an attempt may stand before it has either won or released them. */
+export function undecidedMs(settings: Settings): number {
+  return patienceMs(settings) + settings.nodeTimeoutMs;
+}
+
 /** Fills in defaults and checks. Throws `ConfigError`. */
 export function settingsOf(nodes: number, options: RedlockSettings): Settings {
   if (nodes < MIN_NODES || nodes > MAX_NODES) {

@@ -42,6 +42,10 @@ export class VoteCount {
     return this.#votes;
   }
 
+  hasVoted(node: number): boolean {
+    return this.#counters[node] !== undefined;
+  }
+
   /** Records the vote of `node` and its new counter. */
   voted(node: number, counter: number): void {
     if (this.#counters[node] !== undefined || this.#out[node] === true) return;

@@ -1,10 +1,8 @@
-/** The pure parts of redlock: quorums, tokens, spans of time, proposals. */
+/** The pure parts of redlock: quorums, tokens and durations. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import { systemClock } from "../../../src/runtime/clock.ts";
 import { marginMs } from "../../../src/core/contract/lease.ts";
-import { Proposals } from "../../../src/engines/redlock/proposals.ts";
 import { VoteCount } from "../../../src/engines/redlock/vote-count.ts";
 import {
   holderLeftMs,
@@ -13,7 +11,6 @@ import {
   quorumOf,
   settingsOf,
 } from "../../../src/engines/redlock/settings.ts";
-import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { SEED } from "../../seed.ts";
 
 fc.configureGlobal({ seed: SEED });
@@ -135,16 +132,4 @@ test("whatever comes in whatever order: won only with a quorum at exactly the to
       if (votes.token === undefined && votes.state === "lost") assert.ok(out.size > 2);
     }),
   );
-});
-
-test("a proposal is the wall clock in microseconds, or one more than what is ahead of it", () => {
-  const clock = new ManualClock({ wallMs: 1_000 });
-  const proposals = new Proposals(clock);
-  assert.equal(proposals.next("a"), 1_000_000);
-  proposals.heard("a", 2_000_000);
-  assert.equal(proposals.next("a"), 2_000_001);
-  assert.equal(proposals.next("b"), 1_000_000);
-  clock.jumpWall(5_000);
-  assert.equal(proposals.next("a"), 6_000_000);
-  assert.ok(new Proposals(systemClock).next("a") < Number.MAX_SAFE_INTEGER);
 });

@@ -29,10 +29,10 @@ async function heldNode(t) {
   const messages = [];
   subscriber.on("message", (channel, text) => messages.push(`${channel.at(-1)} ${text.replace(/(,.*|\|[^|]*)$/, "")}`));
   await subscriber.subscribe(`${CHANNEL_PREFIX}a`, `${CHANNEL_PREFIX}b`);
-  const vote = (...args) => server.command("EVAL", VOTE.source, 2, VOTE_KEY, lockKey(name), ...args);
-  const keys = [lockKey(name), waitKey(name), claimsKey(name)];
+  const vote = (...args) => server.command("EVAL", VOTE.source, 3, VOTE_KEY, lockKey(name), "connection", ...args);
+  const keys = [lockKey(name), waitKey(name), claimsKey(name), "connection"];
   const announce = (channel, who, ...claim) =>
-    server.command("EVAL", ANNOUNCE.source, 3, ...keys, channel, 600_000, JSON.stringify(who), 256, ...claim);
+    server.command("EVAL", ANNOUNCE.source, 4, ...keys, channel, 600_000, JSON.stringify(who), 256, ...claim);
   await vote(voteKey, "holder.1|", 900_000, 0, "600000||{}");
   return {
     announce,

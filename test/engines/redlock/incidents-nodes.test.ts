@@ -6,7 +6,6 @@ import { startRedis } from "../../../servers/redis.ts";
 import { redlock } from "../../../src/engines/redlock/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { eventually, pause, rejectsWith, within } from "../../../engine-kit/expect.ts";
-import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
 import { mayVote, startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
 
 const SOON_MS = 40_000;
@@ -87,8 +86,11 @@ describe("nodes", { concurrency: true }, () => {
       return lock.token;
     };
     // Half an hour ahead: no later proposal reaches this token by itself.
-    const last = await nextToken(await deployment.connect({ clock: new AdjustableClock(1_800_000) }, 500));
+    const high = (Date.now() + 1_800_000) * 1_000;
+    await Promise.all(servers.map((server) => server.command("HSET", "holdfast:redlock:node", "high", high)));
     const locks = await deployment.connect({}, 500);
+    const last = await nextToken(locks);
+    assert.ok(last > high);
     const restart = async (server) => {
       await server.restartEmpty();
       await eventually(SOON_MS, "the node votes again", () => locks.query().then(() => mayVote(server)));

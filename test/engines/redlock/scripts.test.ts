@@ -27,7 +27,8 @@ import type { Script } from "../../../src/clients/redis/script.ts";
 
 const KEY = "key-1";
 const TTL = "60000";
-const REMEMBER = 3_600_000;
+/** Reaches back beyond 1970, so that counters start at 1. */
+const REMEMBER = 2 * Date.now();
 const CLIENT = '{"clientId":"c","host":"h","pid":1}';
 let server: RedisServer;
 
@@ -39,12 +40,11 @@ beforeEach(async () => {
   await server.setClockOffset(0);
   await server.command("FLUSHALL");
   await admit("id-1", KEY, 0);
-  // So that counters start at 1.
-  await server.command("HSET", NODE_KEY, "floor", 0, "floor_at", Date.now());
 });
 
 async function run(script: Script, keys: readonly string[], args: readonly (string | number)[]): Promise<unknown[]> {
-  return (await server.command("EVAL", script.source, keys.length, ...keys, ...args)) as unknown[];
+  const all = script.checksConnection ? [...keys, "connection"] : keys;
+  return (await server.command("EVAL", script.source, all.length, ...all, ...args)) as unknown[];
 }
 
 /** As for a node that is seen for the first time, or was restarted. */
@@ -64,8 +64,7 @@ interface Asking {
 
 /** The answers to votes and releases, in one run. */
 async function vote(names: readonly string[], key: string, calls: readonly (readonly (string | number)[])[]) {
-  const args = [VOTE_KEY, ...names, key, ...calls.flat()];
-  const reply = await server.command("EVAL", VOTE.source, 1 + names.length, ...args);
+  const reply = await run(VOTE, [VOTE_KEY, ...names], [key, ...calls.flat()]);
   return String(reply).split("\n").slice(1);
 }
 
@@ -75,7 +74,7 @@ function asking(requestId: string, leaseMs = 60_000, proposal = 0, rememberMs = 
   return [`${requestId}|`, leaseMs + rememberMs, digits(proposal), `${leaseMs}||${CLIENT}`];
 }
 
-/** `["vote", counter]`, `["busy", counter, ms left, channel]` or another verdict alone. */
+/** `["vote", counter]`, `["busy", age, channel]` or another verdict alone. */
 async function acquire(requestId: string, options: Asking = {}): Promise<unknown[]> {
   const { name = "a", key = KEY, leaseMs, proposal, rememberMs } = options;
   const [answer] = await vote([lockKey(name)], key, [asking(requestId, leaseMs, proposal, rememberMs)]);
@@ -104,27 +103,40 @@ async function release(requestId: string, wake = "drop"): Promise<boolean> {
 
 /** No counter is above this one. */
 async function highest(): Promise<number> {
-  return Number((await run(HIGHEST_COUNTER, [NODE_KEY], []))[4]);
+  const [, seconds, micros, , high] = await run(HIGHEST_COUNTER, [NODE_KEY], []);
+  return Math.max(Number(high), (Number(seconds) + 1) * 1_000_000 + Number(micros));
+}
+
+async function leaseMs(): Promise<number> {
+  return Number((await server.command("GET", lockKey("a"))).split("|")[5]);
 }
 
 test("acquire: one vote at a time, and the counter goes up by one, or to the proposal", async () => {
   assert.deepEqual(await acquire("x.1"), ["vote", 1]);
-  const [verdict, counter, leftMs, channel] = await acquire("y.1");
-  assert.deepEqual([verdict, counter, channel], ["busy", 1, "x"]);
-  assert.ok(Number(leftMs) > 500 && Number(leftMs) <= 60_000);
-  assert.deepEqual(await acquire("x.1", { proposal: 1_000 }), ["vote", 1_000]);
+  await server.setClockOffset(30_000);
+  const [verdict, ageMs, channel] = await acquire("y.1");
+  assert.deepEqual([verdict, channel], ["busy", "x"]);
+  assert.ok(ageMs >= 29_000 && ageMs < 60_000);
   assert.equal(await release("x.1"), true);
+  assert.deepEqual(await acquire("x.2", { proposal: 1_000 }), ["vote", 1_000]);
+  assert.equal(await release("x.2"), true);
   assert.deepEqual(await acquire("y.1", { proposal: 7 }), ["vote", 1_001]);
 });
 
-test("no counter is above the highest one that a node tells, also where a proposal was ahead of its clock", async () => {
+test("no counter exceeds the bound that a node reports", async () => {
   const micros = Date.now() * 1_000;
-  for (const proposal of [5_000, micros, micros + 60_000_000]) {
-    await acquire("x.1", { proposal });
-    assert.ok((await highest()) >= proposal);
+  for (const [n, proposal] of [5_000, micros, micros + 900_000, micros + 60_000_000].entries()) {
+    const [, counter] = await acquire(`x.${n}`, { proposal });
+    assert.ok((await highest()) >= counter);
+    await release(`x.${n}`);
   }
-  await server.setClockOffset(-5_000);
-  assert.ok((await highest()) >= micros + 60_000_000);
+});
+
+test("acquire: a late vote changes neither the lease nor the counter of its own request", async () => {
+  assert.deepEqual(await renew("x.1", 50, 60_000), ["ok", "joined"]);
+  const record = await server.command("GET", lockKey("a"));
+  assert.deepEqual(await acquire("x.1", { leaseMs: 1_000, proposal: 70 }), ["vote", 50]);
+  assert.equal(await server.command("GET", lockKey("a")), record);
 });
 
 test("acquire: the other's lease ends by itself, on the node's clock", async () => {
@@ -141,18 +153,24 @@ test("acquire: no vote for whoever does not know the node's process and list; wi
   assert.equal((await acquire("x.1", { key: "" }))[0], "vote");
 });
 
-test("acquire: a proposal more than an hour ahead does not drag the counter along", async () => {
-  const micros = Date.now() * 1_000;
-  assert.deepEqual(await acquire("x.1", { proposal: micros + 7_200_000_000 }), ["vote", 1]);
-  assert.deepEqual(await acquire("x.1", { proposal: micros + 1_800_000_000 }), ["vote", micros + 1_800_000_000]);
+test("acquire: a proposal that is ahead of the node's clock does not raise the counter beyond it", async () => {
+  const [, counter] = await acquire("x.1", { proposal: (Date.now() + 60_000) * 1_000 });
+  assert.ok(counter <= (Date.now() + 1_000) * 1_000);
+});
+
+test("acquire: a node whose clock is 30 minutes fast starts a new name at the proposal", async () => {
+  await server.setClockOffset(1_800_000);
+  const proposal = Date.now() * 1_000;
+  assert.deepEqual(await acquire("x.1", { proposal, rememberMs: 3_600_000 }), ["vote", proposal]);
 });
 
 test("acquire: microseconds of today keep every digit", async () => {
   const later = 4 * 365 * 86_400_000;
-  const proposal = (Date.now() + later + 2_000) * 1_000 + 1;
+  const proposal = (Date.now() + later) * 1_000 + 1;
   await server.setClockOffset(later);
   assert.deepEqual(await acquire("x.1", { proposal }), ["vote", proposal]);
-  assert.deepEqual(await acquire("x.1"), ["vote", proposal + 1]);
+  await release("x.1");
+  assert.deepEqual(await acquire("x.2"), ["vote", proposal + 1]);
   assert.ok((await highest()) > proposal);
 });
 
@@ -173,10 +191,9 @@ test("raise: only the request's own running lock, and only from below", async ()
 test("renew: prolongs an own lock and never makes it shorter", async () => {
   await acquire("x.1", { leaseMs: 60_000 });
   assert.deepEqual(await renew("x.1", 1, 100), ["ok", "held"]);
-  const [, , leftMs] = await acquire("y.1");
-  assert.ok(Number(leftMs) > 50_000);
+  assert.equal(await leaseMs(), 60_000);
   assert.deepEqual(await renew("x.1", 1, 90_000), ["ok", "held"]);
-  assert.ok(Number((await acquire("y.1"))[2]) > 80_000);
+  assert.equal(await leaseMs(), 90_000);
   assert.deepEqual(await renew("x.1", 1, 1_000, "key-2"), ["no-vote"]);
 });
 
@@ -298,15 +315,16 @@ test("admit: a server that is no member any more forgets who it was", async () =
   assert.deepEqual(await acquire("x.1"), ["no-vote"]);
 });
 
-test("incident 21: a name that was forgotten starts above what it had, and the floor moves only now and then", async () => {
+test("incident 21: a name that was forgotten starts above its last counter", async () => {
   const rememberMs = 60_000;
-  await acquire("x.1", { proposal: 500, rememberMs, leaseMs: 100 });
-  await acquire("x.1", { name: "b", rememberMs, leaseMs: 100 });
+  const proposal = (Date.now() + 900) * 1_000;
+  await acquire("x.1", { proposal, rememberMs, leaseMs: 100 });
+  await acquire("x.1", { name: "b", proposal, rememberMs, leaseMs: 100 });
   await server.setClockOffset(200_000);
   assert.equal(await server.command("EXISTS", lockKey("a"), lockKey("b")), 0);
   const [, counter] = await acquire("y.1", { name: "b", rememberMs });
-  assert.ok(Number(counter) > 500);
-  // A clock that was set back moves the floor as well: what is set now expires by the new time.
+  assert.ok(Number(counter) > proposal);
+  // The bound does not follow a clock that goes back.
   await server.setClockOffset(-200_000);
   assert.ok(Number((await acquire("y.1", { name: "c", rememberMs }))[1]) > Number(counter));
 });

@@ -1,9 +1,8 @@
--- A number that no counter of any name on this node is above: see vote.lua.
+-- Reads the bounds of the counters on this node: none exceeds both "high" and the node's clock + 1 s (see vote.lua).
 --
 -- KEYS[1] record of the node
 --
--- Returns {"ok", s, µs, id of the node, the number}.
+-- Returns {"ok", s, µs, id of the node, high}.
 local time = redis.call("TIME")
 local node = redis.call("HMGET", KEYS[1], "id", "high")
-local highest = math.max(tonumber(node[2] or 0), (time[1] + 1) * 1000000 + time[2])
-return { "ok", time[1], time[2], node[1] or "", string.format("%.0f", highest) }
+return { "ok", time[1], time[2], node[1] or "", node[2] or "0" }

@@ -12,8 +12,8 @@
 -- Returns one string: "s|µs" and a response to each call, separated by line feeds. s is 0 if no call needed the time. A release
 -- returns "1" or "0", whether there was a vote. A vote returns one of:
 --   digits                            the vote: the counter, now raised
---   "busy|counter|ms left|channel|client"  another request has the lock: its counter, its remaining lease, its wake-up channel,
---                                     and its client, unless that is long (elections publish values with it)
+--   "busy|age|channel|client"         another request has the lock: for how many ms, its wake-up channel, and its client, unless
+--                                     that is long (elections publish values with it)
 --   "no-vote"                         the node may not vote, or the client does not know its run id and member list
 --   "end"                             the counter is exhausted
 --
@@ -31,23 +31,18 @@
 local KEYS, ARGV, call, sub = KEYS, ARGV, redis.call, string.sub
 local time, vote_key
 
--- Returns the next counter as 16 digits, or nothing if it is exhausted.
+-- Returns the next counter as 16 digits, or nothing if it is exhausted. `text` is the proposal: the median of the nodes' clocks
+-- in µs. No counter exceeds both "high" and this node's clock + 1 s.
 local function next_counter(counter, text, time, vote_key_name)
-  local proposal = tonumber(text)
-  -- A proposal more than an hour ahead of this node's clock comes from a wrong clock: it must not drag the counter along.
-  local seconds = tonumber(time[1])
-  if proposal > counter and proposal <= (seconds + 3600) * 1000000 then
-    counter = proposal
-  else
-    counter = counter + 1
-    text = string.format("%016.0f", counter)
-  end
-  -- No counter is above what "high" says or this node's clock in µs + 1 s, whichever is higher.
-  if counter > (seconds + 1) * 1000000 + time[2] then
-    local node_key = string.sub(vote_key_name, 1, -10)
-    if counter > tonumber(redis.call("HGET", node_key, "high") or 0) then redis.call("HSET", node_key, "high", text) end
-  end
-  if counter <= 9007199254740991 then return text end
+  local proposal, now = tonumber(text), time[1] * 1000000 + time[2]
+  if proposal > counter and proposal <= now + 1000000 then return text end
+  -- A proposal that is further ahead would leave tokens above the clocks, from which they restart if all data is lost.
+  counter = math.max(counter + 1, math.min(proposal, now))
+  if counter > 9007199254740991 then return end
+  text = string.format("%016.0f", counter)
+  local node_key = string.sub(vote_key_name, 1, -10)
+  if counter > tonumber(redis.call("HGET", node_key, "high") or 0) then redis.call("HSET", node_key, "high", text) end
+  return text
 end
 
 local function serve_waiters(prefix, name, counter)
@@ -127,27 +122,27 @@ for index = 2, #KEYS do
     if vote_key ~= ARGV[1] and ARGV[1] ~= "" then
       answer = "no-vote"
     elseif not counter then
-      -- Another request has the lock, or had it and its lease has ended.
-      local holder, text, s, us, lease, at = string.match(record, "^([^|]*|)(%d+)|%d|(%d+)|(%d+)|(%d+)|%d*|()")
+      -- A request has the lock, or its lease has expired.
+      local holder, text, s, us, lease, since, at = string.match(record, "^([^|]*|)(%d+)|%d|(%d+)|(%d+)|(%d+)|(%d*)|()")
       if not holder then return redis.error_reply("FORMAT the lock is stored in an unknown format") end
       local left = (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease
       counter = tonumber(text)
-      if holder ~= request_id and left > 0 then
-        answer = "busy|" .. text .. "|" .. left .. "|" .. string.match(holder, "^[^.|]*") .. "|"
+      if holder == request_id and left > 0 then
+        -- A repeated or late vote must not replace a lease that has been renewed since.
+        answer = text
+      elseif left > 0 then
+        local age = since == "" and lease - left or time[1] * 1000 + math.floor(time[2] / 1000) - since
+        answer = "busy|" .. age .. "|" .. string.match(holder, "^[^.|]*") .. "|"
         if #record - at < 400 then answer = answer .. sub(record, at) end
       end
     elseif not record then
-      -- A name that is new, or was forgotten, starts at the floor: no counter was above it when it was last moved, which is never
-      -- longer ago than a forgotten name was last used.
-      local node_key, now_ms = sub(KEYS[1], 1, -10), time[1] * 1000 + math.floor(time[2] / 1000)
-      local node = call("HMGET", node_key, "high", "floor", "floor_at", "locks")
+      -- A forgotten name was last used at least rememberMs ago. Starting from then instead of now keeps a clock that is briefly
+      -- ahead out of the tokens.
+      local node_key = sub(KEYS[1], 1, -10)
+      local node = call("HMGET", node_key, "high", "floor", "locks")
       local remember_ms = option - string.match(ARGV[at + 3], "^%d+")
-      counter = tonumber(node[2] or 0)
-      if now_ms < tonumber(node[3] or 0) or now_ms - (node[3] or 0) >= remember_ms then
-        counter = math.max(tonumber(node[1] or 0), (time[1] + 1) * 1000000 + time[2])
-        call("HSET", node_key, "floor", string.format("%.0f", counter), "floor_at", string.format("%.0f", now_ms))
-      end
-      if node[4] ~= "1" then call("HSET", node_key, "locks", "1") end
+      counter = math.max(tonumber(node[1] or 0), tonumber(node[2] or 0), (time[1] + 1) * 1000000 + time[2] - remember_ms * 1000)
+      if node[3] ~= "1" then call("HSET", node_key, "locks", "1") end
     end
 
     if answer == "0" then
