@@ -150,7 +150,7 @@ export class Acquisition {
   async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
     const { wakeups, pace, group } = this.#parts;
     await this.#orAborted(wakeups.open());
-    const isSubscribed = wakeups.subscriptions >= group.settings.quorum;
+    const isSubscribed = wakeups.hasQuorum;
     if (isSubscribed) this.#claim = new Claim(this.#newRequestId(), group.nodeTimeMs(this.#startedAtMs), this.#client);
     const periodMs = Math.min(pendingTtlMs / 3, isSubscribed ? Infinity : POLL_MS);
     const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());

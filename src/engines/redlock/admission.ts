@@ -38,7 +38,7 @@ export interface AdmissionParts {
   readonly isActive: () => boolean;
   readonly isInStep: (node: RedlockNode) => boolean;
   /** Servers got or lost their votes. */
-  readonly votesChanged: () => void;
+  readonly votesChanged: (hasNewVoter: boolean) => void;
 }
 
 export class Admission {
@@ -155,19 +155,16 @@ export class Admission {
     const { nodes, settings } = this.#parts;
     const newest = newestList(nodes.map(({ view }) => view));
     const members = newest?.members.length === settings.nodes ? textOf(newest) : "";
-    let changed = false;
-    let votes = 0;
+    const changed: RedlockNode[] = [];
     for (const node of nodes) {
       const { view } = node;
       const may = !node.isOutdated && members !== "" && isVoter(view, newest) && view.record.members === members;
       const key = may ? voteKey(view.run, settings.maxTtlMs, members) : undefined;
-      changed =
-        node.setVoteKey(settings.restartGuard ? key : view.connected && !needsMigration(node) ? "" : undefined) ||
-        changed;
-      if (node.hasVote) votes++;
+      const unguarded = view.connected && !needsMigration(node) ? "" : undefined;
+      if (node.setVoteKey(settings.restartGuard ? key : unguarded)) changed.push(node);
     }
-    if (votes >= settings.quorum) this.#sawVotes = true;
-    if (changed) this.#parts.votesChanged();
+    if (nodes.filter((node) => node.hasVote).length >= settings.quorum) this.#sawVotes = true;
+    if (changed.length > 0) this.#parts.votesChanged(changed.some((node) => node.hasVote));
   }
 
   /** Returns whether something was done, so that it is worth looking again. */

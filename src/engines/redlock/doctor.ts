@@ -207,7 +207,7 @@ async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, 
   const released = (_: string, node: number): void => {
     if (told.add(node).size === nodes.length) arrival.resolve();
   };
-  const listener = new WakeupListener(channel, nodes, clock, settings.connectTimeoutMs, {
+  const listener = new WakeupListener(channel, nodes, settings, clock, {
     isNeeded: () => false,
     released,
     expires: () => {},

@@ -12,7 +12,7 @@ import type { Markers } from "../../core/contract/markers.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { Acquisition, type AcquisitionParts } from "./acquisition.ts";
 import { BallotPace } from "./ballot-pace.ts";
-import type { RedlockGrant } from "./grant.ts";
+import { HeldLocks } from "./held-locks.ts";
 import { takeOver } from "./take-over.ts";
 import { evict, inspectMany, names } from "./inspection.ts";
 import { LocalQueue, type LocalRequest } from "./local-queue.ts";
@@ -44,8 +44,6 @@ export const REDLOCK_TRAITS: Traits = {
 const CLOSE_PATIENCE_MS = 2_000;
 /** How long a crashed waiter remains listed. */
 const MAX_ANNOUNCEMENT_MS = 10_000;
-/** A holder subscribes after this long, to learn of an eviction. Briefer holds save a connection to every node. */
-const SUBSCRIBE_AFTER_MS = 250;
 
 export class RedlockEngine implements Engine {
   readonly traits: Traits = REDLOCK_TRAITS;
@@ -59,7 +57,6 @@ export class RedlockEngine implements Engine {
   /** The wake-up channel of this process on every node. */
   readonly #channel: string;
   readonly #localQueues = new Map<string, LocalQueue>();
-  readonly #grants = new Map<string, Set<RedlockGrant>>();
   /** Ends all requests but inner ones. */
   readonly #withdrawing = new AbortController();
   readonly #onWithdraw = new Set<(reason: unknown) => void>();
@@ -68,7 +65,6 @@ export class RedlockEngine implements Engine {
   #opened:
     { readonly group: NodeGroup; readonly wakeups: WakeupListener; readonly parts: AcquisitionParts } | undefined;
   #removeListeners: (() => void)[] = [];
-  #willSubscribe = false;
   #closed: Promise<void> | undefined;
 
   /** `servers` is called by each `open`. */
@@ -94,17 +90,20 @@ export class RedlockEngine implements Engine {
   async open(): Promise<void> {
     const servers = await this.#servers();
     this.#removeListeners = servers.map(({ release }) => release);
-    const group = new NodeGroup(servers, this.#settings, this.clock, this.#alarms);
-    const wakeups = new WakeupListener(this.#channel, group.nodes, this.clock, this.#settings.connectTimeoutMs, {
+    const recheck = (): void => {
+      for (const queue of this.#localQueues.values()) queue.wake();
+      held.verifyAll();
+    };
+    const group = new NodeGroup(servers, this.#settings, this.clock, this.#alarms, recheck);
+    const held = new HeldLocks(group, () => void wakeups.open());
+    const wakeups: WakeupListener = new WakeupListener(this.#channel, group.nodes, this.#settings, this.clock, {
       isNeeded: () => group.isActive,
       released: (name, node, processes) => this.#localQueues.get(name)?.released(node, processes),
       expires: (name, ms) => this.#localQueues.get(name)?.wakeWithin(ms + 1),
-      evicted: (name) => {
-        this.#grants.get(name)?.forEach((grant) => void grant.renew().catch(() => {}));
-      },
-      missed: () => this.#localQueues.forEach((queue) => queue.wake()),
+      evicted: (name) => held.verify(name),
+      missed: recheck,
     });
-    this.#opened = { group, wakeups, parts: this.#partsFor(group, wakeups) };
+    this.#opened = { group, wakeups, parts: this.#partsFor(group, wakeups, held) };
     // The sockets are unreferenced, and no lock manager keeps the process alive yet.
     const alive = this.clock.stayAlive();
     try {
@@ -242,7 +241,7 @@ export class RedlockEngine implements Engine {
     return this.#opened;
   }
 
-  #partsFor(group: NodeGroup, wakeups: WakeupListener): AcquisitionParts {
+  #partsFor(group: NodeGroup, wakeups: WakeupListener, held: HeldLocks): AcquisitionParts {
     return {
       group,
       releases: this.#releases,
@@ -252,8 +251,8 @@ export class RedlockEngine implements Engine {
       withdrawing: this.#withdrawing.signal,
       onWithdraw: this.#onWithdraw,
       wakeups,
-      add: (grant) => this.#addGrant(grant),
-      forget: (grant) => this.#forgetGrant(grant),
+      add: (grant) => held.add(grant),
+      forget: (grant) => held.delete(grant),
     };
   }
 
@@ -265,24 +264,5 @@ export class RedlockEngine implements Engine {
     const queue = new LocalQueue(parts, name, client);
     this.#localQueues.set(name, queue);
     return queue;
-  }
-
-  #addGrant(grant: RedlockGrant): void {
-    this.#opened?.group.enter();
-    const grants = this.#grants.get(grant.name);
-    if (grants === undefined) this.#grants.set(grant.name, new Set([grant]));
-    else grants.add(grant);
-    if (this.#willSubscribe) return;
-    this.#willSubscribe = true;
-    this.#alarms.set(this.clock.monotonicMs() + SUBSCRIBE_AFTER_MS, () => {
-      this.#willSubscribe = false;
-      if (this.#grants.size > 0) void this.#opened?.wakeups.open();
-    });
-  }
-
-  #forgetGrant(grant: RedlockGrant): void {
-    const grants = this.#grants.get(grant.name);
-    if (grants?.delete(grant)) this.#opened?.group.leave();
-    if (grants?.size === 0) this.#grants.delete(grant.name);
   }
 }

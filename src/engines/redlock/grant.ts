@@ -47,6 +47,7 @@ export class RedlockGrant implements Grant {
   readonly #unsure = new Set<number>();
   /** When the leases on the nodes end by themselves, if every renewal that went out has reached them. Monotonic. */
   #takenUntilMs: number;
+  #verifications = 0;
   #renewing: Promise<void> | undefined;
   #releasing: Promise<void> | undefined;
   #loss: LossReason | undefined;
@@ -78,6 +79,23 @@ export class RedlockGrant implements Grant {
     }
     this.#renewing ??= this.#renewWithRetry(ttlMs ?? this.#ttlMs).finally(() => (this.#renewing = undefined));
     await this.#renewing;
+  }
+
+  /** Whether every node that may vote has accepted the token. */
+  get isUnanimous(): boolean {
+    return this.#parts.group.nodes.every((node) => !node.hasVote || this.#won.voters.has(node.index));
+  }
+
+  /** Detects an eviction and restores the lock on nodes that lack it, without extending the lease. Never rejects. */
+  async verify(): Promise<void> {
+    if (this.#loss !== undefined || this.#releasing !== undefined || !this.#running()) return;
+    const { clock, settings } = this.#parts.group;
+    const { from, ttlMs } = this.#lease;
+    this.#verifications++;
+    const { answers } = await this.#send(nodeLeaseMs(ttlMs, settings) - Math.ceil(clock.monotonicMs() - from.monoMs));
+    this.#verifications--;
+    this.#noteUnsure(answers);
+    if (answers.includes("evicted") && this.#releasing === undefined) this.#lose("evicted");
   }
 
   release(): Promise<void> {
@@ -140,23 +158,20 @@ export class RedlockGrant implements Grant {
     }
   }
 
-  async #renewOnce(ttlMs: number): Promise<void> {
+  #send(leaseMs: number): Promise<RenewalResult> {
     const { name, requestId, client, askedNodes } = this.#won;
+    return this.#parts.renewals.renew({ name, requestId, leaseMs, client, askedNodes, token: this.token });
+  }
+
+  async #renewOnce(ttlMs: number): Promise<void> {
     const { clock, settings } = this.#parts.group;
     if (this.#running()) this.#voters = new Set(this.#won.voters);
     const leaseMs = nodeLeaseMs(ttlMs, settings);
     this.#takenUntilMs = Math.max(this.#takenUntilMs, clock.monotonicMs() + leaseMs);
-    const result = await this.#parts.renewals.renew({
-      name,
-      requestId,
-      leaseMs,
-      client,
-      askedNodes,
-      token: this.token,
-    });
+    const result = await this.#send(leaseMs);
     if (this.#releasing !== undefined) return;
     this.#count(result, ttlMs);
-    if (this.#loss !== undefined) throw new LockLostError(name, this.#loss);
+    if (this.#loss !== undefined) throw new LockLostError(this.name, this.#loss);
   }
 
   /** Throws when the nodes that confirmed the lock are no majority, and it may still be tried again. */
@@ -170,9 +185,10 @@ export class RedlockGrant implements Grant {
     const held = saying("held");
     // During the lease, no other request can have held the lock. After it, a node that reports "held" may have lost the
     // lock and restored it, so only the original voters that reported "held" in every round count.
-    const neverLost = (node: number): boolean => this.#voters.has(node) && !this.#unsure.has(node);
+    const neverLost = (node: number): boolean =>
+      this.#voters.has(node) && !this.#unsure.has(node) && this.#verifications === 0;
     const confirming = this.#running() ? held : held.filter(neverLost);
-    for (const [node, answer] of answers.entries()) if (answer !== "held") this.#unsure.add(node);
+    this.#noteUnsure(answers);
     if (confirming.length >= settings.quorum) {
       this.#lease = renewedLease(this.#lease, { from, ttlMs }, instant(this.#parts.group.clock));
       this.#ttlMs = ttlMs;
@@ -184,6 +200,10 @@ export class RedlockGrant implements Grant {
     }
     const counts = `${held.length} of ${settings.nodes} nodes confirmed the renewal; ${settings.quorum} are required`;
     throw new EngineUnavailableError(`lock ${JSON.stringify(this.name)}: ${counts}`);
+  }
+
+  #noteUnsure(answers: RenewalResult["answers"]): void {
+    for (const [node, answer] of answers.entries()) if (answer !== "held") this.#unsure.add(node);
   }
 
   #running(): boolean {

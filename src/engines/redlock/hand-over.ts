@@ -36,10 +36,15 @@ export interface Passed {
 }
 
 const MIN_ROUNDS = 3;
+const HANDED_OVER = "handed-over.";
 
 /** The request that has the lock while it is on its way. */
 export function handedOverId(token: bigint): string {
-  return `handed-over.${token}`;
+  return HANDED_OVER + token;
+}
+
+export function isHandedOverId(requestId: string): boolean {
+  return requestId.startsWith(HANDED_OVER);
 }
 
 /** One round trip, repeated while too few nodes respond. Never rejects. */

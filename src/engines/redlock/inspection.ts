@@ -1,12 +1,14 @@
 /** Combines the nodes' reports of holders, waiters and names, and evicts holders. */
 import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
+import { Backoff } from "../../runtime/backoff.ts";
 import { isClaimId } from "./claim.ts";
+import { isHandedOverId } from "./hand-over.ts";
 import type { Announcement } from "./local-queue.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { askQuorum } from "./quorum.ts";
 import { CHANNEL_PREFIX, EVICT, globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
-import { holderLeftMs } from "./settings.ts";
+import { holderLeftMs, type Settings, undecidedMs } from "./settings.ts";
 
 /** A page blocks the node, so pages grow beyond the minimum only while they take less than `PAGE_MS`. */
 const MIN_PAGE_KEYS = 10_000;
@@ -17,101 +19,126 @@ const PAGE_MS = 100;
 interface LockView {
   readonly requestId: string;
   readonly counter: number;
+  /** Set if the holder has told the node that its token differs from the counter. */
+  readonly token: number | undefined;
   readonly sinceMs: number;
+  readonly ageMs: number;
   readonly leftMs: number;
   readonly client: Client;
   readonly value: string | undefined;
 }
 
 interface NodeReport {
+  /** False for a node that may have lost its locks. */
+  readonly isVoter: boolean;
   readonly lock: LockView | undefined;
   /** By wake-up channel: one for each process. */
   readonly waiting: ReadonlyMap<string, Announcement>;
 }
 
-/** The queues of `lockNames`, in one round trip. */
-export async function inspectMany(group: NodeGroup, lockNames: readonly string[]): Promise<Queue[]> {
-  const keys = lockNames.flatMap((name) => [lockKey(name), waitKey(name)]);
-  const replies = await askQuorum(group, (node) => node.eval(INSPECT, keys, []));
-  return lockNames.map((_, index) =>
-    queueOf(
-      group,
-      replies.map((reply) => reportOf(reply, index)),
-    ),
-  );
-}
-
-/** The holder, if a majority of the nodes agree on one, then the waiters, oldest first. */
-function queueOf(group: NodeGroup, reports: readonly NodeReport[]): Queue {
-  const waiting = new Map<string, Announcement>();
-  for (const report of reports) for (const [channel, view] of report.waiting) waiting.set(channel, view);
-  const pending = [...waiting.values()].flatMap(({ clientId, host, pid, waiting: requests }) =>
-    requests.map(({ sinceMs, value }): QueueEntry => ({
-      ...SOLE,
-      token: null,
-      client: { clientId, host, pid },
-      sinceMs,
-      remainingMs: null,
-      value,
-    })),
-  );
-  return [...holderOf(group, reports), ...pending.sort((left, right) => left.sinceMs - right.sinceMs)];
+/** The request that has a majority, or may have one together with the nodes whose state is unknown. */
+interface Candidate {
+  readonly requestId: string;
+  readonly entry: QueueEntry;
+  /** False while it may be an attempt that is about to fail. */
+  readonly isDecided: boolean;
 }
 
 const SOLE = { mode: "exclusive", limit: 1 } as const;
 
-function holderOf({ settings }: NodeGroup, reports: readonly NodeReport[]): Queue {
-  const byRequest = new Map<string, LockView[]>();
-  for (const { lock } of reports) {
-    if (lock !== undefined) byRequest.set(lock.requestId, [...(byRequest.get(lock.requestId) ?? []), lock]);
+/** The queues of `lockNames`. One round trip, unless a node is unavailable and a lock was requested moments ago. */
+export async function inspectMany(group: NodeGroup, lockNames: readonly string[]): Promise<Queue[]> {
+  const keys = [NODE_KEY, ...lockNames.flatMap((name) => [lockKey(name), waitKey(name)])];
+  const backoff = new Backoff(group.clock, 2, 100);
+  let firstIds: readonly (string | undefined)[] | undefined;
+  for (;;) {
+    const replies = await askQuorum(group, async (node) => ({
+      reply: await node.eval(INSPECT, keys, []),
+      isVoter: node.hasVote,
+    }));
+    const reports = lockNames.map((_, index) => replies.map(({ reply, isVoter }) => reportOf(reply, index, isVoter)));
+    const candidates = reports.map((each) => candidateOf(group.settings, each));
+    const ids = (firstIds ??= candidates.map((each) => each?.requestId));
+    // A request that began after the first read need not be reported, so the loop ends.
+    if (!candidates.some((each, index) => each?.isDecided === false && each.requestId === ids[index])) {
+      return reports.map((each, index) => {
+        const candidate = candidates[index];
+        return [...(candidate?.isDecided ? [candidate.entry] : []), ...waitersOf(each)];
+      });
+    }
+    await group.change(backoff.next());
   }
-  const votes = [...byRequest.values()].find((views) => views.length >= settings.quorum);
-  const [first] = votes ?? [];
-  if (votes === undefined || first === undefined) return [];
-  const counters = votes.map(({ counter }) => counter);
-  const token = counters.find((each) => counters.filter((other) => other === each).length >= settings.quorum);
-  // Not agreed yet: its ballot is still going on.
-  if (token === undefined) return [];
-  const lefts = votes.map(({ leftMs }) => leftMs).sort((left, right) => right - left);
-  const { client, sinceMs, value } = first;
-  return [
-    {
-      ...SOLE,
-      token: BigInt(token),
-      client,
-      sinceMs,
-      remainingMs: holderLeftMs(lefts[settings.quorum - 1] ?? 0, settings),
-      value,
-    },
-  ];
 }
 
-function reportOf(reply: readonly unknown[], position: number): NodeReport {
+/** Oldest first. */
+function waitersOf(reports: readonly NodeReport[]): QueueEntry[] {
+  const waiting = new Map(reports.flatMap((report) => [...report.waiting]));
+  const entries = [...waiting.values()].flatMap(({ clientId, host, pid, waiting: requests }) =>
+    requests.map(({ sinceMs, value }): QueueEntry => {
+      return { ...SOLE, token: null, client: { clientId, host, pid }, sinceMs, remainingMs: null, value };
+    }),
+  );
+  return entries.sort((left, right) => left.sinceMs - right.sinceMs);
+}
+
+function candidateOf(settings: Settings, reports: readonly NodeReport[]): Candidate | undefined {
+  const locks = reports.flatMap(({ lock }) => lock ?? []).sort((left, right) => right.counter - left.counter);
+  const views = largestGroup(locks, ({ requestId }) => requestId);
+  const unknown = settings.nodes - reports.filter(({ isVoter, lock }) => isVoter || lock !== undefined).length;
+  // A restored lock has a higher counter, so of equally common counters the lowest is the token.
+  const agreeing = largestGroup(views.toReversed(), ({ counter, token = counter }) => token);
+  const [first] = agreeing;
+  if (first === undefined || views.length + unknown < settings.quorum) return undefined;
+  const { requestId, client, value } = first;
+  const lefts = views.map(({ leftMs }) => leftMs).sort((left, right) => right - left);
+  const entry: QueueEntry = {
+    ...SOLE,
+    token: BigInt(views.find(({ token }) => token !== undefined)?.token ?? first.counter),
+    client,
+    sinceMs: Math.min(...views.map(({ sinceMs }) => sinceMs)),
+    remainingMs: holderLeftMs(Math.min(...lefts.slice(0, settings.quorum)), settings),
+    isReleased: isHandedOverId(requestId),
+    value,
+  };
+  const isDecided = agreeing.length >= settings.quorum || views.some(({ ageMs }) => ageMs >= undecidedMs(settings));
+  return isDecided || agreeing.length + unknown >= settings.quorum ? { requestId, entry, isDecided } : undefined;
+}
+
+/** Of equally large groups, the first. */
+function largestGroup<T>(items: readonly T[], keyOf: (item: T) => unknown): T[] {
+  return [...Map.groupBy(items, keyOf).values()].sort((left, right) => right.length - left.length)[0] ?? [];
+}
+
+function reportOf(reply: readonly unknown[], position: number, isVoter: boolean): NodeReport {
   const state = reply[3 + position] as readonly unknown[];
   const nowMs = Number(reply[1]) * 1_000 + Number(reply[2]) / 1_000;
   const waiting = new Map<string, Announcement>();
-  for (let index = 1; index + 1 < state.length; index += 2) {
+  for (let index = 2; index + 1 < state.length; index += 2) {
     const [, expiry, json] = /^(\d+)\|(.*)$/s.exec(String(state[index + 1])) ?? [];
     if (json === undefined || Number(expiry) <= nowMs) continue;
     waiting.set(String(state[index]), JSON.parse(json) as Announcement);
   }
-  return { lock: lockOf(String(state[0]), nowMs), waiting };
+  return { isVoter, lock: lockOf(String(state[0]), String(state[1]), nowMs), waiting };
 }
 
 /** Returns undefined if no lease is active. */
-function lockOf(record: string, nowMs: number): LockView | undefined {
-  const [, requestId = "", counter, seconds, micros, leaseMs, since, client] =
+function lockOf(record: string, token: string, nowMs: number): LockView | undefined {
+  const [, requestId = "", counter, seconds, micros, leaseMs, since, json] =
     /^([^|]*)\|(\d+)\|\d\|(\d+)\|(\d+)\|(\d+)\|(\d*)\|(.*)$/s.exec(record) ?? [];
   const fromMs = Number(seconds) * 1_000 + Number(micros) / 1_000;
   const leftMs = fromMs + Number(leaseMs) - nowMs;
-  if (client === undefined || leftMs <= 0 || isClaimId(requestId)) return undefined;
-  const { value, ...shown } = JSON.parse(client) as Client & { value?: string };
+  if (json === undefined || leftMs <= 0 || isClaimId(requestId)) return undefined;
+  const { value, ...client } = JSON.parse(json) as Client & { value?: string };
+  const sinceMs = since === "" ? Math.floor(fromMs) : Number(since);
   return {
     requestId,
     counter: Number(counter),
-    sinceMs: since === "" ? Math.floor(fromMs) : Number(since),
+    token: token === "" ? undefined : Number(token),
+    sinceMs,
+    // A clock that has gone back must not prolong the wait for a decision.
+    ageMs: Math.abs(nowMs - sinceMs),
     leftMs,
-    client: shown,
+    client,
     value,
   };
 }

@@ -38,7 +38,8 @@ export class NodeGroup {
   #users = 0;
   #closed = false;
 
-  constructor(servers: readonly Server[], settings: Settings, clock: Clock, alarms: Alarms) {
+  /** `voterAdded` is called when a node has reconnected or was admitted. It may lack locks and announcements. */
+  constructor(servers: readonly Server[], settings: Settings, clock: Clock, alarms: Alarms, voterAdded: () => void) {
     this.settings = settings;
     this.clock = clock;
     this.alarms = alarms;
@@ -54,7 +55,10 @@ export class NodeGroup {
       changed: () => this.#nodeChanged(),
     };
     this.nodes = servers.map((server, index) => new RedlockNode(index, server, parts));
-    const votesChanged = (): void => this.#tellChange();
+    const votesChanged = (hasNewVoter: boolean): void => {
+      this.#tellChange();
+      if (hasNewVoter) voterAdded();
+    };
     const isInStep = (node: RedlockNode): boolean => this.isInStep(node);
     this.#admission = new Admission({ nodes: this.nodes, settings, clock, alarms, votesChanged, isActive, isInStep });
   }

@@ -45,8 +45,6 @@ export class RedlockNode {
   /** `host:port`. */
   readonly address: string;
   readonly source: Source;
-  /** How many connections have been established so far. */
-  connections = 0;
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
   readonly #runs: VoteRuns;
@@ -265,7 +263,6 @@ export class RedlockNode {
     this.#connectionKey = this.source.written(replacedConnectionKey(newRequestId(this.#parts.clock)));
     const [seconds, micros] = time as readonly unknown[];
     this.#sampleClock(sentMs, seconds, micros, this.#parts.clock.monotonicMs());
-    this.connections++;
     const settings = parseInfo(String(info));
     this.#run = settings.get("run_id") ?? "";
     this.#record = recordOf(record);

@@ -1,15 +1,18 @@
 /** Wake-ups from the nodes: one channel for this process, on every node. Opened for the first waiter or long hold. */
-import type { Clock } from "../../runtime/clock.ts";
-import { Link } from "../../clients/redis/link.ts";
+import { isUnavailableCommand } from "../../clients/redis/errors.ts";
+import { Subscription } from "../../clients/redis/subscription.ts";
+import type { Clock, Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
+import { patienceMs, type Settings } from "./settings.ts";
 
 export interface WakeupEvents {
-  /** One node has released `name` and woken `processes` processes. */
+  /** One node has released `name`, or reserved it for this process, and has woken `processes` processes. */
   released(name: string, node: number, processes: number): void;
-  /** `name` has passed to another process, whose lease ends in `ms`. */
+  /** `name` has passed to another process, whose lease or reservation expires in `ms`. */
   expires(name: string, ms: number): void;
-  /** Our lock of `name` was taken away by hand. */
+  /** A lock of this process was evicted. */
   evicted(name: string): void;
   /** Wake-ups may have been lost. */
   missed(): void;
@@ -17,95 +20,116 @@ export interface WakeupEvents {
   readonly isNeeded: () => boolean;
 }
 
-/** How long to wait for a subscription. If a node is frozen, the others still deliver wake-ups. */
-const PATIENCE_MS = 250;
+interface Listener {
+  readonly node: RedlockNode;
+  /** Precedes the channel. Earlier releases publish only without the key prefix, but an ACL may require it. */
+  prefix: string;
+  subscription: Subscription;
+  /** The subscription was responsive when it was pinged, and the reply is not overdue yet. */
+  isPinged: boolean;
+}
+
+/** How long a waiter waits for the first subscriptions. If a node is frozen, the others still deliver wake-ups. */
+const OPEN_TIMEOUT_MS = 250;
+const PING_INTERVAL_MS = 1_000;
 
 export class WakeupListener {
-  readonly #links: Link[];
+  readonly #channel: string;
+  readonly #listeners: Listener[];
+  readonly #settings: Settings;
   readonly #clock: Clock;
-  readonly #nodes: readonly RedlockNode[];
-  /** `RedlockNode.connections` at the time of each subscription. */
-  readonly #subscribedAt: number[] = [];
+  readonly #events: WakeupEvents;
   #opened: Promise<void> | undefined;
-  /** `open` has resolved, so a later subscription may have missed wake-ups. */
-  #isOpen = false;
+  #timer: Timer | undefined;
+  #isClosed = false;
 
-  constructor(
-    channel: string,
-    nodes: readonly RedlockNode[],
-    clock: Clock,
-    connectTimeoutMs: number,
-    events: WakeupEvents,
-  ) {
+  constructor(channel: string, nodes: readonly RedlockNode[], settings: Settings, clock: Clock, events: WakeupEvents) {
+    this.#channel = channel;
+    this.#settings = settings;
     this.#clock = clock;
-    this.#nodes = nodes;
-    this.#links = nodes.map(
-      (node) =>
-        new Link({
-          clock,
-          openTimeoutMs: connectTimeoutMs,
-          isNeeded: events.isNeeded,
-          open: () => node.source.openSubscriber(),
-          prepare: async (connection) => {
-            const subscribe = (prefix: string): Promise<void> =>
-              connection.subscribe(prefix + CHANNEL_PREFIX + channel, (message) => passOn(events, node, message));
-            // Earlier releases publish only without the key prefix, but an ACL may confine the user to that prefix.
-            const { keyPrefix } = node.source;
-            await (keyPrefix === "" ? subscribe("") : subscribe("").catch(() => subscribe(keyPrefix)));
-            this.#subscribedAt[node.index] = node.connections;
-            if (this.#isOpen) events.missed();
-          },
-        }),
+    this.#events = events;
+    this.#listeners = nodes.map((node) => {
+      return { node, prefix: "", subscription: this.#newSubscription(node, ""), isPinged: false };
+    });
+  }
+
+  /** Whether a majority of the nodes may vote and can deliver wake-ups. */
+  get hasQuorum(): boolean {
+    const live = this.#listeners.filter(
+      (each) => each.node.hasVote && (each.isPinged || each.subscription.isResponsive),
     );
+    return live.length >= this.#settings.quorum;
   }
 
-  /** On how many nodes this process is subscribed. */
-  get subscriptions(): number {
-    return this.#links.filter((link) => link.current !== undefined).length;
-  }
-
-  /**
-   * Resolves when every node was subscribed to, or failed to be once, or does not answer. Those are tried again; when one of them
-   * succeeds later, wake-ups count as missed. Never rejects.
-   */
+  /** Must be called for each wait. Resolves when the first attempts to subscribe have ended or timed out. Never rejects. */
   open(): Promise<void> {
-    for (const [index, link] of this.#links.entries()) {
-      // A subscriber sends nothing, so it cannot notice the silent loss that the node's other connection has suffered.
-      if (link.current !== undefined && this.#subscribedAt[index] !== this.#nodes[index]?.connections) {
-        link.drop(link.current, new Error("the connection may be stale"));
-      }
-      link.wake();
-    }
-    this.#opened ??= this.#open();
+    for (const { subscription } of this.#listeners) subscription.resume();
+    if (this.#timer === undefined) this.#watch();
+    this.#opened ??= new Promise((resolve) => {
+      this.#clock.after(OPEN_TIMEOUT_MS, resolve);
+      void this.subscribe().then(resolve);
+    });
     return this.#opened;
   }
 
-  /** Makes one attempt on every node, however slow. */
+  /** Makes one attempt on every connected node, however slow. */
   async subscribe(): Promise<void> {
-    await Promise.allSettled(this.#links.map((link) => link.open()));
-  }
-
-  async #open(): Promise<void> {
-    await new Promise<void>((resolve) => {
-      const timer = this.#clock.after(PATIENCE_MS, resolve);
-      void this.subscribe().then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
-    this.#isOpen = true;
+    await Promise.all(this.#listeners.filter(({ node }) => node.connected).map((each) => this.#subscribe(each)));
   }
 
   close(): void {
-    for (const link of this.#links) link.close();
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    for (const { subscription } of this.#listeners) subscription.close();
+  }
+
+  async #subscribe(listener: Listener): Promise<void> {
+    const { node, subscription } = listener;
+    const isDenied = await subscription.open().then(() => false, isUnavailableCommand);
+    if (!isDenied || node.source.keyPrefix === "" || this.#isClosed) return;
+    if (listener.subscription === subscription) {
+      subscription.close();
+      listener.prefix = listener.prefix === "" ? node.source.keyPrefix : "";
+      listener.subscription = this.#newSubscription(node, listener.prefix);
+    }
+    await listener.subscription.open().catch(() => {});
+  }
+
+  #newSubscription(node: RedlockNode, prefix: string): Subscription {
+    const settings = { clock: this.#clock, connectTimeoutMs: this.#settings.connectTimeoutMs };
+    return new Subscription(node.source, settings, prefix + CHANNEL_PREFIX + this.#channel, {
+      message: (text) => dispatch(this.#events, node, text),
+      subscribed: () => this.#events.missed(),
+      isNeeded: this.#events.isNeeded,
+    });
+  }
+
+  /** A subscriber sends nothing else, so only a ping reveals that its connection has died silently. */
+  #watch(): void {
+    if (this.#isClosed) return;
+    for (const listener of this.#listeners) {
+      listener.isPinged = listener.subscription.isResponsive;
+      if (listener.isPinged) listener.subscription.ping();
+      else if (listener.node.connected) void this.#subscribe(listener);
+    }
+    this.#timer = startTimeout(this.#clock, patienceMs(this.#settings), () => {
+      for (const listener of this.#listeners) listener.isPinged = false;
+      const silent = this.#listeners.filter(({ subscription }) => !subscription.isResponsive);
+      for (const { subscription } of silent) subscription.reconnect();
+      if (silent.some(({ node }) => node.hasVote)) this.#events.missed();
+      this.#timer = this.#clock.after(PING_INTERVAL_MS, () => {
+        this.#timer = undefined;
+        if (this.#events.isNeeded()) this.#watch();
+      });
+    });
   }
 }
 
-function passOn(events: WakeupEvents, node: RedlockNode, message: string): void {
+function dispatch(events: WakeupEvents, node: RedlockNode, message: string): void {
   const [, event, detail = "", name] = /^([a-z]+)\|([^|]+)\|(.*)$/s.exec(message) ?? [];
   if (name === undefined) return;
   if (event === "released") events.released(name, node.index, Number(detail));
+  else if (event === "vote") events.released(name, node.index, 1);
   else if (event === "expires") events.expires(name, Number(detail));
   else if (event === "evicted") events.evicted(name);
-  else if (event === "vote") events.released(name, node.index, 1);
 }

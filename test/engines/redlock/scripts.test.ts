@@ -268,7 +268,7 @@ test("evict: whoever was evicted before the last one, and has not heard of it, l
 test("inspect: the record and who waits", async () => {
   await acquire("x.1", { proposal: 5 });
   await run(ANNOUNCE, [lockKey("a"), waitKey("a")], ["y", "60000", '{"waiting":[]}', 9]);
-  const [record, channel, announcement] = (await run(INSPECT, [lockKey("a"), waitKey("a")], []))[3];
+  const [record, , channel, announcement] = (await run(INSPECT, [NODE_KEY, lockKey("a"), waitKey("a")], []))[3];
   assert.match(record, /^x\.1\|0{15}5\|1\|\d+\|\d+\|60000\|\|\{"clientId"/);
   assert.equal(channel, "y");
   assert.match(announcement, /^\d+\|\{"waiting":\[\]\}$/);

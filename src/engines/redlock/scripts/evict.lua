@@ -15,7 +15,9 @@ end
 
 local record = redis.call("GET", KEYS[1]) or ""
 local request_id, counter, s, us, lease = string.match(record, "^([^|]*)|(%d+)|%d|(%d+)|(%d+)|(%d+)|")
-if not request_id or tonumber(counter) ~= tonumber(ARGV[1]) then return { 0, time[1], time[2] } end
+-- See renew.lua.
+local token = request_id and (redis.call("GET", KEYS[3] .. ":token:" .. request_id) or counter)
+if not token or tonumber(token) ~= tonumber(ARGV[1]) then return { 0, time[1], time[2] } end
 if (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease <= 0 then return { 0, time[1], time[2] } end
 redis.call("SET", KEYS[1], counter, "KEEPTTL")
 redis.call("SET", KEYS[3] .. ":evicted:" .. request_id, "1", "PX", ARGV[2])

@@ -27,6 +27,8 @@ if tonumber(ARGV[5]) > tonumber(counter) then
   counter = ARGV[5]
   if tonumber(counter) > tonumber(node[2] or 0) then redis.call("HSET", KEYS[2], "high", counter) end
 end
+-- See renew.lua.
+if counter ~= ARGV[5] then redis.call("SET", KEYS[2] .. ":token:" .. ARGV[4], ARGV[5], "PX", string.format("%.0f", ARGV[6] + 1)) end
 local since = string.format("%.0f", time[1] * 1000 + math.floor(time[2] / 1000))
 local fields = { ARGV[4], counter, waiting, time[1], time[2], ARGV[6], since, ARGV[7] }
 redis.call("SET", KEYS[1], table.concat(fields, "|"), "PX", string.format("%.0f", ARGV[6] + ARGV[2]))

@@ -23,6 +23,12 @@ local function store(key, request_id, counter, waiting, lease_ms, since, client)
     "PX", string.format("%.0f", lease_ms + ARGV[2]))
 end
 
+-- The counter of a node that missed the vote or restored the lock differs from the token, which readers and evict.lua need.
+local function note_token(request_id, counter, token, lease_ms)
+  if token == "0" or tonumber(counter) == tonumber(token) then return end
+  redis.call("SET", KEYS[1] .. ":token:" .. request_id, token, "PX", string.format("%.0f", lease_ms + 1))
+end
+
 local function renew(key, request_id, lease_ms, token, client)
   local record = redis.call("GET", key) or "0"
   local holder, counter, waiting, s, us, lease, since = string.match(record, "^([^|]*)|(%d+)|(%d)|(%d+)|(%d+)|(%d+)|(%d*)|")
@@ -31,6 +37,7 @@ local function renew(key, request_id, lease_ms, token, client)
   if holder == request_id and left > 0 then
     if since == "" then since = string.format("%.0f", s * 1000 + math.floor(us / 1000)) end
     if left < tonumber(lease_ms) then store(key, request_id, counter, waiting, lease_ms, since, client) end
+    note_token(request_id, counter, token, math.max(left, tonumber(lease_ms)))
     return "held"
   end
   if redis.call("GET", KEYS[1] .. ":evicted:" .. request_id) then return "evicted" end
@@ -40,6 +47,7 @@ local function renew(key, request_id, lease_ms, token, client)
   local raised = math.max(math.max(tonumber(counter or record), floor) + 1, tonumber(token))
   local text = string.format("%016.0f", raised)
   store(key, request_id, text, "0", lease_ms, string.format("%.0f", now_ms), client)
+  note_token(request_id, text, token, lease_ms)
   if raised > high then
     high = raised
     redis.call("HSET", KEYS[1], "high", text)
