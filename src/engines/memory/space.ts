@@ -85,11 +85,12 @@ export class MemorySpace {
     if (queue === undefined) return;
     const request = this.#byId.get(requestId);
     const keepsHold = request !== undefined && keepHold && request.holdUntilMs > now.monoMs;
+    const wasFirstPending = request !== undefined && request === queue.firstPending;
     if (keepsHold) this.#keepHold(queue, request);
     else if (request !== undefined) this.#remove(queue, request);
     this.#dropExpired(name, queue, now);
     // Last, so that it does not go to a waiter whose own lease has ended.
-    if (keepsHold) this.#checkFirstPending(queue);
+    if (keepsHold || wasFirstPending) this.#checkFirstPending(queue);
   }
 
   isHeldBy(name: string, requestId: string, now: Moment): boolean {

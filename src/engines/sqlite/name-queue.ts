@@ -246,6 +246,7 @@ export class NameQueue {
   /** Grants the successors of the request that left `position`, and makes the next waiter choose a new predecessor. */
   #passOn(position: number): void {
     this.#front.settle();
+    this.#front.notifyFirstWaiter();
     const next = this.#get("next-behind").get(this.#name, position) as
       { requestId: string; connection: number; token: number | null } | undefined;
     if (next?.token === null) this.#connection.wake(next.connection, next.requestId);

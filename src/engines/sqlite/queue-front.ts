@@ -36,6 +36,8 @@ export class QueueFront {
   #count = 0;
   #limit = Infinity;
   #isEstimated = false;
+  /** Whether a request was granted or removed since the first waiter was last notified. */
+  #hasChanged = false;
   /** The first holders, in order; all of them after `settleAll`. */
   holders: Row[] = [];
   firstWaiter: Row | undefined;
@@ -59,7 +61,17 @@ export class QueueFront {
     for (const precision of ["distance", "rows", "leases"] as const) {
       this.#settle(precision);
       const next = this.firstWaiter ?? newcomer;
-      if (!this.#isEstimated || next?.mode !== "shared" || this.hasRoomFor(next)) return;
+      if (!this.#isEstimated || next?.mode !== "shared" || this.hasRoomFor(next)) break;
+    }
+    if (this.#hasChanged) this.notifyFirstWaiter();
+  }
+
+  /** The end of a minimum hold sends no wake-up, so the first waiter must check now to learn when that is. */
+  notifyFirstWaiter(): void {
+    const waiter = this.firstWaiter;
+    this.#hasChanged = false;
+    if (waiter !== undefined && this.holders.some(({ requestId }) => requestId === "")) {
+      this.#connection.wake(waiter.connection, waiter.requestId);
     }
   }
 
@@ -77,6 +89,7 @@ export class QueueFront {
   /** Like `settle`, but reads and returns every holder. */
   settleAll(): readonly Row[] {
     this.#settle("read");
+    if (this.#hasChanged) this.notifyFirstWaiter();
     return this.holders;
   }
 
@@ -106,6 +119,7 @@ export class QueueFront {
     const leftMs = this.leftMs(row);
     if (leftMs <= 0) {
       this.#connection.statements.get("delete-request").run(this.#name, row.position);
+      this.#hasChanged = true;
       return true;
     }
     if (row.token === null) {
@@ -172,6 +186,7 @@ export class QueueFront {
     const { wallMs } = this.#now;
     const { statements } = this.#connection;
     statements.get("grant").run(token, this.holdEndsMs(row.minHoldMs), wallMs, this.#name, row.position);
+    this.#hasChanged = true;
     row.token = token;
     row.sinceWallMs = wallMs;
     this.#connection.wake(row.connection, row.requestId, BigInt(token));
