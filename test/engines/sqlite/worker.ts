@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { parentPort } from "node:worker_threads";
 import { connect, type AcquireOptions, type HeldLock, type LockManager } from "../../../src/index.ts";
 import { sqlite } from "../../../src/engines/sqlite/index.ts";
+import { NameQueue } from "../../../src/engines/sqlite/name-queue.ts";
 import { SqliteStore } from "../../../src/engines/sqlite/store.ts";
 
 export interface Command {
@@ -17,6 +18,7 @@ export interface Command {
     | "block"
     | "exit"
     | "hammer"
+    | "slow"
     | "query"
     | "group"
     | "wakeups"
@@ -117,6 +119,15 @@ async function obey(command: Command): Promise<unknown> {
       );
     case "hammer":
       return await hammer(name, count);
+    case "slow": {
+      // oxlint-disable-next-line typescript/unbound-method -- it is called on its queue below
+      const { request } = NameQueue.prototype;
+      NameQueue.prototype.request = function (asked) {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, command.ms);
+        return request.call(this, asked);
+      };
+      return null;
+    }
     case "block": {
       const until = hrtimeMs() + (command.ms ?? 0);
       while (hrtimeMs() < until);

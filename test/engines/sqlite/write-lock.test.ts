@@ -161,20 +161,28 @@ test("a program that locks in a loop lets the event loop turn", async (t) => {
 });
 
 test("busy processes do not starve one another", async (t) => {
+  const TURNS = 120;
   const path = join(temporaryFolder(t), "locks.db");
-  const workers = Array.from({ length: 6 }, () => startProcess(t));
+  const workers = Array.from({ length: 3 }, () => startProcess(t));
   await Promise.all(workers.map((worker) => worker.connect(path)));
-  const locks = await connect(`sqlite:${path}`);
-  const load = new AbortController();
-  const loads = Promise.all(
+  // Each process has its own name and keeps the write lock almost constantly. Tokens give the order of their turns.
+  const turns = await Promise.all(
     workers.map(async (worker, index) => {
-      while (!load.signal.aborted) await worker.tell({ verb: "hammer", name: `own ${index}`, count: 100 });
+      await worker.tell({ verb: "slow", ms: 10 });
+      const spans = await worker.tell({ verb: "hammer", name: `own ${index}`, count: TURNS });
+      return spans.map(([, , token]) => ({ index, token: Number(token) }));
     }),
   );
-  for (let turn = 0; turn < 50; turn++) await locks.request("mine", { waitMs: 60_000 }, () => sleep(5));
-  load.abort();
-  await loads;
-  await locks.close();
+  const order = turns.flat().sort((left, right) => left.token - right.token);
+  const previous = workers.map(() => -1);
+  let skipped = 0;
+  for (const [position, { index }] of order.entries()) {
+    skipped = Math.max(skipped, position - previous[index] - 1);
+    previous[index] = position;
+  }
+  // A ticket is created after about 20 turns. Without tickets, a process waits until another has finished.
+  t.diagnostic(`at most ${skipped} turns of other processes in a row`);
+  assert.ok(skipped < TURNS, `a process waited for ${skipped} turns of the others`);
 });
 
 test("a process may end after an error that came behind a wait for the write lock", (t) => {
