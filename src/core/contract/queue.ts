@@ -1,45 +1,70 @@
 /**
- * The grant rule as pure functions. Each name has a FIFO queue, and the held requests are always a prefix of it.
- * Engines that implement the rule themselves are tested against these functions. It follows the Web Locks API and
+ * The grant rule. Each name has a FIFO queue, and the held requests are always a prefix of it. The memory, SQLite and
+ * ZooKeeper engines use this code, and the Lua and SQL versions are tested against it. It follows the Web Locks API and
  * ZooKeeper's lock recipe.
  */
 
 export type LockMode = "exclusive" | "shared";
 
 /** The fields of a request that the grant rule uses. */
-export interface Wish {
+export interface QueueRequest {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1 if exclusive, a semaphore's permits, or `Infinity` for a reader. */
   readonly limit: number;
 }
 
+/** The former name of `QueueRequest`. */
+export type Wish = QueueRequest;
+
+/** The current holders of a name, reduced to their number and their lowest limit. */
+export class HolderSummary {
+  #count = 0;
+  #limit = Infinity;
+  readonly #countsByLimit = new Map<number, number>();
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Whether `request` may be held together with the current holders. */
+  admits(request: QueueRequest): boolean {
+    return this.#count === 0 || this.#count < Math.min(this.#limit, limitOf(request));
+  }
+
+  add(holder: QueueRequest, count: number = 1): void {
+    const limit = limitOf(holder);
+    this.#countsByLimit.set(limit, (this.#countsByLimit.get(limit) ?? 0) + count);
+    this.#count += count;
+    this.#limit = Math.min(this.#limit, limit);
+  }
+
+  remove(holder: QueueRequest): void {
+    const limit = limitOf(holder);
+    this.add(holder, -1);
+    if (this.#countsByLimit.get(limit) !== 0) return;
+    this.#countsByLimit.delete(limit);
+    this.#limit = Math.min(...this.#countsByLimit.keys());
+  }
+}
+
+function limitOf({ mode, limit }: QueueRequest): number {
+  return mode === "exclusive" ? 1 : limit;
+}
+
 /**
  * Returns how many requests of `queue` may be held, given that the first `held` already are. Never less than `held`.
  */
-export function heldPrefix(queue: readonly Wish[], held = 0): number {
-  let length = 0;
-  let smallest = Infinity;
-  for (const wish of queue) {
-    if (length >= held && !joins(wish, length, smallest, queue[0])) break;
-    smallest = Math.min(smallest, limitOf(wish));
-    length++;
+export function heldPrefix(queue: readonly QueueRequest[], held = 0): number {
+  const holders = new HolderSummary();
+  for (const request of queue) {
+    if (holders.count >= held && !holders.admits(request)) break;
+    holders.add(request);
   }
-  return length;
-}
-
-/** Whether `wish` may join a prefix of `length` requests whose smallest limit is `smallest` and whose head is `head`. */
-function joins(wish: Wish, length: number, smallest: number, head: Wish | undefined): boolean {
-  if (length === 0 || head === undefined) return true;
-  if (wish.mode === "exclusive" || head.mode === "exclusive") return false;
-  return length < Math.min(smallest, wish.limit);
-}
-
-function limitOf(wish: Wish): number {
-  return wish.mode === "exclusive" ? 1 : wish.limit;
+  return holders.count;
 }
 
 /** Whether the request at `index` may be held. Equivalent to `index < heldPrefix(queue)`. */
-export function mayHold(queue: readonly Wish[], index: number): boolean {
+export function mayHold(queue: readonly QueueRequest[], index: number): boolean {
   return index < heldPrefix(queue.slice(0, index + 1));
 }
 
@@ -48,12 +73,12 @@ export function mayHold(queue: readonly Wish[], index: number): boolean {
  * leaves. An exclusive request watches its predecessor, a reader the nearest exclusive request, and a request with
  * limit n watches n predecessors. Empty if it may be held now.
  */
-export function watched(queue: readonly Wish[], index: number): number[] {
-  const wish = queue[index];
-  if (wish === undefined || mayHold(queue, index)) return [];
-  if (wish.mode === "exclusive") return [index - 1];
+export function watched(queue: readonly QueueRequest[], index: number): number[] {
+  const request = queue[index];
+  if (request === undefined || mayHold(queue, index)) return [];
+  if (request.mode === "exclusive") return [index - 1];
   let strictest = index;
-  let smallest = wish.limit;
+  let smallest = request.limit;
   for (let ahead = index - 1; ahead >= 0; ahead--) {
     const other = queue[ahead];
     if (other?.mode === "exclusive") return [ahead];
@@ -62,7 +87,7 @@ export function watched(queue: readonly Wish[], index: number): number[] {
       strictest = ahead;
     }
   }
-  // Only shared requests ahead. The one with the smallest limit is among those watched: its leaving may raise the limit.
+  // All predecessors are shared. The one with the lowest limit is watched, because its departure may raise the limit.
   const positions = strictest === index ? [] : [strictest];
   for (let ahead = index - 1; ahead >= 0 && positions.length < smallest; ahead--) {
     if (ahead !== strictest) positions.push(ahead);

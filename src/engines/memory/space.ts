@@ -1,10 +1,10 @@
 /** The queues of one memory space: the rule of `queue.ts` on a Map. The reference for the kit and the simulation. */
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
-import type { Wish } from "../../core/contract/queue.ts";
+import type { QueueRequest } from "../../core/contract/queue.ts";
 import { RequestQueue } from "./request-queue.ts";
 
-export interface MemoryRequest extends Wish {
+export interface MemoryRequest extends QueueRequest {
   asked: LeaseRequest;
   /** How to wake it; undefined when it is released and `minHoldMs` alone keeps the lock taken. */
   events: StoreEvents | undefined;
@@ -50,7 +50,7 @@ export class MemorySpace {
     const present = this.#byId.get(asked.requestId);
     if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
     if (asked.steal) this.#endHeld(queue, "stolen", now);
-    else if (!asked.wait && (queue.firstPending !== undefined || !queue.admits(asked))) {
+    else if (!asked.wait && (queue.firstPending !== undefined || !queue.holders.admits(asked))) {
       return { state: "busy", holder: queue.first?.asked.client };
     }
     const request: MemoryRequest = {

@@ -1,13 +1,13 @@
 /** How long a request still counts: by its lease, its minimum hold, its process, and the command that it guards. */
 import type { Instant } from "../../runtime/clock.ts";
-import type { LockMode, Wish } from "../../core/contract/queue.ts";
+import type { LockMode, QueueRequest } from "../../core/contract/queue.ts";
 import type { Peers } from "./peers.ts";
 import { groupRuns } from "../../platform/process-group.ts";
 import { uptimeMs } from "../../platform/boot.ts";
 import type { Observations } from "./observations.ts";
 
 /** A row of a queue, as the statement `requests-after` returns it. */
-export interface Row extends Wish {
+export interface Row extends QueueRequest {
   readonly position: number;
   /** Empty: released, and still held by its minimum hold. */
   readonly requestId: string;

@@ -3,12 +3,12 @@ import type { Instant } from "../../runtime/clock.ts";
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, Renewal } from "../../core/contract/lease-store.ts";
-import { watched, type Wish } from "../../core/contract/queue.ts";
+import { watched, type QueueRequest } from "../../core/contract/queue.ts";
 import type { Connection } from "./connection.ts";
 import { ROUNDING_MS, type Row } from "./lifetimes.ts";
 import { QueueFront } from "./queue-front.ts";
 
-interface Ahead extends Wish {
+interface Ahead extends QueueRequest {
   readonly connection: number;
   readonly endsMs: number;
   readonly ttlMs: number;
@@ -52,7 +52,7 @@ export class NameQueue {
       for (const row of front.holders) this.#end(row, "stolen");
       return this.#insertHeld((first?.position ?? 0) - 1, request);
     }
-    if (front.firstWaiter === undefined && front.hasRoomFor(request)) {
+    if (front.firstWaiter === undefined && front.summary.admits(request)) {
       return this.#insertHeld(front.lastHeldPosition + 1, request);
     }
     if (!request.wait) return { state: "busy", holder: first && clientOf(first) };
@@ -120,7 +120,7 @@ export class NameQueue {
       position,
       requestId,
       now,
-    ) as (Wish & { readonly token: number | null }) | undefined;
+    ) as (QueueRequest & { readonly token: number | null }) | undefined;
     if (row === undefined) return this.#gone(requestId);
     if (row.token === null) return this.#pending(position, { requestId, pendingTtlMs }, row);
     if (this.#connection.requests.get(requestId)?.isHeld !== true) {
@@ -253,7 +253,7 @@ export class NameQueue {
   }
 
   /** The answer to a waiter. It watches the processes ahead of it, and asks again when a lease ahead of it ends. */
-  #pending(position: number, request: Pick<Renewal, "requestId" | "pendingTtlMs">, wish: Wish): Answer {
+  #pending(position: number, request: Pick<Renewal, "requestId" | "pendingTtlMs">, wish: QueueRequest): Answer {
     const { peers } = this.#connection;
     const most = wish.mode === "exclusive" ? AHEAD_OF_EXCLUSIVE : AHEAD_OF_SHARED;
     const { monoMs } = this.#now;
@@ -285,7 +285,7 @@ export class NameQueue {
   }
 
   /** Watches the processes that a waiter waits for. False when one of them cannot be reached. */
-  #watch(requestId: string, wish: Wish, nearestFirst: readonly Ahead[]): boolean {
+  #watch(requestId: string, wish: QueueRequest, nearestFirst: readonly Ahead[]): boolean {
     const { peers, wakeups } = this.#connection;
     const queue = nearestFirst.toReversed();
     const positions = watched([...queue, wish], queue.length);

@@ -1,6 +1,6 @@
 /** The front of a name's queue, inside a write transaction: removes requests whose time is up, and grants the next ones. */
 import type { Instant } from "../../runtime/clock.ts";
-import type { Wish } from "../../core/contract/queue.ts";
+import { HolderSummary, type QueueRequest } from "../../core/contract/queue.ts";
 import { type Lifetimes, ROUNDING_MS, type Row } from "./lifetimes.ts";
 import type { Peers } from "./peers.ts";
 import type { Statements } from "./statements.ts";
@@ -33,11 +33,11 @@ export class QueueFront {
   readonly #connection: QueueContext;
   readonly #name: Uint8Array;
   readonly #now: Instant;
-  #count = 0;
-  #limit = Infinity;
   #isEstimated = false;
   /** Whether a request was granted or removed since the first waiter was last notified. */
   #hasChanged = false;
+  /** Covers all holders. While it is an estimate, it admits too few. */
+  summary: HolderSummary = new HolderSummary();
   /** The first holders, in order; all of them after `settleAll`. */
   holders: Row[] = [];
   firstWaiter: Row | undefined;
@@ -57,11 +57,11 @@ export class QueueFront {
    * Removes expired requests and grants the next ones. Shared holders are counted only when their number may keep the first
    * waiter, or else `newcomer`, from being granted.
    */
-  settle(newcomer?: Wish): void {
+  settle(newcomer?: QueueRequest): void {
     for (const precision of ["distance", "rows", "leases"] as const) {
       this.#settle(precision);
       const next = this.firstWaiter ?? newcomer;
-      if (!this.#isEstimated || next?.mode !== "shared" || this.hasRoomFor(next)) break;
+      if (!this.#isEstimated || next?.mode !== "shared" || this.summary.admits(next)) break;
     }
     if (this.#hasChanged) this.notifyFirstWaiter();
   }
@@ -93,21 +93,17 @@ export class QueueFront {
     return this.holders;
   }
 
-  /** The rule of core/contract/queue.ts, applied to totals instead of a list of holders. */
-  hasRoomFor({ mode, limit }: Wish): boolean {
-    return this.#count === 0 || (mode === "shared" && this.#count < Math.min(this.#limit, limit));
-  }
-
   #settle(precision: Precision): void {
     this.holders = [];
     this.firstWaiter = undefined;
-    this.lastHeldPosition = this.#count = 0;
-    this.endsInMs = this.#limit = Infinity;
+    this.summary = new HolderSummary();
+    this.lastHeldPosition = 0;
+    this.endsInMs = Infinity;
     this.#isEstimated = false;
     this.isSettled = true;
     for (const row of this.all()) {
       if (!this.#visit(row)) return;
-      if (precision === "read" || this.#count !== FIRST_PAGE_ROWS || !this.#skipHolders(row.position, precision))
+      if (precision === "read" || this.summary.count !== FIRST_PAGE_ROWS || !this.#skipHolders(row.position, precision))
         continue;
       for (const waiter of this.all(this.lastHeldPosition)) if (!this.#visit(waiter)) break;
       return;
@@ -123,20 +119,19 @@ export class QueueFront {
       return true;
     }
     if (row.token === null) {
-      if (this.hasRoomFor(row)) this.#grant(row);
+      if (this.summary.admits(row)) this.#grant(row);
       if (row.token === null) {
         this.firstWaiter = row;
         return false;
       }
     }
     this.holders.push(row);
-    this.#addHolders(1, row.mode === "exclusive" ? 1 : row.limit, leftMs, row.position);
+    this.#addHolders(row, 1, leftMs, row.position);
     return true;
   }
 
-  #addHolders(count: number, limit: number | null, endsInMs: number, lastPosition: number): void {
-    this.#count += count;
-    this.#limit = Math.min(this.#limit, limit ?? Infinity);
+  #addHolders(holder: QueueRequest, count: number, endsInMs: number, lastPosition: number): void {
+    this.summary.add(holder, count);
     this.endsInMs = Math.min(this.endsInMs, endsInMs);
     this.lastHeldPosition = lastPosition;
   }
@@ -150,14 +145,14 @@ export class QueueFront {
       const { limit } = statements.get("lowest-limit").get(this.#name) as { limit: number | null };
       const rows =
         precision === "rows" ? statements.get("count-rows").get(this.#name, after, last)?.["count"] : last - after;
-      this.#addHolders(Number(rows), limit, Infinity, last);
+      this.#addHolders({ mode: "shared", limit: limit ?? Infinity }, Number(rows), Infinity, last);
       this.#isEstimated = true;
       return true;
     }
     const { monoMs } = this.#now;
     const totals = statements.get("count-holders").get(peers.bootId, monoMs, monoMs, this.#name, after, last);
     const { count, live, limit, endsMs } = totals as Record<"count" | "live" | "limit" | "endsMs", number>;
-    if (live === count) this.#addHolders(count, limit, endsMs - monoMs, last);
+    if (live === count) this.#addHolders({ mode: "shared", limit }, count, endsMs - monoMs, last);
     return live === count;
   }
 

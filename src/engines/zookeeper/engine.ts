@@ -1,6 +1,6 @@
 /**
  * The zookeeper engine. The way of a lock: `request` takes the current session (sessions.ts) and makes a request in it
- * (queue-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (node-grant.ts), which lasts
+ * (fair-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (node-grant.ts), which lasts
  * until it is released, its node is removed by somebody else, or the session ends.
  */
 import { Alarms } from "../../runtime/alarms.ts";
@@ -16,7 +16,7 @@ import { AGAIN, type LockRequest } from "./lock-request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { MarkerNodes } from "./markers.ts";
 import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./queue-reader.ts";
-import { QueueRequest } from "./queue-request.ts";
+import { FairRequest } from "./fair-request.ts";
 import { type SessionSettings, Sessions } from "./sessions.ts";
 import { UnfairRequest } from "./unfair-request.ts";
 import { watchQueue } from "./wakeups.ts";
@@ -137,7 +137,7 @@ export class ZooKeeperEngine implements Engine {
 
   #begin(session: LockSession, spec: RequestSpec): LockRequest {
     checkGrace(spec, session);
-    const request = this.#settings.fair ? new QueueRequest(session, spec) : new UnfairRequest(session, spec);
+    const request = this.#settings.fair ? new FairRequest(session, spec) : new UnfairRequest(session, spec);
     this.#requests.add(request);
     session.retain();
     return request;

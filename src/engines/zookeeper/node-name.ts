@@ -2,12 +2,12 @@
  * The names of requests' nodes, `<request id>-<mode>-lock-<sequence>`, and the queue that the children of a container form. The sequence
  * alone gives the order. The end of the name is as Curator writes it, so Curator's locks see our requests in their order.
  */
-import type { Wish } from "../../core/contract/queue.ts";
+import type { QueueRequest } from "../../core/contract/queue.ts";
 
 /** The server's counter stops near 2^31, or becomes negative: numbers from here on, and negative ones, are never valid. */
 export const FIRST_INVALID_SEQUENCE: number = 2 ** 31 - 2 ** 16;
 
-export interface QueuedRequest extends Wish {
+export interface QueuedRequest extends QueueRequest {
   /** The name of the node, not its path. */
   readonly name: string;
   readonly sequence: number;
@@ -22,7 +22,7 @@ const OURS = /^([\w-]{22})-(x|r|s([1-9]\d*))-lock-(-?\d+)$/;
 const OTHERS = /(\d{10})$/;
 
 /** The server appends the sequence. */
-export function namePrefix(requestId: string, { mode, limit }: Wish): string {
+export function namePrefix(requestId: string, { mode, limit }: QueueRequest): string {
   const letter = mode === "exclusive" ? "x" : limit === Infinity ? "r" : `s${limit}`;
   return `${requestId}-${letter}-lock-`;
 }

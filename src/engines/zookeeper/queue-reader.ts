@@ -1,6 +1,6 @@
 /** Reads the holders and waiters of a name from the server, and evicts holders. */
 import type { Queue, QueueEntry } from "../../core/contract/engine.ts";
-import { heldPrefix, type Wish } from "../../core/contract/queue.ts";
+import { heldPrefix, type QueueRequest } from "../../core/contract/queue.ts";
 import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode, ignore } from "./errors.ts";
 import { SEALED } from "./generations.ts";
@@ -10,7 +10,7 @@ import type { LockSession } from "./lock-session.ts";
 import { type QueuedRequest, queueOf } from "./node-name.ts";
 import { HELD, isWaiting, parseHeldData, releaseOf } from "./unfair-request.ts";
 
-const EXCLUSIVE: Wish = { mode: "exclusive", limit: 1 };
+const EXCLUSIVE: QueueRequest = { mode: "exclusive", limit: 1 };
 
 export interface QueueReader {
   inspect(session: LockSession, name: string, holdersOnly: boolean): Promise<Queue>;
@@ -132,7 +132,7 @@ async function hasRemoved(remove: () => Promise<unknown>): Promise<boolean> {
 /** `sinceMs` is when the request was queued, also for a held one: the server does not know when a wait ended. */
 function entryOf(
   session: LockSession,
-  { mode, limit }: Wish,
+  { mode, limit }: QueueRequest,
   { stat }: NodeData,
   held: boolean,
   data: string,

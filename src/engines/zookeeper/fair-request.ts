@@ -18,7 +18,7 @@ import type { WaitEnd } from "./session-queue.ts";
 /** A request that had this many predecessors announces its release, so that its successor need not list the queue. */
 const ANNOUNCE_FROM = 2;
 
-export class QueueRequest extends LockRequest {
+export class FairRequest extends LockRequest {
   readonly #nodes: OwnNodes;
   #node: OwnNode | undefined;
   /** Only used to wait for a sealed container. */
