@@ -1,0 +1,71 @@
+/** Follows the README's example and the tutorial in an empty project, with the packed package. */
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { before, test } from "node:test";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { requireFacility } from "../../servers/facilities.ts";
+import { startPostgres } from "../../servers/postgres.ts";
+import { startRedis } from "../../servers/redis.ts";
+import { cleanEnvironment, Running, until } from "../cli/command-line.ts";
+import { install, pack, ROOT } from "../consumers/packed.ts";
+import { addressed } from "./examples.ts";
+
+requireFacility("posix");
+const cwd = (await temporaryDirectory("tutorial")).path;
+
+const blocks = (page, kind) =>
+  Array.from(
+    readFileSync(join(ROOT, page), "utf8").matchAll(new RegExp(`^\`\`\`${kind}\\n([^]*?)^\`\`\`$`, "gm")),
+    ([, text]) => text,
+  );
+
+/** Each `js` block names its file in its first line. */
+function saveFiles(page) {
+  for (const code of blocks(page, "js")) writeFileSync(join(cwd, /^\/\/ (\S+)/.exec(code)[1]), code);
+}
+
+/** Masks what differs between runs, including a count that lost updates. */
+const masked = (text) =>
+  text
+    .replaceAll(/\d{16}/g, "TOKEN")
+    .replaceAll(/[\w.-]+:\d+/g, "WHO")
+    .replaceAll(/[\d.]+ m?s\b/g, "DURATION")
+    .replaceAll(/^1?\d?\d$/gm, "BELOW 200")
+    .replaceAll(/ +/g, " ");
+
+before(async () => {
+  const packed = await pack();
+  await install(cwd, [packed.holdfast], ["ioredis", "pg"]);
+  packed.remove();
+});
+
+test("the README's example runs as pasted", () => {
+  saveFiles("README.md");
+  assert.match(execFileSync(process.execPath, ["example.mjs"], { cwd, encoding: "utf8" }), /token \d+/);
+});
+
+test("the tutorial's commands print what it shows", async (t) => {
+  const [redis, postgres] = await Promise.all([startRedis(), startPostgres()]);
+  t.after(() => Promise.all([redis.stop(), postgres.stop()]));
+  const servers = { "redis://localhost:6379": redis.url, "postgres://user:secret@localhost/app": postgres.url };
+  saveFiles("docs/tutorial.md");
+  const shell = new Running(spawn("sh", { cwd, detached: true, env: cleanEnvironment({ HOLDFAST_URL: undefined }) }));
+  t.after(() => process.kill(-shell.pid, "SIGKILL"));
+
+  const steps = blocks("docs/tutorial.md", "console").flatMap((session) => session.split(/^\$ /m).slice(1));
+  assert.ok(steps.length > 10);
+  for (const step of steps) {
+    const [command, ...lines] = step.split("\n");
+    shell.stdout = "";
+    // The test types faster than a reader, so the listing must wait for the request that it shows.
+    if (command.includes(" ls ")) shell.child.stdin.write(`until ${command} | grep -q pending; do :; done\n`);
+    shell.child.stdin.write(`${addressed(command, servers)}\n`);
+    await until(
+      () => shell.stdout.split("\n").length >= lines.length,
+      () => `${command}: ${shell.stdout}${shell.stderr}`,
+    );
+    assert.equal(masked(shell.stdout), masked(lines.join("\n")), `${command}\n${shell.stderr}`);
+  }
+});
