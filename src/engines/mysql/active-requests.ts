@@ -4,7 +4,6 @@ import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Row } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
-import { openSession } from "./connector.ts";
 import { isMissingTable } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { Presence } from "./presence.ts";
@@ -51,7 +50,7 @@ export class Requests {
       clock: options.clock,
       poller: this.#poller,
       maxSessions: hasNamedLocks ? options.waitingConnections : 0,
-      connect: async (controller) => await commands.register(await openSession(options, controller)),
+      connect: (controller) => commands.openSession(controller),
       isOurs: (lock) => commands.holds(lock),
       poll: (waiters) => void this.#poll(waiters, []),
       granted: (rows) => this.tellGranted(rows),

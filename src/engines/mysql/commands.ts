@@ -3,13 +3,23 @@ import type { SendOptions } from "../../clients/sql/pool-options.ts";
 import { SqlPool } from "../../clients/sql/pool.ts";
 import { AbandonedSessions } from "./abandoned-sessions.ts";
 import type { Result } from "./mysql2.ts";
-import { connectSession } from "./connector.ts";
+import type { Connector } from "./connector.ts";
 import { classify, isConflict, isLostRace, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { bytes, lockedNames } from "./replies.ts";
 import type { ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
-import { body, packet, type Packet, plainPacket, together, transaction, type Values, type Verb } from "./statements.ts";
+import {
+  body,
+  packet,
+  type Packet,
+  plainPacket,
+  REQUIRE_WRITABLE,
+  together,
+  transaction,
+  type Values,
+  type Verb,
+} from "./statements.ts";
 
 /** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
 const MAX_BATCH_SIZE = { row: 64, queue: 16 };
@@ -30,10 +40,12 @@ interface Command {
 }
 
 export class Commands {
+  readonly #connector: Connector;
   readonly #pool: SqlPool<Session, Command, readonly Result[]>;
   readonly #abandoned: AbandonedSessions | undefined;
 
-  constructor(options: ResolvedOptions, server: ServerInfo) {
+  constructor(options: ResolvedOptions, connector: Connector, server: ServerInfo) {
+    this.#connector = connector;
     // Long transactions on Galera are likely to be aborted by another node.
     const sizes = server.isGalera ? { row: 16, queue: 1 } : MAX_BATCH_SIZE;
     this.#abandoned = server.namedLocks ? new AbandonedSessions() : undefined;
@@ -45,7 +57,7 @@ export class Commands {
       commandTimeoutMs: options.commandTimeoutMs,
       connectTimeoutMs: options.reconnectTimeoutMs,
       maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : sizes[batch]),
-      connect: async (signal) => await this.register(await connectSession(options, signal)),
+      connect: async (signal) => await this.#register(await connector.connect(signal)),
       canShare: (first, other) => first.options.batch === other.options.batch,
       run,
       ping: (session) => session.run(PING),
@@ -56,8 +68,13 @@ export class Commands {
     });
   }
 
+  /** Opens a session outside the pool. Aborting `controller` destroys it. */
+  async openSession(controller: AbortController): Promise<Session> {
+    return await this.#register(await this.#connector.open(controller));
+  }
+
   /** Ensures that the session is removed from the server if its connection dies. */
-  async register(session: Session): Promise<Session> {
+  async #register(session: Session): Promise<Session> {
     try {
       await this.#abandoned?.register(session);
       return session;
@@ -68,7 +85,7 @@ export class Commands {
   }
 
   async adopt(session: Session): Promise<void> {
-    this.#pool.adopt(await this.register(session));
+    this.#pool.adopt(await this.#register(session));
   }
 
   send(build: Command["build"], options: CommandOptions): Promise<readonly Result[]> {
@@ -122,5 +139,8 @@ async function runBatch(session: Session, commands: readonly Command[]): Promise
 /** New wake-up locks come first in the packet, so the session has them even if a later statement fails. */
 async function runPacket(session: Session, sent: Packet): Promise<readonly Result[]> {
   const locks = session.locks.flush();
-  return locks === undefined ? await session.run(sent) : (await session.run(together(locks, sent))).slice(1);
+  // Prepared statements contain their own `:writable`.
+  const before = [...(locks === undefined ? [] : [locks]), ...(sent.prepared === undefined ? [REQUIRE_WRITABLE] : [])];
+  if (before.length === 0) return await session.run(sent);
+  return (await session.run(together(...before, sent))).slice(before.length);
 }

@@ -1,12 +1,14 @@
 /** Opens sessions, and refuses those that the engine cannot rely on. */
 import { connectWithDeadline } from "../../clients/sql/connection.ts";
-import { heed } from "../../core/diagnostics/finding.ts";
+import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type ConnectionSettings, prepareConnection } from "./mysql2.ts";
 import { classify, errorCode } from "./errors.ts";
+import { checkStoredVersion } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { judgeVersion } from "./server-check.ts";
+import { checkLogin, judgeBinaryLog, judgeDurability, judgeVersion } from "./server-check.ts";
 import { Session } from "./session.ts";
+import { REQUIRE_WRITABLE } from "./statements.ts";
 
 /** The settings of session.sql that mutual exclusion depends on. MySQL and MariaDB use different names for some. */
 const REQUIRED: Readonly<Record<string, string>> = {
@@ -20,15 +22,59 @@ const REQUIRED: Readonly<Record<string, string>> = {
   transaction_read_only: "OFF",
 };
 
-/** A session outside the pool, which applies its own deadline to `connectSession`. */
-export function openSession(options: ResolvedOptions, controller?: AbortController): Promise<Session> {
-  const { clock, connectTimeoutMs } = options;
-  const connect = (signal: AbortSignal): Promise<Session> => connectSession(options, signal);
+/** Opens a session without checking the server. The session is destroyed when `controller` aborts. */
+export function openUncheckedSession(options: ResolvedOptions, controller?: AbortController): Promise<Session> {
+  return withDeadline(options, (signal) => logIn(options, signal), controller);
+}
+
+/** Checks every new session, because an address may lead to another server at any time. */
+export class Connector {
+  readonly #options: ResolvedOptions;
+  readonly #warned = new Set<string>();
+
+  constructor(options: ResolvedOptions) {
+    this.#options = options;
+  }
+
+  /** For a session outside the pool, which applies its own deadline to `connect`. */
+  open(controller: AbortController): Promise<Session> {
+    return withDeadline(this.#options, (signal) => this.connect(signal), controller);
+  }
+
+  /** The session is destroyed when `signal` aborts, also after this method has returned. */
+  async connect(signal: AbortSignal): Promise<Session> {
+    const session = await logIn(this.#options, signal);
+    try {
+      this.#report([judgeBinaryLog(session.variables), judgeDurability(session.variables)], "HOLDFAST_DURABILITY");
+      await session.query(REQUIRE_WRITABLE.sql);
+      await checkStoredVersion(session);
+      this.#report(await checkLogin(session, this.#options.settings()), "HOLDFAST_LOGIN_CACHE");
+      return session;
+    } catch (error) {
+      session.end();
+      throw error;
+    }
+  }
+
+  /** Emits each warning once. */
+  #report(findings: readonly Finding[], code: string): void {
+    heed(
+      findings.filter(({ found }) => !this.#warned.has(found)),
+      code,
+    );
+    for (const { verdict, found } of findings) if (verdict === "unsafe") this.#warned.add(found);
+  }
+}
+
+function withDeadline(
+  { clock, connectTimeoutMs }: ResolvedOptions,
+  connect: (signal: AbortSignal) => Promise<Session>,
+  controller: AbortController | undefined,
+): Promise<Session> {
   return connectWithDeadline({ clock, connectTimeoutMs, server: "MySQL", connect }, controller);
 }
 
-/** The session is destroyed when `signal` aborts, also after this function has returned. */
-export async function connectSession(options: ResolvedOptions, signal: AbortSignal): Promise<Session> {
+async function logIn(options: ResolvedOptions, signal: AbortSignal): Promise<Session> {
   const settings = options.settings();
   try {
     return await attempt(options, settings, signal);

@@ -7,22 +7,22 @@ import {
   judgeWakeups,
   measure,
 } from "../../core/diagnostics/examination.ts";
-import { type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import { resolveSettings } from "./mysql2.ts";
-import { openSession } from "./connector.ts";
-import { classify, toError } from "./errors.ts";
+import { type Finding, good, unknown } from "../../core/diagnostics/finding.ts";
+import { openUncheckedSession } from "./connector.ts";
+import { isReadOnly, readOnlyError, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { describeFormat, readFormat, schemaError } from "./migration.ts";
 import { FORMAT } from "./schema.ts";
 import {
+  checkLogin,
   checkNamedLocks,
   checkWriting,
   judgeBinaryLog,
   judgeDurability,
   judgeVersion,
-  readOnlyError,
 } from "./server-check.ts";
 import type { Session } from "./session.ts";
+import { REQUIRE_WRITABLE } from "./statements.ts";
 
 export function diagnose(options: ResolvedOptions): Promise<readonly Finding[]> {
   return examine(options.clock, check(options), toError);
@@ -30,42 +30,21 @@ export function diagnose(options: ResolvedOptions): Promise<readonly Finding[]> 
 
 async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
   const { clock, migrate } = options;
-  const session = await openSession(options);
+  const session = await openUncheckedSession(options);
   try {
     yield good("connection", "the server is reachable and applies Holdfast's session settings");
     yield judgeVersion(session.variables);
-    if (await needsCachedLogin(session, options)) {
-      yield unsafe(
-        "authentication",
-        "the caching_sha2_password login works only while the server has it cached; after a restart, clients cannot reconnect and lose their locks",
-        "use tls=true, a Unix socket or serverPublicKey, or allowPublicKeyRetrieval=true on a trusted network",
-      );
-    }
+    yield* await checkLogin(session, options.settings());
     yield judgeDurability(session.variables);
     yield await judgeSettings(session);
     yield await configured("tables", () => judgeTables(session, migrate), toError);
-    const other = await openSession(options);
+    const other = await openUncheckedSession(options);
     const namedLocks = await checkNamedLocks(session, other).finally(() => other.end());
     yield judgeWakeups(namedLocks, session.isGalera ? "" : undefined);
     yield await clockDifference(clock, () => readClock(session));
     yield judgeRoundTrips(await measure(clock, () => session.query("SELECT 1")));
   } finally {
     session.end();
-  }
-}
-
-/** Whether the driver would refuse the full authentication that follows a restart or FLUSH PRIVILEGES. */
-async function needsCachedLogin(session: Session, options: ResolvedOptions): Promise<boolean> {
-  const config = await resolveSettings(options.settings());
-  // Drivers without this option always retrieve the key.
-  if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return false;
-  if (["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name])) return false;
-  try {
-    const [account = {}] = await session.query("SHOW CREATE USER CURRENT_USER()");
-    return /IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]));
-  } catch (error) {
-    if (classify(error) === "broken") throw error;
-    return false;
   }
 }
 
@@ -94,6 +73,9 @@ async function judgeSettings(session: Session): Promise<Finding> {
 }
 
 async function judgeTables(session: Session, migrate: boolean): Promise<Finding> {
+  await session.query(REQUIRE_WRITABLE.sql).catch((error: unknown) => {
+    throw isReadOnly(error) ? readOnlyError() : error;
+  });
   const format = await readFormat(session);
   if (format === FORMAT) {
     await checkWriting(session);
@@ -109,10 +91,7 @@ async function judgeTables(session: Session, migrate: boolean): Promise<Finding>
 
 /** Undefined if the answer depends on roles or table-level grants, which these views do not list. */
 async function mayChange(session: Session, ddl: readonly string[]): Promise<boolean | undefined> {
-  const [server] = await session.query(
-    "SELECT CONCAT(@@global.read_only) NOT IN ('0', 'OFF') AS read_only, CURRENT_ROLE() AS roles",
-  );
-  if (server?.["read_only"] === 1) throw readOnlyError();
+  const [server] = await session.query("SELECT CURRENT_ROLE() AS roles");
   const mine = `REPLACE(grantee, '''', '') = CURRENT_USER()`;
   const rows = await session.query(
     `SELECT privilege_type AS name FROM information_schema.user_privileges WHERE ${mine};

@@ -12,7 +12,9 @@ const CONFLICTS = new Set([
   3101, // rollback by group replication
   3572, // NOWAIT on MySQL
 ]);
-const READ_ONLY = new Set([1290, 1792, 1836]);
+const READ_ONLY = new Set([1290, 1792, 1836, 1874]);
+/** How `:writable` fails. See statements.ts. */
+const OUT_OF_RANGE = 1690;
 /** A rotated password, or a login that waits for the server's authentication cache to be filled again. */
 const REJECTED_LOGINS = new Set<unknown>([1045, 1698, "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED"]);
 const DISCONNECTS = new Set([
@@ -76,7 +78,8 @@ export function isLostRace(error: unknown): boolean {
 }
 
 export function isReadOnly(error: unknown): boolean {
-  return READ_ONLY.has(errorNumber(error));
+  const number = errorNumber(error);
+  return READ_ONLY.has(number) || (number === OUT_OF_RANGE && String(driverError(error).message).includes("read_only"));
 }
 
 /** After DROP DATABASE, MySQL reports the database and MariaDB the table. */
@@ -92,6 +95,11 @@ export function classify(error: unknown): Failure {
   return isConflict(error) ? "conflict" : "refused";
 }
 
+/** For a client that has not connected yet, and may have been given the address of a replica. */
+export function readOnlyError(): ConfigError {
+  return temporaryError("read-only", "the MySQL server is read-only (a replica?). Connect to the primary.");
+}
+
 export function toError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
   const { message, code, errno } = driverError(error);
@@ -100,6 +108,8 @@ export function toError(error: unknown): HoldfastError {
   // The driver attaches the statement to its error, and the request ids in it must not reach a log.
   const options = { cause: Object.assign(new Error(text), { code, errno }) };
   const number = errorNumber(error);
+  if (isReadOnly(error))
+    return new EngineUnavailableError("the MySQL server is read-only, possibly after a failover", options);
   const prefix = number === 0 ? "the connection to MySQL failed" : `MySQL error ${number}`;
   // The driver replaces the code of an error from an authentication plugin.
   const key = text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code;

@@ -1,8 +1,7 @@
 /** Creates, checks and migrates the tables. Any number of clients may do so concurrently. */
 import { ConfigError } from "../../runtime/errors.ts";
-import { errorNumber, isConflict, isMissingTable, isReadOnly } from "./errors.ts";
+import { errorNumber, isConflict, isMissingTable } from "./errors.ts";
 import { FORMAT, MIGRATIONS, STORED_VERSION, TABLES } from "./schema.ts";
-import { readOnlyError } from "./server-check.ts";
 import type { Session } from "./session.ts";
 
 const ACCESS_DENIED = new Set([1044, 1142]);
@@ -12,21 +11,24 @@ const MAX_ATTEMPTS = 30;
 /** ALTER TABLE may have to rebuild a large table. */
 const MIGRATION_TIMEOUT_MS = 120_000;
 
+/** Resolves to false if there are no tables. Rejects with `ConfigError` for a newer format. */
+export async function checkStoredVersion(session: Session): Promise<boolean> {
+  const rows = await session.query("SELECT version FROM holdfast_schema").catch((error: unknown) => {
+    if (!isMissingTable(error)) throw error;
+    return [];
+  });
+  const versions = rows.map((row) => Number(row["version"]));
+  if (versions.some((version) => version !== STORED_VERSION)) {
+    throw new ConfigError(
+      `the Holdfast tables have format version ${Math.max(...versions)}, which is newer than this release supports. Upgrade Holdfast.`,
+    );
+  }
+  return versions.length > 0;
+}
+
 /** Resolves to undefined if there are no tables. Rejects with `ConfigError` for a newer format. */
 export async function readFormat(session: Session): Promise<number | undefined> {
-  try {
-    const rows = await session.query("SELECT version FROM holdfast_schema");
-    const versions = rows.map((row) => Number(row["version"]));
-    if (versions.length === 0) return undefined;
-    if (versions.some((version) => version !== STORED_VERSION)) {
-      throw new ConfigError(
-        `the Holdfast tables have format version ${Math.max(...versions)}, which is newer than this release supports. Upgrade Holdfast.`,
-      );
-    }
-  } catch (error) {
-    if (isMissingTable(error)) return undefined;
-    throw error;
-  }
+  if (!(await checkStoredVersion(session))) return undefined;
   const legacy = await session.query(
     `SELECT 1 FROM information_schema.columns
      WHERE table_schema = DATABASE() AND table_name = 'holdfast_names' AND column_name = 'owner'`,
@@ -54,7 +56,6 @@ export async function changeSchema(session: Session, migrate: boolean, format?: 
       for (const sql of statements) await session.query(sql, format === undefined ? undefined : MIGRATION_TIMEOUT_MS);
       return;
     } catch (error) {
-      if (isReadOnly(error)) throw readOnlyError();
       if (ACCESS_DENIED.has(errorNumber(error))) throw schemaError(format, migrate);
       if (attempt === MAX_ATTEMPTS || !(isConflict(error) || LOST_RACE.has(errorNumber(error)))) throw error;
     }

@@ -1,8 +1,7 @@
 /** The checks of the server that `connect` and `holdfast doctor` share. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import type { ConfigError } from "../../runtime/errors.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
-import { classify, isConflict, isReadOnly } from "./errors.ts";
+import { classify, isConflict } from "./errors.ts";
+import { type ConnectionSettings, resolveSettings } from "./mysql2.ts";
 import type { Session } from "./session.ts";
 
 export interface ServerInfo {
@@ -62,7 +61,7 @@ export function judgeBinaryLog(variables: Variables): Finding {
   );
 }
 
-/** These statements change nothing, but require a writable server and every privilege that the engine uses. */
+/** These statements change nothing, but require every privilege that the engine uses. */
 const WRITES = ["holdfast_names", "holdfast_requests", "holdfast_losses"].flatMap((table) => [
   `INSERT INTO ${table} SELECT * FROM ${table} WHERE request_id = X'' AND 0 = 1`,
   `UPDATE ${table} SET request_id = X'' WHERE request_id = X'' AND 0 = 1`,
@@ -74,12 +73,29 @@ export async function checkWriting(session: Session): Promise<void> {
     await session.query(WRITES.join(";"));
   } catch (error) {
     // A table lock, such as that of a backup, is temporary.
-    if (!isConflict(error)) throw isReadOnly(error) ? readOnlyError() : error;
+    if (!isConflict(error)) throw error;
   }
 }
 
-export function readOnlyError(): ConfigError {
-  return temporaryError("read-only", "the MySQL server is read-only (a replica?). Connect to the primary.");
+/** Reports a login that the driver cannot repeat after a restart or FLUSH PRIVILEGES has emptied the server's cache. */
+export async function checkLogin(session: Session, settings: ConnectionSettings): Promise<readonly Finding[]> {
+  if (/mariadb/i.test(session.variables.get("version") ?? "")) return [];
+  const config = await resolveSettings(settings);
+  // Drivers without this option always retrieve the key.
+  if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return [];
+  if (["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name])) return [];
+  const [account = {}] = await session.query("SHOW CREATE USER CURRENT_USER()").catch((error: unknown) => {
+    if (classify(error) === "broken") throw error;
+    return [];
+  });
+  if (!/IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]))) return [];
+  return [
+    unsafe(
+      "authentication",
+      "the caching_sha2_password login works only while the server has it cached; after a restart, clients cannot reconnect and lose their locks",
+      "use tls=true, a Unix socket or serverPublicKey, or allowPublicKeyRetrieval=true on a trusted network",
+    ),
+  ];
 }
 
 /** Whether named locks exclude other sessions. They do not across Galera nodes, or behind a proxy that multiplexes sessions. */

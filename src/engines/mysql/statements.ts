@@ -1,10 +1,10 @@
 /**
- * The SQL of `sql/`, one file for each verb, with values put in. A `:word` in a file is a value: it becomes a number, a
- * hexadecimal literal or a plain word, so no value can ever end its literal and become SQL, whatever the server's SQL mode. `:now`
- * is the server's clock; `:grant` and `:state` are steps that two verbs share, each a file of that name.
+ * Builds packets from the files in `sql/`. A `:word` is a value. It becomes a number, a hexadecimal literal or a validated word,
+ * so it cannot escape its literal in any SQL mode. `:now` is the server's clock, `:writable` fails on a read-only server, and
+ * `:grant` and `:state` include the files of those names.
  *
- * Several statements travel as text in one packet: a prepared statement holds one. Those of uncontended locks are prepared, since
- * reading their text would cost the server more than the rest of their work.
+ * A prepared statement cannot contain several statements, so transactions are sent as text. The statements of uncontended locks
+ * are prepared, because parsing them would cost more than executing them.
  */
 import { readFileSync } from "node:fs";
 
@@ -88,6 +88,12 @@ const STATE = readFileSync(new URL("./sql/state.sql", import.meta.url), "utf8");
 /** Microseconds since 1970 by the server's clock when the statement began; no time zone takes part. */
 const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 
+/**
+ * True on a writable server. Otherwise the sum overflows, which is the only way to raise an error outside a stored program.
+ * The server's own check exempts reads and administrative accounts. Aurora's replicas set only innodb_read_only.
+ */
+const WRITABLE = "(~0 + (CONCAT(@@global.read_only) NOT IN ('0', 'OFF') OR @@global.innodb_read_only) > 0)";
+
 const START = "START TRANSACTION;";
 const COMMIT = "COMMIT;";
 
@@ -108,7 +114,8 @@ function templateOf(verb: Verb): Template {
     .replace(/^\s*--.*$/gm, "")
     .replace(/\s+/g, " ")
     .trim()
-    .replaceAll(":now", NOW);
+    .replaceAll(":now", NOW)
+    .replaceAll(":writable", WRITABLE);
   const template = { parts: sql.split(/:([a-z_]+)/), statements: sql.split(";").length - 1 };
   templates.set(verb, template);
   return template;
@@ -178,6 +185,9 @@ export function body(whole: Packet): Packet {
   if (whole.statements === 1 || !whole.sql.startsWith(START)) return whole;
   return { sql: whole.sql.slice(START.length).replace(COMMIT, ""), statements: whole.statements - 2 };
 }
+
+/** Fails on a read-only server, and thereby stops the rest of its packet. */
+export const REQUIRE_WRITABLE: Packet = plainPacket(`SET @writable = ${WRITABLE}`);
 
 /** One transaction. The first and last results belong to START TRANSACTION and COMMIT. */
 export function transaction(bodies: readonly Packet[]): Packet {

@@ -1,14 +1,14 @@
 /** The lease store for MySQL and MariaDB. It opens and closes its parts, and guards every operation against vanished tables. */
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
-import { type Finding, heed } from "../../core/diagnostics/finding.ts";
+import type { Finding } from "../../core/diagnostics/finding.ts";
 import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
 import { SchemaRecovery } from "../../core/lease/schema-recovery.ts";
 import { Sweeper } from "../../core/lease/sweeper.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { Commands } from "./commands.ts";
-import { openSession } from "./connector.ts";
-import { isMissingTable, toError } from "./errors.ts";
+import { Connector } from "./connector.ts";
+import { isMissingTable, isReadOnly, readOnlyError, toError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { hasLostLocks } from "./presence.ts";
 import { Queues } from "./queues.ts";
@@ -16,7 +16,7 @@ import { Renewals } from "./renew.ts";
 import { Requests } from "./active-requests.ts";
 import { behind, bytes, entryOf, rowsOf, text } from "./replies.ts";
 import { changeSchema, prepareSchema } from "./migration.ts";
-import { checkNamedLocks, checkWriting, judgeBinaryLog, judgeDurability, type ServerInfo } from "./server-check.ts";
+import { checkNamedLocks, checkWriting, type ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
 import { sweepOnOpen, sweepPage } from "./sweep.ts";
 
@@ -36,6 +36,7 @@ interface Parts {
 
 export class MysqlStore implements LeaseStore {
   readonly #options: ResolvedOptions;
+  readonly #connector: Connector;
   readonly #sweeper: Sweeper;
   /** Destroys the sessions that are opening the store or repairing its tables. */
   #setup: AbortController | undefined;
@@ -44,6 +45,7 @@ export class MysqlStore implements LeaseStore {
   constructor(options: ResolvedOptions) {
     const { clock, rememberMs } = options;
     this.#options = options;
+    this.#connector = new Connector(options);
     this.#sweeper = new Sweeper(clock, rememberMs, (after) => sweepPage(this.#parts, rememberMs, after));
   }
 
@@ -71,13 +73,14 @@ export class MysqlStore implements LeaseStore {
     await this.#withSessions(async (connect) => {
       const session = await connect();
       const { variables, isGalera } = session;
-      heed([judgeBinaryLog(variables), judgeDurability(variables)], "HOLDFAST_DURABILITY");
       const [other, isUsable] = await Promise.all([connect(), this.#prepare(session)]);
       const namedLocks = await checkNamedLocks(session, other);
       const keepsCommits = variables.get("innodb_flush_log_at_trx_commit") !== "0";
       const { commands, recovery } = (this.#opened = this.#assemble({ namedLocks, isGalera, keepsCommits }, events));
       if (!isUsable) recovery.noticeLoss();
       await Promise.all([commands.adopt(session), commands.adopt(other)]);
+    }).catch((error: unknown) => {
+      throw isReadOnly(error) ? readOnlyError() : error;
     });
     await this.#sweeper.start(() => sweepOnOpen(this.#parts, options.rememberMs));
   }
@@ -172,7 +175,7 @@ export class MysqlStore implements LeaseStore {
 
   #assemble(server: ServerInfo, events: StoreEvents): Parts {
     const { clock } = this.#options;
-    const commands = new Commands(this.#options, server);
+    const commands = new Commands(this.#options, this.#connector, server);
     const requests = new Requests(this.#options, commands, events, server.namedLocks);
     const queues = new Queues(clock, commands, requests);
     const recovery = new SchemaRecovery({
@@ -224,7 +227,7 @@ export class MysqlStore implements LeaseStore {
   async #withSessions(work: (connect: () => Promise<Session>) => Promise<void>): Promise<void> {
     const setup = (this.#setup = new AbortController());
     try {
-      await work(() => openSession(this.#options, setup));
+      await work(() => this.#connector.open(setup));
     } catch (error) {
       setup.abort(error);
       throw toError(error);

@@ -4,9 +4,8 @@ import type { SendOptions } from "../../clients/sql/pool-options.ts";
 import { SqlPool } from "../../clients/sql/pool.ts";
 import { heed } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
-import { asHoldfastError, classify, codeOf } from "./errors.ts";
+import { asHoldfastError, classify, codeOf, demotedError, readOnlyError } from "./errors.ts";
 import {
   checkFormat,
   findDamage,
@@ -56,6 +55,7 @@ export class Database {
   #listener: WakeupListener | undefined;
   #schema: SchemaState | undefined;
   #damagedForMs = 0;
+  #hasWarned = false;
   #isClosed = false;
 
   constructor(options: ResolvedOptions, events: DatabaseEvents) {
@@ -172,11 +172,11 @@ export class Database {
         if (codeOf(error) !== "57014") throw error;
         return readServer(connection, this.#options.schema);
       });
-      checkFormat(server.catalog, this.#options);
+      this.#checkServer(server);
       if (server.standbyNames) await this.#checkStandby(connection);
       if (server.isDirect) this.#direct.add(connection);
       if (this.#schema === undefined) await this.#initialize(connection, server, signal);
-      else if (this.#schema === "outdated" && schemaState(server.catalog) === "current") this.#schema = "current";
+      else this.#followFormat(schemaState(server.catalog));
       connection.onEnd(() => {
         // A shutdown, pg_terminate_backend and an idle timeout lose no commit.
         if (!/^57P0[15]$/.test(codeOf(connection.endReason))) this.#events.disconnected();
@@ -186,6 +186,22 @@ export class Database {
       endConnection(connection);
       throw error;
     }
+  }
+
+  /** Applies to every connection, because an address may lead to another server at any time. */
+  #checkServer(server: ServerInfo): void {
+    if (server.isReadOnly) throw this.#schema === undefined ? readOnlyError() : demotedError();
+    // PGlite always runs without fsync.
+    const isQuiet = this.#hasWarned || this.#options.driver.singleSession;
+    const findings = judgeServer(server).filter(({ verdict }) => verdict === "broken" || !isQuiet);
+    heed(findings, "HOLDFAST_UNSAFE_SERVER");
+    this.#hasWarned ||= findings.some(({ verdict }) => verdict === "unsafe");
+    checkFormat(server.catalog, this.#options);
+  }
+
+  /** Missing tables are left to `repair`, which must first wait for the leases in them. */
+  #followFormat(state: SchemaState): void {
+    if (this.#schema !== "damaged" && (state === "current" || state === "outdated")) this.#schema = state;
   }
 
   /**
@@ -201,14 +217,7 @@ export class Database {
   }
 
   async #initialize(connection: Connection, server: ServerInfo, signal: AbortSignal): Promise<void> {
-    const { clock, driver } = this.#options;
-    if (server.isReadOnly)
-      throw temporaryError("read-only", "the PostgreSQL server is read-only: connect to the primary");
-    // PGlite always runs without fsync.
-    heed(
-      judgeServer(server).filter(({ verdict }) => verdict === "broken" || !driver.singleSession),
-      "HOLDFAST_UNSAFE_SERVER",
-    );
+    const { clock } = this.#options;
     const damagedForMs = await findDamage(connection, server.catalog, this.#options);
     this.#damagedForMs = Math.max(0, damagedForMs ?? 0);
     await recordDamage(connection, server.catalog, this.#options);

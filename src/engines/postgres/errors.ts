@@ -8,6 +8,8 @@ import { temporaryError } from "../../runtime/temporary-condition.ts";
 const CONFLICT = /^(40001|40P01|55P03|57014)$/;
 /** A missing schema, routine, table, unique constraint or column. */
 const MISSING = /^(3F000|42883|42P01|42P10|42703)$/;
+/** A write, or `REQUIRE_WRITABLE` in statements.ts. */
+const READ_ONLY = /^2500[16]$/;
 /** Login, missing database, missing privilege. */
 const DENIED = /^(28...|3D000|42501)$/;
 /** PgBouncer reports a failed login as a protocol violation. */
@@ -31,6 +33,15 @@ export function codeOf(error: unknown): string {
 
 export class MissingSchemaError extends EngineUnavailableError {}
 
+/** For a client that has not connected yet, and may have been given the address of a replica. */
+export function readOnlyError(): ConfigError {
+  return temporaryError("read-only", "the PostgreSQL server is read-only: connect to the primary");
+}
+
+export function demotedError(options?: ErrorOptions): EngineUnavailableError {
+  return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", options);
+}
+
 /** Converts a driver's error to the one that callers receive. */
 export function asHoldfastError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
@@ -47,7 +58,6 @@ export function asHoldfastError(error: unknown): HoldfastError {
     return temporaryError("credentials", `PostgreSQL refused the login: ${message}`, cause);
   if (DENIED.test(code)) return new ConfigError(`PostgreSQL refused the login: ${message}`, cause);
   if (MISSING.test(code)) return new MissingSchemaError(`PostgreSQL failed: ${message}`, cause);
-  if (code === "25006")
-    return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", cause);
+  if (READ_ONLY.test(code)) return demotedError(cause);
   return new EngineUnavailableError(`PostgreSQL failed: ${withCertificateAdvice(message)}`, cause);
 }

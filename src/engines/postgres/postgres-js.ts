@@ -5,6 +5,7 @@ import { nextTick } from "../../runtime/clock.ts";
 import { importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
+import { demotedError } from "./errors.ts";
 
 /** An instance of postgres.js. Holdfast uses only its settings, and never closes it. */
 export interface PostgresJs {
@@ -71,7 +72,9 @@ export function postgresJs(sql: PostgresJs): Driver {
         signal.addEventListener("abort", () => connection.destroy());
         try {
           await connection.open();
-          return connection;
+          // The engine refuses a read-only server, so the other hosts are tried first.
+          if (connection.isWritable || attempts >= options.host.length) return connection;
+          throw demotedError();
         } catch (error) {
           connection.destroy();
           hostIndex = (hostIndex + 1) % options.host.length;
@@ -99,6 +102,7 @@ async function installedLibrary(): Promise<Library> {
 
 class PostgresJsConnection extends EndNotifier implements Connection {
   serverProcess: number | undefined;
+  isWritable = false;
   readonly #instance: Instance;
   readonly #listeners = new Map<string, (payload: string) => void>();
   #ending: Promise<void> | undefined;
@@ -131,8 +135,9 @@ class PostgresJsConnection extends EndNotifier implements Connection {
     await new Promise<void>((resolve, reject) => {
       this.onEnd(() => reject(new EngineUnavailableError("PostgreSQL closed the connection during login")));
       if (!("unref_sockets" in options)) this.#supplySocket(options, reject);
-      this.#query("SELECT 1").then(({ state }) => {
-        this.serverProcess = state?.pid;
+      this.#query("SELECT current_setting('transaction_read_only', true) AS answer").then((rows) => {
+        this.serverProcess = rows.state?.pid;
+        this.isWritable = rows[0]?.answer !== "on";
         resolve();
       }, reject);
     });

@@ -12,15 +12,22 @@ export interface Statement {
   readonly takesChannel: boolean;
 }
 
+/**
+ * NULL on a writable server. Otherwise it fails with SQLSTATE 25001, because a transaction cannot become writable once it has a
+ * snapshot. Without it, a statement that only reads would keep using a demoted primary.
+ */
+const REQUIRE_WRITABLE = "nullif(set_config('transaction_read_only', 'off', true), 'off')";
+
 function call(procedure: string, types: string, isBatched: boolean, takesChannel: boolean = true): Statement {
   const parameters = types.split(" ").map((type, index) => `$${index + 1}::text::${type}${isBatched ? "[]" : ""}`);
   if (takesChannel) parameters.push(`$${parameters.length + 1}`);
-  const text = `CALL holdfast.${procedure}(${parameters.join(", ")}, NULL)`;
+  const text = `CALL holdfast.${procedure}(${parameters.join(", ")}, ${REQUIRE_WRITABLE})`;
   return { name: `holdfast ${procedure}`, text, isBatched, takesChannel };
 }
 
 function query(name: string, file: string, isBatched: boolean = false): Statement {
-  return { name: `holdfast ${name}`, text: file.replaceAll(/^--.*\s+/gm, ""), isBatched, takesChannel: false };
+  const text = `SELECT answer, ${REQUIRE_WRITABLE} FROM (${file.replaceAll(/^--.*\s+/gm, "")}) AS query`;
+  return { name: `holdfast ${name}`, text, isBatched, takesChannel: false };
 }
 
 export type Verb =

@@ -31,7 +31,7 @@ test("every file has a header, names its values, and ends its statements", () =>
     assert.ok(code.endsWith(";"), `${file} does not end its last statement`);
     const header = text.slice(0, text.search(/^[A-Z]/m));
     for (const [, name] of code.matchAll(/:([a-z_]+)/g)) {
-      const known = ["now", "clear", "grant", "state"].includes(String(name)) || header.includes(`:${name}`);
+      const known = ["now", "writable", "grant", "state"].includes(String(name)) || header.includes(`:${name}`);
       assert.ok(known, `the header of ${file} does not name :${name}`);
     }
   }

@@ -14,4 +14,4 @@ UPDATE holdfast_names SET
   since_us      = :now,
   wakeup_lock   = :wakeup_lock,
   client        = :client
-WHERE name = :name AND has_queue = 0 AND expires_us <= :now AND kept_until_us <= :now;
+WHERE :writable AND name = :name AND has_queue = 0 AND expires_us <= :now AND kept_until_us <= :now;

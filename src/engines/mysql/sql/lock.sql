@@ -7,7 +7,7 @@
 -- Columns are assigned from left to right: from the second one on, `token > last_token` says that this request locked it.
 INSERT INTO holdfast_names
   (name, last_token, token, request_id, shared, max_holders, expires_us, kept_until_us, since_us, wakeup_lock, client)
-VALUES (:name, LAST_INSERT_ID(:now), :now, :request_id, :shared, :max_holders, :now + :ttl_us,
+VALUES (:name, LAST_INSERT_ID(:now), :now, :request_id, :shared * :writable, :max_holders, :now + :ttl_us,
   IF(:min_hold_us > 0, :now + :min_hold_us, 0), :now, :wakeup_lock, :client)
 ON DUPLICATE KEY UPDATE
   token         = IF(has_queue = 0 AND expires_us <= :now AND kept_until_us <= :now, GREATEST(last_token + 1, :now), token),

@@ -6,4 +6,4 @@ UPDATE holdfast_names SET
   kept_until_us = IF(:keep = 1 AND kept_until_us > :now, kept_until_us, 0),
   since_us      = IF(kept_until_us > 0, since_us, :now),
   wakeup_lock   = NULL
-WHERE name = :name AND has_queue = 0 AND request_id = :request_id;
+WHERE :writable AND name = :name AND has_queue = 0 AND request_id = :request_id;

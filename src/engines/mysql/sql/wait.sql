@@ -7,6 +7,8 @@ SELECT 'wait' AS result, GET_LOCK(:wakeup_lock, :seconds) AS woken;
 -- At once for others who wait for it.
 DO RELEASE_LOCK(:wakeup_lock);
 
+SET @writable = :writable;
+
 -- The transaction that woke us commits a moment later: wait for its lock on the name.
 SELECT 'commit' AS result FROM holdfast_names WHERE name = :name LOCK IN SHARE MODE;
 
