@@ -11,6 +11,7 @@ import type { ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
 import {
   body,
+  locksRows,
   packet,
   type Packet,
   plainPacket,
@@ -24,6 +25,11 @@ import {
 /** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
 const MAX_BATCH_SIZE = { row: 64, queue: 16 };
 const ROLLBACK = plainPacket("ROLLBACK");
+/**
+ * An error in the middle of a packet leaves its transaction open, and unread results stall a packet. If the client is paused at
+ * that moment, only the server can free the rows. One second is the minimum.
+ */
+const SHORTEN_TIMEOUTS = plainPacket("SET wait_timeout = 1, net_write_timeout = 1");
 const PING = plainPacket("DO 0");
 
 export interface CommandOptions extends SendOptions<Session> {
@@ -113,7 +119,8 @@ async function run(session: Session, commands: readonly Command[]): Promise<(rea
     return only === undefined ? await runBatch(session, commands) : [await runPacket(session, only.build(session))];
   } catch (error) {
     // An error in the middle of a packet leaves its transaction open, and the next packet would commit it.
-    if (classify(error) !== "broken") await session.run(ROLLBACK).catch(() => session.destroy());
+    if (classify(error) !== "broken")
+      await session.run(together(ROLLBACK, restoreTimeouts(session))).catch(() => session.destroy());
     if (only?.options.skipsOnConflict === true && isConflict(error)) return [[]];
     throw error;
   }
@@ -121,7 +128,8 @@ async function run(session: Session, commands: readonly Command[]): Promise<(rea
 
 async function findLocked(session: Session, names: readonly string[]): Promise<readonly string[]> {
   const probe = packet("find-blocked", { names: names.map(bytes), request_ids: [bytes("")] });
-  return [...lockedNames(await session.run(probe))];
+  const [results = []] = await run(session, [{ build: () => probe, options: {} }]);
+  return [...lockedNames(results)];
 }
 
 async function runBatch(session: Session, commands: readonly Command[]): Promise<(readonly Result[])[]> {
@@ -142,5 +150,17 @@ async function runPacket(session: Session, sent: Packet): Promise<readonly Resul
   // Prepared statements contain their own `:writable`.
   const before = [...(locks === undefined ? [] : [locks]), ...(sent.prepared === undefined ? [REQUIRE_WRITABLE] : [])];
   if (before.length === 0) return await session.run(sent);
-  return (await session.run(together(...before, sent))).slice(before.length);
+  const packets =
+    sent.prepared === undefined && locksRows(sent)
+      ? [...before, SHORTEN_TIMEOUTS, sent, restoreTimeouts(session)]
+      : [...before, sent];
+  const first = packets.indexOf(sent);
+  return (await session.run(together(...packets))).slice(first, first + sent.statements);
+}
+
+function restoreTimeouts({ variables }: Session): Packet {
+  const values = ["wait_timeout", "net_write_timeout"].map(
+    (name) => `${name} = ${Number(variables.get(name)) || "DEFAULT"}`,
+  );
+  return plainPacket(`SET ${values.join(", ")}`);
 }

@@ -189,6 +189,11 @@ export function body(whole: Packet): Packet {
 /** Fails on a read-only server, and thereby stops the rest of its packet. */
 export const REQUIRE_WRITABLE: Packet = plainPacket(`SET @writable = ${WRITABLE}`);
 
+/** Whether the server may have to wait for the client while the packet holds row locks. */
+export function locksRows({ sql }: Packet): boolean {
+  return sql.startsWith(START) || sql.includes("FOR UPDATE");
+}
+
 /** One transaction. The first and last results belong to START TRANSACTION and COMMIT. */
 export function transaction(bodies: readonly Packet[]): Packet {
   return together(plainPacket(START), ...bodies, plainPacket(COMMIT));

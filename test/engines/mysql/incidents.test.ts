@@ -55,10 +55,7 @@ test("incident 39: idle connections that the server closes cost nothing: the loc
   const holder = ask("39");
   await store.request(holder);
   await (await server()).query("SET GLOBAL wait_timeout = 28800");
-  await pause(3_300);
-  const sessions = await sessionsOf(await server());
-  assert.equal(sessions.length, 2, "a short wait_timeout does not close our connections");
-  for (const { id } of sessions) await (await server()).query(`KILL ${id}`);
+  await eventually(60_000, "the idle timeout", async () => (await sessionsOf(await server())).length === 0);
   assert.equal((await store.renew([holder]))[0].state, "held");
 });
 

@@ -187,7 +187,7 @@ test("many blocked rows delay a free name by a bounded number of lock timeouts",
       const operator = await openTransaction(t, running, sql);
       return () => operator.query("COMMIT");
     },
-    lockTimeouts: () => mock.calls.filter(({ arguments: [sent] }) => sent.sql === "ROLLBACK").length,
+    lockTimeouts: () => mock.calls.filter(({ arguments: [sent] }) => sent.sql.startsWith("ROLLBACK")).length,
   });
 });
 
