@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { schemaSql } from "../../src/engines/mysql/index.ts";
 import { Session } from "../../src/engines/mysql/session.ts";
 import { diagnose } from "../../src/index.ts";
 import { holdfast } from "../cli/command-line.ts";
@@ -128,3 +129,35 @@ test("a newer format is refused", async (t) => {
   await mysql.query("INSERT INTO holdfast_schema VALUES (3)");
   await assert.rejects(locksOn(t, mysql), { code: "CONFIG", message: /format version 3, which is newer/ });
 });
+
+for (const commit of ["c7df3b7", "a60aa81"]) {
+  for (const [kind, migrate] of Object.entries({
+    automatic: (t, mysql) => storeOn(t, mysql, { url: mysql.adminUrl }),
+    scripted: (_, mysql) => mysql.query(schemaSql()),
+  })) {
+    test(`mysql ${commit}: the ${kind} migration preserves per-table privileges, and an error names the missing one`, async (t) => {
+      const { mysql } = await load(commit);
+      const tables = (await mysql.query("SHOW TABLES")).map((row) => String(Object.values(row)[0]));
+      const grants = schemaSql()
+        .match(/(?<=^-- +)GRANT .*/gm)
+        .map((sql) => sql.replace("the_database", "holdfast").replace("the_user", "worker"));
+      const { existing, added = [] } = Object.groupBy(grants, (sql) =>
+        tables.some((name) => sql.includes(name)) ? "existing" : "added",
+      );
+      await mysql.query(`DROP USER IF EXISTS worker; CREATE USER worker IDENTIFIED BY 'secret'; ${existing.join("")}`);
+      await migrate(t, mysql);
+      const url = mysql.urlFor("worker", "secret");
+      assert.equal(added.length, commit === "c7df3b7" ? 1 : 0);
+      for (const grant of added) {
+        await assert.rejects(storeOn(t, mysql, { url }), {
+          code: "CONFIG",
+          message: /holdfast sql mysql.*holdfast_losses/,
+        });
+        await mysql.query(grant);
+      }
+      const { store } = await storeOn(t, mysql, { url });
+      await assertWhole(store);
+      assert.equal((await store.request(ask("queued", { steal: true }))).state, "held");
+    });
+  }
+}

@@ -5,7 +5,8 @@ import { test, type TestContext } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
 import { schemaSql } from "../../src/engines/postgres/index.ts";
 import { connect, diagnose } from "../../src/index.ts";
-import { clientOn, database, locksOn, storeOn, warningsOf } from "../engines/postgres/database.ts";
+import { leaseRequest } from "../engines/store-model.ts";
+import { clientOn, database, locksOn, newDatabase, storeOn, warningsOf } from "../engines/postgres/database.ts";
 import { checkLargeQueue } from "../engines/postgres/large-queue.ts";
 
 const server = database();
@@ -143,4 +144,95 @@ test("a newer format is refused unless it declares itself compatible", async (t)
   await owner.query("COMMENT ON TABLE holdfast.names IS 'holdfast format 3, compatible with 3'");
   await assert.rejects(connect(running.url), { code: "CONFIG", message: /format version 3.*upgrade Holdfast/ });
   await assert.rejects(owner.query(schemaSql()), /newer release/);
+});
+
+/** A database of format 1 in which PUBLIC may execute no routine, and the role `worker` has only the documented privileges. */
+async function hardened(t: TestContext) {
+  const running = await server();
+  await running.query(
+    "DO $$ BEGIN CREATE ROLE worker LOGIN PASSWORD 'secret'; EXCEPTION WHEN duplicate_object THEN END $$",
+  );
+  const ownerUrl = await newDatabase(running);
+  const urlOf = (url: string) => Object.assign(new URL(url), { pathname: new URL(ownerUrl).pathname }).href;
+  const [adminUrl, url] = [running.adminUrl, running.url.replace(/app:[^@]*/, "worker:secret")].map(urlOf);
+  const [owner, admin, worker] = await Promise.all([ownerUrl, adminUrl, url].map((each) => clientOn(t, each)));
+  await admin.query("ALTER DEFAULT PRIVILEGES FOR ROLE app, admin REVOKE EXECUTE ON ROUTINES FROM PUBLIC");
+  const grants = schemaSql()
+    .match(/(?<=^-- +)GRANT .*/gm)
+    .join("")
+    .replaceAll("TO app", "TO worker");
+  await owner.query(FIXTURE + grants);
+  return { running, url, worker, grants, clients: { owner, admin }, urls: { owner: ownerUrl, admin: adminUrl } };
+}
+
+/** Every call of an a60aa81 client. */
+async function callFormat1(client) {
+  for (const id of ["first", "second"])
+    await client.query(
+      `CALL holdfast.request_v1('{old}', '{${id}}', '{f}', '{1}', '{60000}', '{60000}', '{0}', '{t}', '{f}', '{x}', NULL, NULL)`,
+    );
+  await client.query(`CALL holdfast.renew_v1('{old,old}', '{first,second}', '{1,1}', '{1,1}', NULL, NULL)`);
+  await client.query("CALL holdfast.evict_v1('old', 1, 0, NULL, NULL)");
+  await client.query("CALL holdfast.take_over_v1('old', 1, 'third', 1, 0, 'x', NULL, NULL)");
+  await client.query("CALL holdfast.release_v1('{old,old}', '{first,second}', '{t,t}', NULL, NULL)");
+  await client.query("CALL holdfast.sweep_v1('', 3600000, NULL)");
+}
+
+async function assertUsable(t: TestContext, url: string) {
+  assert.deepEqual(
+    (await diagnose(url)).filter(({ verdict }) => verdict === "broken"),
+    [],
+  );
+  const { store } = await storeOn(t, await server(), { url });
+  const requests = [leaseRequest("new"), leaseRequest("new")];
+  for (const each of requests) await store.request(each);
+  const [holder, waiter] = await store.renew(requests);
+  assert.deepEqual([holder.state, waiter.state], ["held", "pending"]);
+  assert.equal(await store.evict("new", holder.token), true);
+}
+
+for (const role of ["owner", "admin"]) {
+  test(`an automatic migration by the ${role} preserves privileges and ownership`, async (t) => {
+    const { running, url, worker, clients, urls } = await hardened(t);
+    await locksOn(t, running, { url: urls[role] });
+    await callFormat1(worker);
+    await assertUsable(t, url);
+    const { rows } = await clients.admin.query(
+      "SELECT DISTINCT proowner::regrole::text AS owner, proacl::text AS acl FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace",
+    );
+    assert.deepEqual(rows, [{ owner: "app", acl: "{app=X/app,worker=X/app}" }]);
+  });
+
+  test(`a scripted migration by the ${role} locks out no client after any step`, async (t) => {
+    const { url, worker, clients } = await hardened(t);
+    for (const step of schemaSql().split(/(?<=\$\$;)/)) {
+      await clients[role].query(step);
+      await callFormat1(worker);
+    }
+    await assertUsable(t, url);
+  });
+}
+
+test("a migration does not grant an eviction that was withheld", async (t) => {
+  const { worker, clients } = await hardened(t);
+  await clients.owner.query(`REVOKE EXECUTE ON ROUTINE holdfast.evict_v1 FROM worker; ${schemaSql()}`);
+  await assert.rejects(worker.query("CALL holdfast.evict_v2('held', 1, 0, NULL, 0, NULL, NULL)"), { code: "42501" });
+});
+
+test("the next connection of the owner repairs the privileges that an earlier migration omitted", async (t) => {
+  const { running, url, worker, clients, urls } = await hardened(t);
+  const withoutPrivileges = schemaSql()
+    .replace(/-- Gives the routines.*?END \$\$;/s, "")
+    .replace(/, revision \d+/, "");
+  await clients.owner.query(withoutPrivileges);
+  await assert.rejects(callFormat1(worker), { code: "42501" });
+  await locksOn(t, running, { url: urls.owner });
+  await callFormat1(worker);
+  await assertUsable(t, url);
+});
+
+test("the privileges that the script lists suffice for a new installation", async (t) => {
+  const { url, grants, clients } = await hardened(t);
+  await clients.owner.query(`DROP SCHEMA holdfast CASCADE; ${schemaSql()} ${grants}`);
+  await assertUsable(t, url);
 });

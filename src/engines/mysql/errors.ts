@@ -115,6 +115,8 @@ export function toError(error: unknown): HoldfastError {
   const key = text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code;
   const advice = CONFIGURATION.get(key);
   if (REJECTED_LOGINS.has(key)) return temporaryError("credentials", `${prefix}: ${advice}`, options);
+  // This message names the missing privilege and its table.
+  if (number === 1142) return new ConfigError(`${prefix}: ${advice} (${text})`, options);
   if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
   if (isLostRace(error)) {
     return new EngineUnavailableError(

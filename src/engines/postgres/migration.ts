@@ -4,13 +4,13 @@ import { warnOnce } from "../../runtime/warning.ts";
 import type { Connection } from "./connection.ts";
 import { PRIVILEGES_ADVICE } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { FORMAT, inSchema, parseFormat, ROUTINE_NAMES, schemaSql } from "./schema.ts";
+import { FORMAT, inSchema, parseFormat, REVISION, ROUTINE_NAMES, schemaSql } from "./schema.ts";
 import { type Catalog, readActivity, readServer } from "./server-check.ts";
 
 const TABLES = 3;
 const UNIQUE_KEYS = 4;
-/** Early installations of format 2 lack it. They work, and are completed where that is allowed. */
-const NEWEST_ROUTINE = "survive_truncate_v2";
+/** Early installations of format 2 lack it. They work without it. */
+const OPTIONAL_ROUTINE = "survive_truncate_v2";
 const SQL_ADVICE = "apply the output of `holdfast sql postgres` as the owner of the schema";
 
 /**
@@ -33,25 +33,27 @@ export type SchemaState = "absent" | "damaged" | "outdated" | "current";
 export function schemaState({ tables, keys, routines, comment }: Catalog): SchemaState {
   if (tables < TABLES || keys < UNIQUE_KEYS) return routines.length > 0 ? "damaged" : "absent";
   const { format } = parseFormat(comment);
-  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && name !== NEWEST_ROUTINE);
+  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && name !== OPTIONAL_ROUTINE);
   if (format >= FORMAT) return missing.length === 0 || format > FORMAT ? "current" : "absent";
   return missing.some((name) => name.endsWith("_v1")) ? "absent" : "outdated";
 }
 
 export function needsMigration(catalog: Catalog): boolean {
   if (schemaState(catalog) !== "current") return true;
-  return parseFormat(catalog.comment).format === FORMAT && !catalog.routines.includes(NEWEST_ROUTINE);
+  const { format, revision } = parseFormat(catalog.comment);
+  return format === FORMAT && (revision < REVISION || !catalog.routines.includes(OPTIONAL_ROUTINE));
 }
 
 export function judgeFormat(catalog: Catalog, { migrate }: ResolvedOptions): Finding {
-  const { format, oldestClient } = parseFormat(catalog.comment);
+  const { format, oldestClient, revision } = parseFormat(catalog.comment);
   if (oldestClient > FORMAT) {
     const found = `the tables have format version ${format}, which is newer than this release supports (${FORMAT})`;
     return broken("format", found, "upgrade Holdfast");
   }
   if (catalog.tables === 0) return good("format", `new tables will have format version ${FORMAT}`);
   const upgrade = migrate && catalog.mayMigrate ? "the next connection upgrades it" : `to upgrade it, ${SQL_ADVICE}`;
-  return good("format", `format version ${format}`, format < FORMAT ? upgrade : "");
+  const isOutdated = format < FORMAT || (format === FORMAT && revision < REVISION);
+  return good("format", `format version ${format}`, isOutdated ? upgrade : "");
 }
 
 export function judgeTables(catalog: Catalog, { schema, migrate }: ResolvedOptions): Finding {

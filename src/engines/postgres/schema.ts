@@ -9,7 +9,7 @@ const MIGRATIONS: readonly string[] = [
   readFileSync(new URL("./migrations/002-queue-summary.sql", import.meta.url), "utf8"),
 ];
 
-/** Callees come first, so that a script that stops anywhere leaves a working schema. */
+/** Callees and their privileges come first, so that a script that stops anywhere leaves a working schema. */
 const ROUTINES: string = [
   readFileSync(new URL("./sql/configure.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/name-row.sql", import.meta.url), "utf8"),
@@ -19,26 +19,37 @@ const ROUTINES: string = [
   readFileSync(new URL("./sql/look-ahead.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/join-queue.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/leave-queue.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/survive-truncate.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/copy-privileges.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/renew-format-1.sql", import.meta.url), "utf8"),
+  readFileSync(new URL("./sql/evict-format-1.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/take-over.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/sweep.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/survive-truncate.sql", import.meta.url), "utf8"),
 ].join("\n");
 
 export const FORMAT: number = MIGRATIONS.length;
+/** Increases when routines are corrected within a format. Earlier revisions keep working, and are replaced where that is allowed. */
+export const REVISION = 2;
 export const ROUTINE_NAMES: readonly string[] = ROUTINES.match(/(?<=(?:FUNCTION|PROCEDURE) holdfast\.)\w+/g) ?? [];
 
 /** A comment needs no new privilege, and is dumped and dropped with its table. Format 1 has none. */
-const FORMAT_COMMENT = `COMMENT ON TABLE holdfast.names IS 'holdfast format ${FORMAT}, compatible with 1';\n`;
+const FORMAT_COMMENT = `COMMENT ON TABLE holdfast.names IS 'holdfast format ${FORMAT}, compatible with 1, revision ${REVISION}';\n`;
 
-/** `oldestClient`: the lowest format whose clients may use the tables. */
-export function parseFormat(comment: string | null): { readonly format: number; readonly oldestClient: number } {
-  const [, format = "1", oldestClient = format] =
-    /^holdfast format (\d+)(?:, compatible with (\d+))?/.exec(comment ?? "") ?? [];
-  return { format: Number(format), oldestClient: Number(oldestClient) };
+interface StoredFormat {
+  readonly format: number;
+  /** The lowest format whose clients may use the tables. */
+  readonly oldestClient: number;
+  readonly revision: number;
+}
+
+export function parseFormat(comment: string | null): StoredFormat {
+  const [, format = "1", oldestClient = format, revision = "1"] =
+    /^holdfast format (\d+)(?:, compatible with (\d+))?(?:, revision (\d+))?/.exec(comment ?? "") ?? [];
+  return { format: Number(format), oldestClient: Number(oldestClient), revision: Number(revision) };
 }
 
 /** Returns an idempotent SQL script that creates or upgrades the tables and procedures in `schema` (default: `holdfast`). */

@@ -3,7 +3,8 @@
 --
 -- Each step is atomic and tests whether it is still needed, so an interrupted migration can be run again. The column
 -- holdfast_names.owner identifies format 1 and is renamed last, so no client can use half-migrated tables.
--- The table holdfast_endings is no longer used afterwards and can be dropped.
+-- The table holdfast_endings is no longer used afterwards and can be dropped. It is replaced by holdfast_losses, on which
+-- an account with per-table privileges needs the GRANT that is listed at the top of this script.
 
 -- Step 1. Clients of format 1 cannot change a lock after this.
 SET @holdfast_step = IF(EXISTS (SELECT 1 FROM information_schema.columns

@@ -3,6 +3,8 @@
 -- The application's role (here `app`) needs only these privileges:
 --   GRANT USAGE ON SCHEMA holdfast TO app;
 --   GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA holdfast TO app;
+--   GRANT EXECUTE ON ALL ROUTINES IN SCHEMA holdfast TO app;
+-- The last one is necessary only where PUBLIC may not execute routines. An upgrade preserves all three.
 
 -- Format 1: the tables. Renewals and grants change no indexed column, which allows HOT updates.
 

@@ -6,7 +6,8 @@ WITH namespace AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text::name),
 tables AS (
   SELECT oid, relname, relowner FROM pg_class
   WHERE relnamespace = (TABLE namespace) AND relname IN ('names', 'requests', 'losses')
-)
+),
+routines AS (SELECT proname, proowner FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = ANY ($3::text::name[]))
 SELECT json_build_object(
   'product', version(),
   'version', current_setting('server_version_num')::integer,
@@ -23,12 +24,13 @@ SELECT json_build_object(
     'foreignTables', ARRAY(SELECT relname FROM tables WHERE NOT EXISTS (
       SELECT FROM pg_attribute WHERE attrelid = tables.oid AND attname IN ('min_hold_ends', 'forget_at'))),
     'keys', (SELECT count(*) FROM pg_index WHERE indrelid = ANY (ARRAY(SELECT oid FROM tables)) AND indisunique),
-    'routines', ARRAY(SELECT proname FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = ANY ($3::text::name[])),
+    'routines', ARRAY(SELECT proname FROM routines),
     'comment', (SELECT obj_description(oid, 'pg_class') FROM tables WHERE relname = 'names'),
     'nowMs', floor(date_part('epoch', clock_timestamp()) * 1000),
     'damagedSinceMs', (SELECT substring(obj_description(oid, 'pg_proc') FROM '^tables missing since ([0-9]+)$')::numeric
       FROM pg_proc WHERE pronamespace = (TABLE namespace) AND proname = 'request_v1' LIMIT 1),
     'mayUse', coalesce(has_schema_privilege((TABLE namespace), 'USAGE'), true),
     'mayMigrate', coalesce(has_schema_privilege((TABLE namespace), 'CREATE'), has_database_privilege(current_database(), 'CREATE'))
-      AND NOT EXISTS (SELECT FROM tables WHERE NOT pg_has_role(relowner, 'USAGE')))
+      AND NOT EXISTS (SELECT FROM tables WHERE NOT pg_has_role(relowner, 'USAGE'))
+      AND NOT EXISTS (SELECT FROM routines WHERE NOT pg_has_role(proowner, 'USAGE')))
 )::text AS answer

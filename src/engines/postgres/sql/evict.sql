@@ -59,10 +59,3 @@ BEGIN
   COMMIT;
   answer := '{"evicted":true,"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
 END $$;
-
--- For clients of format 1.
-CREATE OR REPLACE PROCEDURE holdfast.evict_v1(p_name bytea, p_token bigint, p_grace_ms bigint, p_channel text, INOUT answer text)
-  LANGUAGE plpgsql AS $$
-BEGIN
-  CALL holdfast.evict_v2(p_name, p_token, p_grace_ms, NULL, 0, p_channel, answer);
-END $$;

@@ -80,18 +80,3 @@ BEGIN
   END IF;
   answer := '{"answers":[' || array_to_string(answers, ',') || '],"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
 END $$;
-
--- For clients of format 1, which take "busy" for a lost lock.
-CREATE OR REPLACE PROCEDURE holdfast.renew_v1(
-  p_names bytea[], p_request_ids text[], p_ttl_ms bigint[], p_pending_ttl_ms bigint[], p_channel text, INOUT answer text
-) LANGUAGE plpgsql AS $$
-BEGIN
-  FOR attempt IN 1 .. 25 LOOP
-    -- Without a channel, wake-ups are sent as notifications and survive a discarded answer.
-    CALL holdfast.renew_v2(p_names, p_request_ids, p_ttl_ms, p_pending_ttl_ms, NULL, answer);
-    IF answer NOT LIKE '%"busy"%' THEN RETURN; END IF;
-    COMMIT;
-    PERFORM pg_sleep(0.002 * attempt);
-  END LOOP;
-  RAISE lock_not_available;
-END $$;
