@@ -1,4 +1,5 @@
 /** This client's requests: their wake-up locks, and how each one learns that it was granted or lost. */
+import { MinHoldWatch } from "../../clients/sql/min-hold-watch.ts";
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/grant-poller.ts";
 import type { LossReason } from "../../runtime/errors.ts";
@@ -7,7 +8,7 @@ import type { Commands } from "./commands.ts";
 import { isMissingTable } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { Presence } from "./presence.ts";
-import { bytes, clientOf, millis, rowsOf, text, tokenOf } from "./replies.ts";
+import { bytes, clientOf, millis, minHoldEnds, rowsOf, text, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
 import { packet, type Packet, together } from "./statements.ts";
 import { WakeupListener } from "./wakeups.ts";
@@ -38,6 +39,7 @@ export class Requests {
   readonly #poller: GrantPoller;
   readonly #presence: Presence;
   readonly #listener: WakeupListener;
+  readonly #minHolds = new MinHoldWatch();
   #added = 0;
 
   constructor(options: ResolvedOptions, commands: Commands, events: StoreEvents, hasNamedLocks: boolean) {
@@ -178,9 +180,11 @@ export class Requests {
   /** Looking holders up, rather than their losses, also detects tables that were emptied or recreated by another client. */
   async #poll(waiters: readonly string[], holders: readonly string[]): Promise<void> {
     const sample = holders.slice(0, MAX_POLLED_HOLDERS);
-    const names = sample.map((requestId) => bytes(this.#requests.get(requestId)?.name ?? ""));
+    const nameOf = (requestId: string): string => this.#requests.get(requestId)?.name ?? "";
+    const names = sample.map(nameOf).map(bytes);
+    const awaited = { request_ids: waiters.map(bytes), names: [...new Set(waiters.map(nameOf))].map(bytes) };
     const query = together(
-      ...(waiters.length > 0 ? [packet("granted", { request_ids: waiters.map(bytes) })] : []),
+      ...(waiters.length > 0 ? [packet("granted", awaited), packet("min-holds", awaited)] : []),
       ...(sample.length > 0 ? [packet("still-held", { names, request_ids: sample.map(bytes) })] : []),
       ...(holders.length > sample.length ? [packet("recent-losses")] : []),
     );
@@ -195,7 +199,13 @@ export class Requests {
       const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));
       this.tellGranted(rowsOf(results, "granted"));
       const held = new Set(idsOf("held"));
-      for (const requestId of [...sample.filter((each) => !held.has(each)), ...idsOf("loss")]) {
+      const granted = new Set(idsOf("granted"));
+      const due = this.#minHolds.due(
+        waiters.filter((each) => !granted.has(each)),
+        nameOf,
+        minHoldEnds(results),
+      );
+      for (const requestId of [...sample.filter((each) => !held.has(each)), ...idsOf("loss"), ...due]) {
         if (this.#requests.get(requestId)?.isLeaving === false) this.#events.check(requestId);
       }
     } catch (error) {

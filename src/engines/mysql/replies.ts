@@ -35,6 +35,14 @@ export function lockedNames(results: readonly Result[]): Set<string> {
   );
 }
 
+/** The result of min-holds.sql, by name. */
+export function minHoldEnds(results: readonly Result[]): Map<string, string> {
+  const byName = Map.groupBy(rowsOf(results, "min-hold"), (row) => text(row["name"]));
+  return new Map(
+    [...byName].map(([name, rows]) => [name, String(Math.min(...rows.map((row) => Number(row["end_us"]))))]),
+  );
+}
+
 /** The result of the last statement, which must have no result set. */
 export function headerOf(results: readonly Result[]): Header {
   const result = results.at(-1);

@@ -41,6 +41,7 @@ export type Verb =
   | "lock"
   | "lock-known"
   | "losses"
+  | "min-holds"
   | "names"
   | "nowait"
   | "random-name"
@@ -69,6 +70,7 @@ const FILES: Readonly<Record<Verb, string>> = {
   lock: readFileSync(new URL("./sql/lock.sql", import.meta.url), "utf8"),
   "lock-known": readFileSync(new URL("./sql/lock-known.sql", import.meta.url), "utf8"),
   losses: readFileSync(new URL("./sql/losses.sql", import.meta.url), "utf8"),
+  "min-holds": readFileSync(new URL("./sql/min-holds.sql", import.meta.url), "utf8"),
   names: readFileSync(new URL("./sql/names.sql", import.meta.url), "utf8"),
   nowait: readFileSync(new URL("./sql/nowait.sql", import.meta.url), "utf8"),
   "random-name": readFileSync(new URL("./sql/random-name.sql", import.meta.url), "utf8"),

@@ -12,6 +12,11 @@ export type StateReply =
   | { readonly state: "busy"; readonly holder: string | null }
   | { readonly state: "gone"; readonly reason: LossReason };
 
+export interface PollReply {
+  readonly granted: readonly (readonly [requestId: string, token: string])[];
+  readonly minHolds: readonly (readonly [hexName: string, end: string])[];
+}
+
 export interface QueueRow {
   readonly shared: boolean;
   readonly maxHolders: number;

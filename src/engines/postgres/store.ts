@@ -1,4 +1,5 @@
 /** The lease store in PostgreSQL. Each operation is one call of a procedure in sql/. */
+import { MinHoldWatch } from "../../clients/sql/min-hold-watch.ts";
 import type { Client, InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -12,7 +13,7 @@ import { Database } from "./database.ts";
 import { MissingSchemaError } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { RecentReleases } from "./recent-releases.ts";
-import { answerOf, entryOf, NO_LIMIT, type QueueRow, type StateReply } from "./replies.ts";
+import { answerOf, entryOf, NO_LIMIT, type PollReply, type QueueRow, type StateReply } from "./replies.ts";
 import { arrayOf, bytes } from "./statements.ts";
 
 /** Large, because `query()` also pages through the job records, which it drops. */
@@ -27,6 +28,7 @@ export class PostgresStore implements LeaseStore {
   readonly #recovery: SchemaRecovery;
   readonly #sweeper: Sweeper;
   readonly #recentReleases: RecentReleases;
+  readonly #minHolds = new MinHoldWatch();
   #database: Database;
   #events: StoreEvents | undefined;
   #latestDetails: { readonly client: Client; readonly text: string } | undefined;
@@ -262,12 +264,22 @@ export class PostgresStore implements LeaseStore {
     return evicted;
   }
 
-  #poll(waiters: readonly string[], holders: readonly string[]): Promise<unknown> {
+  async #poll(waiters: readonly string[], holders: readonly string[]): Promise<void> {
+    const nameOf = (requestId: string): string => this.#active.nameOf(requestId);
     const sample = holders.slice(0, MAX_POLLED_HOLDERS);
-    const names = sample.map((requestId) => bytes(this.#active.nameOf(requestId)));
-    const values = [arrayOf(waiters), arrayOf(sample), arrayOf(names), String(holders.length > sample.length)];
+    const values = [
+      arrayOf(waiters),
+      arrayOf(sample),
+      arrayOf(sample.map(nameOf).map(bytes)),
+      String(holders.length > sample.length),
+      arrayOf([...new Set(waiters.map(nameOf))].map(bytes)),
+    ];
     const priority = holders.length > 0 ? "renewal" : "release";
-    return this.#recovery.run(() => this.#database.send("poll", values, { priority }));
+    const reply = await this.#recovery.run(() => this.#database.send<PollReply>("poll", values, { priority }));
+    const granted = new Set(reply.granted.map(([requestId]) => requestId));
+    const ends = new Map(reply.minHolds.map(([name, end]) => [Buffer.from(name, "hex").toString(), end]));
+    const pending = waiters.filter((requestId) => !granted.has(requestId));
+    for (const requestId of this.#minHolds.due(pending, nameOf, ends)) this.#events?.check(requestId);
   }
 
   async #sweep(after: string | null): Promise<string | null> {

@@ -163,6 +163,7 @@ test("every statement finds its rows by an index, also where one queue of 300 is
     "nowait",
     "find-blocked",
     "still-held",
+    "min-holds",
     "inspect",
     "names",
     "find-unused",

@@ -1,6 +1,12 @@
 -- Wake-ups for the waiters in $1 that hold their lock, and for the holders in $2, with the names $3, that have lost theirs.
 -- $4: the client has further holders, so all recent steals and evictions are returned as well.
-SELECT json_build_object('granted', coalesce(json_agg(json_build_array(request_id, token)), '[]'))::text AS answer
+-- `minHolds`: for the names in $5, when the first running minimum hold or grace period ends.
+SELECT json_build_object(
+  'granted', coalesce(json_agg(json_build_array(request_id, token)), '[]'),
+  'minHolds', ARRAY(
+    SELECT json_build_array(encode(name, 'hex'), min(min_hold_ends)) FROM holdfast.requests
+    WHERE name = ANY ($5::text::bytea[]) AND request_id IS NULL GROUP BY name)
+)::text AS answer
 FROM (
   SELECT request_id, token::text FROM holdfast.requests WHERE request_id = ANY ($1::text::text[]) AND token IS NOT NULL
   UNION ALL

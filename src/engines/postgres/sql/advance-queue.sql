@@ -15,6 +15,8 @@ DECLARE
   is_changed    boolean := p_left_limit IS NOT NULL OR p_kept_until IS NOT NULL;
   -- No operation runs when a minimum hold ends, so the first waiter must ask when that will be.
   tells_waiter  boolean := p_kept_until IS NOT NULL;
+  has_new_front boolean := p_waiter_left;
+  saw_min_hold  boolean := false;
   wakeups       text[] := '{}';
 BEGIN
   SELECT located.row_id, located.head, located.uses_summary, stored.last_token, stored.summary_token, stored.last_position,
@@ -44,7 +46,7 @@ BEGIN
   END IF;
 
   FOR request IN
-    SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, channel
+    SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, min_hold, channel
     FROM holdfast.requests WHERE name = p_name AND position >= from_position ORDER BY position
   LOOP
     IF request.ends <= now THEN
@@ -57,7 +59,8 @@ BEGIN
 
     IF request.token IS NULL THEN
       IF queue.holders >= least(queue.lowest_limit, request.max_holders) THEN
-        IF tells_waiter THEN
+        -- The summary skips the holders, so a waiter's own minimum hold suggests that theirs are running.
+        IF tells_waiter OR (has_new_front AND (saw_min_hold OR (from_position > queue.head AND request.min_hold IS NOT NULL))) THEN
           wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id);
         END IF;
         EXIT;
@@ -66,8 +69,9 @@ BEGIN
       UPDATE holdfast.requests SET token = queue.last_token, since = now, min_hold_ends = coalesce(now + min_hold, '-infinity')
       WHERE name = p_name AND position = request.position;
       wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id, queue.last_token);
-    ELSIF request.request_id IS NULL AND p_waiter_left THEN
-      tells_waiter := true;
+      has_new_front := true;
+    ELSIF request.request_id IS NULL THEN
+      saw_min_hold := true;
     END IF;
 
     IF queue.holders = 0 THEN queue.head := request.position; END IF;

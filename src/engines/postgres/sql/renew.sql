@@ -79,4 +79,6 @@ BEGIN
     COMMIT;
   END IF;
   answer := '{"answers":[' || array_to_string(answers, ',') || '],"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
+  -- The server sends the answer before it commits. If that filled the socket, a paused client would keep the rows locked.
+  IF length(answer) > 16384 THEN COMMIT; END IF;
 END $$;

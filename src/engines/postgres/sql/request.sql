@@ -79,7 +79,8 @@ BEGIN
 
   IF NOT flush THEN PERFORM set_config('synchronous_commit', 'off', true); END IF;
   answer := '{"answers":[' || array_to_string(answers, ',') || ']';
-  IF wakeups <> '{}' THEN
+  -- The server sends the answer before it commits. If that filled the socket, a paused client would keep the rows locked.
+  IF wakeups <> '{}' OR length(answer) > 16384 THEN
     COMMIT;
     answer := answer || ',"granted":' || holdfast.wake_v2(wakeups, p_channel);
   END IF;
