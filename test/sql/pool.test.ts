@@ -32,6 +32,8 @@ function setUp(t, { open = 1, ...options } = {}) {
     reserved: 0,
     commandTimeoutMs: 5_000,
     connectTimeoutMs: 10_000,
+    idleTimeoutMs: 0,
+    isNeeded: () => false,
     maxBatchSize: 3,
     connect: (signal) =>
       new Promise((resolve, reject) => attempts.push({ signal, accept: () => resolve(newConnection()), reject })),

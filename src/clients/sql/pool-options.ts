@@ -1,6 +1,11 @@
 /** What an engine supplies to the SQL pool. */
+import { numberOption, type Option } from "../../config/option-table.ts";
 import type { Priority } from "./command-queue.ts";
 import type { Connector, SqlConnection } from "./connection.ts";
+
+/** Also the default of pg's pool. */
+export const DEFAULT_IDLE_TIMEOUT_MS = 10_000;
+export const idleTimeoutOption: Option<number> = numberOption(0, 86_400_000);
 
 /**
  * - `conflict`: the server rolled the batch back (deadlock, lock timeout). Each name is retried separately.
@@ -16,6 +21,10 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   readonly reserved: number;
   /** How long the server may stay silent while a command is queued or in flight. */
   readonly commandTimeoutMs: number;
+  /** How long an unused connection stays open. 0: forever. */
+  readonly idleTimeoutMs: number;
+  /** Whether a connection must stay open although it is unused. `isLast`: the pool has no other. */
+  isNeeded(connection: Connection, isLast: boolean): boolean;
   readonly maxBatchSize: number | ((first: Command) => number);
   /** Whether `other` may join the batch that starts with `first`. Both have the same priority. */
   canShare(first: Command, other: Command): boolean;

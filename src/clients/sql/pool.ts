@@ -9,6 +9,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { CommandQueue, MAX_QUEUED } from "./command-queue.ts";
 import { connectWithDeadline, endConnection, type SqlConnection } from "./connection.ts";
+import { IdleTimeout } from "./idle-timeout.ts";
 import type { PoolOptions, SendOptions } from "./pool-options.ts";
 import { type Call, type Flight, mayResend, needsProbe, type Slot } from "./pool-state.ts";
 
@@ -40,6 +41,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   readonly #slots = new Map<Connection, Slot<Connection>>();
   readonly #flights = new Set<Flight<Connection, Command, Result>>();
   readonly #timeouts: Timeouts;
+  readonly #idleTimeout: IdleTimeout<Connection>;
   #connecting: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
   #growAtMs = -Infinity;
   #heardAtMs = -Infinity;
@@ -52,6 +54,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   constructor(options: PoolOptions<Connection, Command, Result>) {
     this.#options = options;
     this.#timeouts = new Timeouts(options.clock);
+    this.#idleTimeout = new IdleTimeout(options, this.#slots);
   }
 
   get connections(): readonly Connection[] {
@@ -75,6 +78,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     connection.onEnd(() => {
       if (this.#slots.delete(connection)) this.#schedule();
     });
+    this.#idleTimeout.start();
     this.#schedule();
   }
 
@@ -103,6 +107,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     this.#isClosed = true;
     const error = this.#closedError();
     this.#connecting?.controller.abort(error);
+    this.#idleTimeout.stop();
     this.dropIdle();
     for (const flight of this.#flights) this.#abandon(flight, error, false);
     this.#timeouts.clear();

@@ -51,6 +51,7 @@ export class Requests {
     this.#listener = new WakeupListener({
       clock: options.clock,
       poller: this.#poller,
+      idleTimeoutMs: options.idleTimeoutMs,
       maxSessions: hasNamedLocks ? options.waitingConnections : 0,
       connect: (controller) => commands.openSession(controller),
       isOurs: (lock) => commands.holds(lock),
@@ -162,6 +163,11 @@ export class Requests {
     for (const [requestId, request] of this.#requests) {
       if (request.name === name && requestId !== except) this.#events.check(requestId);
     }
+  }
+
+  /** Whether an unused session must stay open: for its named locks, or because the server might not accept another login in time. */
+  needs(session: Session, isLast: boolean): boolean {
+    return this.#requests.size > 0 ? isLast || session.locks.isInUse : this.#presence.has(session);
   }
 
   close(): void {

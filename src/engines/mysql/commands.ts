@@ -50,7 +50,12 @@ export class Commands {
   readonly #pool: SqlPool<Session, Command, readonly Result[]>;
   readonly #abandoned: AbandonedSessions | undefined;
 
-  constructor(options: ResolvedOptions, connector: Connector, server: ServerInfo) {
+  constructor(
+    options: ResolvedOptions,
+    connector: Connector,
+    server: ServerInfo,
+    isNeeded: (session: Session, isLast: boolean) => boolean,
+  ) {
     this.#connector = connector;
     // Long transactions on Galera are likely to be aborted by another node.
     const sizes = server.isGalera ? { row: 16, queue: 1 } : MAX_BATCH_SIZE;
@@ -62,6 +67,8 @@ export class Commands {
       reserved: 1,
       commandTimeoutMs: options.commandTimeoutMs,
       connectTimeoutMs: options.reconnectTimeoutMs,
+      idleTimeoutMs: options.idleTimeoutMs,
+      isNeeded,
       maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : sizes[batch]),
       connect: async (signal) => await this.#register(await connector.connect(signal)),
       canShare: (first, other) => first.options.batch === other.options.batch,

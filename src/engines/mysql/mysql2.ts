@@ -76,9 +76,14 @@ const NOT_INHERITED = new Set(
   ),
 );
 
-export function poolSettings(pool: PoolLike): ConnectionSettings {
-  const { config } = (pool.pool ?? pool) as { config?: { connectionConfig?: ConnectionSettings } };
-  if (config?.connectionConfig !== undefined) return config.connectionConfig;
+interface PoolConfig {
+  readonly connectionConfig: ConnectionSettings;
+  readonly idleTimeout?: unknown;
+}
+
+export function poolConfig(pool: PoolLike): PoolConfig {
+  const { config } = (pool.pool ?? pool) as { config?: PoolConfig };
+  if (config?.connectionConfig !== undefined) return config;
   throw new ConfigError("pool must be the result of createPool() from mysql2 or mysql2/promise");
 }
 

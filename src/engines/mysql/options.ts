@@ -1,9 +1,10 @@
 /** The options of the mysql engine. One table serves the factory and the URL. */
+import { DEFAULT_IDLE_TIMEOUT_MS, idleTimeoutOption } from "../../clients/sql/pool-options.ts";
 import { booleanOption, factoryOption, numberOption, readOptions } from "../../config/option-table.ts";
 import { parseUrl } from "../../config/url.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { type ConnectionSettings, type PoolLike, poolSettings } from "./mysql2.ts";
+import { type ConnectionSettings, type PoolLike, poolConfig } from "./mysql2.ts";
 import { EXAMPLE_URL, urlSettings } from "./url.ts";
 
 export interface MysqlOptions {
@@ -23,6 +24,8 @@ export interface MysqlOptions {
   commandTimeoutMs?: number | undefined;
   /** The deadline for opening a connection, from 100 to 600,000 ms. Default: 10,000 at first, and `commandTimeoutMs` when reconnecting. */
   connectTimeoutMs?: number | undefined;
+  /** How long an unused connection stays open, from 0 (forever) to one day, in ms. Default: the `idleTimeout` of `mysql2`, or 10,000. */
+  idleTimeoutMs?: number | undefined;
   /** How long an unused name keeps its last token, from 100 ms to 7 days. Tokens survive a smaller backward step of the server's clock. Default: one hour. */
   rememberMs?: number | undefined;
   /** Default: the system clock. */
@@ -40,6 +43,7 @@ export interface ResolvedOptions {
   readonly commandTimeoutMs: number;
   readonly connectTimeoutMs: number;
   readonly reconnectTimeoutMs: number;
+  readonly idleTimeoutMs: number;
   readonly rememberMs: number;
 }
 
@@ -56,6 +60,7 @@ const OPTIONS = {
   waitingConnections: numberOption(0, 64),
   commandTimeoutMs: numberOption(100, 60_000),
   connectTimeoutMs: numberOption(100, 600_000),
+  idleTimeoutMs: idleTimeoutOption,
   rememberMs: numberOption(100, 168 * HOUR_MS),
   clock: factoryOption<Clock>(),
 };
@@ -71,8 +76,9 @@ export function resolveOptions(options: MysqlOptions): ResolvedOptions {
     throw new ConfigError("connection must be an object of mysql2 options. Pass a URL as url, or a pool as pool.");
   }
   const fromUrl = url && urlSettings(url, OPTIONS);
-  const settings = (): ConnectionSettings => fromUrl?.settings ?? connection ?? poolSettings(pool ?? {});
+  const settings = (): ConnectionSettings => fromUrl?.settings ?? connection ?? poolConfig(pool ?? {}).connectionConfig;
   const driverMs = Number(settings()["connectTimeout"]);
+  const driverIdleMs = Number(pool === undefined ? settings()["idleTimeout"] : poolConfig(pool).idleTimeout);
   const connectTimeoutMs =
     values.connectTimeoutMs ?? (driverMs > 0 && driverMs !== CONNECT_TIMEOUT_MS ? driverMs : undefined);
   return {
@@ -85,6 +91,7 @@ export function resolveOptions(options: MysqlOptions): ResolvedOptions {
     commandTimeoutMs,
     connectTimeoutMs: connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
     reconnectTimeoutMs: connectTimeoutMs ?? commandTimeoutMs,
+    idleTimeoutMs: values.idleTimeoutMs ?? (driverIdleMs > 0 ? driverIdleMs : DEFAULT_IDLE_TIMEOUT_MS),
     rememberMs: values.rememberMs ?? HOUR_MS,
   };
 }

@@ -40,6 +40,10 @@ export class Presence {
     session.locks.prepend(`IF(IS_FREE_LOCK(${lock}), GET_LOCK(${lock}, 0), 0)`);
   }
 
+  has(session: Session): boolean {
+    return this.#sessions.has(session);
+  }
+
   /** Releases the slots no earlier than `ms` from now, and only if the client has no requests then. */
   leaveAfter(ms: number = LINGER_MS): void {
     if (this.#isClosed || this.#sessions.size === 0) return;

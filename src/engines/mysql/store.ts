@@ -175,8 +175,10 @@ export class MysqlStore implements LeaseStore {
 
   #assemble(server: ServerInfo, events: StoreEvents): Parts {
     const { clock } = this.#options;
-    const commands = new Commands(this.#options, this.#connector, server);
-    const requests = new Requests(this.#options, commands, events, server.namedLocks);
+    const commands = new Commands(this.#options, this.#connector, server, (session, isLast) =>
+      requests.needs(session, isLast),
+    );
+    const requests: Requests = new Requests(this.#options, commands, events, server.namedLocks);
     const queues = new Queues(clock, commands, requests);
     const recovery = new SchemaRecovery({
       clock,

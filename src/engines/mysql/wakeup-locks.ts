@@ -22,6 +22,10 @@ export class WakeupLocks {
     this.prefix = `hf:${Buffer.from(clock.randomBytes(9)).toString("hex")}.`;
   }
 
+  get isInUse(): boolean {
+    return this.#inUse.size > 0;
+  }
+
   /** A lock for a new request, or null at the limit. The result of `flush` must be sent before the request. */
   take(): string | null {
     if (this.#free.length === 0 && this.#inUse.size + BULK_SIZE <= MAX_LOCKS) {

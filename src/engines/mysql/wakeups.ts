@@ -16,8 +16,8 @@ import { packet } from "./statements.ts";
 
 /** How long no session is opened after a failed attempt. */
 const CONNECT_PAUSE_MS = 5_000;
-/** How long an unused session is kept. */
-const SPARE_SESSION_MS = 10_000;
+/** How long an unused session is kept at most. */
+const MAX_SPARE_MS = 10_000;
 /** The length of one wait. It is shorter than the idle timeouts of firewalls and NATs. */
 const SLEEP_S = 10;
 const SLEEP_TIMEOUT_MS = (SLEEP_S + 5) * 1_000;
@@ -26,6 +26,8 @@ export interface WakeupListenerOptions {
   readonly clock: Clock;
   readonly poller: GrantPoller;
   readonly maxSessions: number;
+  /** 0: forever. */
+  readonly idleTimeoutMs: number;
   /** Aborting the controller destroys the session. */
   readonly connect: (controller: AbortController) => Promise<Session>;
   readonly isOurs: (lock: string) => boolean;
@@ -166,7 +168,8 @@ export class WakeupListener {
 
   #keepSpare(session: Session): void {
     if (session.ended) return;
-    const timer = this.#options.clock.after(SPARE_SESSION_MS, () => {
+    const { clock, idleTimeoutMs } = this.#options;
+    const timer = clock.after(Math.min(idleTimeoutMs || Infinity, MAX_SPARE_MS), () => {
       this.#spares.delete(session);
       session.end();
     });

@@ -17,6 +17,8 @@ export interface Connection extends SqlConnection {
   readonly serverProcess: number | undefined;
   /** The error that ended the connection, if the driver reported one. */
   readonly endReason?: unknown;
+  /** Whether this client closed it gracefully. */
+  readonly hasQuit: boolean;
 }
 
 export interface Driver {
@@ -24,11 +26,14 @@ export interface Driver {
   connect(signal: AbortSignal): Promise<Connection>;
   /** All connections are the application's one session (PGlite). */
   readonly singleSession: boolean;
+  /** The idle timeout of the application's pool, if it has one. 0: never. */
+  readonly idleTimeoutMs?: number | undefined;
 }
 
 /** Reports the end of a connection once, including to listeners that are added afterwards. */
 export class EndNotifier {
   endReason: unknown;
+  hasQuit = false;
   #listeners: (() => void)[] | undefined = [];
 
   onEnd(listener: () => void): void {

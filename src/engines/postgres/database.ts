@@ -71,6 +71,9 @@ export class Database {
       server: "PostgreSQL",
       size: driver.singleSession ? 1 : options.connections,
       reserved: driver.singleSession ? 0 : 1,
+      idleTimeoutMs: options.idleTimeoutMs,
+      // The server might not accept another login in time for a renewal.
+      isNeeded: (connection, isLast) => (isLast || this.#listener?.uses(connection) === true) && events.isNeeded(),
       maxBatchSize: MAX_BATCH_SIZE,
       connect: (signal) => this.#connect(signal),
       canShare: (first, other) =>
@@ -179,7 +182,7 @@ export class Database {
       else this.#followFormat(schemaState(server.catalog));
       connection.onEnd(() => {
         // A shutdown, pg_terminate_backend and an idle timeout lose no commit.
-        if (!/^57P0[15]$/.test(codeOf(connection.endReason))) this.#events.disconnected();
+        if (!connection.hasQuit && !/^57P0[15]$/.test(codeOf(connection.endReason))) this.#events.disconnected();
       });
       return connection;
     } catch (error) {

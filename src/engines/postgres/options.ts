@@ -1,4 +1,5 @@
 /** The engine's options, from the factory and from the URL. */
+import { DEFAULT_IDLE_TIMEOUT_MS, idleTimeoutOption } from "../../clients/sql/pool-options.ts";
 import { booleanOption, factoryOption, numberOption, type Option, readOptions } from "../../config/option-table.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -29,6 +30,8 @@ export interface PostgresOptions {
   commandTimeoutMs?: number | undefined;
   /** The timeout for opening a connection, in ms. 100 to 600,000. Default: twice `commandTimeoutMs`. */
   connectTimeoutMs?: number | undefined;
+  /** How long an unused connection stays open, in ms. 0 (forever) to one day. Default: the idle timeout of `pool` or `sql`, or 10,000. */
+  idleTimeoutMs?: number | undefined;
   /** How long an unused name keeps its last token, which protects against a clock step back, in ms. 100 ms to 7 days. Default: 1 hour. */
   rememberMs?: number | undefined;
   /** Default: the system clock. */
@@ -43,6 +46,7 @@ export interface ResolvedOptions {
   readonly connections: number;
   readonly commandTimeoutMs: number;
   readonly connectTimeoutMs: number;
+  readonly idleTimeoutMs: number;
   readonly rememberMs: number;
 }
 
@@ -67,6 +71,7 @@ const OPTIONS = {
   connections: numberOption(1, 32),
   commandTimeoutMs: numberOption(100, 60_000),
   connectTimeoutMs: numberOption(100, 600_000),
+  idleTimeoutMs: idleTimeoutOption,
   rememberMs: numberOption(100, 168 * HOUR_MS),
   clock: factoryOption<Clock>(),
 };
@@ -94,6 +99,7 @@ export function resolveOptions(options: PostgresOptions): ResolvedOptions {
     connections: Math.ceil(values.connections ?? 4),
     commandTimeoutMs,
     connectTimeoutMs: values.connectTimeoutMs ?? 2 * commandTimeoutMs,
+    idleTimeoutMs: driver.singleSession ? 0 : (values.idleTimeoutMs ?? driver.idleTimeoutMs ?? DEFAULT_IDLE_TIMEOUT_MS),
     rememberMs: Math.ceil(values.rememberMs ?? HOUR_MS),
   };
 }

@@ -23,6 +23,7 @@ type PgClientClass = new (options: object) => PgClient;
 
 interface PgOptions {
   readonly password?: unknown;
+  readonly idleTimeoutMillis?: unknown;
   readonly onConnect?: (client: PgClient) => unknown;
 }
 
@@ -47,8 +48,13 @@ export function pgByPool(pool: PgPool): Driver {
   if (!isSupported(Client)) {
     throw new ConfigError(`pool must come from pg ${MIN_VERSION} or later. ${installAdvice("pg@latest")}`);
   }
+  const { idleTimeoutMillis } = pool.options as PgOptions;
   // The options are read for each connection, because the application may rotate the password.
-  return { singleSession: false, connect: (signal) => open(Client, pool.options, signal) };
+  return {
+    singleSession: false,
+    idleTimeoutMs: idleTimeoutMillis === undefined ? undefined : Number(idleTimeoutMillis) || 0,
+    connect: (signal) => open(Client, pool.options, signal),
+  };
 }
 
 async function installedClient(): Promise<PgClientClass> {
@@ -124,6 +130,7 @@ class PgConnection extends EndNotifier implements Connection {
 
   /** Without a Terminate message, poolers and TLS servers log an error. */
   end(): void {
+    this.hasQuit = true;
     this.#client.end().catch(() => {});
     this.destroy();
   }

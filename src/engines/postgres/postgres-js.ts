@@ -16,6 +16,8 @@ interface Options {
   readonly host: readonly string[];
   readonly port: readonly number[];
   readonly path?: string | false;
+  /** In seconds. */
+  readonly idle_timeout?: unknown;
   readonly timers?: object;
   socket?: ((options: Options) => Socket | Promise<Socket>) | undefined;
 }
@@ -63,6 +65,7 @@ export function postgresJs(sql: PostgresJs): Driver {
   let hostIndex = 0;
   return {
     singleSession: false,
+    idleTimeoutMs: Number((sql.options as Options).idle_timeout) * 1_000 || undefined,
     async connect(signal) {
       const library = await installedLibrary();
       const options = sql.options as Options;
@@ -154,6 +157,11 @@ class PostgresJsConnection extends EndNotifier implements Connection {
   async listen(channel: string, listener: (payload: string) => void): Promise<void> {
     this.#listeners.set(channel, listener);
     await this.#query(`LISTEN ${channel}`);
+  }
+
+  end(): void {
+    this.hasQuit = true;
+    this.destroy();
   }
 
   destroy(): void {

@@ -50,6 +50,10 @@ export class WakeupListener {
     this.#settings.resumed();
   }
 
+  uses(connection: Connection): boolean {
+    return connection === this.#connection;
+  }
+
   /** Records that `connection` has responded. */
   noteReply(connection: Connection): void {
     if (connection === this.#connection) this.#usedAtMs = this.#settings.clock.monotonicMs();

@@ -17,7 +17,7 @@ SELECT json_build_object(
   'isDirect', pg_backend_pid()::text = $2::text,
   'configured', ARRAY(
     SELECT set_config(name, value, false) FROM (VALUES ('default_transaction_isolation', 'read committed'), ('statement_timeout', '0'),
-      ('lock_timeout', '750'), ('idle_session_timeout', '0'), ('transaction_timeout', '0')) AS settings (name, value)
+      ('lock_timeout', '750'), ('transaction_timeout', '0')) AS settings (name, value)
     WHERE pg_backend_pid()::text = $2::text AND current_setting(name, true) IS NOT NULL),
   'catalog', json_build_object(
     'tables', (SELECT count(*) FROM tables),
