@@ -25,6 +25,7 @@ const DISCONNECTS = new Set([
 ]);
 
 const PRINTS_GRANTS = "`holdfast sql mysql` prints the required privileges";
+const BACKUP_ADVICE = "Run mysqldump with --single-transaction, or with --ignore-table for each holdfast_ table";
 const CONFIGURATION: ReadonlyMap<unknown, string> = new Map<number | string, string>([
   [1044, "the account has no access to this database"],
   [1045, "the user or password is wrong. MariaDB also reports this when it requires TLS"],
@@ -100,6 +101,12 @@ export function readOnlyError(): ConfigError {
   return temporaryError("read-only", "the MySQL server is read-only (a replica?). Connect to the primary.");
 }
 
+export function tableLockError(): EngineUnavailableError {
+  return new EngineUnavailableError(
+    `another MySQL session has locked the Holdfast tables, as a backup does. ${BACKUP_ADVICE}.`,
+  );
+}
+
 export function toError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
   const { message, code, errno } = driverError(error);
@@ -125,7 +132,7 @@ export function toError(error: unknown): HoldfastError {
     );
   }
   const reason = isConflict(error)
-    ? "another transaction keeps a Holdfast row or table locked"
+    ? `another transaction keeps a Holdfast row or table locked. Is it a backup? ${BACKUP_ADVICE}.`
     : withCertificateAdvice(text);
   return new EngineUnavailableError(`${prefix}: ${reason}`, options);
 }

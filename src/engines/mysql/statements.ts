@@ -31,6 +31,7 @@ export type Verb =
   | "enqueue"
   | "evict"
   | "find-blocked"
+  | "find-table-lock"
   | "find-unused"
   | "delete-unused"
   | "delete-losses"
@@ -60,6 +61,7 @@ const FILES: Readonly<Record<Verb, string>> = {
   enqueue: readFileSync(new URL("./sql/enqueue.sql", import.meta.url), "utf8"),
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   "find-blocked": readFileSync(new URL("./sql/find-blocked.sql", import.meta.url), "utf8"),
+  "find-table-lock": readFileSync(new URL("./sql/find-table-lock.sql", import.meta.url), "utf8"),
   "find-unused": readFileSync(new URL("./sql/find-unused.sql", import.meta.url), "utf8"),
   "delete-unused": readFileSync(new URL("./sql/delete-unused.sql", import.meta.url), "utf8"),
   "delete-losses": readFileSync(new URL("./sql/delete-losses.sql", import.meta.url), "utf8"),

@@ -1,7 +1,11 @@
--- Sleeps until a wake-up lock is free (its session released it, or has ended) or the time is over. Then reads which of the
--- requests that wait for it are granted. It learns of grants, it never makes one.
--- :name :wakeup_lock :seconds (whole ones: MySQL rounds) :request_ids
--- Results: `wait`, with `woken` = 1 when the lock was free; `granted`.
+-- Waits until a wake-up lock is free (its session released it or has ended), or for :seconds. Then reads which of its waiters
+-- were granted. It never makes a grant.
+-- :name :wakeup_lock :seconds (an integer, because MySQL rounds) :request_ids
+-- Results: `wait`, with `woken` = 1 if the lock was free; `granted`.
+
+-- This session only waits, which does not belong in the slow query log.
+SET long_query_time = 3600;
+
 SELECT 'wait' AS result, GET_LOCK(:wakeup_lock, :seconds) AS woken;
 
 -- At once for others who wait for it.
