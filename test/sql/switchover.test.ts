@@ -80,7 +80,10 @@ for (const [name, driver] of Object.entries(DRIVERS)) {
     proxy.moveTo(replica.port);
     proxy.reset();
     for (const _ of [1, 2]) await store.inspect("reconnect").catch(() => {});
-    assert.match((await rejectsWith("ENGINE_UNAVAILABLE", store.inspect("reconnect"))).message, /read-only/);
+    assert.equal(
+      temporaryConditionOf(await rejectsWith("ENGINE_UNAVAILABLE", store.inspect("reconnect"))),
+      "read-only",
+    );
     proxy.moveTo(primary.port);
     await store.inspect("reconnect").catch(() => {});
     assert.equal((await store.inspect(`reconnect ${name}`)).length, 1);

@@ -29,7 +29,7 @@ const ROLLBACK = plainPacket("ROLLBACK");
  * An error in the middle of a packet leaves its transaction open, and unread results stall a packet. If the client is paused at
  * that moment, only the server can free the rows. One second is the minimum.
  */
-const SHORTEN_TIMEOUTS = plainPacket("SET wait_timeout = 1, net_write_timeout = 1");
+const BEFORE_LOCKING = plainPacket(`${REQUIRE_WRITABLE.sql}, wait_timeout = 1, net_write_timeout = 1`);
 const PING = plainPacket("DO 0");
 
 export interface CommandOptions extends SendOptions<Session> {
@@ -154,15 +154,16 @@ async function runBatch(session: Session, commands: readonly Command[]): Promise
 /** New wake-up locks come first in the packet, so the session has them even if a later statement fails. */
 async function runPacket(session: Session, sent: Packet): Promise<readonly Result[]> {
   const locks = session.locks.flush();
-  // Prepared statements contain their own `:writable`.
-  const before = [...(locks === undefined ? [] : [locks]), ...(sent.prepared === undefined ? [REQUIRE_WRITABLE] : [])];
-  if (before.length === 0) return await session.run(sent);
-  const packets =
-    sent.prepared === undefined && locksRows(sent)
-      ? [...before, SHORTEN_TIMEOUTS, sent, restoreTimeouts(session)]
-      : [...before, sent];
+  const packets = [...(locks === undefined ? [] : [locks]), ...withSafetyChecks(session, sent)];
+  if (packets.length === 1) return await session.run(sent);
   const first = packets.indexOf(sent);
   return (await session.run(together(...packets))).slice(first, first + sent.statements);
+}
+
+function withSafetyChecks(session: Session, sent: Packet): Packet[] {
+  // A prepared statement is its own transaction, and contains its own `:writable`.
+  if (sent.prepared !== undefined) return [sent];
+  return locksRows(sent) ? [BEFORE_LOCKING, sent, restoreTimeouts(session)] : [REQUIRE_WRITABLE, sent];
 }
 
 function restoreTimeouts({ variables }: Session): Packet {

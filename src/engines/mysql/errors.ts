@@ -2,7 +2,7 @@
 import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
+import { markTemporary, temporaryError } from "../../runtime/temporary-condition.ts";
 
 const CONFLICTS = new Set([
   1020, // record changed since it was read (MariaDB, innodb_snapshot_isolation)
@@ -17,6 +17,8 @@ const READ_ONLY = new Set([1290, 1792, 1836, 1874]);
 const OUT_OF_RANGE = 1690;
 /** A rotated password, or a login that waits for the server's authentication cache to be filled again. */
 const REJECTED_LOGINS = new Set<unknown>([1045, 1698, "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED"]);
+/** An expired password, or a locked account. */
+const SUSPENDED_LOGINS = new Set([1820, 1862, 3118, 4151]);
 const DISCONNECTS = new Set([
   1047, // Galera node not ready
   1053, // server shutdown
@@ -115,8 +117,10 @@ export function toError(error: unknown): HoldfastError {
   // The driver attaches the statement to its error, and the request ids in it must not reach a log.
   const options = { cause: Object.assign(new Error(text), { code, errno }) };
   const number = errorNumber(error);
-  if (isReadOnly(error))
-    return new EngineUnavailableError("the MySQL server is read-only, possibly after a failover", options);
+  if (isReadOnly(error)) {
+    const message = "the MySQL server is read-only, possibly after a failover";
+    return markTemporary(new EngineUnavailableError(message, options), "read-only");
+  }
   const prefix = number === 0 ? "the connection to MySQL failed" : `MySQL error ${number}`;
   // The driver replaces the code of an error from an authentication plugin.
   const key = text.includes("allowPublicKeyRetrieval") ? "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED" : number || code;
@@ -125,6 +129,8 @@ export function toError(error: unknown): HoldfastError {
   // This message names the missing privilege and its table.
   if (number === 1142) return new ConfigError(`${prefix}: ${advice} (${text})`, options);
   if (advice !== undefined) return new ConfigError(`${prefix}: ${advice}`, options);
+  if (SUSPENDED_LOGINS.has(number))
+    return markTemporary(new EngineUnavailableError(`${prefix}: ${text}`, options), "credentials");
   if (isLostRace(error)) {
     return new EngineUnavailableError(
       `${prefix}: other transactions keep aborting this one. In a cluster, send all locks to one node.`,

@@ -2,7 +2,7 @@
 import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
+import { markTemporary, temporaryError } from "../../runtime/temporary-condition.ts";
 
 /** Serialization failure, deadlock, lock timeout, cancellation. */
 const CONFLICT = /^(40001|40P01|55P03|57014)$/;
@@ -39,7 +39,8 @@ export function readOnlyError(): ConfigError {
 }
 
 export function demotedError(options?: ErrorOptions): EngineUnavailableError {
-  return new EngineUnavailableError("the PostgreSQL server is read-only, possibly after a failover", options);
+  const message = "the PostgreSQL server is read-only, possibly after a failover";
+  return markTemporary(new EngineUnavailableError(message, options), "read-only");
 }
 
 /** Converts a driver's error to the one that callers receive. */

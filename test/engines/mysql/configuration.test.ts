@@ -1,5 +1,6 @@
 /** Wrong settings and wrong servers are named clearly; right ones in every form work. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { createPool } from "mysql2";
@@ -96,10 +97,12 @@ test("a read-only server, at the start and later", async (t) => {
   const error = await refused(running.url);
   assert.equal(error.code, "CONFIG");
   assert.match(error.message, /read-only \(a replica\?\)/);
-  const later = await rejection(locks.acquire("read-only", { waitMs: 60_000 }));
-  assert.ok(later instanceof HoldfastError && later.code === "ENGINE_UNAVAILABLE", String(later));
+  await assert.rejects(locks.tryAcquire("read-only"), { code: "ENGINE_UNAVAILABLE", message: /read-only/ });
+  const warned = once(process, "warning");
+  const waiting = locks.acquire("read-only", { waitMs: 60_000 });
+  assert.equal((await warned)[0].code, "HOLDFAST_RETRYING");
   await running.query("SET GLOBAL read_only = 0");
-  await (await locks.acquire("read-only", { waitMs: 60_000 })).release();
+  await (await waiting).release();
 });
 
 test("wrong password, no such database, nobody there", async () => {

@@ -34,12 +34,12 @@ async function questions(): Promise<number> {
   return Number((await (await server()).query("SHOW GLOBAL STATUS LIKE 'Questions'"))[0]?.["Value"]);
 }
 
-test("a hand-off between exclusive requests is eight statements", async (t) => {
+test("a hand-off between exclusive requests is eight statements, and two for the session's timeouts", async (t) => {
   const asks = ["a", "b", "c"].map((id) => asking("short", id));
   const { store, granted } = await queueOf(t, asks);
   const before = await questions();
   await store.release("short", asks[0]?.requestId ?? "", 1n);
-  assert.equal((await questions()) - before - 1, 8);
+  assert.equal((await questions()) - before - 1, 10);
   assert.deepEqual(await states(store, "short"), ["b holds", "c waits"]);
   assert.ok(granted.has(asks[1]?.requestId ?? ""), "the waiter of this process was told");
 });

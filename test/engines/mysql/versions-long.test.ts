@@ -6,6 +6,8 @@ import { promisify } from "node:util";
 import { createPool } from "mysql2/promise";
 import { requireMysql } from "../../../servers/mariadb.ts";
 import { diagnose } from "../../../src/index.ts";
+import { eventually } from "../../../engine-kit/expect.ts";
+import { warningsOf } from "../postgres/database.ts";
 import { driverEnvironment } from "../../support/driver-version.ts";
 import { database, locksOn, sessionsOf } from "./database.ts";
 
@@ -19,10 +21,22 @@ async function runNode(args, variables) {
 }
 
 const CONNECTION = ["configuration", "tls", "close", "server-faults", "model"];
-const BEHAVIOR = ["scale", "hand-off", "wake-ups", "incidents", "lost-data", "shared-transactions", "database-view"];
+const BEHAVIOR = [
+  "scale",
+  "hand-off",
+  "wake-ups",
+  "incidents",
+  "lost-data",
+  "shared-transactions",
+  "database-view",
+  "paused-client",
+  "tenant",
+];
 const SUITES = ["upgrade", "doctor", "conformance"].map((folder) => `../../${folder}/mysql`);
 
-for (const file of [...CONNECTION, ...BEHAVIOR, ...SUITES]) {
+const BOTH_ENGINES = ["switchover", "min-hold", "idle-connections"].map((file) => `../../sql/${file}`);
+
+for (const file of [...CONNECTION, ...BEHAVIOR, ...SUITES, ...BOTH_ENGINES]) {
   test(`MySQL: ${file}`, async () => runNode(["--test", `${file}.test.ts`], { HOLDFAST_MYSQLD: await requireMysql() }));
 }
 
@@ -67,4 +81,24 @@ test("doctor reports a caching_sha2_password login that depends on the cache", a
     verdicts.push((await diagnose(url + query)).find(({ subject }) => subject === "authentication")?.verdict);
   }
   assert.deepEqual(verdicts, [undefined, undefined, "unsafe"]);
+});
+
+test("connect warns once about a login that depends on the cache, and a waiter outlasts an empty cache", async (t) => {
+  const mysql = await server();
+  const warnings = warningsOf(t);
+  const holder = await locksOn(t, mysql, { url: `${mysql.url}?allowPublicKeyRetrieval=true` }, { ttlMs: 600_000 });
+  const lock = await holder.acquire("cache");
+  assert.deepEqual(warnings, []);
+  const waiter = await locksOn(t, mysql);
+  assert.deepEqual(warnings, ["HOLDFAST_LOGIN_CACHE"]);
+  await holder.close();
+
+  await mysql.query("FLUSH PRIVILEGES");
+  for (const { id } of await sessionsOf(mysql)) await mysql.query(`KILL ${id}`).catch(() => {});
+  const retrying = waiter.acquire("cache", { waitMs: 60_000 });
+  await eventually(60_000, "the retry", () => warnings.includes("HOLDFAST_RETRYING"));
+  // A full authentication by any client fills the cache.
+  await locksOn(t, mysql, { url: `${mysql.url}?allowPublicKeyRetrieval=true` });
+  assert.ok((await retrying).token > lock.token);
+  assert.deepEqual(warnings, ["HOLDFAST_LOGIN_CACHE", "HOLDFAST_RETRYING"]);
 });

@@ -63,7 +63,7 @@ test("a user without the right to create tables is told what to do, and works on
   const admin = new Pool({ connectionString: urlOf({ url: running.adminUrl }, { database: "strict" }) });
   t.after(() => admin.end());
   const grants = [...schemaSql().matchAll(/^-- {3}(GRANT .*;)$/gm)].map(([, grant]) => grant);
-  assert.equal(grants.length, 2);
+  assert.equal(grants.length, 3);
   await admin.query(schemaSql());
   for (const grant of grants) await admin.query(grant ?? "");
   const locks = await locksOn(t, running, { url: `${url}?migrate=false` });

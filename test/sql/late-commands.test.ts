@@ -1,0 +1,54 @@
+/** A command can be repeated, or overtaken by a later one. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { leaseRequest } from "../engines/store-model.ts";
+import { DRIVERS, openStore } from "./engines.ts";
+
+const SHORT = { ttlMs: 60_000, pendingTtlMs: 60_000 };
+const LONG = { ttlMs: 600_000, pendingTtlMs: 600_000 };
+const KINDS = {
+  exclusive: {},
+  shared: { mode: "shared", limit: 2 },
+  steal: { steal: true },
+  "zero-wait": { wait: false },
+};
+
+for (const name of ["mysql2", "pg"]) {
+  const driver = DRIVERS[name];
+  for (const isQueued of [false, true]) {
+    /** The second store has not seen the request, so it sends the same statements as the first one did. */
+    async function assertKept(t, holder, repeat) {
+      const { url } = await driver.server();
+      const [{ store }, late] = await Promise.all([1, 2].map(() => openStore(t, driver, { url })));
+      const requests = isQueued ? [holder, leaseRequest(holder.name, SHORT)] : [holder];
+      for (const each of requests.slice(1)) await store.request(each);
+      await store.renew(requests.map((each) => ({ ...each, ...LONG })));
+      await repeat(late.store);
+      for (const each of requests.slice(1)) await late.store.request(each);
+      await late.store.renew(requests);
+      const queue = await store.inspect(holder.name);
+      assert.deepEqual(
+        queue.map(({ remainingMs }) => remainingMs > SHORT.ttlMs),
+        requests.map(() => true),
+        holder.name,
+      );
+    }
+
+    test(`${name}: no late request, takeover or renewal shortens a lease ${isQueued ? "with" : "without"} a queue`, async (t) => {
+      const { store } = await openStore(t, driver, { url: (await driver.server()).url });
+      for (const [kind, options] of Object.entries(KINDS)) {
+        const holder = leaseRequest(`${kind} ${isQueued}`, { ...SHORT, ...options });
+        await store.request(holder);
+        await assertKept(t, holder, (late) => late.request(holder));
+      }
+      const [first, successor] = [1, 2].map(() => leaseRequest(`transfer ${isQueued}`, SHORT));
+      const { token } = await store.request(first);
+      const transfer = async (on) => {
+        await on.handOver(first.name, first.requestId, token, SHORT.ttlMs);
+        await on.takeOver(successor, token);
+      };
+      await transfer(store);
+      await assertKept(t, successor, transfer);
+    });
+  }
+}
