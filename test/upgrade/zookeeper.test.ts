@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
 import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../servers/zookeeper.ts";
 import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
-import { UPGRADE_NOTICE } from "../../src/engines/zookeeper/format.ts";
+import { UPGRADE_NOTICE } from "../../src/engines/zookeeper/schema.ts";
 import { connect, diagnose } from "../../src/index.ts";
 
 const NAME = "held é";

@@ -6,7 +6,7 @@ import { FrameReader, packet } from "../../src/clients/zookeeper/frames.ts";
 import { DEFAULT_LEADER_LAG_MS, leaderLagMs, sessionTiming, ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { OpCode, Xid } from "../../src/clients/zookeeper/protocol.ts";
 import { ZooKeeperEngine } from "../../src/engines/zookeeper/engine.ts";
-import { readSettings } from "../../src/engines/zookeeper/settings.ts";
+import { readSettings } from "../../src/engines/zookeeper/options.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 const SESSION_MS = 6_000;

@@ -10,7 +10,7 @@ import { Peers } from "./peers.ts";
 import { type OwnPresence, PresenceFolder } from "./presence.ts";
 import { pidSpace, type ProcessGroup } from "../../platform/process-group.ts";
 import { QueueFront } from "./queue-front.ts";
-import { engineError } from "./sqlite-errors.ts";
+import { engineError } from "./errors.ts";
 import { Statements } from "./statements.ts";
 import { type Priority, Transactions } from "./transactions.ts";
 import { Wakeups } from "./wakeups.ts";

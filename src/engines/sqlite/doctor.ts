@@ -8,11 +8,11 @@ import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnost
 import { accessProblem, hasFileModes } from "../../platform/file-access.ts";
 import type { StoreOptions } from "./connection.ts";
 import { refuseNetworkFileSystem, storageOf } from "../../platform/file-system.ts";
-import { EMPTY, FORMAT, readFormat } from "./format.ts";
+import { EMPTY, FORMAT, readFormat } from "./schema.ts";
 import { checkPath } from "./lock-file.ts";
 import { lacksBootId, randomId } from "./machine.ts";
 import { PresenceFolder } from "./presence.ts";
-import { engineError, hasLittleSpace } from "./sqlite-errors.ts";
+import { engineError, hasLittleSpace } from "./errors.ts";
 import { Wakeups } from "./wakeups.ts";
 
 const OTHERS_WRITE = 0o002;

@@ -6,14 +6,13 @@ import {
   readOptions,
   stringOption,
 } from "../../config/option-table.ts";
-import { urlText } from "../../config/url.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
-import { withoutSlashesBeforeDrive } from "../../platform/file-system.ts";
 import { describeGroup } from "../../platform/process-group.ts";
 import { systemClock, type Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { SqliteStore } from "./store.ts";
+import { parseSqliteUrl } from "./url.ts";
 
 export interface SqliteOptions {
   /** The lock file, on a local disk. It is created if necessary; its directory must exist. */
@@ -58,7 +57,8 @@ const OPTIONS = {
 export function sqlite(options: SqliteOptions | SqliteUrlOptions): Engine {
   const { url, ...given } = readOptions(OPTIONS, options);
   if (url !== undefined && given.path !== undefined) throw new ConfigError("pass either path or url, not both");
-  const { parameters, ...location } = url === undefined ? { parameters: new Map<string, string>() } : parse(url);
+  const { parameters, ...location } =
+    url === undefined ? { parameters: new Map<string, string>() } : parseSqliteUrl(url);
   const {
     path,
     guardedPid,
@@ -77,27 +77,4 @@ export function sqlite(options: SqliteOptions | SqliteUrlOptions): Engine {
  */
 export function fromUrl(url: string | URL, options: Omit<SqliteOptions, "path"> = {}): Engine {
   return sqlite({ ...options, url });
-}
-
-function parse(url: string | URL): { path: string; parameters: Map<string, string> } {
-  const [, location = "", query] = /^(?:sqlite:)?([^?]*)(?:\?(.*))?$/is.exec(urlText(url)) ?? [];
-  if (String(url).includes("#")) throw new ConfigError("a sqlite: URL must not contain #. Write it as %23.");
-  const encoded = withoutSlashesBeforeDrive(location);
-  if (/^([a-z][a-z0-9+.-]+:)?\/\/[^/]/i.test(encoded)) {
-    throw new ConfigError("a sqlite: URL must not have a host. Write sqlite:/absolute/path or sqlite:./relative/path.");
-  }
-  const path = decodePath(encoded.replace(/^\/\/\//, "/"));
-  const parameters = new Map(new URLSearchParams(query));
-  if (path === ":memory:" || parameters.get("mode") === "memory") {
-    throw new ConfigError("a sqlite: URL must name a file. For locks within one process, use the URL memory:");
-  }
-  return { path, parameters };
-}
-
-function decodePath(encoded: string): string {
-  try {
-    return decodeURIComponent(encoded);
-  } catch {
-    throw new ConfigError("the path of a sqlite: URL must be percent-encoded. Write a percent sign as %25.");
-  }
 }

@@ -6,10 +6,10 @@ import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { newFileMode } from "../../platform/file-access.ts";
 import { refuseNetworkFileSystem } from "../../platform/file-system.ts";
-import { EMPTY, FORMAT, INDEXES, migrate, readFormat, single } from "./format.ts";
+import { EMPTY, FORMAT, INDEXES, migrate, readFormat, single } from "./schema.ts";
 import { randomId } from "./machine.ts";
 import { fileIdentity, PresenceFolder } from "./presence.ts";
-import { engineError, isDiskFull, TryAgain } from "./sqlite-errors.ts";
+import { engineError, isDiskFull, TryAgain } from "./errors.ts";
 import { WriteLock } from "./write-lock.ts";
 import { WriteQueue } from "./write-queue.ts";
 

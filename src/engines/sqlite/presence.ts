@@ -10,7 +10,7 @@ import { basename, isAbsolute, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { shareAs } from "../../platform/file-access.ts";
 import { SOCKET_SUFFIX } from "../../platform/local-socket.ts";
-import { isBusy } from "./sqlite-errors.ts";
+import { isBusy } from "./errors.ts";
 
 export const PRESENCE_SUFFIX = ".alive";
 

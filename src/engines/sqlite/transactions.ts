@@ -4,9 +4,9 @@
  */
 import { queueMicrotask, setImmediate } from "../../runtime/clock.ts";
 import type { StatementSync } from "node:sqlite";
-import { FORMAT, unsupportedFormat } from "./format.ts";
+import { FORMAT, unsupportedFormat } from "./schema.ts";
 import type { LockFile } from "./lock-file.ts";
-import { engineError } from "./sqlite-errors.ts";
+import { engineError } from "./errors.ts";
 import type { Statements } from "./statements.ts";
 
 /** The maximum number of operations in one transaction. */

@@ -2,7 +2,7 @@
 import { statSync } from "node:fs";
 import { type Clock, setImmediate, type Timer } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { isBusy } from "./sqlite-errors.ts";
+import { isBusy } from "./errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 
 /** The longest wait without any write. A process that holds the write lock this long is stopped or hung. */

@@ -5,7 +5,7 @@ import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnost
 import { newRequestId } from "../../core/contract/name.ts";
 import { fourLetterWord, type Host, parseConnectionString, type ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { engineError } from "./errors.ts";
-import { FORMAT, readFormat } from "./format.ts";
+import { FORMAT, readFormat } from "./schema.ts";
 import { ServerCheck } from "./server-check.ts";
 import { connectClient, type SessionSettings } from "./sessions.ts";
 

@@ -1,6 +1,6 @@
 /**
  * The zookeeper engine. The way of a lock: `request` takes the current session (sessions.ts) and makes a request in it
- * (fair-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (node-grant.ts), which lasts
+ * (fair-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (grant.ts), which lasts
  * until it is released, its node is removed by somebody else, or the session ends.
  */
 import { Alarms } from "../../runtime/alarms.ts";
@@ -12,10 +12,10 @@ import { isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { engineError, isSessionOver } from "./errors.ts";
-import { AGAIN, type LockRequest } from "./lock-request.ts";
+import { AGAIN, type LockRequest } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { MarkerNodes } from "./markers.ts";
-import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./queue-reader.ts";
+import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./inspect.ts";
 import { FairRequest } from "./fair-request.ts";
 import { type SessionSettings, Sessions } from "./sessions.ts";
 import { UnfairRequest } from "./unfair-request.ts";

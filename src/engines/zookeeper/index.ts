@@ -4,7 +4,7 @@ import type { Engine } from "../../core/contract/engine.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { DeprecatedZooKeeperOptions } from "./deprecated.ts";
 import { ZooKeeperEngine } from "./engine.ts";
-import { readSettings } from "./settings.ts";
+import { readSettings } from "./options.ts";
 
 export interface ZooKeeperOptions extends DeprecatedZooKeeperOptions {
   /** `host:port,host:port`. The default port is 2181. */

@@ -13,7 +13,7 @@ import { newRequestId } from "../../core/contract/name.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { hasCode, ignore, maybeApplied } from "./errors.ts";
 import { childPath, encodeName } from "./lock-path.ts";
-import { parseClient } from "./lock-request.ts";
+import { parseClient } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
 
 const HOUR_MS = 3_600_000;

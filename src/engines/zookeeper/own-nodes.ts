@@ -4,7 +4,7 @@ import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { follows, type OnlyChild } from "./containers.ts";
 import { hasCode, maybeApplied } from "./errors.ts";
-import { clientData } from "./lock-request.ts";
+import { clientData } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { isValid, namePrefix, parseName, type QueuedRequest } from "./node-name.ts";
 import type { OwnPlace, SessionQueue } from "./session-queue.ts";

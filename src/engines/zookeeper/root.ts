@@ -6,7 +6,7 @@ import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeep
 import { createWithParents } from "../../clients/zookeeper/parents.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, ignore, loginError, maybeApplied } from "./errors.ts";
-import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./format.ts";
+import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./schema.ts";
 import { childPath } from "./lock-path.ts";
 
 /** Each new leader advances transaction ids by 2^32, which corresponds to about one second. */

@@ -11,9 +11,9 @@ import { newRequestId } from "../../core/contract/name.ts";
 import type { NodeData, TransactionRequest } from "../../clients/zookeeper/index.ts";
 import { hasCode, ignore, maybeApplied } from "./errors.ts";
 import { lockPath } from "./lock-path.ts";
-import { type AGAIN, clientData, LockRequest } from "./lock-request.ts";
+import { type AGAIN, clientData, LockRequest } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
-import type { HeldNode } from "./node-grant.ts";
+import type { HeldNode } from "./grant.ts";
 import { NodeWatcher } from "./node-watcher.ts";
 
 /** The node that everybody tries to create. Its data: the holder's request id, a space, the holder's client. */

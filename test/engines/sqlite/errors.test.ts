@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { engineError, isBusy, isDiskFull, systemCode } from "../../../src/engines/sqlite/sqlite-errors.ts";
+import { engineError, isBusy, isDiskFull, systemCode } from "../../../src/engines/sqlite/errors.ts";
 import { ConfigError } from "../../../src/index.ts";
 
 /** An error whose class is another `Error` than ours. */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { inspect } from "node:util";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, zookeeperUrl } from "../../../servers/zookeeper.ts";
-import { readSettings } from "../../../src/engines/zookeeper/settings.ts";
+import { readSettings } from "../../../src/engines/zookeeper/options.ts";
 import { ConfigError, connect } from "../../../src/index.ts";
 
 test("a URL and the factory options give the same settings, under current and former names", () => {

@@ -5,7 +5,7 @@ import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { hasCode, ignore } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath, nameOf } from "./lock-path.ts";
-import { parseClient } from "./lock-request.ts";
+import { parseClient } from "./request.ts";
 import type { LockSession } from "./lock-session.ts";
 import { type QueuedRequest, queueOf } from "./node-name.ts";
 import { HELD, isWaiting, parseHeldData, releaseOf } from "./unfair-request.ts";

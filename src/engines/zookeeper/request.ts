@@ -6,7 +6,7 @@ import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
-import { type HeldNode, NodeGrant } from "./node-grant.ts";
+import { type HeldNode, NodeGrant } from "./grant.ts";
 
 /** The request has to be made again: its session has ended or is full, or its node was deleted. */
 export const AGAIN = "again";

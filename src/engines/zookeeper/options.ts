@@ -16,15 +16,14 @@ import {
   readOptions,
   stringOption,
 } from "../../config/option-table.ts";
-import { contradiction, readTls, TLS_OPTIONS } from "../../config/tls.ts";
-import { decode, parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
+import { readTls, TLS_OPTIONS } from "../../config/tls.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { engineError } from "./errors.ts";
 import type { SessionSettings } from "./sessions.ts";
+import { LOGIN_OPTIONS, parseZooKeeperUrl, readLogin } from "./url.ts";
 
-const EXAMPLE = "zookeeper://user:password@host:2181,host:2181/root";
 const HOUR_MS = 3_600_000;
 
 const OPTIONS = {
@@ -44,13 +43,10 @@ const OPTIONS = {
   connectWithinMs: numberOption(100, HOUR_MS),
 };
 
-/** Selects how the credentials of the URL are sent. */
-const LOGIN_OPTIONS = { sasl: booleanOption };
-
 /** Throws `ConfigError`. */
 export function readSettings(options: object): SessionSettings {
   const given = readOptions(OPTIONS, options);
-  const url = given.url === undefined ? undefined : parse(given.url);
+  const url = given.url === undefined ? undefined : parseZooKeeperUrl(given.url);
   if (url !== undefined && given.servers !== undefined) throw new ConfigError("pass either servers or url, not both");
   const parameters = url?.parameters ?? new Map<string, string>();
   const values = readOptions(OPTIONS, options, parameters);
@@ -83,45 +79,6 @@ export function readSettings(options: object): SessionSettings {
     syncLimitMs: values.syncLimitMs ?? values.leaderLagMs,
     connectWithinMs: values.connectTimeoutMs ?? values.connectWithinMs ?? 10_000,
   };
-}
-
-/** The path becomes the parameter `root`. */
-function parse(given: string | URL): ServerUrl {
-  const text = urlText(given).replace(/^([^/]*\/\/(?:[^/?#]*@)?)([^/?#]*)/, (_, start: string, hosts: string) => {
-    return start + normalizeHosts(hosts);
-  });
-  const url = parseUrl(text, EXAMPLE);
-  if (url.scheme !== "zookeeper" || url.hosts.length === 0 || text.includes("#")) {
-    throw new ConfigError(`a ZooKeeper URL must have the form ${EXAMPLE}`);
-  }
-  if (url.path.length > 1) {
-    if (url.parameters.has("root")) throw contradiction("the parameter root", "the path");
-    url.parameters.set("root", decode(url.path).replace(/\/$/, ""));
-  }
-  return url;
-}
-
-/** Connection strings allow spaces, empty entries and IPv6 without brackets. A `URL` object needs encoded separators. */
-function normalizeHosts(list: string): string {
-  return list
-    .replaceAll(/%(20|2C|3A|5B|5D)/gi, decode)
-    .split(",")
-    .map((host) => host.trim().replace(/^[\da-f.]*(:[\da-f.]*){2,}$/i, "[$&]"))
-    .filter((host) => host !== "")
-    .join(",");
-}
-
-function readLogin(
-  url: ServerUrl | undefined,
-  parameters: Map<string, string>,
-): { auth?: AuthOptions[]; sasl?: SaslOptions } {
-  const { sasl = false } = readOptions(LOGIN_OPTIONS, {}, parameters);
-  const { username, password } = url ?? {};
-  if (username === undefined && password === undefined && !sasl) return {};
-  if (username === undefined || password === undefined) {
-    throw new ConfigError(`authentication requires a user name and a password, as in ${EXAMPLE}`);
-  }
-  return sasl ? { sasl: { username, password } } : { auth: [{ scheme: "digest", secret: `${username}:${password}` }] };
 }
 
 function mergeTls(option: TlsOptions | false | undefined, parameters: Map<string, string>): TlsOptions | undefined {

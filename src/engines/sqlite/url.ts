@@ -1,0 +1,27 @@
+/** Parses a `sqlite:` URL. */
+import { urlText } from "../../config/url.ts";
+import { withoutSlashesBeforeDrive } from "../../platform/file-system.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+
+export function parseSqliteUrl(url: string | URL): { path: string; parameters: Map<string, string> } {
+  const [, location = "", query] = /^(?:sqlite:)?([^?]*)(?:\?(.*))?$/is.exec(urlText(url)) ?? [];
+  if (String(url).includes("#")) throw new ConfigError("a sqlite: URL must not contain #. Write it as %23.");
+  const encoded = withoutSlashesBeforeDrive(location);
+  if (/^([a-z][a-z0-9+.-]+:)?\/\/[^/]/i.test(encoded)) {
+    throw new ConfigError("a sqlite: URL must not have a host. Write sqlite:/absolute/path or sqlite:./relative/path.");
+  }
+  const path = decodePath(encoded.replace(/^\/\/\//, "/"));
+  const parameters = new Map(new URLSearchParams(query));
+  if (path === ":memory:" || parameters.get("mode") === "memory") {
+    throw new ConfigError("a sqlite: URL must name a file. For locks within one process, use the URL memory:");
+  }
+  return { path, parameters };
+}
+
+function decodePath(encoded: string): string {
+  try {
+    return decodeURIComponent(encoded);
+  } catch {
+    throw new ConfigError("the path of a sqlite: URL must be percent-encoded. Write a percent sign as %25.");
+  }
+}
