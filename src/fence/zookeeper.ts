@@ -70,7 +70,7 @@ class VersionFence implements ZooKeeperFence {
       const { data, stat } = await this.#client.getData(path);
       const seen = parse(data, path);
       if (isStale(mark, seen)) throw new StaleTokenError(resource, mark.token, seen.token);
-      // A server that lags behind may show an old version: then the check of the first change fails.
+      // A lagging server may return an old version, in which case the first transaction's check fails.
       if (seen.epoch === mark.epoch && seen.token === mark.token) return stat.version;
       return (await this.#client.setData(path, format(mark), { version: stat.version })).version;
     } catch (error) {
@@ -106,7 +106,7 @@ class VersionFence implements ZooKeeperFence {
   }
 }
 
-/** One name, one node: percent-encoding is injective, and the dash keeps "." and ".." from being names. */
+/** Percent-encoding keeps names distinct, and the dash makes "." and ".." valid. */
 function nodeName(resource: string): string {
   checkResource(resource);
   return `-${encodeURIComponent(resource)}`;

@@ -1,4 +1,4 @@
-/** Access control lists: who may do what with one node. Nothing is inherited from the parent. */
+/** Access control lists. Each node has its own; nothing is inherited from the parent. */
 import { createHash } from "node:crypto";
 import type { JuteReader, JuteWriter } from "./jute.ts";
 import { invalidArgument } from "./errors.ts";
@@ -29,14 +29,14 @@ export function digestId(user: string, password: string): string {
   return `${user}:${createHash("sha1").update(`${user}:${password}`).digest("base64")}`;
 }
 
-const SMALLEST_ENTRY_BYTES = 12;
+const MIN_ENTRY_BYTES = 12;
 
 export function writeAcl(writer: JuteWriter, acl: Acl): void {
   writer.vector(acl, (out, { permissions, scheme, id }) => out.int32(permissions).string(scheme).string(id));
 }
 
 export function readAcl(reader: JuteReader): AclEntry[] {
-  return reader.vector(SMALLEST_ENTRY_BYTES, (entry) => ({
+  return reader.vector(MIN_ENTRY_BYTES, (entry) => ({
     permissions: entry.int32(),
     scheme: entry.string(),
     id: entry.string(),

@@ -61,7 +61,7 @@ const DEFAULT_LATE_PING_MS = 75;
 export function sessionOptions(servers: string, options: ClientOptions): { session: SessionOptions; chroot: Chroot } {
   const { hosts, chroot: prefix } = parseConnectionString(servers);
   const chroot = new Chroot(prefix);
-  const sessionTimeoutMs = within(
+  const sessionTimeoutMs = numberInRange(
     "sessionTimeoutMs",
     options.sessionTimeoutMs,
     DEFAULT_SESSION_TIMEOUT_MS,
@@ -79,14 +79,14 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
   const session: SessionOptions = {
     hosts,
     sessionTimeoutMs,
-    syncLimitMs: within(
+    syncLimitMs: numberInRange(
       "syncLimitMs",
       options.syncLimitMs ?? options.leaderLagMs,
       0,
       0,
       sessionTimeoutMs * MAX_SYNC_LIMIT_SHARE,
     ),
-    connectWithinMs: within(
+    connectWithinMs: numberInRange(
       "connectTimeoutMs",
       options.connectTimeoutMs ?? options.connectWithinMs,
       sessionTimeoutMs,
@@ -98,10 +98,16 @@ export function sessionOptions(servers: string, options: ClientOptions): { sessi
     auth: auth.map(credential),
     sasl,
     identity: options.session,
-    maxPacketBytes: within("maxPacketBytes", options.maxPacketBytes, DEFAULT_MAX_PACKET_BYTES, 1_024, 2 ** 31 - 1),
-    maxReplyBytes: within("maxReplyBytes", options.maxReplyBytes, DEFAULT_MAX_REPLY_BYTES, 1_024, 2 ** 31 - 1),
-    maxRequests: within("maxRequests", options.maxRequests, DEFAULT_MAX_REQUESTS, 1, 10_000_000),
-    latePingMs: within("latePingMs", options.latePingMs ?? options.nudgeMs, DEFAULT_LATE_PING_MS, 0, 60_000),
+    maxPacketBytes: numberInRange(
+      "maxPacketBytes",
+      options.maxPacketBytes,
+      DEFAULT_MAX_PACKET_BYTES,
+      1_024,
+      2 ** 31 - 1,
+    ),
+    maxReplyBytes: numberInRange("maxReplyBytes", options.maxReplyBytes, DEFAULT_MAX_REPLY_BYTES, 1_024, 2 ** 31 - 1),
+    maxRequests: numberInRange("maxRequests", options.maxRequests, DEFAULT_MAX_REQUESTS, 1, 10_000_000),
+    latePingMs: numberInRange("latePingMs", options.latePingMs ?? options.nudgeMs, DEFAULT_LATE_PING_MS, 0, 60_000),
     clock: options.clock ?? systemClock,
     showPath: (path) => chroot.toClient(path),
   };
@@ -116,9 +122,9 @@ export function credential({ scheme, secret }: AuthOptions): Credential {
   return { scheme, secret: typeof secret === "string" ? Buffer.from(secret) : secret };
 }
 
-function within(name: string, value: number | undefined, fallback: number, least: number, most: number): number {
+function numberInRange(name: string, value: number | undefined, fallback: number, min: number, max: number): number {
   if (value === undefined) return fallback;
-  const { accepts, expected } = numberOption(least, most);
+  const { accepts, expected } = numberOption(min, max);
   if (accepts(value)) return value;
   throw invalidArgument(`${name} must be ${expected}; received ${String(value)}`);
 }

@@ -1,4 +1,4 @@
-/** The client: every operation of a ZooKeeper session as a promise. Knows nothing of locks. */
+/** The public client, with one method per ZooKeeper operation. */
 import type { Instant } from "../../runtime/clock.ts";
 import { type Acl, CREATOR_ACL, OPEN_ACL } from "./acl.ts";
 import { type AuthOptions, type ClientOptions, credential, sessionOptions } from "./client-options.ts";
@@ -32,8 +32,8 @@ import { MAX_SYNC_LIMIT_SHARE } from "./timing.ts";
 import { multi, type TransactionPart, type TransactionResult } from "./transactions.ts";
 import { kindOf, onSuccess, sharing, WATCH_TYPES, type Watcher, type WatchType } from "./watches.ts";
 
-const LONGEST_TTL_MS = 2 ** 40 - 1;
-/** How much of the largest packet the paths of a session's ephemeral nodes may take together. */
+const MAX_TTL_MS = 2 ** 40 - 1;
+/** The share of the maximum packet size that a session's ephemeral paths may use. */
 const EPHEMERAL_PATHS_SHARE = 1 / 2;
 
 /**
@@ -66,7 +66,7 @@ export class ZooKeeper {
     const session = new Session(settings);
     await session.start(options.signal);
     const zk = new ZooKeeper(session, chroot, settings.maxPacketBytes);
-    if (options.session !== undefined) void zk.#ephemerals.count(); // it may have some already
+    if (options.session !== undefined) void zk.#ephemerals.count(); // a resumed session may already own nodes
     return zk;
   }
 
@@ -266,15 +266,15 @@ export class ZooKeeper {
       const kind = kinds.every((other) => other === kinds[0]) ? (kinds[0] ?? WatchKind.any) : WatchKind.any;
       const operation = {
         ...operations.removeWatches(server, kind),
-        // Too much may have gone: a persistent watch can only be dropped with all the others of its path (3.8), and a
-        // watch asked for just before was set meanwhile. What is wanted is set again; the server then tells what it missed.
+        // The server may have removed too much: version 3.8 removes a persistent watch only together with all others on
+        // its path, and a new watch may have been set meanwhile. The remaining watches are therefore set again.
         answered: () => this.#session.resetWatches(server),
       };
       await this.#session.submit(operation, options).catch(ignoreNoWatcher);
     });
   }
 
-  /** Paths of this session's ephemeral nodes below `prefix`. Needs ZooKeeper 3.6. */
+  /** Lists this session's ephemeral nodes below `prefix`. Requires ZooKeeper 3.6. */
   getEphemerals(prefix = "/", options: RequestOptions = {}): Promise<string[]> {
     return attempt(async () => {
       const paths = await this.#session.submit(operations.getEphemerals(this.#server(prefix)), options);
@@ -330,10 +330,8 @@ export class ZooKeeper {
     const { mode = "persistent", acl = this.#session.hasCredentials ? CREATOR_ACL : OPEN_ACL, ttlMs = 0 } = options;
     const sequential = operations.isSequential(mode);
     checkPath(path, sequential);
-    if (operations.isTtl(mode) && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= LONGEST_TTL_MS)) {
-      throw invalidArgument(
-        `ttlMs must be an integer between 1 and ${LONGEST_TTL_MS} in mode ${mode}; received ${ttlMs}`,
-      );
+    if (operations.isTtl(mode) && !(Number.isInteger(ttlMs) && ttlMs >= 1 && ttlMs <= MAX_TTL_MS)) {
+      throw invalidArgument(`ttlMs must be an integer between 1 and ${MAX_TTL_MS} in mode ${mode}; received ${ttlMs}`);
     }
     const serverPath = this.#chroot.toServer(path, sequential);
     if (operations.isEphemeral(mode)) this.#ephemerals.add(serverPath);
@@ -349,7 +347,7 @@ export class ZooKeeper {
       : { kind: part.kind, path, version };
   }
 
-  /** The watcher is registered when the reply is read, before an event that follows it can be. */
+  /** Registers the watcher while the reply is read, so that it receives any event that follows. */
   #watching<T>(
     operation: Operation<T>,
     path: string,
@@ -368,7 +366,7 @@ export class ZooKeeper {
   }
 }
 
-/** What is wrong with an argument is a rejection too, never thrown. */
+/** Turns a synchronous argument error into a rejection. */
 function attempt<T>(start: () => Promise<T>): Promise<T> {
   try {
     return start();
@@ -381,7 +379,7 @@ function bytes(data: Data): Uint8Array {
   return typeof data === "string" ? Buffer.from(data) : data;
 }
 
-/** The watch had fired already. */
+/** The watch had already fired. */
 function ignoreNoWatcher(error: unknown): void {
   if (!(error instanceof Error && "code" in error && error.code === "NO_WATCHER")) throw error;
 }

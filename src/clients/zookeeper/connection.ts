@@ -1,4 +1,4 @@
-/** One connection to one server, from the first byte to the last: handshake, pings, time-outs, replies, events. */
+/** One connection to one server: handshake, pings, timeouts, replies and events. */
 import { currentLogin } from "../../config/rotated-login.ts";
 import { type Clock, instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
@@ -36,18 +36,18 @@ export interface ConnectionOptions {
   readonly clock: Clock;
   readonly requests: RequestQueue;
   readonly maxReplyBytes: number;
-  /** A ping is sent when the oldest request has had no answer for so long; 0: never. */
+  /** Sends a ping when the oldest request has waited this long. 0 disables it. */
   readonly latePingMs: number;
   readonly connectTimeoutMs: number;
   readonly connectRequest: ConnectRequest;
   /** The server has responded to the connect request and applied the timeout, even if authentication then fails. */
   onResponse(response: ConnectResponse, sentAt: Instant): void;
   /**
-   * The server has answered for the session. `sentAt`: the instant before it was asked. Returns what to send before everything
-   * else and the time-outs from now on; undefined closes the connection.
+   * The handshake is complete. Returns the packets to send first and the connection's timing, or undefined to close it.
+   * `sentAt` is the send time of the connect request.
    */
   onAttach(response: ConnectResponse, sentAt: Instant): { first: Buffer[]; timing: SessionTiming } | undefined;
-  /** The server has answered something that was sent at `sentAt`. `zxid`: the last change that it had seen, or 0. */
+  /** A request or ping sent at `sentAt` was acknowledged. `zxid` is the server's latest transaction, or 0. */
   onAnswer(sentAt: Instant, zxid: bigint): void;
   onEvent(event: ServerEvent): void;
   onAuth(errorCode: number): void;
@@ -59,17 +59,17 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #socket: ClientSocket;
   readonly #frames: FrameReader;
-  /** The instant before the server was asked for the session. */
-  #askedAt: Instant;
-  #asked = false;
-  #answeredForSession = false;
+  /** The send time of the connect request. */
+  #connectSentAt: Instant;
+  #isConnectSent = false;
+  #hasConnectResponse = false;
   #timing: SessionTiming | undefined;
   #lastSentMs: number;
   /** The time of the last complete reply. Partial frames and events do not show that the server processes requests. */
   #lastReceivedMs: number;
   #login: { readonly exchange: SaslExchange; readonly response: ConnectResponse } | undefined;
-  /** The read time-out has passed, and a last ping is out. */
-  #lastChance = false;
+  /** The read timeout has passed, and a final ping is in flight. */
+  #isFinalPingSent = false;
   #pings: Instant[] = [];
   #timer: Timer;
   #latePingTimer: Timer | undefined;
@@ -80,13 +80,13 @@ export class Connection {
     const { clock, host, tls, openSocket, connectRequest, maxReplyBytes, connectTimeoutMs } = options;
     this.#options = options;
     this.#frames = new FrameReader(maxReplyBytes);
-    this.#askedAt = instant(clock);
-    this.#lastSentMs = this.#lastReceivedMs = this.#askedAt.monoMs;
+    this.#connectSentAt = instant(clock);
+    this.#lastSentMs = this.#lastReceivedMs = this.#connectSentAt.monoMs;
     // Watchers must not inherit the async context of the caller that happened to connect.
     const socket = detached(() =>
       openSocket(host, tls, () => {
-        this.#askedAt = instant(clock);
-        this.#asked = true;
+        this.#connectSentAt = instant(clock);
+        this.#isConnectSent = true;
         socket.write(connectPacket(connectRequest));
       }),
     );
@@ -109,9 +109,8 @@ export class Connection {
   }
 
   /**
-   * Sends the requests that have not been sent. At once when no request is unanswered: whoever makes one request at a time loses no
-   * time. Otherwise, or if there is `more` to come, once everything that runs now has added its requests: one write for
-   * all of them.
+   * Sends the queued requests. If none is in flight and no `more` are announced, they are sent immediately for low
+   * latency. Otherwise they are combined into one write at the end of this turn.
    */
   flush(more: boolean): void {
     if (!this.attached) return;
@@ -121,21 +120,20 @@ export class Connection {
     }
     if (this.#flushing) return;
     this.#flushing = true;
-    // After the promise callbacks of this turn: callers that got their answers together send their next requests together.
+    // Runs after this turn's promise callbacks, so callers that were answered together share their next write.
     nextTick(() => {
       this.#flushing = false;
       this.#flush();
     });
   }
 
-  /** Sends a packet of the session itself, before the requests that have not been sent. */
+  /** Sends a session packet ahead of the queued requests. */
   send(bytes: Buffer): void {
     if (this.#ended) return;
     this.#lastSentMs = this.#options.clock.monotonicMs();
     this.#socket.write(bytes);
   }
 
-  /** Other time-outs from now on. */
   setTiming(timing: SessionTiming): void {
     if (!this.attached) return;
     this.#timing = timing;
@@ -143,7 +141,6 @@ export class Connection {
     this.#checkTimes();
   }
 
-  /** Ends it from our side. */
   destroy(cause: Error): void {
     this.#end(cause);
   }
@@ -182,8 +179,8 @@ export class Connection {
     }
     const { sasl, clock } = this.#options;
     const response = readConnectResponse(body);
-    this.#answeredForSession = true;
-    this.#options.onResponse(response, this.#askedAt);
+    this.#hasConnectResponse = true;
+    this.#options.onResponse(response, this.#connectSentAt);
     if (this.#ended) return;
     if (sasl === undefined || response.timeoutMs <= 0) this.#attach(response);
     else {
@@ -195,7 +192,7 @@ export class Connection {
   #attach(response: ConnectResponse): void {
     this.#timer.cancel();
     this.#lastReceivedMs = this.#options.clock.monotonicMs();
-    const attached = this.#options.onAttach(response, this.#askedAt);
+    const attached = this.#options.onAttach(response, this.#connectSentAt);
     if (attached === undefined) {
       this.#end(this.#loss("the server does not know the session"));
       return;
@@ -215,13 +212,13 @@ export class Connection {
         this.#options.onEvent(readServerEvent(reader));
         return;
       case Xid.ping:
-        this.#answered(this.#pings.shift(), 0n); // pings carry no zxid of a change that we have seen
+        this.#answered(this.#pings.shift(), 0n); // a ping's zxid may cover changes that this client has not seen
         return;
       case Xid.auth:
         this.#options.onAuth(header.errorCode);
         return;
       case Xid.setWatches:
-        return; // the events came before it
+        return; // the missed events precede this reply
       default:
         this.#answer(header, reader);
     }
@@ -241,10 +238,10 @@ export class Connection {
     // Replies come in order, so a ping that overtakes a request means that the request is stuck.
     if ((requests.oldestSentAt?.monoMs ?? Infinity) < sentAt.monoMs) return;
     this.#lastReceivedMs = clock.monotonicMs();
-    this.#lastChance = false;
+    this.#isFinalPingSent = false;
   }
 
-  /** Sends a ping when one is due, and gives up a silent connection. Runs when the first of the two may be due. */
+  /** Sends a ping when one is due, and drops a silent connection. */
   #checkTimes(): void {
     const { clock } = this.#options;
     const timing = this.#timing;
@@ -263,15 +260,15 @@ export class Connection {
     this.#timer = clock.after(Math.ceil(nextMs), () => this.#checkTimes());
   }
 
-  /** Perhaps this process was stopped, and not the server: what has arrived meanwhile is read before the connection is given up. */
+  /** This process may have been paused, so pending input is read before the connection is dropped. */
   #silent(silentMs: number): void {
-    if (this.#lastChance) {
+    if (this.#isFinalPingSent) {
       this.#end(this.#loss(`no response for ${Math.round(silentMs)} ms`));
       return;
     }
-    this.#lastChance = true;
+    this.#isFinalPingSent = true;
     this.#ping();
-    this.#timer = startTimeout(this.#options.clock, LAST_CHANCE_MS, () => this.#checkTimes());
+    this.#timer = startTimeout(this.#options.clock, FINAL_PING_MS, () => this.#checkTimes());
   }
 
   #ping(): void {
@@ -280,8 +277,8 @@ export class Connection {
   }
 
   /**
-   * Server 3.8.0 may keep an answer back for seconds, until something else arrives (ZOOKEEPER-4537, mended in 3.7.2, 3.8.1 and
-   * 3.9.0). A ping makes it send the answer.
+   * Server 3.8.0 can withhold a reply until the next packet arrives (ZOOKEEPER-4537, fixed in 3.7.2, 3.8.1 and 3.9.0).
+   * A ping releases it.
    */
   #pingWhenLate(): void {
     const { latePingMs, clock, requests } = this.#options;
@@ -295,8 +292,8 @@ export class Connection {
     });
   }
 
-  #loss(why: string): Error {
-    return new ZooKeeperError("CONNECTION_LOSS", `${hostText(this.#options.host)}: ${why}`);
+  #loss(reason: string): Error {
+    return new ZooKeeperError("CONNECTION_LOSS", `${hostText(this.#options.host)}: ${reason}`);
   }
 
   #end(cause: Error, failure?: "timed-out"): void {
@@ -305,11 +302,11 @@ export class Connection {
     this.#timer.cancel();
     this.#latePingTimer?.cancel();
     this.#socket.destroy();
-    this.#options.onEnd(cause, failure ?? (this.#asked && !this.#answeredForSession ? "refused" : undefined));
+    this.#options.onEnd(cause, failure ?? (this.#isConnectSent && !this.#hasConnectResponse ? "refused" : undefined));
   }
 }
 
-const LAST_CHANCE_MS = 20;
+const FINAL_PING_MS = 20;
 const PING = requestPacket(OpCode.ping, Xid.ping, () => {});
 /** The check runs every `latePingMs`. A request that has waited for this share of it is late. */
 const LATE_SHARE = 2 / 3;

@@ -1,4 +1,4 @@
-/** The credentials of a session. They are sent on each new connection before anything else. The server answers in order. No I/O. */
+/** The credentials of a session, which are sent first on each connection. The server responds in order. */
 import { serverError, type ZooKeeperError } from "./errors.ts";
 import { packet } from "./frames.ts";
 import { OpCode, Xid } from "./protocol.ts";
@@ -10,20 +10,19 @@ export interface Credential {
 }
 
 interface Item extends Credential {
-  /** Settles the promise of the caller who added it; undefined afterwards. */
+  /** Settles the promise returned by `add`; undefined afterwards. */
   settle: ((error?: ZooKeeperError) => void) | undefined;
-  /** The session cannot go on without it: it was there from the start, or a server has accepted it before. */
-  needed: boolean;
+  /** The session requires it, because it is an initial credential or a server has accepted it. */
+  isRequired: boolean;
 }
 
 export class Credentials {
   /** Resolves when a server has accepted the initial credentials. */
   readonly accepted: Promise<unknown>;
   #items: Item[] = [];
-  /** Sent on this connection and not answered. */
-  #underWay: Item[] = [];
+  /** Sent on this connection and awaiting a response. */
+  #inFlight: Item[] = [];
 
-  /** `initial`: without them the session is of no use. */
   constructor(initial: readonly Credential[]) {
     this.accepted = Promise.all(initial.map((credential) => this.#add(credential, true).accepted));
     this.accepted.catch(() => {}); // awaited by `Session.start`
@@ -33,53 +32,53 @@ export class Credentials {
     return this.#items.length;
   }
 
-  /** `send` is given the packet if there is a connection to send it on now; otherwise it goes with the next one. */
+  /** Passes the packet to `send` if there is a connection. Otherwise it is sent on the next one. */
   add(credential: Credential, send: ((bytes: Buffer) => void) | undefined): Promise<void> {
     const { item, accepted } = this.#add(credential, false);
     if (send !== undefined) {
-      this.#underWay.push(item);
+      this.#inFlight.push(item);
       send(authPacket(item));
     }
     return accepted;
   }
 
-  /** What to send first on a new connection. */
+  /** The first packets of a new connection. */
   packets(): Buffer[] {
-    this.#underWay = [...this.#items];
+    this.#inFlight = [...this.#items];
     return this.#items.map(authPacket);
   }
 
   /**
-   * The server has answered the oldest unanswered credential. A refused one is forgotten, and the caller who added it gets the error.
-   * Returns that error when the session cannot go on without the credential.
+   * Handles the response to the oldest pending credential. A rejected credential is removed and its caller receives the
+   * error, which is also returned if the session requires the credential.
    */
   answer(errorCode: number): ZooKeeperError | undefined {
-    const item = this.#underWay.shift();
+    const item = this.#inFlight.shift();
     if (item === undefined) return undefined;
-    const { needed, settle } = item;
+    const { isRequired, settle } = item;
     item.settle = undefined;
     if (errorCode === 0) {
-      item.needed = true;
+      item.isRequired = true;
       settle?.();
       return undefined;
     }
     const error = serverError(errorCode, `authentication with scheme ${JSON.stringify(item.scheme)}`, undefined);
     this.#items = this.#items.filter((other) => other !== item);
     settle?.(error);
-    return needed ? error : undefined;
+    return isRequired ? error : undefined;
   }
 
-  /** The session is over. */
+  /** Called when the session ends. */
   failAll(error: ZooKeeperError): void {
     for (const item of this.#items) item.settle?.(error);
     this.#items = [];
-    this.#underWay = [];
+    this.#inFlight = [];
   }
 
-  #add(credential: Credential, needed: boolean): { item: Item; accepted: Promise<void> } {
+  #add(credential: Credential, isRequired: boolean): { item: Item; accepted: Promise<void> } {
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const settle = (error?: ZooKeeperError): void => (error === undefined ? resolve() : reject(error));
-    const item: Item = { ...credential, settle, needed };
+    const item: Item = { ...credential, settle, isRequired };
     this.#items.push(item);
     return { item, accepted: promise };
   }

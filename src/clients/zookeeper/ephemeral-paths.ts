@@ -1,36 +1,35 @@
 /**
- * Keeps the ephemeral nodes of a session few enough for the servers. When a session ends, they write the paths of all its ephemeral
- * nodes into one transaction, and no server can read a transaction of more than 1 to 2 MB again: the whole ensemble never
- * starts any more (ZOOKEEPER-4306).
+ * Limits the total size of a session's ephemeral paths. When a session ends, the servers write all of them into one
+ * transaction. They cannot read back a transaction over 1 to 2 MB, so the ensemble could never restart
+ * (ZOOKEEPER-4306).
  */
 import { ZooKeeperError } from "./errors.ts";
 
-/** A string is sent with its length in front, and a sequential node's name gets ten digits more. */
+/** The length prefix of a string, and the ten digits of a sequential node. */
 const EXTRA_BYTES = 4 + 10;
-/** The server is asked again after so much more has been created, as a share of the limit. */
+/** The paths are counted again after this share of the limit has been added. */
 const COUNT_AGAIN_SHARE = 1 / 8;
 
 export class EphemeralPaths {
   #limitBytes: number;
   readonly #list: () => Promise<readonly string[]>;
-  /** Created since the server was last asked, and what it listed then: never less than there is. */
+  /** An upper bound: the last count plus everything created since. */
   #bytes = 0;
-  /** Created since the last question was sent. */
+  /** Created since the last count was requested. */
   #newBytes = 0;
   #counting = false;
 
-  /** `list`: asks the server for the session's ephemeral nodes. */
+  /** `list` fetches the session's ephemeral paths from the server. */
   constructor(limitBytes: number, list: () => Promise<readonly string[]>) {
     this.#limitBytes = limitBytes;
     this.#list = list;
   }
 
-  /** How many bytes more there may be. */
   get leftBytes(): number {
     return this.#limitBytes - this.#bytes;
   }
 
-  /** Called before a node is created. Throws "SESSION_FULL" when its path is too much. */
+  /** Called before a node is created. Throws "SESSION_FULL" if its path would exceed the limit. */
   add(path: string): void {
     const bytes = Buffer.byteLength(path) + EXTRA_BYTES;
     const full = this.#bytes + bytes > this.#limitBytes;
@@ -47,7 +46,7 @@ export class EphemeralPaths {
     this.#newBytes += bytes;
   }
 
-  /** Asks the server how many there are. Never rejects. */
+  /** Updates the total from the server. Never rejects. */
   async count(): Promise<void> {
     if (this.#counting) return;
     this.#counting = true;

@@ -1,6 +1,6 @@
 /** The errors of the ZooKeeper client, each with a stable `code`. */
 
-/** What the server's numbers mean. Source: `KeeperException.Code` of Apache ZooKeeper. */
+/** The server's error numbers. Source: `KeeperException.Code` of Apache ZooKeeper. */
 const SERVER_CODES = {
   [-1]: "SYSTEM_ERROR",
   [-2]: "RUNTIME_INCONSISTENCY",
@@ -114,7 +114,7 @@ export class ProtocolError extends ZooKeeperError {
   }
 }
 
-/** The error for a negative number in a reply. */
+/** Creates the error for the error number of a reply. */
 export function serverError(serverCode: number, label: string, path: string | undefined): ZooKeeperError {
   if (serverCode === -112) return new SessionExpiredError({ path, serverCode });
   const code = codeOf(serverCode);

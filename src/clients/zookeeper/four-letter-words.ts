@@ -1,11 +1,11 @@
-/** Commands that a server answers without a session: `srvr`, `conf` … Servers allow `srvr` by default, the others by their settings. */
+/** Commands that need no session, such as `srvr` and `conf`. Servers permit only `srvr` by default. */
 import type { Clock } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { ZooKeeperError } from "./errors.ts";
 import { type Host, hostText } from "./hosts.ts";
 import { openSocket, type TlsOptions } from "./socket.ts";
 
-const LONGEST_ANSWER_BYTES = 1024 * 1024;
+const MAX_RESPONSE_BYTES = 1024 * 1024;
 
 export interface WordOptions {
   readonly tls?: TlsOptions | undefined;
@@ -41,7 +41,7 @@ export function fourLetterWord(host: Host, word: string, options: WordOptions): 
     socket.on("data", (chunk: Buffer) => {
       chunks.push(chunk);
       size += chunk.length;
-      if (size > LONGEST_ANSWER_BYTES) fail("the response is too long");
+      if (size > MAX_RESPONSE_BYTES) fail("the response is too long");
     });
     socket.on("close", () => {
       stop();

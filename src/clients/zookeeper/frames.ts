@@ -1,11 +1,11 @@
-/** Packets: a length in front, the body behind. Bytes in, bodies out; no I/O. */
+/** Writes and reads length-prefixed packets. */
 import { ProtocolError, ZooKeeperError } from "./errors.ts";
 import { type JuteReader, JuteWriter } from "./jute.ts";
 
 const LENGTH_BYTES = 4;
 const XID_OFFSET = LENGTH_BYTES;
 
-/** A whole packet with its length in front; `write` puts the body. */
+/** Builds a packet whose body is produced by `write`. */
 export function packet(write: (writer: JuteWriter) => void): Buffer {
   const writer = new JuteWriter().int32(0);
   write(writer);
@@ -38,22 +38,22 @@ export function readReplyHeader(reader: JuteReader): ReplyHeader {
 }
 
 /**
- * Cuts a stream of bytes into packet bodies. One per connection, so that bytes of a broken packet never meet the
- * next connection's. Keeps at most `maxBytes` + one chunk.
+ * Splits a byte stream into packet bodies, buffering at most `maxBytes` plus one chunk. Each connection has its own
+ * reader, so a truncated packet cannot corrupt the next connection.
  */
 export class FrameReader {
   readonly #maxBytes: number;
-  /** Pieces of a packet that has not come whole. */
+  /** The chunks of an incomplete packet. */
   #pieces: Buffer[] = [];
   #bytes = 0;
-  /** The size of the packet under way with its length field, once that is known. */
+  /** The size of the incomplete packet, including its length field, once known. */
   #wanted = LENGTH_BYTES;
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
   }
 
-  /** Bytes of a packet that has begun and is not whole. */
+  /** The number of buffered bytes. */
   get pendingBytes(): number {
     return this.#bytes;
   }
@@ -84,7 +84,7 @@ export class FrameReader {
   #keep(piece: Buffer): void {
     this.#pieces.push(piece);
     this.#bytes += piece.length;
-    // A piece of 4 bytes or more is kept first, if at all: the length field is never in several pieces here.
+    // The first buffered chunk has at least 4 bytes, so it contains the entire length field.
     if (this.#wanted === LENGTH_BYTES && piece.length >= LENGTH_BYTES) {
       this.#wanted += this.#length(piece.readInt32BE(0));
     }

@@ -1,4 +1,4 @@
-/** Connection strings: `host:port,host:port/chroot`, as ZooKeeper's other clients write them. */
+/** Parses connection strings of the form `host:port,host:port/chroot`, as used by other ZooKeeper clients. */
 import { invalidArgument } from "./errors.ts";
 
 export interface Host {

@@ -1,7 +1,6 @@
 /**
- * ZooKeeper's serialization, called jute: big-endian integers, strings and buffers with a length in front (−1 for null),
- * vectors with a count in front. Bytes in, values out: no I/O, and nothing that a server sends can read past its frame
- * or make this process allocate more than the frame's own size.
+ * Jute, ZooKeeper's serialization format: big-endian integers, length-prefixed strings and buffers (−1 for null), and
+ * count-prefixed vectors. No input can cause a read past its frame or an allocation larger than the frame.
  */
 import { ProtocolError } from "./errors.ts";
 
@@ -33,7 +32,7 @@ export class JuteWriter {
     return this;
   }
 
-  /** UTF-8, as the server reads it. */
+  /** Encoded as UTF-8. */
   string(value: string | null): this {
     if (value === null) return this.int32(-1);
     const size = Buffer.byteLength(value);
@@ -56,7 +55,7 @@ export class JuteWriter {
     return this;
   }
 
-  /** What has been written so far. The writer must not be used afterwards. */
+  /** Returns the written bytes. The writer must not be used afterwards. */
   finish(): Buffer {
     return this.#bytes.subarray(0, this.#length);
   }
@@ -79,7 +78,7 @@ export class JuteReader {
     this.#offset = offset;
   }
 
-  /** How many bytes are left. */
+  /** The number of unread bytes. */
   get remaining(): number {
     return this.#bytes.length - this.#offset;
   }
@@ -107,7 +106,7 @@ export class JuteReader {
     return this.nullableString() ?? "";
   }
 
-  /** A copy: keeping it does not keep the whole packet in memory. */
+  /** Returns a copy, so that it does not retain the entire packet. */
   nullableBuffer(): Buffer | null {
     const size = this.#size();
     if (size < 0) return null;
@@ -119,7 +118,10 @@ export class JuteReader {
     return this.nullableBuffer() ?? Buffer.alloc(0);
   }
 
-  /** `smallest`: the fewest bytes that one item takes; a count that cannot fit in the frame is refused before the loop. */
+  /**
+   * `smallest` is the minimum size of an item in bytes. A count that cannot fit in the frame is rejected before the
+   * loop.
+   */
   vector<T>(smallest: number, read: (reader: this) => T): T[] {
     const count = this.#size();
     if (count > 0 && count * smallest > this.remaining) {
@@ -130,7 +132,7 @@ export class JuteReader {
     return items;
   }
 
-  /** −1 is null; anything below is nonsense. */
+  /** −1 is null, and lower values are invalid. */
   #size(): number {
     const size = this.int32();
     if (size < -1) throw new ProtocolError(`invalid field length: ${size}`);

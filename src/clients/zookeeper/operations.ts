@@ -1,4 +1,4 @@
-/** The requests, each as bytes out and values in. Paths are the server's (chroot applied, checked). No I/O. */
+/** Encodes each request and decodes its reply. Paths are already validated and include the chroot. */
 import { type Acl, type AclEntry, readAcl, writeAcl } from "./acl.ts";
 import { NO_NODE } from "./errors.ts";
 import type { JuteReader, JuteWriter } from "./jute.ts";
@@ -7,16 +7,16 @@ import { readPaths, readStat, type Stat } from "./records.ts";
 
 export interface Operation<T> {
   readonly opCode: number;
-  /** For messages: "getData". */
+  /** The operation's name in messages, such as "getData". */
   readonly verb: string;
   readonly path?: string | undefined;
-  /** False: reads only, so that it may be sent again after a lost connection. */
+  /** False for a read, which can be sent again after a lost connection. */
   readonly changes: boolean;
   encode(writer: JuteWriter): void;
   decode(reader: JuteReader): T;
-  /** Turns some error of the server into a value. */
+  /** Converts an expected server error into a value. */
   recover?(errorCode: number): { readonly value: T } | undefined;
-  /** Called in the order of the replies, before anything else learns of this one: watches are registered here. */
+  /** Called synchronously in reply order, before the promise settles. Watches are registered here. */
   answered?(errorCode: number): void;
 }
 
@@ -74,7 +74,7 @@ export function writeCreate(writer: JuteWriter, { path, data, acl, mode, ttlMs }
 
 const readNothing = (): void => {};
 
-/** `showPath`: how a path of the server looks to the caller. */
+/** `showPath` removes the chroot from a server path. */
 export function create(request: CreateRequest, showPath: (path: string) => string): Operation<CreatedNode> {
   return {
     opCode: createOpCode(request.mode),

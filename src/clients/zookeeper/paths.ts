@@ -1,15 +1,14 @@
-/** Paths of nodes: checked before they are sent, and put under the chroot. */
+/** Validates node paths and applies the chroot. */
 import { invalidArgument } from "./errors.ts";
 
 /**
- * Throws unless `path` is what every server accepts: absolute, no empty, `.` or `..` part, no slash at the end, no
- * control characters, no surrogates (so nothing outside the basic plane), nothing in U+E000–U+F8FF or U+FFF0–U+FFFF.
- * Source: `PathUtils.validatePath` of Apache ZooKeeper.
+ * Throws unless `path` is absolute and has no empty, `.` or `..` segment, trailing slash, control character, surrogate,
+ * or character in U+E000–U+F8FF or U+FFF0–U+FFFF. Source: `PathUtils.validatePath` of Apache ZooKeeper.
  */
 export function checkPath(path: string, sequential = false): void {
   if (typeof path !== "string" || !path.startsWith("/")) throw bad(path, "must start with a slash");
   if (path === "/") return;
-  // The server appends digits to a sequential node's name before it looks at the path: `/queue/` is a fine prefix.
+  // The server appends the sequence number before validating the path, so `/queue/` is a valid prefix.
   const whole = sequential ? `${path}0` : path;
   if (whole.endsWith("/")) throw bad(path, "must not end with a slash");
   if (whole.includes("//")) throw bad(path, "must not contain an empty segment");
@@ -23,7 +22,7 @@ function bad(path: string, why: string): Error {
   return invalidArgument(`the path ${JSON.stringify(path)} ${why}`);
 }
 
-/** A prefix that all paths of a client are put under; the client's user does not see it. */
+/** A prefix that is transparently added to all paths of a client. */
 export class Chroot {
   readonly #prefix: string;
 
@@ -33,7 +32,7 @@ export class Chroot {
     this.#prefix = prefix === "/" ? "" : prefix;
   }
 
-  /** `sequential`: the path is the start of a name, so "/" means a child of the chroot and not the chroot itself. */
+  /** With `sequential`, the path is a name prefix, so "/" means a child of the chroot instead of the chroot itself. */
   toServer(path: string, sequential = false): string {
     if (this.#prefix === "") return path;
     return path === "/" && !sequential ? this.#prefix : this.#prefix + path;

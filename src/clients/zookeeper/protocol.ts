@@ -1,4 +1,4 @@
-/** The numbers of the wire protocol. Source: `ZooDefs.OpCode`, `CreateMode`, `Watcher.Event` of Apache ZooKeeper. */
+/** Constants of the wire protocol. Source: `ZooDefs.OpCode`, `CreateMode` and `Watcher.Event` of Apache ZooKeeper. */
 
 export const OpCode = {
   create: 1,
@@ -28,7 +28,7 @@ export const OpCode = {
   error: -1,
 } as const;
 
-/** Request numbers with a meaning of their own; all others are answered in the order in which they were sent. */
+/** Reserved request numbers. All other requests are answered in order. */
 export const Xid = { notification: -1, ping: -2, auth: -4, setWatches: -8 } as const;
 export const LAST_XID: number = 2 ** 31 - 1;
 
@@ -57,12 +57,12 @@ export const CREATE_FLAGS: Readonly<Record<CreateMode, number>> = {
 
 export const EventType = { created: 1, deleted: 2, dataChanged: 3, childrenChanged: 4 } as const;
 
-/** What `removeWatches` takes away on the server. */
+/** The kinds of watch that `removeWatches` can remove on the server. */
 export const WatchKind = { children: 1, data: 2, any: 3 } as const;
 
 export const AddWatchMode = { persistent: 0, persistentRecursive: 1 } as const;
 
-/** `jute.maxbuffer` of a server that was not told otherwise: larger requests are answered by closing the connection. */
+/** The default `jute.maxbuffer`. A server closes the connection on a larger request. */
 export const DEFAULT_MAX_PACKET_BYTES = 1_048_575;
 export const DEFAULT_MAX_REPLY_BYTES: number = 64 * 1024 * 1024;
 

@@ -46,7 +46,7 @@ export function readStat(reader: JuteReader): Stat {
 export interface ConnectRequest {
   readonly lastZxid: bigint;
   readonly timeoutMs: number;
-  /** 0 asks for a new session. */
+  /** 0 requests a new session. */
   readonly sessionId: bigint;
   readonly password: Uint8Array;
 }
@@ -66,13 +66,13 @@ export interface ConnectResponse {
 
 export function readConnectResponse(body: Buffer): ConnectResponse {
   const reader = new JuteReader(body);
-  reader.int32(); // the protocol's version, 0 since ever; a read-only flag may follow at the end
+  reader.int32(); // the protocol version, always 0; a read-only flag may follow at the end
   return { timeoutMs: reader.int32(), sessionId: reader.int64(), password: reader.buffer() };
 }
 
 export const NO_PASSWORD: Uint8Array = new Uint8Array(PASSWORD_BYTES);
 
-/** A notification as it is on the wire. */
+/** A notification in its wire format. */
 export interface ServerEvent {
   readonly type: number;
   readonly path: string;

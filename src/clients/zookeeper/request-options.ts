@@ -1,4 +1,4 @@
-/** What the methods of the client take. */
+/** The options of the client's methods. */
 import type { Acl } from "./acl.ts";
 import type { CreateMode } from "./protocol.ts";
 import type { Watcher } from "./watches.ts";
@@ -11,7 +11,7 @@ export interface RequestOptions {
 }
 
 export interface ReadOptions extends RequestOptions {
-  /** Called once, at the next change of what was read. The same function on the same path is called once only. */
+  /** Called once, when the result of the read changes. Registering the same function twice on a path has no effect. */
   readonly watch?: Watcher | undefined;
 }
 

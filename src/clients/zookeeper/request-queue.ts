@@ -1,6 +1,6 @@
 /**
- * The requests of a session in their order: first those that were sent and wait for an answer, then those that wait to be
- * sent. Replies come in the order of the requests, so the first one is always the next to be answered. No I/O.
+ * A session's requests in order: first those in flight, then the unsent ones. Replies arrive in request order, so each
+ * belongs to the first entry.
  */
 import type { Instant } from "../../runtime/clock.ts";
 import { ConnectionLossError, ProtocolError, serverError, ZooKeeperError } from "./errors.ts";
@@ -9,9 +9,9 @@ import type { JuteReader } from "./jute.ts";
 import type { Operation } from "./operations.ts";
 import { LAST_XID } from "./protocol.ts";
 
-/** A request that only reads is sent again after a lost connection, but not more often than this. */
+/** How often a read is sent before a lost connection fails it. */
 const MAX_SENDS = 4;
-/** The array is cut when it has more answered requests than this at its front. */
+/** The array is compacted when more than this many answered entries precede the head. */
 const MAX_ANSWERED = 1024;
 
 /**
@@ -27,7 +27,7 @@ interface Entry {
   xid: number;
   sends: number;
   sentAt: Instant | undefined;
-  /** Undefined once the caller has its answer. After an abort that is before the reply, which still has to be taken off. */
+  /** Undefined once settled. An aborted request stays queued until its reply arrives. */
   promise: { resolve(value: unknown): void; reject(error: unknown): void } | undefined;
   stopListening: (() => void) | undefined;
 }
@@ -35,9 +35,9 @@ interface Entry {
 export interface QueueOptions {
   readonly maxPacketBytes: number;
   readonly maxRequests: number;
-  /** How a path of the server looks to the caller. */
+  /** Removes the chroot from a server path. */
   readonly showPath: (path: string) => string;
-  /** Called when the last caller has its answer. */
+  /** Called when the last pending promise settles. */
   readonly onIdle: () => void;
 }
 
@@ -46,7 +46,7 @@ export class RequestQueue {
   #entries: (Entry | undefined)[] = [];
   #head = 0;
   #sent = 0;
-  /** Callers that wait for an answer. */
+  /** The number of pending promises. */
   #callers = 0;
   #nextXid = 1;
 
@@ -54,12 +54,12 @@ export class RequestQueue {
     this.#options = options;
   }
 
-  /** Requests that were sent and are not answered. */
+  /** The number of requests in flight. */
   get unanswered(): number {
     return this.#sent;
   }
 
-  /** Requests that have not been sent. */
+  /** The number of unsent requests. */
   get waiting(): number {
     return this.#entries.length - this.#head - this.#sent;
   }
@@ -69,7 +69,7 @@ export class RequestQueue {
     return this.waiting > 0 && this.#sent <= MAX_IN_FLIGHT / 2;
   }
 
-  /** Nobody waits for an answer. */
+  /** No caller is waiting for a reply. */
   get idle(): boolean {
     return this.#callers === 0;
   }
@@ -80,8 +80,8 @@ export class RequestQueue {
   }
 
   /**
-   * Adds a request at the end. Rejects at once when it is too large, there are too many, or `signal` has aborted.
-   * `nowMs`: for `failWaiting`.
+   * Appends a request. Rejects immediately if it is too large, the queue is full, or `signal` has aborted.
+   * `failWaiting` compares `nowMs`.
    */
   add<T>(operation: Operation<T>, nowMs: number, signal?: AbortSignal): Promise<T> {
     return new Promise<T>((resolve, reject) => {
@@ -104,7 +104,7 @@ export class RequestQueue {
     });
   }
 
-  /** Numbers what waits and hands out its bytes, as one piece. `at`: the instant before they are written. */
+  /** Numbers the unsent requests and returns them as one buffer. `at` is the instant before they are written. */
   takeBytes(at: Instant): Buffer | undefined {
     const pieces: Buffer[] = [];
     let next = this.#head + this.#sent;
@@ -124,14 +124,14 @@ export class RequestQueue {
     return pieces.length <= 1 ? pieces[0] : Buffer.concat(pieces);
   }
 
-  /** Hands the reply to the oldest request and says when that was sent. Throws `ProtocolError` when it is not its own. */
+  /** Settles the oldest request and returns its send time. Throws `ProtocolError` if the reply belongs to another. */
   answer(header: ReplyHeader, body: JuteReader): Instant | undefined {
     const entry = this.#sent === 0 ? undefined : this.#entries[this.#head];
     if (entry?.xid !== header.xid) {
       throw new ProtocolError(`received a reply to request ${header.xid}; expected ${entry?.xid ?? "none"}`);
     }
     this.#settle(entry, header.errorCode, body);
-    // Only now: a reply that cannot be read leaves its request in the queue, for `connectionLost`.
+    // Removed last, so that a malformed reply leaves its request in the queue for `connectionLost`.
     this.#entries[this.#head++] = undefined;
     this.#sent--;
     if (this.#head > MAX_ANSWERED && this.#head * 2 > this.#entries.length) {
@@ -142,12 +142,11 @@ export class RequestQueue {
   }
 
   /**
-   * The connection ended. Requests that change something and were sent fail, their outcome is unknown. Those that only read
-   * wait to be sent again, unless `cause` is a reply that cannot be understood (it would come again) or they were sent
-   * too often. Those never sent stay.
+   * Fails the writes in flight, whose outcome is unknown. Reads are sent again, unless they were sent too often or
+   * `cause` is an unreadable reply that would recur. Unsent requests stay queued.
    */
   connectionLost(cause: Error): void {
-    const hopeless =
+    const wouldRecur =
       cause instanceof ZooKeeperError && (cause.code === "PROTOCOL_ERROR" || cause.code === "PACKET_TOO_LARGE");
     const entries = this.#entries.slice(this.#head);
     const kept: Entry[] = [];
@@ -157,7 +156,7 @@ export class RequestQueue {
       if (index >= this.#sent) kept.push(entry);
       else if (changes)
         this.#fail(entry, new ConnectionLossError(this.#label(entry), "unknown", { cause, path: this.#show(path) }));
-      else if (hopeless && index === 0) this.#fail(entry, cause);
+      else if (wouldRecur && index === 0) this.#fail(entry, cause);
       else if (entry.sends < MAX_SENDS) kept.push(entry);
       else
         this.#fail(
@@ -170,7 +169,7 @@ export class RequestQueue {
     this.#sent = 0;
   }
 
-  /** Fails what has waited since `sinceMs` or before without being sent: no server could be reached for too long. */
+  /** Fails the unsent requests that were added at or before `sinceMs`. */
   failWaiting(sinceMs: number, cause: Error): void {
     for (const entry of this.#entries.splice(this.#head + this.#sent)) {
       if (entry?.promise === undefined) continue;
@@ -183,7 +182,7 @@ export class RequestQueue {
     }
   }
 
-  /** Fails everything: the session is over. */
+  /** Called when the session ends. */
   failAll(error: Error): void {
     const entries = this.#entries;
     this.#entries = [];
@@ -238,7 +237,6 @@ export class RequestQueue {
     entry.stopListening = () => signal.removeEventListener("abort", onAbort);
   }
 
-  /** The caller has its answer. */
   #finish(entry: Entry): void {
     entry.stopListening?.();
     entry.promise = undefined;

@@ -1,4 +1,4 @@
-/** What a session is made of, and its states. */
+/** The settings and states of a session. */
 import type { Clock } from "../../runtime/clock.ts";
 import type { Credential } from "./credentials.ts";
 import type { Host } from "./hosts.ts";

@@ -1,6 +1,6 @@
 /**
- * A session outlives its connections. It goes from server to server, shows its password, sets its watches again, and knows for how
- * long no server can have ended it.
+ * A session, which outlives its connections. It reconnects to each server in turn, authenticates, restores its watches
+ * and tracks the earliest time at which it can expire.
  */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, type Instant, sleep, type Timer } from "../../runtime/clock.ts";
@@ -28,7 +28,7 @@ const MAX_DELAY_SHARE = 1 / 10;
 const CLOSE_TIMEOUT_MS = 2_000;
 /** Short, because a frozen or starting server accepts a connection and never responds. */
 const MIN_HANDSHAKE_TIMEOUT_MS = 1_000;
-/** While there is no connection, requests that have waited too long are looked for so many times in the longest wait. */
+/** While disconnected, queued requests are checked for a timeout this many times per maximum wait. */
 const WAIT_CHECKS = 10;
 
 export class Session {
@@ -47,7 +47,7 @@ export class Session {
   #syncLimitMs: number;
   #timing: SessionTiming;
   #lastZxid = 0n;
-  /** The instant before the newest answered packet was sent. */
+  /** The send time of the latest acknowledged packet. */
   #confirmedAt: Instant;
   #connection: Connection | undefined;
   /** Handshakes that have timed out since the last successful one. */
@@ -77,7 +77,6 @@ export class Session {
     return this.#state;
   }
 
-  /** The server that we are connected to. */
   get server(): string | undefined {
     return this.#connection?.attached === true ? hostText(this.#connection.host) : undefined;
   }
@@ -100,12 +99,11 @@ export class Session {
     return this.#timeoutMs;
   }
 
-  /** When the newest answered packet was sent. */
   get confirmedAt(): Instant {
     return this.#confirmedAt;
   }
 
-  /** The last transaction that an answer has told of. */
+  /** The latest transaction reported in a reply. */
   get lastZxid(): bigint {
     return this.#lastZxid;
   }
@@ -115,8 +113,8 @@ export class Session {
   }
 
   /**
-   * What is left until the local session deadline, in ms; 0 or less when it has passed. Elapsed time is the larger of what
-   * the two clocks say: a suspended machine stops the monotonic one.
+   * The time until the local deadline; 0 or less once it has passed. Uses the larger elapsed time of the two clocks,
+   * because the monotonic clock stops during a suspend.
    */
   remainingMs(): number {
     const { monoMs, wallMs } = this.#confirmedAt;
@@ -124,13 +122,13 @@ export class Session {
     return this.#timing.validMs - Math.max(clock.monotonicMs() - monoMs, clock.wallMs() - wallMs);
   }
 
-  /** Returns what takes the listener away. */
+  /** Returns a function that removes the listener. */
   onState(listener: (state: SessionState) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Resolves when a server has given us the session and accepted our credentials. */
+  /** Resolves when a server has established the session and accepted the credentials. */
   async start(signal: AbortSignal | undefined): Promise<void> {
     const { clock, connectWithinMs } = this.#options;
     signal?.throwIfAborted();
@@ -163,7 +161,7 @@ export class Session {
     return answer;
   }
 
-  /** Shows a credential, now and after every reconnect. */
+  /** Sends a credential now and after every reconnect. */
   authenticate(credential: Credential): Promise<void> {
     if (this.#endedBy !== undefined) return Promise.reject(this.#endedBy);
     const connection = this.#connection;
@@ -177,7 +175,7 @@ export class Session {
     this.watches.deliverMissed(path);
   }
 
-  /** From now on; see `ClientOptions.syncLimitMs`. */
+  /** See `ClientOptions.syncLimitMs`. */
   setSyncLimit(syncLimitMs: number): void {
     this.#syncLimitMs = syncLimitMs;
     this.#updateTiming();
@@ -194,13 +192,13 @@ export class Session {
     return sessionTiming(this.#timeoutMs, this.#syncLimitMs, this.#options.hosts.length);
   }
 
-  /** Whether an idle session keeps the process alive. A request that waits for its answer always does. */
+  /** Whether an idle session keeps the process alive. A pending request always does. */
   keepAlive(keep: boolean): void {
     this.#keepsAlive = keep;
     this.#updateAlive();
   }
 
-  /** Ends the session on the server, if that can be reached: its ephemeral nodes go at once. */
+  /** Closes the session on the server, if one is reachable, which deletes its ephemeral nodes immediately. */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -375,15 +373,15 @@ export class Session {
     if (sentAt.monoMs > this.#confirmedAt.monoMs) this.#confirmedAt = sentAt;
   }
 
-  /** While there is no connection, a request waits for one as long as the session may be trusted, and then fails. */
+  /** While disconnected, a request waits for up to one lease and then fails. */
   #limitWaiting(): void {
     if (this.#waitTimer !== undefined || this.#requests.waiting === 0 || this.#endedBy !== undefined) return;
     const { clock } = this.#options;
-    const longestMs = this.#timing.validMs;
-    this.#waitTimer = clock.after(longestMs / WAIT_CHECKS, () => {
+    const maxWaitMs = this.#timing.validMs;
+    this.#waitTimer = clock.after(maxWaitMs / WAIT_CHECKS, () => {
       this.#waitTimer = undefined;
       if (this.#connection?.attached === true) return;
-      this.#requests.failWaiting(clock.monotonicMs() - longestMs, this.#lastFailure);
+      this.#requests.failWaiting(clock.monotonicMs() - maxWaitMs, this.#lastFailure);
       this.#limitWaiting();
     });
   }

@@ -1,11 +1,11 @@
-/** Several changes as one: all are applied or none. Bytes out, values in; no I/O. */
+/** Encodes `multi` transactions and decodes their results. */
 import { codeOf, ProtocolError, ZooKeeperError, type ZooKeeperErrorCode } from "./errors.ts";
 import type { JuteReader, JuteWriter } from "./jute.ts";
 import { createOpCode, type CreateRequest, type Operation, writeCreate } from "./operations.ts";
 import { OpCode } from "./protocol.ts";
 import { readStat, type Stat } from "./records.ts";
 
-/** A part as it goes to the server: path checked and under the chroot, defaults filled in. */
+/** An operation with a validated server path and all defaults applied. */
 export type TransactionPart =
   | ({ readonly kind: "create" } & CreateRequest)
   | { readonly kind: "delete"; readonly path: string; readonly version: number }
@@ -30,7 +30,7 @@ export class TransactionError extends ZooKeeperError {
   }
 }
 
-/** `showPath`: how a path of the server looks to the caller. */
+/** `showPath` removes the chroot from a server path. */
 export function multi(
   parts: readonly TransactionPart[],
   showPath: (path: string) => string,
@@ -73,7 +73,10 @@ function writePart(writer: JuteWriter, part: TransactionPart): void {
   }
 }
 
-/** A failed part is a number: the reason where it failed, 0 before it (undone), RUNTIME_INCONSISTENCY after it (not tried). */
+/**
+ * In a failed transaction, each result is an error number: the cause for the failed operation, 0 before it, and
+ * RUNTIME_INCONSISTENCY after it.
+ */
 function readResults(
   reader: JuteReader,
   parts: readonly TransactionPart[],

@@ -1,4 +1,4 @@
-/** The watchers of a session: which of them an event concerns, and which watches are set again after a reconnect. No I/O; paths are the server's. */
+/** Dispatches events to a session's watchers, and restores its watches after a reconnect. Paths include the chroot. */
 import { queueMicrotask } from "../../runtime/clock.ts";
 import { EventType, OpCode, WatchKind, Xid } from "./protocol.ts";
 import { requestPacket } from "./frames.ts";
@@ -23,8 +23,10 @@ export interface WatchEvent {
 export type Watcher = (event: WatchEvent) => void;
 
 /**
- * "data": one-shot, set by getData, and by exists on a node that is there; "exists": one-shot, set by exists on a node that
- * is not there; "children": one-shot, set by getChildren; the other two stay until they are removed.
+ * - "data": one-shot, set by getData, or by exists on an existing node.
+ * - "exists": one-shot, set by exists on a missing node.
+ * - "children": one-shot, set by getChildren.
+ * - "persistent", "recursive": active until removed.
  */
 export type WatchType = "data" | "exists" | "children" | "persistent" | "recursive";
 
@@ -51,8 +53,8 @@ const NAMES: Readonly<Record<number, WatchEventType>> = {
   [EventType.childrenChanged]: "children",
 };
 
-/** Which one-shot watches an event uses up. One event may stand for several: a deletion ends data and child watches. */
-const USED_UP: Readonly<Record<number, readonly WatchType[]>> = {
+/** The one-shot watches that an event consumes. A deletion consumes both data and child watches. */
+const CONSUMED_BY: Readonly<Record<number, readonly WatchType[]>> = {
   [EventType.created]: ["data", "exists"],
   [EventType.deleted]: ["data", "exists", "children"],
   [EventType.dataChanged]: ["data", "exists"],
@@ -61,7 +63,7 @@ const USED_UP: Readonly<Record<number, readonly WatchType[]>> = {
 
 const ONE_SHOT = ["data", "exists", "children"] as const;
 const PERSISTENT = ["persistent", "recursive"] as const;
-/** Far below the largest packet a server takes. Source: the Java client sends batches of this size. */
+/** Well below the server's packet limit. The Java client uses the same size. */
 const BATCH_BYTES = 128 * 1024;
 
 type Watchers = Map<string, Set<Watcher>>;
@@ -76,7 +78,7 @@ export class Watches {
   };
   readonly #showPath: (path: string) => string;
 
-  /** `showPath`: how a path of the server looks to the watcher. */
+  /** `showPath` removes the chroot from a server path. */
   constructor(showPath: (path: string) => string) {
     this.#showPath = showPath;
   }
@@ -88,7 +90,7 @@ export class Watches {
     else set.add(watcher);
   }
 
-  /** Takes `watcher` (all of them when none is given) away. True when it was there. */
+  /** Removes `watcher`, or all watchers if none is given. Returns whether one was registered. */
   remove(type: WatchType, path: string, watcher?: Watcher): boolean {
     const watchers = this.#byType[type];
     const set = watchers.get(path);
@@ -102,43 +104,45 @@ export class Watches {
     return this.#byType[type].has(path);
   }
 
-  /** How many (path, watcher) pairs there are. */
+  /** The number of pairs of path and watcher. */
   get size(): number {
     let size = 0;
     for (const watchers of Object.values(this.#byType)) for (const set of watchers.values()) size += set.size;
     return size;
   }
 
-  /** Calls the watchers that the event concerns, each once, however often it was set on the path. */
+  /** Calls each matching watcher once, even if it was registered several times. */
   deliver({ type, path }: ServerEvent): void {
     const name = NAMES[type];
-    if (name === undefined) return; // an event of a newer server
-    const told = new Set<Watcher>();
-    for (const kind of USED_UP[type] ?? []) {
-      for (const watcher of this.#byType[kind].get(path) ?? []) told.add(watcher);
+    if (name === undefined) return; // an event type from a newer server
+    const matching = new Set<Watcher>();
+    for (const kind of CONSUMED_BY[type] ?? []) {
+      for (const watcher of this.#byType[kind].get(path) ?? []) matching.add(watcher);
       this.#byType[kind].delete(path);
     }
-    for (const watcher of this.#byType.persistent.get(path) ?? []) told.add(watcher);
+    for (const watcher of this.#byType.persistent.get(path) ?? []) matching.add(watcher);
     if (name !== "children" && this.#byType.recursive.size > 0) {
       for (const ancestor of selfAndAncestors(path)) {
-        for (const watcher of this.#byType.recursive.get(ancestor) ?? []) told.add(watcher);
+        for (const watcher of this.#byType.recursive.get(ancestor) ?? []) matching.add(watcher);
       }
     }
     const event = { type: name, path: this.#showPath(path) };
-    for (const watcher of told) tell(watcher, event);
+    for (const watcher of matching) notify(watcher, event);
   }
 
-  /** The server does not repeat events that persistent watches have missed. Their watchers have to read again. Only on `path`, if given. */
+  /**
+   * Tells persistent watchers, optionally only those on `path`, to read again. The server does not replay their events.
+   */
   deliverMissed(path?: string): void {
     for (const type of PERSISTENT) {
       for (const [candidate, set] of this.#byType[type]) {
         if (path !== undefined && path !== candidate) continue;
-        for (const watcher of set) tell(watcher, { type: "missed", path: this.#showPath(candidate) });
+        for (const watcher of set) notify(watcher, { type: "missed", path: this.#showPath(candidate) });
       }
     }
   }
 
-  /** The session is over: calls every watcher once for each path, and forgets all of them. */
+  /** Notifies each watcher once per path that the session has ended, and removes all of them. */
   deliverLost(): void {
     const paths: Watchers = new Map();
     for (const watchers of Object.values(this.#byType)) {
@@ -146,13 +150,13 @@ export class Watches {
       watchers.clear();
     }
     for (const [path, set] of paths) {
-      for (const watcher of set) tell(watcher, { type: "lost", path: this.#showPath(path) });
+      for (const watcher of set) notify(watcher, { type: "lost", path: this.#showPath(path) });
     }
   }
 
   /**
-   * Packets that set everything again (only what is on `path`, if given). The server compares with `lastZxid`, the last
-   * change that this client has seen, and at once sends the events that one-shot watches missed.
+   * Returns the packets that restore all watches, or those on `path`. The server immediately sends the events that
+   * one-shot watches have missed since `lastZxid`.
    */
   resetPackets(lastZxid: bigint, path?: string): Buffer[] {
     const packets: Buffer[] = [];
@@ -182,7 +186,7 @@ class Batch {
 
   packet(lastZxid: bigint): Buffer {
     const { data, exists, children, persistent, recursive } = this.#paths;
-    // Servers before 3.6 know nothing of the second form; they need it only for watches that they cannot have.
+    // Servers before 3.6 lack setWatches2, which only persistent watches require.
     const second = persistent.length > 0 || recursive.length > 0;
     return requestPacket(second ? OpCode.setWatches2 : OpCode.setWatches, Xid.setWatches, (writer) => {
       writer.int64(lastZxid);
@@ -197,8 +201,8 @@ function* selfAndAncestors(path: string): Generator<string, void, undefined> {
   if (path !== "/") yield "/";
 }
 
-/** An error of a watcher must not stop the connection from reading: it becomes an uncaught exception. */
-function tell(watcher: Watcher, event: WatchEvent): void {
+/** A watcher's error must not interrupt the connection, so it is rethrown as an uncaught exception. */
+function notify(watcher: Watcher, event: WatchEvent): void {
   try {
     watcher(event);
   } catch (error) {

@@ -1,16 +1,16 @@
-/** The queues of one memory space: the rule of `queue.ts` on a Map. The reference for the kit and the simulation. */
+/** The queues that the memory engines of one name share. Also the reference for the engine kit and the simulation. */
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { QueueRequest } from "../../core/contract/queue.ts";
 import { RequestQueue } from "./request-queue.ts";
 
 export interface MemoryRequest extends QueueRequest {
-  asked: LeaseRequest;
-  /** How to wake it; undefined when it is released and `minHoldMs` alone keeps the lock taken. */
+  spec: LeaseRequest;
+  /** Undefined once the request is released and only `minHoldMs` reserves the lock. */
   events: StoreEvents | undefined;
-  /** Lease end, monotonic ms. */
+  /** The monotonic time at which the lease expires. */
   expiresAtMs: number;
-  /** Until when `minHoldMs` keeps the lock taken, monotonic ms. */
+  /** The monotonic time at which the minimum hold ends. */
   holdUntilMs: number;
   sinceMs: number;
   token: bigint | undefined;
@@ -45,28 +45,28 @@ export class MemorySpace {
   #sweepAtQueues = QUEUES_BEFORE_SWEEP;
   #sweepAtEndings = ENDINGS_BEFORE_SWEEP;
 
-  request(asked: LeaseRequest, events: StoreEvents, now: Moment): Answer {
-    const queue = this.#queueFor(asked.name, now);
-    const present = this.#byId.get(asked.requestId);
-    if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
-    if (asked.steal) this.#endHeld(queue, "stolen", now);
-    else if (!asked.wait && (queue.firstPending !== undefined || !queue.holders.admits(asked))) {
-      return { state: "busy", holder: queue.first?.asked.client };
+  request(spec: LeaseRequest, events: StoreEvents, now: Moment): Answer {
+    const queue = this.#queueFor(spec.name, now);
+    const present = this.#byId.get(spec.requestId);
+    if (present !== undefined) return this.#renewed(queue, present, spec.ttlMs, spec.pendingTtlMs, now);
+    if (spec.steal) this.#endHeld(queue, "stolen", now);
+    else if (!spec.wait && (queue.firstPending !== undefined || !queue.holders.admits(spec))) {
+      return { state: "busy", holder: queue.first?.spec.client };
     }
     const request: MemoryRequest = {
-      mode: asked.mode,
-      limit: asked.limit,
-      asked,
+      mode: spec.mode,
+      limit: spec.limit,
+      spec,
       events,
-      expiresAtMs: now.monoMs + asked.pendingTtlMs,
+      expiresAtMs: now.monoMs + spec.pendingTtlMs,
       holdUntilMs: -Infinity,
       sinceMs: now.wallMs,
       token: undefined,
     };
-    queue.add(request, asked.steal);
-    this.#byId.set(asked.requestId, request);
+    queue.add(request, spec.steal);
+    this.#byId.set(spec.requestId, request);
     this.#grant(queue, now, request);
-    return this.#renewed(queue, request, asked.ttlMs, asked.pendingTtlMs, now);
+    return this.#renewed(queue, request, spec.ttlMs, spec.pendingTtlMs, now);
   }
 
   renew(name: string, requestId: string, ttlMs: number, pendingTtlMs: number, now: Moment): Answer {
@@ -79,7 +79,7 @@ export class MemorySpace {
     return { state: "gone", reason: this.#endings.get(requestId)?.reason ?? "expired" };
   }
 
-  /** The request is released or withdrawn; `keepHold` says whether its `minHoldMs` still counts. */
+  /** Releases or withdraws the request. With `keepHold`, its `minHoldMs` still applies. */
   release(name: string, requestId: string, keepHold: boolean, now: Moment): void {
     const queue = this.#queues.get(name);
     if (queue === undefined) return;
@@ -89,7 +89,7 @@ export class MemorySpace {
     if (keepsHold) this.#keepHold(queue, request);
     else if (request !== undefined) this.#remove(queue, request);
     this.#dropExpired(name, queue, now);
-    // Last, so that it does not go to a waiter whose own lease has ended.
+    // Sent last, so that it does not go to a waiter whose lease has expired.
     if (keepsHold || wasFirstPending) this.#checkFirstPending(queue);
   }
 
@@ -112,35 +112,35 @@ export class MemorySpace {
       } else this.#remove(queue, victim);
     }
     this.#grant(queue, now);
-    this.#forgetIfEmpty(name, queue);
-    events?.check(victim?.asked.requestId ?? "");
+    this.#deleteIfEmpty(name, queue);
+    events?.check(victim?.spec.requestId ?? "");
     return victim !== undefined;
   }
 
-  /** The hold with this token, which only `minHoldMs` keeps, becomes one of the request. */
-  takeOver(asked: LeaseRequest, token: bigint, events: StoreEvents, now: Moment): Answer {
-    const queue = this.#queueFor(asked.name, now);
-    const present = this.#byId.get(asked.requestId);
-    if (present !== undefined) return this.#renewed(queue, present, asked.ttlMs, asked.pendingTtlMs, now);
-    const kept = this.#holderOf(asked.name, token);
+  /** Transfers the reserved hold with this token to the request. */
+  takeOver(spec: LeaseRequest, token: bigint, events: StoreEvents, now: Moment): Answer {
+    const queue = this.#queueFor(spec.name, now);
+    const present = this.#byId.get(spec.requestId);
+    if (present !== undefined) return this.#renewed(queue, present, spec.ttlMs, spec.pendingTtlMs, now);
+    const kept = this.#holderOf(spec.name, token);
     if (kept === undefined || kept.events !== undefined) {
-      this.#forgetIfEmpty(asked.name, queue);
+      this.#deleteIfEmpty(spec.name, queue);
       return { state: "gone", reason: "expired" };
     }
     const { mode, limit } = kept;
-    kept.asked = { ...asked, mode, limit };
+    kept.spec = { ...spec, mode, limit };
     kept.events = events;
     kept.expiresAtMs = now.monoMs;
     this.#assignToken(kept, now);
     kept.sinceMs = now.wallMs;
-    kept.holdUntilMs = now.monoMs + asked.minHoldMs;
+    kept.holdUntilMs = now.monoMs + spec.minHoldMs;
     queue.kept--;
-    this.#byId.set(asked.requestId, kept);
-    this.#tellWatchers(asked.name);
-    return this.#renewed(queue, kept, asked.ttlMs, asked.pendingTtlMs, now);
+    this.#byId.set(spec.requestId, kept);
+    this.#notifyWatchers(spec.name);
+    return this.#renewed(queue, kept, spec.ttlMs, spec.pendingTtlMs, now);
   }
 
-  /** The queue of `name` in order, after dropping what has expired. */
+  /** The queue of `name` in order, without expired requests. */
   list(name: string, now: Moment, holdersOnly = false): readonly MemoryRequest[] {
     const queue = this.#queues.get(name);
     if (queue === undefined) return [];
@@ -167,7 +167,7 @@ export class MemorySpace {
     };
   }
 
-  #tellWatchers(name: string): void {
+  #notifyWatchers(name: string): void {
     for (const changed of this.#watchers.get(name) ?? []) changed();
   }
 
@@ -175,7 +175,7 @@ export class MemorySpace {
     const queue = this.#queues.get(name);
     if (queue !== undefined) {
       this.#dropExpired(name, queue, now);
-      // Dropping may have emptied and forgotten it.
+      // The queue was deleted if it became empty.
       if (this.#queues.has(name)) return queue;
     }
     if (this.#queues.size >= this.#sweepAtQueues) this.#sweep(now);
@@ -196,7 +196,7 @@ export class MemorySpace {
     queue.earliestEndMs = Math.min(queue.earliestEndMs, request.expiresAtMs);
     if (request.token !== undefined) return { state: "held", token: request.token, ttlMs: ttl };
     const recheckMs = Math.max(0, queue.earliestEndMs - now.monoMs);
-    return { state: "pending", ttlMs: ttl, recheckMs, holder: queue.first?.asked.client };
+    return { state: "pending", ttlMs: ttl, recheckMs, holder: queue.first?.spec.client };
   }
 
   /** Removes expired requests, except for their minimum holds, and grants the next waiters. */
@@ -213,41 +213,41 @@ export class MemorySpace {
       queue.earliestEndMs = [...queue].reduce((least, each) => Math.min(least, each.expiresAtMs), Infinity);
     }
     this.#grant(queue, now);
-    this.#forgetIfEmpty(name, queue);
+    this.#deleteIfEmpty(name, queue);
   }
 
   #remove(queue: NameQueue, request: MemoryRequest): void {
     queue.remove(request);
     if (request.mode === "shared") this.#byToken.delete(request.token);
     if (request.events === undefined) queue.kept--;
-    else this.#byId.delete(request.asked.requestId);
-    this.#tellWatchers(request.asked.name);
+    else this.#byId.delete(request.spec.requestId);
+    this.#notifyWatchers(request.spec.name);
   }
 
   /** Ends the request but keeps the name reserved for `minHoldMs`. */
   #keepHold(queue: NameQueue, request: MemoryRequest): void {
-    this.#byId.delete(request.asked.requestId);
+    this.#byId.delete(request.spec.requestId);
     request.events = undefined;
     request.expiresAtMs = request.holdUntilMs;
     queue.earliestEndMs = Math.min(queue.earliestEndMs, request.holdUntilMs);
     queue.kept++;
   }
 
-  /** Grants eligible waiters and wakes them, except for `asking`, which gets a reply instead. */
-  #grant(queue: NameQueue, now: Moment, asking?: MemoryRequest): void {
+  /** Grants eligible waiters and wakes them, except for `caller`, which gets a reply instead. */
+  #grant(queue: NameQueue, now: Moment, caller?: MemoryRequest): void {
     let request = queue.grantNext();
     if (request === undefined) return;
     for (; request !== undefined; request = queue.grantNext()) {
       const token = this.#assignToken(request, now);
       request.sinceMs = now.wallMs;
-      request.holdUntilMs = now.monoMs + request.asked.minHoldMs;
-      this.#tellWatchers(request.asked.name);
-      if (request !== asking) request.events?.granted(request.asked.requestId, token);
+      request.holdUntilMs = now.monoMs + request.spec.minHoldMs;
+      this.#notifyWatchers(request.spec.name);
+      if (request !== caller) request.events?.granted(request.spec.requestId, token);
     }
     this.#checkFirstPending(queue);
   }
 
-  /** Tokens grow as a counter and never fall behind the wall clock, so they grow even when a name was forgotten. */
+  /** Tokens come from one counter that never falls behind the wall clock, so they increase even for a deleted queue. */
   #assignToken(request: MemoryRequest, now: Moment): bigint {
     const clockToken = BigInt(Math.floor(now.wallMs * MICROS_PER_MS));
     this.#lastToken = clockToken > this.#lastToken ? clockToken : this.#lastToken + 1n;
@@ -258,13 +258,13 @@ export class MemorySpace {
 
   #holderOf(name: string, token: bigint): MemoryRequest | undefined {
     const holder = this.#byToken.get(token) ?? this.#queues.get(name)?.first;
-    return holder?.token === token && holder.asked.name === name ? holder : undefined;
+    return holder?.token === token && holder.spec.name === name ? holder : undefined;
   }
 
   /** The expiry of a minimum hold sends no wake-up, so the first waiter must check now to learn when it expires. */
   #checkFirstPending(queue: NameQueue): void {
     const head = queue.kept > 0 ? queue.firstPending : undefined;
-    head?.events?.check(head.asked.requestId);
+    head?.events?.check(head.spec.requestId);
   }
 
   #endHeld(queue: NameQueue, reason: LossReason, now: Moment): void {
@@ -272,7 +272,7 @@ export class MemorySpace {
       if (victim.token === undefined) return;
       this.#remove(queue, victim);
       this.#remember(victim, reason, now);
-      victim.events?.check(victim.asked.requestId);
+      victim.events?.check(victim.spec.requestId);
     }
   }
 
@@ -282,10 +282,10 @@ export class MemorySpace {
         if (ending.untilMs <= now.monoMs) this.#endings.delete(requestId);
       this.#sweepAtEndings = Math.max(ENDINGS_BEFORE_SWEEP, 2 * this.#endings.size);
     }
-    this.#endings.set(victim.asked.requestId, { reason, untilMs: victim.expiresAtMs });
+    this.#endings.set(victim.spec.requestId, { reason, untilMs: victim.expiresAtMs });
   }
 
-  #forgetIfEmpty(name: string, queue: NameQueue): void {
+  #deleteIfEmpty(name: string, queue: NameQueue): void {
     if (queue.first === undefined) this.#queues.delete(name);
   }
 }

@@ -56,14 +56,14 @@ export class MemoryStore implements LeaseStore {
   async inspect(name: string, options?: InspectOptions): Promise<Queue> {
     const now = this.#now();
     return this.#space.list(name, now, options?.holdersOnly).map((request) => ({
-      mode: request.asked.mode,
-      limit: request.asked.limit,
+      mode: request.spec.mode,
+      limit: request.spec.limit,
       token: request.token ?? null,
-      client: request.asked.client,
+      client: request.spec.client,
       sinceMs: request.sinceMs,
       remainingMs: request.expiresAtMs - now.monoMs,
       isReleased: request.events === undefined,
-      value: request.asked.value,
+      value: request.spec.value,
     }));
   }
 

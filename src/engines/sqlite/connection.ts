@@ -15,34 +15,34 @@ import { Statements } from "./statements.ts";
 import { type Priority, Transactions } from "./transactions.ts";
 import { Wakeups } from "./wakeups.ts";
 
-/** When a process ends, the system closes its files in no known order: its lock may outlive its socket by a moment. */
-const LOOK_AGAIN_MS = [0, 5, 30, 150];
+/** An exiting process's files are closed in no defined order, so its presence lock may briefly outlive its socket. */
+const CRASH_CHECK_DELAYS_MS = [0, 5, 30, 150];
 const IDENTIFY_EVERY_MS = 500;
-/** Each time another process must have swept the new presence file away in the instant before it was locked. */
-const ENTER_TRIES = 10;
-const SWEPT_NAMES = 32;
+/** An attempt fails only if another process sweeps the new presence file before it is locked. */
+const MAX_PRESENCE_ATTEMPTS = 10;
+const NAMES_PER_SWEEP = 32;
 /** Other clients delete the row of a connection with another boot id after a week, so an active one rewrites it. */
 const REGISTER_EVERY_MS = 60_000;
 /** How often a connection without a wake-up socket checks for evictions. */
 const POLL_WITHOUT_SOCKET_MS = 25;
 /** The fraction of processes that sweep when many connect concurrently. */
 const SWEEPING_SHARE = 1 / 16;
-/** A text, which SQLite sorts before every blob: an empty blob is a null on Node 22. */
+/** A string, which SQLite sorts before every blob. Node.js 22 binds an empty blob as null. */
 export const BEFORE_ALL_NAMES = "";
 
 export interface StoreOptions {
   readonly path: string;
   readonly clock: Clock;
   readonly guarded?: ProcessGroup | undefined;
-  /** Leaves it to the end of the process to close the lock file. */
+  /** The lock file stays open until the process exits. */
   readonly endsWithProcess?: boolean | undefined;
   /** See `OpenOptions`. */
   readonly holdersLiveOn?: boolean | undefined;
-  /** Which boot this is; for tests. */
+  /** Overrides the boot id, for tests. */
   readonly bootId?: string | undefined;
 }
 
-/** Where a request of this connection stands. A hint: rows are always checked by request id. */
+/** The position of one of this connection's requests. It is only a hint, so rows are always checked by request id. */
 export interface OwnRequest {
   readonly position: number;
   readonly isHeld: boolean;
@@ -108,13 +108,13 @@ export class Connection {
     this.wakeups = new Wakeups(clock, this.#folder, this.peers.self, {
       granted: (requestId, token) => this.#wasGranted(requestId, token),
       check: (requestId) => events.check(requestId),
-      linkEnded: (peer) => this.#lookAfter(peer),
+      linkEnded: (peer) => this.#checkForCrash(peer),
     });
   }
 
   async #enter(): Promise<void> {
     for (let tries = 1; this.#presence === undefined; tries++) {
-      if (tries > ENTER_TRIES)
+      if (tries > MAX_PRESENCE_ATTEMPTS)
         throw new EngineUnavailableError(
           `cannot create a presence file: another program keeps deleting or locking files in ${this.#folder.path}`,
         );
@@ -135,7 +135,7 @@ export class Connection {
         const now = { monoMs: Math.floor(monoMs), wallMs: Math.floor(wallMs) };
         if (!this.#isRegistered || Math.abs(now.wallMs - this.#registeredWallMs) > REGISTER_EVERY_MS)
           this.#register(now);
-        else if (this.#unsweptHolds >= SWEPT_NAMES / 2) this.#sweepNames(now);
+        else if (this.#unsweptHolds >= NAMES_PER_SWEEP / 2) this.#sweepNames(now);
         this.peers.probeSuspects();
         return work(now);
       },
@@ -189,7 +189,7 @@ export class Connection {
     if (request === undefined || request.isHeld) this.wakeups.watch(requestId, []);
   }
 
-  /** Inside the transaction of a release: a process that ends with its last lock needs no further one to leave. */
+  /** Unregisters within the last release's transaction, which saves an exiting process another one. */
   leaveIfIdle(): void {
     if (!this.#endsWithProcess || this.requests.size > 0) return;
     this.peers.unregister();
@@ -201,7 +201,7 @@ export class Connection {
     else this.requests.set(requestId, request);
   }
 
-  /** Tells the connection of a request, once the transaction is committed: that it is granted, or that it has to look. */
+  /** After the commit, tells a request's connection that it was granted or, without a token, that it must check. */
   wake(peer: number, requestId: string, token?: bigint): void {
     this.afterCommit(() => {
       if (peer === this.peers.self) {
@@ -221,9 +221,9 @@ export class Connection {
     this.#events.granted(requestId, token);
   }
 
-  /** The link to a process ahead has ended. If that process has crashed, the next look removes its requests. */
-  #lookAfter(peer: number): void {
-    for (const delayMs of LOOK_AGAIN_MS) {
+  /** Checks whether the predecessor whose link has closed has crashed. */
+  #checkForCrash(peer: number): void {
+    for (const delayMs of CRASH_CHECK_DELAYS_MS) {
       this.#clock.after(delayMs, () => {
         const waiting = this.#closing === undefined ? this.wakeups.watchersOf(peer) : [];
         if (waiting.length === 0) return;
@@ -237,7 +237,7 @@ export class Connection {
   #sweepNames(now: Instant): void {
     const swept = this.statements.get("swept-name").get() as { name: Uint8Array | null } | undefined;
     const after = swept?.name ?? BEFORE_ALL_NAMES;
-    const rows = this.statements.get("names-after").all(after, SWEPT_NAMES) as unknown as { name: Uint8Array }[];
+    const rows = this.statements.get("names-after").all(after, NAMES_PER_SWEEP) as unknown as { name: Uint8Array }[];
     // Additional holders of a name postpone the next sweep, so that the cost per hold stays constant.
     this.#unsweptHolds = 0;
     for (const { name } of rows) {
@@ -245,7 +245,7 @@ export class Connection {
     }
     this.statements.get("prune-ended-requests").run(now.wallMs);
     this.statements.get("prune-foreign-requests").run();
-    const last = rows.length < SWEPT_NAMES ? undefined : rows.at(-1)?.name;
+    const last = rows.length < NAMES_PER_SWEEP ? undefined : rows.at(-1)?.name;
     this.statements.get("set-swept-name").run(last ?? null);
   }
 
@@ -300,7 +300,7 @@ export class Connection {
     try {
       if (this.#isRegistered) await this.#transactions.run(() => this.#leave());
     } catch {
-      // The file is out of reach: our rows end with their leases, our presence with this process.
+      // The file is inaccessible. The rows expire with their leases, and the presence ends with this process.
     } finally {
       await this.wakeups.sent();
       this.wakeups.close();

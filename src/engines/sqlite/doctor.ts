@@ -20,17 +20,17 @@ const STICKY = 0o1000;
 
 export function diagnose({ path: given, clock }: StoreOptions): Promise<readonly Finding[]> {
   const path = resolve(given);
-  return examine(clock, look(path, clock), (error) => engineError(error, path), "file");
+  return examine(clock, runChecks(path, clock), (error) => engineError(error, path), "file");
 }
 
-async function* look(given: string, clock: Clock): AsyncIterable<Finding> {
+async function* runChecks(given: string, clock: Clock): AsyncIterable<Finding> {
   checkPath(given);
   const path = existsSync(given) ? realpathSync(given) : given;
   refuseNetworkFileSystem(dirname(path));
-  yield judgeDisk(path);
+  yield checkDisk(path);
   if (lacksBootId(clock))
     yield good("clock", "no boot id is available, so minimum holds are measured with the wall clock");
-  const access = judgeAccess(path);
+  const access = checkAccess(path);
   yield access;
   if (access.verdict === "broken") return;
   if (!existsSync(path)) {
@@ -43,16 +43,16 @@ async function* look(given: string, clock: Clock): AsyncIterable<Finding> {
     const format = readFormat(database, path);
     const advice = format === FORMAT ? "" : `the next connection upgrades it to format version ${FORMAT}`;
     yield good("file", format === EMPTY ? `${path} is empty` : `${path} has format version ${format}`, advice);
-    // Takes the write lock that every lock and release needs, and gives it back.
+    // Acquires and releases the write lock, as every operation does.
     yield judgeRoundTrips(await measure(clock, async () => database.exec("BEGIN IMMEDIATE; ROLLBACK")));
   } finally {
     database.close();
   }
   const folder = new PresenceFolder(path);
-  if (existsSync(folder.path)) yield await judgeWakeups(folder, clock);
+  if (existsSync(folder.path)) yield await checkWakeups(folder, clock);
 }
 
-function judgeDisk(path: string): Finding {
+function checkDisk(path: string): Finding {
   const directory = dirname(path);
   if (hasLittleSpace(path)) return broken("disk", `the disk of ${directory} is full`, "free some disk space");
   const storage = storageOf(directory);
@@ -68,7 +68,7 @@ function judgeDisk(path: string): Finding {
   );
 }
 
-function judgeAccess(path: string): Finding {
+function checkAccess(path: string): Finding {
   const directory = dirname(path);
   const problem = accessProblem(path);
   if (problem !== undefined) return broken("access", problem, "");
@@ -95,13 +95,13 @@ function judgeAccess(path: string): Finding {
   return good("access", "this user has write permission, and the file is not world-writable");
 }
 
-/** A message to ourselves, through a socket beside the file. */
-async function judgeWakeups(folder: PresenceFolder, clock: Clock): Promise<Finding> {
+/** Sends a message to this process through a socket next to the lock file. */
+async function checkWakeups(folder: PresenceFolder, clock: Clock): Promise<Finding> {
   let arrived = (): void => {};
   const sockets = new Wakeups(clock, folder, 0, { granted: () => {}, check: () => arrived(), linkEnded: () => {} });
   try {
-    const send = async (heard: () => void): Promise<void> => {
-      arrived = heard;
+    const send = async (onArrival: () => void): Promise<void> => {
+      arrived = onArrival;
       sockets.sendCheck({ peer: 1, socket: await sockets.listen(randomId(clock)) }, "doctor");
     };
     return await wakeups(clock, send, `allow this user to create sockets in ${folder.path}`);

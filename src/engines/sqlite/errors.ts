@@ -13,18 +13,18 @@ const FULL = 13;
 const CANTOPEN = 14;
 const PROTOCOL = 15;
 const NOTADB = 26;
-/** SQLite needs this much for the files beside a new lock file. With less, it reports errors of many kinds. */
+/** The space that a new lock file's companion files need. With less, SQLite reports many different errors. */
 const LITTLE_SPACE_BYTES = 64 * 1024;
 
-/** Thrown where a later try may work, as SQLite does with "busy". */
+/** Signals a failure that may be retried, like SQLITE_BUSY. */
 export class TryAgain extends Error {}
 
-/** `code` or `errcode` of an error. Not asked by class: errors of another realm, as in Jest, have classes of their own. */
+/** Reads a field without `instanceof`, which fails for errors from another realm, as in Jest. */
 function field(error: unknown, name: "code" | "errcode"): unknown {
   return typeof error === "object" && error !== null ? (error as Record<string, unknown>)[name] : undefined;
 }
 
-/** The `code` of an error of the system, such as "ENOENT". */
+/** The `code` of a system error, such as "ENOENT". */
 export function systemCode(error: unknown): unknown {
   return field(error, "code");
 }
@@ -50,7 +50,7 @@ function resultCode(error: unknown): number | undefined {
   return CODES_BY_TEXT.find(([text]) => messageOf(error).startsWith(text))?.[1];
 }
 
-/** Another process writes, or recovers the file after a crash: try again. */
+/** Whether another process is writing or recovering the file, so that a retry may succeed. */
 export function isBusy(error: unknown): boolean {
   const code = resultCode(error);
   return code === BUSY || code === LOCKED || code === PROTOCOL || error instanceof TryAgain;

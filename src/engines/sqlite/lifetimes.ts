@@ -1,4 +1,4 @@
-/** How long a request still counts: by its lease, its minimum hold, its process, and the command that it guards. */
+/** Computes a request's remaining lifetime from its lease, minimum hold, process and guarded command. */
 import type { Instant } from "../../runtime/clock.ts";
 import type { LockMode, QueueRequest } from "../../core/contract/queue.ts";
 import type { Peers } from "./peers.ts";
@@ -30,9 +30,9 @@ export interface Row extends QueueRequest {
   readonly crashed: number | null;
 }
 
-/** A guarded command ends without telling us. */
+/** A guarded command's exit sends no notification. */
 const GUARD_RECHECK_MS = 50;
-/** Times in the file are rounded to whole milliseconds, so that a lease is never shorter than it was asked for. */
+/** Stored times are whole milliseconds. This is added so that rounding never shortens a lease. */
 export const ROUNDING_MS = 1;
 
 /** Works inside a write transaction. */
@@ -72,7 +72,7 @@ export class Lifetimes {
   #leftOfGuardedMs(row: Row, leaseMs: number, now: Instant): number {
     const peer = this.#peers.get(row.connection);
     if (peer?.guardPid == null) return 0;
-    // From another PID namespace the group cannot be seen: there only the lease counts.
+    // The group is invisible from another PID namespace, so only the lease applies.
     if (this.#pidSpace === "" || peer.pidSpace !== this.#pidSpace) return leaseMs;
     // After a reboot, the process id belongs to an unrelated process.
     if (peer.boot !== this.#peers.bootId && now.wallMs - peer.openedWallMs > (uptimeMs() ?? 0)) return leaseMs;
@@ -80,7 +80,10 @@ export class Lifetimes {
     return groupRuns(group) ? GUARD_RECHECK_MS : 0;
   }
 
-  /** Whether the row's times are on our clock. A time too far ahead is on another clock, whatever its boot says. */
+  /**
+   * Whether the row's times are on this clock. A time too far ahead indicates another clock, even with the same boot
+   * id.
+   */
   #isReadable(row: Row, { monoMs }: Instant): boolean {
     return (
       row.boot === this.#peers.bootId &&

@@ -1,4 +1,4 @@
-/** Opens the lock file: makes it if need be, and refuses whatever is not ours to write. */
+/** Opens the lock file, creates it if necessary, and rejects files of other applications. */
 import { chmodSync, closeSync, linkSync, openSync, realpathSync, statSync, unlinkSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
@@ -13,9 +13,9 @@ import { engineError, isDiskFull, TryAgain } from "./errors.ts";
 import { WriteLock } from "./write-lock.ts";
 import { WriteQueue } from "./write-queue.ts";
 
-/** Small pages: a lock and its release write one each, and the log holds whole pages. */
+/** Small, because each operation writes one page and the log stores whole pages. */
 const PAGE_BYTES = 1024;
-/** Processes that use a file which was deleted have noticed it after this time, or are stopped. */
+/** Every running process notices within this time that its lock file was deleted. */
 const NOTICED_AFTER_MS = 1_500;
 
 export interface LockFile {
@@ -46,11 +46,11 @@ export async function openLockFile(path: string, clock: Clock): Promise<LockFile
     const folder = new PresenceFolder(path);
     const writeLock = new WriteLock(clock, path, new WriteQueue(clock, path, join(folder.path, "waiting")));
     const fromMs = clock.monotonicMs();
-    const mayMake = (): boolean => clock.monotonicMs() - fromMs > NOTICED_AFTER_MS || !folder.isInUse();
+    const mayCreate = (): boolean => clock.monotonicMs() - fromMs > NOTICED_AFTER_MS || !folder.isInUse();
     // Several processes may create or recover the file concurrently.
     await new Promise<void>((resolve, reject) => {
       writeLock.take(
-        () => prepare(database, path, mayMake),
+        () => prepare(database, path, mayCreate),
         (error) => (error === undefined ? resolve() : reject(error)),
       );
     });
@@ -69,7 +69,7 @@ function connectTo(path: string): DatabaseSync {
   }
 }
 
-/** Throws `ConfigError` where no lock file can stand. */
+/** Throws `ConfigError` if `path` cannot be a lock file. */
 export function checkPath(path: string): void {
   const directory = dirname(path);
   const found = statSync(directory, { throwIfNoEntry: false });
@@ -86,8 +86,8 @@ export function checkPath(path: string): void {
 }
 
 /**
- * Makes an empty file, with its final permissions, unless there is one. Never opens `path` itself: closing it would
- * drop the locks that this process has on it through another connection. True when SQLite has to make it.
+ * Creates an empty file with its final permissions, unless one exists. Returns true if SQLite must create it instead.
+ * Never opens `path` itself, because closing it would drop the locks of this process's other connections.
  */
 function createEmpty(path: string, clock: Clock): boolean {
   if (statSync(path, { throwIfNoEntry: false }) !== undefined) return false;
@@ -113,16 +113,16 @@ function createEmpty(path: string, clock: Clock): boolean {
 }
 
 /**
- * Leaves another application's file unchanged. `mayMake` is false while processes may still rely on locks in a deleted
- * file, which a new file would grant again.
+ * Leaves another application's file unchanged. `mayCreate` is false while processes may still rely on locks in a
+ * deleted file, which a new file would grant again.
  */
-function prepare(database: DatabaseSync, path: string, mayMake: () => boolean): void {
+function prepare(database: DatabaseSync, path: string, mayCreate: () => boolean): void {
   // Deno would block the event loop for 5 s by default.
   database.exec("PRAGMA busy_timeout = 0");
-  // In one transaction, or another process makes the tables between two of the questions.
+  // One transaction, because another process could create the tables between two reads.
   const format = inTransaction(database, "BEGIN", () => readFormat(database, path));
   const fresh = format === EMPTY;
-  if (fresh && !mayMake()) throw new TryAgain();
+  if (fresh && !mayCreate()) throw new TryAgain();
   if (fresh) database.exec(`PRAGMA page_size = ${PAGE_BYTES}`);
   const mode = single(database, "PRAGMA journal_mode = WAL");
   if (mode !== "wal") {
@@ -145,7 +145,7 @@ function inTransaction<T>(database: DatabaseSync, begin: "BEGIN" | "BEGIN IMMEDI
     try {
       database.exec("ROLLBACK");
     } catch {
-      // SQLite has ended the transaction by itself.
+      // SQLite has already rolled back.
     }
     throw error;
   }

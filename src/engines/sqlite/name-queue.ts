@@ -37,7 +37,7 @@ export class NameQueue {
   /** Adds the request if it is absent, and returns its state. */
   request(request: LeaseRequest): Answer {
     const answer = this.#request(request);
-    // "Busy" has to be right: a holder that crashed a moment ago must not make it so.
+    // A holder that has just crashed must not make the lock appear busy.
     return answer.state === "busy" && this.#front.findCrashed() ? this.#request(request) : answer;
   }
 
@@ -100,7 +100,7 @@ export class NameQueue {
     if (!isHeld && !this.#front.isSettled) this.#front.settle();
     const answer = this.#renewAt(position, renewal);
     if (answer.state !== "pending" || this.#front.isSettled) return answer;
-    // A wake-up had said that it is held, and wake-ups prove nothing.
+    // A wake-up reported a grant that the file does not confirm.
     this.#front.settle();
     return this.#renewAt(position, renewal);
   }
@@ -139,7 +139,7 @@ export class NameQueue {
   release(requestId: string, token: bigint): void {
     const position = this.#positionOf(requestId);
     const row = position === undefined ? undefined : this.#ownRow(position, requestId);
-    // A release is of one hold: it never ends another one, nor a pending request.
+    // A release never ends another hold or a pending request.
     if (position === undefined || (row !== undefined && (row.token === null || BigInt(row.token) !== token))) return;
     this.#connection.note(requestId, undefined);
     if (row === undefined) return;
@@ -185,7 +185,7 @@ export class NameQueue {
     return true;
   }
 
-  /** The hold with this token, which only its minimum hold keeps, becomes one of `request`. */
+  /** Transfers the reserved hold with this token to `request`. */
   takeOver(request: LeaseRequest, token: bigint): Answer {
     const kept = this.#front.holder(token);
     const own = this.#connection.requests.get(request.requestId);
@@ -199,7 +199,7 @@ export class NameQueue {
     return answer;
   }
 
-  /** The queue in order, without requests whose time is up. */
+  /** The queue in order, without expired requests. */
   inspect(holdersOnly: boolean): QueueEntry[] {
     this.#front.findCrashed();
     this.#front.settle();
@@ -218,7 +218,7 @@ export class NameQueue {
     return entries;
   }
 
-  /** Ends a held request against its owner's will; its next renewal says why. */
+  /** Revokes a held request. Its next renewal reports the reason. */
   #end(victim: Row, reason: "stolen" | "evicted", graceMs = 0): void {
     const { position, requestId, connection, ttlMs } = victim;
     if (requestId !== "" && graceMs > 0) {
@@ -252,17 +252,20 @@ export class NameQueue {
     if (next?.token === null) this.#connection.wake(next.connection, next.requestId);
   }
 
-  /** The answer to a waiter. It watches the processes ahead of it, and asks again when a lease ahead of it ends. */
-  #pending(position: number, request: Pick<Renewal, "requestId" | "pendingTtlMs">, wish: QueueRequest): Answer {
+  /**
+   * Builds a waiter's response. The waiter watches its predecessors' processes and rechecks when one of their leases
+   * expires.
+   */
+  #pending(position: number, request: Pick<Renewal, "requestId" | "pendingTtlMs">, waiter: QueueRequest): Answer {
     const { peers } = this.#connection;
-    const most = wish.mode === "exclusive" ? AHEAD_OF_EXCLUSIVE : AHEAD_OF_SHARED;
+    const maxRows = waiter.mode === "exclusive" ? AHEAD_OF_EXCLUSIVE : AHEAD_OF_SHARED;
     const { monoMs } = this.#now;
     const ahead = this.#get("requests-ahead").all(
       this.#name,
       position,
       monoMs,
       peers.bootId,
-      most,
+      maxRows,
     ) as unknown as Ahead[];
     let recheckMs = Infinity;
     for (const each of ahead.slice(0, AHEAD_OF_EXCLUSIVE)) {
@@ -274,7 +277,7 @@ export class NameQueue {
     if (firstWaiter === undefined || firstWaiter.position === position || recheckMs === Infinity) {
       recheckMs = Math.min(recheckMs, endsInMs);
     }
-    if (!this.#watch(request.requestId, wish, ahead)) recheckMs = Math.min(recheckMs, UNWATCHED_RECHECK_MS);
+    if (!this.#watch(request.requestId, waiter, ahead)) recheckMs = Math.min(recheckMs, UNWATCHED_RECHECK_MS);
     return {
       state: "pending",
       ttlMs: request.pendingTtlMs,
@@ -284,11 +287,11 @@ export class NameQueue {
     };
   }
 
-  /** Watches the processes that a waiter waits for. False when one of them cannot be reached. */
-  #watch(requestId: string, wish: QueueRequest, nearestFirst: readonly Ahead[]): boolean {
+  /** Watches the processes that block a waiter. Returns false if one is unreachable. */
+  #watch(requestId: string, waiter: QueueRequest, nearestFirst: readonly Ahead[]): boolean {
     const { peers, wakeups } = this.#connection;
     const queue = nearestFirst.toReversed();
-    const positions = watched([...queue, wish], queue.length);
+    const positions = watched([...queue, waiter], queue.length);
     const processes = new Set<number>();
     for (const index of positions.length === 0 ? [queue.length - 1] : positions) {
       const each = queue[index];
@@ -300,7 +303,7 @@ export class NameQueue {
     return false;
   }
 
-  /** Where a request stands, as far as we know; asks the file where it was added through another connection. */
+  /** The position of a request. The file is queried only if another connection added it. */
   #positionOf(requestId: string): number | undefined {
     const own = this.#connection.requests.get(requestId);
     if (own !== undefined) return own.position;

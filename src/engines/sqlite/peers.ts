@@ -20,15 +20,15 @@ export interface Peer {
   readonly openedWallMs: number;
 }
 
-const MOST_KNOWN = 1_024;
-const MOST_PROBES = 16;
-const MOST_LEFTOVERS = 100;
+const MAX_KNOWN = 1_024;
+const MAX_PROBES = 16;
+const MAX_LEFTOVERS = 100;
 const WEEK_MS = 7 * 24 * 60 * 60 * 1_000;
 const ID_BYTES = 6;
 
 /** All methods but `suspect` work inside a write transaction. */
 export class Peers {
-  /** The id of our own connection: a number that no other connection has. */
+  /** The unique id of this connection. */
   readonly self: number;
   readonly bootId: string;
   readonly #clock: Clock;
@@ -53,7 +53,7 @@ export class Peers {
     this.#statements = statements;
   }
 
-  /** Adds our own connection. */
+  /** Adds this connection's row. */
   register(
     presence: OwnPresence,
     socket: string | null,
@@ -87,7 +87,7 @@ export class Peers {
     if (known !== undefined) return known;
     const peer = this.#statements.get("connection").get(id) as Peer | undefined;
     if (peer === undefined) return undefined;
-    if (this.#known.size >= MOST_KNOWN) this.#known.clear();
+    if (this.#known.size >= MAX_KNOWN) this.#known.clear();
     this.#known.set(id, peer);
     return peer;
   }
@@ -96,7 +96,7 @@ export class Peers {
     return { peer: id, socket: this.get(id)?.socket ?? null };
   }
 
-  /** Its process may have crashed: the next transaction looks. */
+  /** Makes the next transaction check whether the connection's process has crashed. */
   suspect(id: number): void {
     if (id !== this.self) this.#suspects.add(id);
   }
@@ -122,11 +122,11 @@ export class Peers {
 
   /** Removes a bounded number of crashed processes' rows and files. Later connections continue. */
   sweep(): void {
-    const open = this.#statements.get("open-connections").all(MOST_PROBES) as unknown as { id: number }[];
+    const open = this.#statements.get("open-connections").all(MAX_PROBES) as unknown as { id: number }[];
     for (const { id } of open) if (id !== this.self) this.#probe(id);
     this.#prune();
     const registered = this.#statements.get("registered-file");
-    for (const name of this.#folder.list([PRESENCE_SUFFIX, SOCKET_SUFFIX]).slice(0, MOST_LEFTOVERS)) {
+    for (const name of this.#folder.list([PRESENCE_SUFFIX, SOCKET_SUFFIX]).slice(0, MAX_LEFTOVERS)) {
       if (registered.get(name, name) === undefined) this.#folder.removeUnregistered(name);
     }
   }

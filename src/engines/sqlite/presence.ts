@@ -14,16 +14,16 @@ import { isBusy } from "./errors.ts";
 
 export const PRESENCE_SUFFIX = ".alive";
 
-/** Device and inode of the file at `path`; undefined when there is none. A copy of a file has another identity. */
+/** The device and inode of the file at `path`, or undefined if it does not exist. A copy has another identity. */
 export function fileIdentity(path: string): string | undefined {
   const stat = statSync(path, { bigint: true, throwIfNoEntry: false });
   return stat === undefined ? undefined : `${stat.dev}:${stat.ino}`;
 }
 
-/** "unknown" proves nothing: then leases decide. */
+/** With "unknown", only leases decide. */
 export type Presence = "alive" | "crashed" | "unknown";
 
-/** The folder beside the lock file. It holds the presence files and the sockets. */
+/** The directory next to the lock file that contains the presence files and sockets. */
 export class PresenceFolder {
   readonly path: string;
   readonly #lockFile: string;
@@ -33,7 +33,7 @@ export class PresenceFolder {
     this.path = `${lockFile}-presence`;
   }
 
-  /** Makes a presence file and locks it. Undefined: another process has swept it away before it was locked. */
+  /** Creates and locks a presence file. Returns undefined if another process swept it before it was locked. */
   enter(id: string): OwnPresence | undefined {
     this.#make();
     const name = id + PRESENCE_SUFFIX;
@@ -51,7 +51,7 @@ export class PresenceFolder {
     }
   }
 
-  /** Lets all who may use the lock file use the file or socket `name`. */
+  /** Gives the file or socket `name` the permissions of the lock file. */
   share(name: string): void {
     shareAs(this.#lockFile, isAbsolute(name) ? name : join(this.path, name));
   }
@@ -77,7 +77,7 @@ export class PresenceFolder {
     }
   }
 
-  /** Whether a connection to the lock file, or to a file that stood in its place before, is open. */
+  /** Whether any connection to the lock file, or to a deleted predecessor of it, is open. */
   isInUse(): boolean {
     const names = this.list([PRESENCE_SUFFIX]);
     return names.some((name) => this.probe(name, fileIdentity(join(this.path, name)) ?? "") === "alive");
@@ -85,7 +85,7 @@ export class PresenceFolder {
 
   /** Removes an unregistered presence file or socket, unless its creator is still running. */
   removeUnregistered(name: string): void {
-    // A socket is there only while the presence file of the same name is locked.
+    // A socket exists only while the presence file of the same name is locked.
     const presence = name.replace(/\.[a-z]+$/, PRESENCE_SUFFIX);
     const path = join(this.path, presence);
     try {
@@ -129,7 +129,7 @@ function whileShared(path: string, work: () => void): void {
   }
 }
 
-/** The presence of this connection, until it is left or the process ends. */
+/** This connection's presence file, which is locked until `leave` or the process exits. */
 export class OwnPresence {
   readonly name: string;
   readonly inode: string;
@@ -143,7 +143,7 @@ export class OwnPresence {
     this.#database = database;
   }
 
-  /** After the row that points here is gone: drops the lock and the file. */
+  /** Unlocks and deletes the file. No row may refer to it any longer. */
   leave(): void {
     this.#database.close();
     try {

@@ -1,4 +1,4 @@
-/** The front of a name's queue, inside a write transaction: removes requests whose time is up, and grants the next ones. */
+/** The front of a name's queue, inside a write transaction. Removes expired requests and grants the next ones. */
 import type { Instant } from "../../runtime/clock.ts";
 import { HolderSummary, type QueueRequest } from "../../core/contract/queue.ts";
 import { type Lifetimes, ROUNDING_MS, type Row } from "./lifetimes.ts";
@@ -187,7 +187,7 @@ export class QueueFront {
     this.#connection.wake(row.connection, row.requestId, BigInt(token));
   }
 
-  /** The next token of the file: grows by one at least, and is never below the wall clock in µs. */
+  /** The file's next token, which is higher than the last and at least the wall clock in µs. */
   nextToken(): number {
     const { statements } = this.#connection;
     const clockToken = this.#now.wallMs * MICROS_PER_MS;
@@ -197,7 +197,7 @@ export class QueueFront {
     return token;
   }
 
-  /** When the minimum hold of a request ends that is granted now. */
+  /** The end of the minimum hold of a request that is granted now. */
   holdEndsMs(minHoldMs: number): number {
     return minHoldMs === 0 ? 0 : Math.ceil(this.#now.monoMs + minHoldMs + ROUNDING_MS);
   }

@@ -18,7 +18,7 @@ PRAGMA user_version
 UPDATE counter SET token = max(token + 1, ?) WHERE only_row = 1 RETURNING token
 
 -- name: new-counter
--- For a file whose counter somebody has deleted. Arguments: the wall clock in µs. Returns: the token.
+-- For a file whose counter row was deleted. Arguments: the wall clock in µs. Returns: the token.
 INSERT INTO counter VALUES (1, ?, NULL) RETURNING token
 
 -- name: requests-after
@@ -35,8 +35,8 @@ SELECT request.position, request.request_id AS requestId, request.connection, re
  LIMIT ? + 0
 
 -- name: requests-ahead
--- Who stands before a position, nearest first, without those whose lease is over or whose process has crashed.
--- Arguments: name, position, now, the boot of the asker (leases of other boots cannot be read here), how many at most.
+-- The predecessors of a position, nearest first, except those that have expired or crashed.
+-- Arguments: name, position, now, the caller's boot id (leases of other boots are not comparable), maximum rows.
 SELECT request.connection, request.mode, request.max_holders AS "limit", request.ttl_ms AS ttlMs,
        max(request.ends_ms, request.hold_ends_ms) AS endsMs, connection.boot
   FROM request LEFT JOIN connection ON connection.id = request.connection
@@ -108,7 +108,7 @@ SELECT token, ends_ms AS endsMs, hold_ends_ms AS holdEndsMs
 DELETE FROM request WHERE name = ? AND position = ?
 
 -- name: delete-own-requests
--- All but those with a minimum hold that is not over. Arguments: connection, now.
+-- Keeps the rows with an unexpired minimum hold. Arguments: connection, now.
 DELETE FROM request WHERE connection = ? AND hold_ends_ms <= ?
 
 -- name: keep-minimum-hold
@@ -169,7 +169,7 @@ DELETE FROM foreign_request
                     WHERE request.name = foreign_request.name AND request.position = foreign_request.position)
 
 -- name: register-connection
--- A connection that has left, and whose minimum hold is not over, may come back.
+-- Replaces the row that a closed connection keeps for its minimum hold.
 INSERT OR REPLACE INTO connection
        (id, boot, presence, presence_inode, socket, guard_pid, guard_started, pid_space, holders_live_on,
         opened_wall_ms)
@@ -186,11 +186,11 @@ SELECT id, boot, presence, presence_inode AS presenceInode, socket, guard_pid AS
 UPDATE connection SET crashed = 1 WHERE id = ?
 
 -- name: close-connection
--- What it still holds ends with its leases. Arguments: id.
+-- Its remaining locks expire with their leases. Arguments: id.
 UPDATE connection SET presence = NULL, presence_inode = NULL, socket = NULL WHERE id = ?
 
 -- name: open-connections
--- A few, of which some may have crashed. Arguments: how many.
+-- A random sample, to probe for crashes. Arguments: maximum rows.
 SELECT id FROM connection WHERE presence IS NOT NULL AND crashed = 0 ORDER BY random() LIMIT ?
 
 -- name: prune-connections

@@ -24,7 +24,7 @@ export class Statements {
     this.#database = database;
   }
 
-  /** The statement of that name. Prepared at its first use; keep it where it is used often. */
+  /** Returns the named statement, which is prepared on first use. */
   get(name: string): StatementSync {
     const known = this.#prepared.get(name);
     if (known !== undefined) return known;

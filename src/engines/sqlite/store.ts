@@ -33,7 +33,7 @@ export class SqliteStore implements LeaseStore {
   #events: StoreEvents | undefined;
   #connection: Connection | undefined;
   #opening: Promise<Connection> | undefined;
-  /** Our requests in a deleted or replaced file, and the closing of its connection. */
+  /** This store's requests in a deleted or replaced file, and the closing of its connection. */
   #lost: Connection["requests"] = new Map();
   #lostClosed: Promise<void> = Promise.resolve();
 
@@ -145,12 +145,12 @@ export class SqliteStore implements LeaseStore {
   #write<T>(work: (connection: Connection, now: Instant) => T, priority?: Priority, size?: number): Promise<T> {
     this.#connection?.checkFile();
     const connection = this.#connection;
-    // Not awaited here: the usual case takes no extra turn.
+    // Not awaited, so the common case needs no extra turn.
     if (connection !== undefined) return connection.write((now) => work(connection, now), priority, size);
     return this.#open().then((opened) => opened.write((now) => work(opened, now), priority, size));
   }
 
-  /** The connection to the file at the path; opens it when it was lost. */
+  /** Returns the connection, and opens a new one if the file was lost. */
   #open(): Promise<Connection> {
     this.#opening ??= this.#lostClosed
       .then(() => {

@@ -10,9 +10,9 @@ import { engineError } from "./errors.ts";
 import type { Statements } from "./statements.ts";
 
 /** The maximum number of operations in one transaction. */
-const LARGEST_BATCH = 64;
-/** A program that locks in a loop must not keep the event loop from its timers: other locks would not be renewed. */
-const MOST_IN_A_TURN = 64;
+const MAX_BATCH_SIZE = 64;
+/** A program that locks in a loop must yield to the event loop, or its other locks would not be renewed. */
+const MAX_TRANSACTIONS_PER_TURN = 64;
 
 /**
  * A holder's "renewal" runs before this connection's other work, which stays in order. A "renewal" or "release" also gets
@@ -63,7 +63,7 @@ export class Transactions {
       if (this.#scheduled) return;
       this.#scheduled = true;
       if (this.#inTurn === 0) setImmediate(() => (this.#inTurn = 0));
-      if (++this.#inTurn > MOST_IN_A_TURN) setImmediate(() => this.#next());
+      if (++this.#inTurn > MAX_TRANSACTIONS_PER_TURN) setImmediate(() => this.#next());
       else queueMicrotask(() => this.#next());
     });
   }
@@ -77,7 +77,7 @@ export class Transactions {
     this.#afterCommit.push(run);
   }
 
-  /** Inside a transaction: calls `undo` should it be rolled back. */
+  /** Inside a transaction: calls `undo` if it is rolled back. */
   onRollback(undo: () => void): void {
     this.#onRollback.push(undo);
   }
@@ -94,7 +94,7 @@ export class Transactions {
 
   /** Inside the transaction; ends it either way. */
   #runBatch(): void {
-    const limit = this.#separate > 0 ? 1 : LARGEST_BATCH;
+    const limit = this.#separate > 0 ? 1 : MAX_BATCH_SIZE;
     const batch = take(this.#renewals, limit);
     if (batch.length < limit) batch.push(...take(this.#jobs, limit));
     if (this.#separate > 0) this.#separate--;
@@ -136,7 +136,7 @@ export class Transactions {
     try {
       this.#rollback.run();
     } catch {
-      // SQLite has ended the transaction by itself.
+      // SQLite has already rolled back.
     }
     const undone = this.#onRollback.toReversed();
     this.#afterCommit = [];

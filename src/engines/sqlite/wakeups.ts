@@ -9,7 +9,7 @@ import { socketAddresses, SocketDirectory } from "../../platform/local-socket.ts
 import { sleep, type Clock } from "../../runtime/clock.ts";
 import type { PresenceFolder } from "./presence.ts";
 
-/** Where another connection listens, as written in its row; null: nowhere. */
+/** The socket of another connection, as stored in its row; null if it has none. */
 export interface Address {
   readonly peer: number;
   readonly socket: string | null;
@@ -18,22 +18,22 @@ export interface Address {
 export interface WakeupEvents {
   granted(requestId: string, token: bigint): void;
   check(requestId: string): void;
-  /** The link to a connection ahead of one of our requests has ended or cannot be made. Its process may have crashed. */
+  /** The link to a predecessor's connection has closed or failed, so its process may have crashed. */
   linkEnded(peer: number): void;
 }
 
-/** How long closing waits for wake-ups to leave. */
-const LONGEST_FLUSH_MS = 200;
+/** How long closing waits for wake-ups to be sent. */
+const MAX_FLUSH_MS = 200;
 /** A failed link is not retried for this long; otherwise each failure would start the next attempt. */
 const RETRY_AFTER_MS = 1_000;
 /** Bounds the output buffered for a stopped process. Beyond it, that process relies on its keep-alives. */
-const MOST_UNSENT_BYTES = 64 * 1024;
-const LONGEST_LINE = 256;
+const MAX_UNSENT_BYTES = 64 * 1024;
+const MAX_LINE_LENGTH = 256;
 /** Links that no waiter needs are kept for the next wake-up, up to this many. */
-const MOST_IDLE_LINKS = 64;
-const MOST_FAILURES = 1_024;
+const MAX_IDLE_LINKS = 64;
+const MAX_FAILURES = 1_024;
 
-/** A link that we have made. Waiters need such a link: the other side may close the idle ones that it has made. */
+/** An outgoing link. Waiters need their own, because the other side may close its idle ones. */
 interface Link {
   readonly socket: Socket;
   readonly watchers: Set<string>;
@@ -45,7 +45,7 @@ export class Wakeups {
   readonly #self: number;
   readonly #events: WakeupEvents;
   readonly #links = new Map<number, Link>();
-  /** Links that others have made to us; wake-ups go back over them. */
+  /** Incoming links, which also carry wake-ups back. */
   readonly #callers = new Map<number, Socket>();
   readonly #sockets = new Set<Socket>();
   readonly #watching = new Map<string, readonly number[]>();
@@ -61,7 +61,7 @@ export class Wakeups {
     this.#events = events;
   }
 
-  /** Listens; resolves to the address for the row of this connection, or to null when no socket can be made. */
+  /** Resolves to the address for this connection's row, or to null if no socket can be created. */
   async listen(id: string): Promise<string | null> {
     for (const address of socketAddresses(id)) {
       const path = this.#directory.resolve(address);
@@ -98,8 +98,8 @@ export class Wakeups {
   }
 
   /**
-   * Watches the processes just ahead of a request instead of those watched before. False when one of them cannot be
-   * reached: then its end will go unnoticed here.
+   * Replaces the processes that a request watches. Returns false if one is unreachable, so that its exit would go
+   * unnoticed.
    */
   watch(requestId: string, ahead: readonly Address[]): boolean {
     const before = this.#watching.get(requestId);
@@ -130,13 +130,15 @@ export class Wakeups {
     return [...this.#watching].filter(([, ahead]) => ahead.includes(peer)).map(([requestId]) => requestId);
   }
 
-  /** Resolves when every wake-up has left, or after a moment. A process that ends right after an eviction would take it along. */
+  /**
+   * Waits briefly until all wake-ups are sent. A process that exits right after an eviction would otherwise lose them.
+   */
   async sent(): Promise<void> {
     const busy = [...this.#sockets].filter((socket) => socket.writableLength > 0);
     if (busy.length === 0) return;
     // The callback runs when earlier writes have been sent or the socket has failed.
     const flushed = busy.map((socket) => new Promise<void>((resolve) => socket.write("", () => resolve())));
-    await Promise.race([Promise.all(flushed), sleep(this.#clock, LONGEST_FLUSH_MS)]);
+    await Promise.race([Promise.all(flushed), sleep(this.#clock, MAX_FLUSH_MS)]);
   }
 
   close(): void {
@@ -150,7 +152,7 @@ export class Wakeups {
 
   #send(address: Address, line: string): void {
     const socket = this.#callers.get(address.peer) ?? this.#linkTo(address)?.socket;
-    if (socket !== undefined && socket.writableLength < MOST_UNSENT_BYTES) socket.write(line);
+    if (socket !== undefined && socket.writableLength < MAX_UNSENT_BYTES) socket.write(line);
   }
 
   #linkTo({ peer, socket }: Address): Link | undefined {
@@ -169,12 +171,12 @@ export class Wakeups {
     socket.on("close", () => {
       if (this.#links.get(peer) !== link) return;
       this.#links.delete(peer);
-      if (this.#failedAtMs.size >= MOST_FAILURES) this.#failedAtMs.clear();
+      if (this.#failedAtMs.size >= MAX_FAILURES) this.#failedAtMs.clear();
       this.#failedAtMs.set(peer, this.#clock.monotonicMs());
       if (link.watchers.size > 0) this.#events.linkEnded(peer);
     });
     socket.write(`from ${this.#self}\n`);
-    if (this.#links.size > MOST_IDLE_LINKS) this.#dropIdle();
+    if (this.#links.size > MAX_IDLE_LINKS) this.#dropIdle();
     return link;
   }
 
@@ -189,7 +191,7 @@ export class Wakeups {
 
   #dropIdle(): void {
     for (const [peer, link] of this.#links) {
-      if (this.#links.size <= MOST_IDLE_LINKS) return;
+      if (this.#links.size <= MAX_IDLE_LINKS) return;
       if (link.watchers.size > 0) continue;
       this.#links.delete(peer);
       link.socket.end();
@@ -207,7 +209,7 @@ export class Wakeups {
     socket.on("data", (chunk: string) => {
       const lines = (rest + chunk).split("\n");
       rest = lines.pop() ?? "";
-      if (rest.length > LONGEST_LINE) socket.destroy();
+      if (rest.length > MAX_LINE_LENGTH) socket.destroy();
       else for (const line of lines) this.#receive(line, from);
     });
   }

@@ -6,9 +6,9 @@ import { isBusy } from "./errors.ts";
 import type { WriteQueue } from "./write-queue.ts";
 
 /** The longest wait without any write. A process that holds the write lock this long is stopped or hung. */
-const PATIENCE_MS = 5_000;
-const LOOK_FOR_PROGRESS_MS = 500;
-/** The first tries come one turn of the event loop apart, about as long as a transaction; the others by timer. */
+const MAX_STALL_MS = 5_000;
+const PROGRESS_CHECK_MS = 500;
+/** The first attempts are one event loop turn apart, which is about one transaction. Later ones use a timer. */
 const EAGER_TRIES = 5;
 const BUSY = Symbol("busy");
 
@@ -23,11 +23,11 @@ export class WriteLock {
   readonly #clock: Clock;
   readonly #path: string;
   readonly #queue: WriteQueue;
-  /** Whether others had the write lock when it was last asked for. */
+  /** Whether the last attempt found the write lock busy. */
   #hadToWait = false;
   #comesFirst = false;
   #alive: Timer | undefined;
-  #lookedAtMs = 0;
+  #checkedAtMs = 0;
   /** The observed time without a write. */
   #quietMs = 0;
   #lastWritten = "";
@@ -51,22 +51,22 @@ export class WriteLock {
   }
 
   /**
-   * Lets the current or next call of `take` come before those of other processes. For renewals and releases: a renewal that comes late
-   * loses a lock, and a late release keeps others waiting, while a request that comes late only waits.
+   * Gives the current or next call of `take` priority over other processes. A late renewal loses a lock and a late
+   * release blocks others, whereas a late request only waits.
    */
   comeFirst(): void {
     this.#comesFirst = true;
   }
 
   #try(attempt: Attempt): void {
-    if (this.#queue.mayAsk(attempt.sinceMs, this.#comesFirst)) {
-      const problem = this.#ask(attempt);
+    if (this.#queue.mayTry(attempt.sinceMs, this.#comesFirst)) {
+      const problem = this.#tryBegin(attempt);
       if (problem !== BUSY) {
         this.#finish(attempt, problem);
         return;
       }
     }
-    // The process must not end before it has had its turn.
+    // The process must not exit while it waits.
     this.#alive ??= this.#clock.stayAlive();
     attempt.tries++;
     if (attempt.tries <= EAGER_TRIES) setImmediate(() => this.#try(attempt));
@@ -74,7 +74,7 @@ export class WriteLock {
   }
 
   /** Returns undefined on success, otherwise `BUSY` or the error. */
-  #ask(attempt: Attempt): unknown {
+  #tryBegin(attempt: Attempt): unknown {
     try {
       attempt.begin();
       return undefined;
@@ -100,16 +100,16 @@ export class WriteLock {
    */
   #stuck({ sinceMs }: Attempt, cause: unknown): EngineUnavailableError | undefined {
     const now = this.#clock.monotonicMs();
-    const sinceLookMs = now - Math.max(this.#lookedAtMs, sinceMs);
-    if (sinceLookMs < LOOK_FOR_PROGRESS_MS) return undefined;
-    this.#lookedAtMs = now;
+    const sinceCheckMs = now - Math.max(this.#checkedAtMs, sinceMs);
+    if (sinceCheckMs < PROGRESS_CHECK_MS) return undefined;
+    this.#checkedAtMs = now;
     const written = lastWritten(this.#path);
     const counts = written === this.#lastWritten || this.#lastWritten === "";
-    this.#quietMs = counts ? this.#quietMs + Math.min(sinceLookMs, 2 * LOOK_FOR_PROGRESS_MS) : 0;
+    this.#quietMs = counts ? this.#quietMs + Math.min(sinceCheckMs, 2 * PROGRESS_CHECK_MS) : 0;
     this.#lastWritten = written;
-    if (this.#quietMs < PATIENCE_MS) return undefined;
+    if (this.#quietMs < MAX_STALL_MS) return undefined;
     return new EngineUnavailableError(
-      `the lock file ${this.#path} has been locked by another process for ${PATIENCE_MS} ms without a write. ` +
+      `the lock file ${this.#path} has been locked by another process for ${MAX_STALL_MS} ms without a write. ` +
         "Check for a stopped or hung process.",
       { cause },
     );

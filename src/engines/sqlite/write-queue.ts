@@ -10,22 +10,22 @@ import { shareAs } from "../../platform/file-access.ts";
 import { randomId } from "./machine.ts";
 
 export const QUEUE_AFTER_MS = 200;
-/** Looking for tickets costs a system call, a transaction a dozen. */
-const LOOK_EVERY_MS = 1;
+/** Checking for tickets costs one system call, compared with a dozen for a transaction. */
+const CHECK_INTERVAL_MS = 1;
 /** If the oldest ticket stalls this long, its successor may try, and each later one after a further delay. */
 const STANDSTILL_MS = 20;
 const STANDSTILL_MS_PER_PLACE = 2;
 /** Attempts out of turn are rare, so that a slow owner of the oldest ticket still gets the lock. */
-const ASK_OUT_OF_TURN_EVERY_MS = 20;
-/** Pauses between two tries are random, and no shorter on average than half of this. */
-const ASK_EVERY_MS = 2;
+const OUT_OF_TURN_INTERVAL_MS = 20;
+/** The minimum range of the random delay between attempts. */
+const RETRY_INTERVAL_MS = 2;
 /** The initial and maximum estimates of the time for the queue to advance by one place. */
 const MS_PER_PLACE = 1;
-const LONGEST_MS_PER_PLACE = 20;
-/** Without a ticket, pauses grow with the wait so far: hundreds who ask all the time would leave no processor time. */
+const MAX_MS_PER_PLACE = 20;
+/** Without a ticket, the delay grows with the wait, because hundreds of polling processes would exhaust the CPU. */
 const PAUSE_SHARE = 0.5;
-const LONGEST_PAUSE_MS = 250;
-/** How much longer those seem to have waited who come first. */
+const MAX_PAUSE_MS = 250;
+/** Priority tickets are backdated by this much. */
 const HEAD_START_MS = 3_600_000;
 const TIME_DIGITS = 16;
 
@@ -35,11 +35,11 @@ export class WriteQueue {
   readonly #folder: string;
   readonly #id: string;
   #ticket: string | undefined;
-  /** Since when, and behind how many others. */
+  /** When the ticket was created, and how many preceded it. */
   #queuedAtMs = 0;
   #firstBefore = 0;
   /** The result of the last check for tickets. */
-  #lookedAtMs = -Infinity;
+  #checkedAtMs = -Infinity;
   #othersWait = false;
   #before: readonly string[] = [];
   #oldest: string | undefined;
@@ -58,12 +58,12 @@ export class WriteQueue {
    * Whether a process that has waited since `sinceMs` may try the write lock now. Otherwise it retries after `pauseMs`.
    * `comesFirst` gives it priority over longer waits.
    */
-  mayAsk(sinceMs: number, comesFirst: boolean = false): boolean {
+  mayTry(sinceMs: number, comesFirst: boolean = false): boolean {
     const now = this.#clock.monotonicMs();
-    if (now - sinceMs >= QUEUE_AFTER_MS) return this.#mayAskInOrder(sinceMs - (comesFirst ? HEAD_START_MS : 0), now);
+    if (now - sinceMs >= QUEUE_AFTER_MS) return this.#mayTryInOrder(sinceMs - (comesFirst ? HEAD_START_MS : 0), now);
     if (comesFirst) return true;
-    if (now - this.#lookedAtMs >= LOOK_EVERY_MS) {
-      this.#lookedAtMs = now;
+    if (now - this.#checkedAtMs >= CHECK_INTERVAL_MS) {
+      this.#checkedAtMs = now;
       this.#othersWait = existsSync(this.#folder);
     }
     return !this.#othersWait;
@@ -73,19 +73,19 @@ export class WriteQueue {
     const now = this.#clock.monotonicMs();
     if (this.#ticket === undefined) {
       const waitedMs = now - sinceMs;
-      const longestMs = Math.max(ASK_EVERY_MS, Math.min(PAUSE_SHARE * waitedMs, LONGEST_PAUSE_MS));
+      const maxMs = Math.max(RETRY_INTERVAL_MS, Math.min(PAUSE_SHARE * waitedMs, MAX_PAUSE_MS));
       const untilTicketMs = waitedMs < QUEUE_AFTER_MS ? QUEUE_AFTER_MS - waitedMs : Infinity;
-      return Math.min(longestMs * this.#clock.random(), untilTicketMs);
+      return Math.min(maxMs * this.#clock.random(), untilTicketMs);
     }
-    if (this.#before.length === 0) return ASK_EVERY_MS * this.#clock.random();
-    // Half of the time until our turn, as far as the queue has shown how fast it moves.
+    if (this.#before.length === 0) return RETRY_INTERVAL_MS * this.#clock.random();
+    // Half of the estimated time until this ticket's turn.
     const passed = this.#firstBefore - this.#before.length;
     const msPerPlace = passed > 0 ? (now - this.#queuedAtMs) / passed : MS_PER_PLACE;
-    const pauseMs = (this.#before.length * Math.min(msPerPlace, LONGEST_MS_PER_PLACE)) / 2;
-    return this.#isOutOfTurn ? Math.max(pauseMs, ASK_OUT_OF_TURN_EVERY_MS) : pauseMs;
+    const pauseMs = (this.#before.length * Math.min(msPerPlace, MAX_MS_PER_PLACE)) / 2;
+    return this.#isOutOfTurn ? Math.max(pauseMs, OUT_OF_TURN_INTERVAL_MS) : pauseMs;
   }
 
-  /** Waits no more: it has the write lock, or has given up. */
+  /** Removes the ticket after the write lock was acquired or the attempt failed. */
   leave(hasLock: boolean): void {
     if (this.#ticket === undefined) return;
     for (const ticket of hasLock ? [...this.#before, this.#ticket] : [this.#ticket]) remove(join(this.#folder, ticket));
@@ -96,14 +96,14 @@ export class WriteQueue {
     try {
       rmdirSync(this.#folder);
     } catch {
-      // Others wait.
+      // Other tickets remain.
     }
   }
 
-  #mayAskInOrder(sinceMs: number, now: number): boolean {
+  #mayTryInOrder(sinceMs: number, now: number): boolean {
     const own = `${ticketTime(sinceMs)}-${this.#id}`;
-    const tickets = this.#look(own, now);
-    // No ticket can be made: the folder around is missing, the disk is full … Then chance decides.
+    const tickets = this.#listWithOwn(own, now);
+    // No ticket can be created, for example on a full disk, so the order is arbitrary.
     if (tickets === undefined) return true;
     const before = tickets.filter((ticket) => ticket < own);
     if (this.#ticket !== own) {
@@ -120,8 +120,8 @@ export class WriteQueue {
     return before.length === 0 || this.#isOutOfTurn;
   }
 
-  /** All tickets in order, after making our own where it is missing. */
-  #look(own: string, now: number): string[] | undefined {
+  /** Returns all tickets in order, and creates this process's ticket if it is missing. */
+  #listWithOwn(own: string, now: number): string[] | undefined {
     try {
       const tickets = this.#tickets(now);
       if (tickets.includes(own)) return tickets;
@@ -140,13 +140,13 @@ export class WriteQueue {
     if (!existsSync(this.#folder)) return [];
     const latest = ticketTime(now + 1);
     const tickets = readdirSync(this.#folder).sort();
-    // Made before the machine was restarted, when its clock was further on.
+    // A ticket from the future was created before a reboot.
     for (const ticket of tickets.filter((each) => each > latest)) remove(join(this.#folder, ticket));
     return tickets;
   }
 }
 
-/** Sorts as its number does. */
+/** Zero-padded, so that tickets sort by time. */
 function ticketTime(ms: number): string {
   return String(Math.max(0, Math.floor(ms * 1_000))).padStart(TIME_DIGITS, "0");
 }

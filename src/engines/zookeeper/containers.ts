@@ -1,7 +1,6 @@
 /**
- * The containers of one session: the node below which the requests for a name stand. A container is made when it is missing,
- * remembered when it is left, and removed when it has not been used for a while. The server removes empty containers too,
- * but only some 160 a second.
+ * Manages container nodes, the parents of a name's requests. A session creates them on demand and deletes those it has
+ * not used recently, because the server deletes only about 160 empty containers per second.
  */
 import type { Clock } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -23,16 +22,16 @@ interface Left {
 const MAX_TRIES = 10;
 const REMOVE_AFTER_MS = 10_000;
 const MAX_REMEMBERED = 10_000;
-/** For each container that is left, at most this many old ones are removed: so removal keeps up with any rate of new names. */
-const REMOVED_AT_ONCE = 2;
-/** To start a counter again and bring it back to n takes at least n + this many transactions; see `follows`. */
+/** Each release deletes up to this many idle containers, so cleanup keeps up with any rate of new names. */
+const MAX_DELETIONS_PER_RELEASE = 2;
+/** Recreating a container and reaching sequence n again takes at least n plus this many transactions. */
 const RESTART_TRANSACTIONS = 5;
 
 export class Containers {
   readonly #zk: ZooKeeper;
   readonly #clock: Clock;
   readonly #acl: Acl | undefined;
-  /** Those that this session has left, the oldest first. */
+  /** The containers that this session has left, oldest first. */
   readonly #left = new Map<string, Left>();
 
   constructor(zk: ZooKeeper, clock: Clock, acl: Acl | undefined) {
@@ -42,9 +41,8 @@ export class Containers {
   }
 
   /**
-   * Calls `create`, which fails with NO_NODE when `container` is missing. Then makes the container and calls `create` again:
-   * the first time in the same write, after that one by one. When the root itself has been deleted, the session is ended: the
-   * next one makes the root again.
+   * Calls `create`, which fails with NO_NODE if `container` is missing, and then creates the container and retries. The
+   * first retry is pipelined. If the root has been deleted, the session is closed, and the next one recreates it.
    */
   async createIn<T>(container: string, create: () => Promise<T>): Promise<T> {
     for (let tries = 0; ; tries++) {
@@ -55,31 +53,32 @@ export class Containers {
         if (tries === MAX_TRIES)
           throw new EngineUnavailableError(`${container} keeps being deleted by another client`, { cause: error });
         const together = tries === 0;
-        const making = this.#zk.create(container, "", { mode: "container", acl: this.#acl, more: together });
-        if (together) making.catch(() => {});
-        else await making.catch((reason: unknown) => this.#notMade(reason));
+        const creating = this.#zk.create(container, "", { mode: "container", acl: this.#acl, more: together });
+        if (together) creating.catch(() => {});
+        else await creating.catch((reason: unknown) => this.#handleCreateError(reason));
       }
     }
   }
 
-  /** Our node in `container` has been removed. `child`: that node, if it was the only one there. */
+  /** Called after this session's node was deleted. `child` is that node, if it was the only one. */
   leave(container: string, child?: OnlyChild): void {
     const now = this.#clock.monotonicMs();
     this.#left.delete(container);
     this.#left.set(container, { atMs: now, child });
     let removed = 0;
     for (const [path, { atMs }] of this.#left) {
-      if (removed === REMOVED_AT_ONCE || (now - atMs < REMOVE_AFTER_MS && this.#left.size <= MAX_REMEMBERED)) return;
+      if (removed === MAX_DELETIONS_PER_RELEASE || (now - atMs < REMOVE_AFTER_MS && this.#left.size <= MAX_REMEMBERED))
+        return;
       removed++;
       this.#left.delete(path);
-      // Fails when somebody has a node there; who comes at the same moment makes the container again.
+      // Fails if the container is in use. A concurrent request recreates it.
       this.#zk.delete(path).catch(() => {});
     }
   }
 
   /**
-   * Called before a node is created in `container`. Returns our last node there if it was the only one and the new node may
-   * turn out to follow it directly.
+   * Called before a node is created. Returns this session's previous node if it was the only child and the new node may
+   * directly follow it.
    */
   enter(container: string): OnlyChild | undefined {
     const child = this.#left.get(container)?.child;
@@ -87,7 +86,7 @@ export class Containers {
     return child !== undefined && isRecent(child, this.#zk.lastZxid + 1n) ? child : undefined;
   }
 
-  #notMade(error: unknown): void {
+  #handleCreateError(error: unknown): void {
     if (hasCode(error, "NODE_EXISTS")) return;
     if (!hasCode(error, "NO_NODE")) throw error;
     void this.#zk.close();
@@ -96,10 +95,8 @@ export class Containers {
 }
 
 /**
- * Whether `next` was created behind `last` with no other node in between, so that it is the only child now: see
- * docs/design/zookeeper.md. An empty container may have been removed and made again, with its counter at 0. But then
- * at least these transactions lie between the two nodes: the removals of `last` and of the container, the creation of the container,
- * and the creation of all numbers up to that of `last`.
+ * Whether `next` directly follows `last`, and is therefore the only child. The container may have been recreated with
+ * its counter at 0, but that takes a known minimum of transactions; see docs/design/zookeeper.md.
  */
 export function follows(last: OnlyChild, next: OnlyChild): boolean {
   return next.sequence === last.sequence + 1 && isRecent(last, next.czxid);

@@ -1,4 +1,4 @@
-/** What `holdfast doctor` finds on ZooKeeper. Makes one ephemeral node, which it removes at once, to see whether watches work. */
+/** The checks of `holdfast doctor`. They create and delete one ephemeral node to test watches. */
 import { posix } from "node:path";
 import { configured, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
@@ -9,58 +9,59 @@ import { FORMAT, readFormat } from "./schema.ts";
 import { ServerCheck } from "./server-check.ts";
 import { connectClient, type SessionSettings } from "./sessions.ts";
 
-const OLDEST = 3.06;
+const MIN_VERSION = 3.06;
 /** Loses data: ZOOKEEPER-4925. */
-const UNSAFE = "3.9.3";
+const UNSAFE_VERSION = "3.9.3";
 const ALLOW_SRVR = "add srvr to 4lw.commands.whitelist";
-const ASK_WITHIN_MS = 5_000;
+const COMMAND_TIMEOUT_MS = 5_000;
 
 export function diagnose(settings: SessionSettings): Promise<readonly Finding[]> {
-  return examine(settings.clock, look(settings), engineError);
+  return examine(settings.clock, runChecks(settings), engineError);
 }
 
-async function* look(settings: SessionSettings): AsyncIterable<Finding> {
+async function* runChecks(settings: SessionSettings): AsyncIterable<Finding> {
   const { clock, servers, root, tls } = settings;
   const zk = await connectClient(settings);
   try {
     yield good("connection", `connected to ${zk.server}`);
     const ask = (host: Host, word: string): Promise<string> =>
-      fourLetterWord(host, word, { tls, withinMs: ASK_WITHIN_MS, clock }).catch(() => "");
+      fourLetterWord(host, word, { tls, withinMs: COMMAND_TIMEOUT_MS, clock }).catch(() => "");
     const { hosts } = parseConnectionString(servers);
     const answers = await Promise.all(hosts.map((host) => ask(host, "srvr")));
-    yield judgeVersion(answers.join("\n"));
-    yield judgeServers(hosts, answers);
-    yield await configured("session", () => judgeSession(zk, settings), engineError);
-    yield await configured("root", () => judgeRoot(zk, settings), engineError);
-    yield await configured("wake-ups", () => judgeWatches(zk, settings), engineError);
+    yield checkVersion(answers.join("\n"));
+    yield checkServers(hosts, answers);
+    yield await configured("session", () => checkSession(zk, settings), engineError);
+    yield await configured("root", () => checkRoot(zk, settings), engineError);
+    yield await configured("wake-ups", () => checkWatches(zk, settings), engineError);
     yield judgeRoundTrips(await measure(clock, () => zk.exists(root)), false);
   } finally {
     await zk.close();
   }
 }
 
-/** `text`: what the servers say about themselves. The oldest counts. */
-function judgeVersion(text: string): Finding {
+/** Checks the oldest version in the servers' `srvr` output. */
+function checkVersion(text: string): Finding {
   const versions = [...text.matchAll(/^Zookeeper version: (\d+)\.(\d+)\.(\d+)/gm)];
   const found = `ZooKeeper ${[...new Set(versions.map(([, ...numbers]) => numbers.join(".")))].join(" and ")}`;
   if (versions.length === 0) return unknown("version", "the servers do not report their version", ALLOW_SRVR);
-  if (versions.some(([, major, minor]) => Number(major) + Number(minor) / 100 < OLDEST)) {
+  if (versions.some(([, major, minor]) => Number(major) + Number(minor) / 100 < MIN_VERSION)) {
     return broken("version", found, "upgrade to ZooKeeper 3.6 or later");
   }
-  if (found.includes(UNSAFE)) return unsafe("version", `${found}, which can lose data`, "upgrade to 3.9.4 or newer");
+  if (found.includes(UNSAFE_VERSION))
+    return unsafe("version", `${found}, which can lose data`, "upgrade to 3.9.4 or newer");
   return good("version", found);
 }
 
-function judgeServers(hosts: readonly Host[], answers: readonly string[]): Finding {
+function checkServers(hosts: readonly Host[], answers: readonly string[]): Finding {
   if (!/^Mode: /m.test(answers.join("\n")))
     return unknown("servers", "the servers do not report their state", ALLOW_SRVR);
-  const away = hosts
+  const unavailable = hosts
     .filter((_, index) => /^$|not currently serving/.test(answers[index] ?? ""))
     .map(({ host, port }) => `${host}:${port}`);
-  if (away.length > 0) {
+  if (unavailable.length > 0) {
     return unsafe(
       "servers",
-      `no response from ${away.join(", ")}; another failure may cost the quorum`,
+      `no response from ${unavailable.join(", ")}; another failure may cost the quorum`,
       "restart the unreachable servers",
     );
   }
@@ -74,7 +75,7 @@ function judgeServers(hosts: readonly Host[], answers: readonly string[]): Findi
   );
 }
 
-async function judgeSession(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
+async function checkSession(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
   const { sessionTimeoutMs } = settings;
   const limit = await new ServerCheck(settings).start(zk);
   const found = `the session timeout is ${zk.sessionTimeoutMs} ms and the lease is ${zk.sessionTimeoutMs - limit.ms} ms`;
@@ -91,15 +92,15 @@ async function judgeSession(zk: ZooKeeper, settings: SessionSettings): Promise<F
   );
 }
 
-async function judgeRoot(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
+async function checkRoot(zk: ZooKeeper, settings: SessionSettings): Promise<Finding> {
   const { root, fair } = settings;
   const { version } = await readFormat(zk, settings);
   if (version !== undefined) return good("root", `${root} has format version ${version} and uses fair: ${fair}`);
   return good("root", `${root} is not initialized`, `the first connection creates it with format version ${FORMAT}`);
 }
 
-/** Makes a node where locks are to be, or in the nearest node above: that needs the rights that locks need. */
-async function judgeWatches(zk: ZooKeeper, { clock, root }: SessionSettings): Promise<Finding> {
+/** Creates a node in the root or its nearest existing ancestor, which requires the same permissions as a lock. */
+async function checkWatches(zk: ZooKeeper, { clock, root }: SessionSettings): Promise<Finding> {
   let parent = root;
   while (parent !== "/" && (await zk.exists(parent)) === null) parent = posix.dirname(parent);
   const path = `${parent === "/" ? "" : parent}/~doctor-${newRequestId(clock).slice(0, 12)}`;

@@ -1,7 +1,7 @@
 /**
- * The zookeeper engine. The way of a lock: `request` takes the current session (sessions.ts) and makes a request in it
- * (fair-request.ts). That creates a node, waits until nobody is ahead (session-queue.ts), and becomes a grant (grant.ts), which lasts
- * until it is released, its node is removed by somebody else, or the session ends.
+ * The ZooKeeper engine. `request` creates a node in the current session (sessions.ts, fair-request.ts) and waits until
+ * it reaches the front of the queue (session-queue.ts). The resulting grant (grant.ts) lasts until it is released, its
+ * node is deleted, or the session ends.
  */
 import { Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
@@ -37,7 +37,7 @@ export class ZooKeeperEngine implements Engine {
   readonly #sessions: Sessions;
   readonly #reader: QueueReader;
   readonly #requests = new Set<LockRequest>();
-  /** Ends the requests that wait for a session. */
+  /** Cancels the requests that are waiting for a session. */
   readonly #withdrawing = new AbortController();
   #closing: Promise<void> | undefined;
 
@@ -149,7 +149,7 @@ export class ZooKeeperEngine implements Engine {
     return AbortSignal.any(signals.filter((each) => each !== undefined));
   }
 
-  /** A session to read with. */
+  /** Returns a session whose root has been checked. */
   async #session(): Promise<LockSession> {
     const { latest } = this.#sessions;
     if (latest?.over !== false) await this.#sessions.renew();
@@ -181,7 +181,7 @@ function traitsOf(fair: boolean): Traits {
     fair,
     shared: fair,
     limits: fair,
-    // The node of a request that steals would stand behind those that wait; and no node outlives its session.
+    // A node can neither jump the queue nor outlive its session.
     steal: false,
     minHold: false,
     handOver: false,

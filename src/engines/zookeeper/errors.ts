@@ -1,10 +1,10 @@
-/** What errors of the ZooKeeper client mean for a lock. */
+/** Classifies the client's errors and converts them to Holdfast errors. */
 import { withCertificateAdvice } from "../../config/tls.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../clients/zookeeper/index.ts";
 
-/** Errors that only a change of the settings can end. */
+/** Errors that require a configuration change. */
 const SETTINGS = new Set<ZooKeeperErrorCode>([
   "NO_AUTH",
   "INVALID_ACL",
@@ -37,7 +37,7 @@ export function maybeApplied(error: unknown): boolean {
   return error instanceof ConnectionLossError && error.outcome === "unknown";
 }
 
-/** The session has ended: the servers have removed its nodes, or are about to. */
+/** The session has ended, and the servers have deleted its nodes or soon will. */
 export function isSessionOver(error: unknown): boolean {
   return hasCode(error, "SESSION_EXPIRED") || hasCode(error, "CLOSED");
 }
@@ -51,7 +51,7 @@ export function loginError(error: ZooKeeperError): ConfigError {
   return temporaryError("credentials", withAdvice(error), { cause: error });
 }
 
-/** The library's error for an error of the client; other errors stay as they are. */
+/** Converts an error of the client. Other errors are returned unchanged. */
 export function engineError(error: unknown): unknown {
   if (error instanceof HoldfastError || !(error instanceof ZooKeeperError)) return error;
   if (error.code === "AUTH_FAILED" || error.code === "SASL_REQUIRED") return loginError(error);

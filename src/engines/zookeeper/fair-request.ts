@@ -1,7 +1,6 @@
 /**
- * A request in a fair queue, the second lock recipe of Apache ZooKeeper's documentation: an ephemeral sequential node for each request.
- * The lowest number has the lock, and each waiter watches only the node that it waits for. One round trip to lock, one event
- * to pass the lock on.
+ * A request in a FIFO queue, following ZooKeeper's lock recipe. Each request is an ephemeral sequential node, the
+ * lowest number holds the lock, and a waiter watches only its predecessors.
  */
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { hasCode, isSessionOver, maybeApplied } from "./errors.ts";
@@ -23,7 +22,7 @@ export class FairRequest extends LockRequest {
   #node: OwnNode | undefined;
   /** Only used to wait for a sealed container. */
   #watcher: NodeWatcher | undefined;
-  /** How many requests were ahead at first. */
+  /** The initial number of predecessors. */
   #ahead = 0;
 
   constructor(session: LockSession, spec: RequestSpec) {
@@ -57,7 +56,7 @@ export class FairRequest extends LockRequest {
     this.#nodes.leaveQueues();
   }
 
-  /** Creates our node. Containers whose counter has ended are sealed, and the next generation is taken. */
+  /** Creates the node. A container whose counter has overflowed is sealed, and the next generation is used. */
   async #enqueue(): Promise<{ node: OwnNode; generation: number; sealed: readonly string[] }> {
     const { name } = this.spec;
     const { root, generations } = this.session;
@@ -67,7 +66,7 @@ export class FairRequest extends LockRequest {
       const node = await this.#nodes.create(container, () => this.throwIfWithdrawn());
       this.throwIfWithdrawn();
       if (isValid(node.sequence)) return { node, generation, sealed };
-      // The marker comes before our node goes and before anything is created in the next generation: so the container stays.
+      // The marker is created before the node is deleted, so that the server never deletes the empty container.
       await this.#seal(container);
       await this.#nodes.remove();
       this.throwIfWithdrawn();
@@ -87,7 +86,7 @@ export class FairRequest extends LockRequest {
     }
   }
 
-  /** Waits until a sealed container has no valid request. None can come any more: its counter had ended before we list. */
+  /** Waits until a sealed container has no valid request. None can be added, because its counter has overflowed. */
   async #waitUntilEmpty(container: string, own: OwnNode): Promise<WaitEnd> {
     for (;;) {
       const { children } = await this.session.zk.getChildren(container);
@@ -133,7 +132,7 @@ export class FairRequest extends LockRequest {
     return { lockName: this.spec.name, path, czxid, remove, onEnd: () => this.#nodes.leaveQueues() };
   }
 
-  /** Writes to the node and removes it, in one transaction: who watches it sees the write, and knows that the holder released. */
+  /** Writes to the node and deletes it in one transaction, which tells the successor that the holder released it. */
   async #releaseWithWrite(path: string): Promise<void> {
     const { zk } = this.session;
     try {
@@ -143,7 +142,7 @@ export class FairRequest extends LockRequest {
       ]);
     } catch (error) {
       if (hasCode(error, "NO_NODE") || hasCode(error, "CONNECTION_LOSS") || isSessionOver(error)) throw error;
-      await zk.delete(path); // we may delete, but not write
+      await zk.delete(path); // the ACL may permit deleting but not writing
     }
   }
 }

@@ -1,4 +1,4 @@
-/** A lock that a node of this session holds. */
+/** A lock held by a node of this session. */
 import type { Alarm } from "../../runtime/alarms.ts";
 import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { LockLostError, type LossReason } from "../../runtime/errors.ts";
@@ -7,19 +7,19 @@ import type { WatchEvent } from "../../clients/zookeeper/index.ts";
 import { engineError, hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 
-/** The node is watched once the lock has been held for so long: most locks are released before, and save the request. */
+/** The node is watched only after this delay, which saves a request for short holds. */
 const WATCH_AFTER_MS = 50;
-const WATCH_AGAIN_MS = 1_000;
+const WATCH_RETRY_MS = 1_000;
 
 export interface HeldNode {
   readonly lockName: string;
-  /** The lock is held as long as this node is there. */
+  /** The lock is held while this node exists. */
   readonly path: string;
   /** The transaction that created the node. */
   readonly czxid: bigint;
   /** Called once, after the release or loss. */
   onEnd?(): void;
-  /** Removes this node and no other; fails with NO_NODE when it is gone. */
+  /** Deletes exactly this node. Fails with NO_NODE if it no longer exists. */
   remove(): Promise<unknown>;
 }
 
@@ -51,7 +51,7 @@ export class NodeGrant implements Grant {
     return this.#session.lease();
   }
 
-  /** One round trip: the answer shows that the node is there and the session alive. */
+  /** One round trip, which confirms both the node and the session. */
   async renew(): Promise<void> {
     if (this.#loss === undefined) {
       try {
@@ -82,11 +82,11 @@ export class NodeGrant implements Grant {
     this.#onShortened = listener;
   }
 
-  /** Resolves when the node is gone or the lease is over. In the second case the removal goes on afterwards. */
+  /** Resolves when the node is deleted or the lease expires. In the latter case, the deletion is still retried. */
   #release(): Promise<void> {
     return new Promise((resolve) => {
-      // The request is sent first: the rest is done while the server works.
-      const removed = this.#session.removeSurely(() => this.#node.remove());
+      // Sent first, so that the bookkeeping overlaps with the round trip.
+      const removed = this.#session.deleteWithRetry(() => this.#node.remove());
       this.#stopWatching();
       const leaseEnd = this.#session.alarms.set(deadlineMs(this.lease()), resolve);
       void removed.then(() => {
@@ -97,7 +97,7 @@ export class NodeGrant implements Grant {
     });
   }
 
-  /** Learns of an eviction. Reading the node sets the watch, so a node that is gone already is noticed as well. */
+  /** Detects an eviction. The watch is set by a read, which also detects a node that was already deleted. */
   #watch(): void {
     if (this.#loss !== undefined || this.#released !== undefined) return;
     const watch = ({ type }: WatchEvent): void => {
@@ -110,7 +110,7 @@ export class NodeGrant implements Grant {
       },
       (error: unknown) => {
         if (hasCode(error, "NO_NODE")) this.#lose("evicted");
-        else if (!isSessionOver(error)) this.#watchIn(WATCH_AGAIN_MS);
+        else if (!isSessionOver(error)) this.#watchIn(WATCH_RETRY_MS);
       },
     );
   }

@@ -14,11 +14,11 @@ const EXCLUSIVE: QueueRequest = { mode: "exclusive", limit: 1 };
 
 export interface QueueReader {
   inspect(session: LockSession, name: string, holdersOnly: boolean): Promise<Queue>;
-  /** Removes the node that holds `name` with `token`. False when there is none. */
+  /** Deletes the node that holds `name` with `token`. Returns false if there is none. */
   evict(session: LockSession, name: string, token: bigint): Promise<boolean>;
 }
 
-/** Cost: for each generation one round trip for the list and one for all its nodes. */
+/** Each generation costs one round trip for the listing and one for its nodes. */
 export const fairQueue: QueueReader = {
   async inspect(session, name, holdersOnly) {
     const entries: QueueEntry[] = [];
@@ -129,7 +129,7 @@ async function hasRemoved(remove: () => Promise<unknown>): Promise<boolean> {
   }
 }
 
-/** `sinceMs` is when the request was queued, also for a held one: the server does not know when a wait ended. */
+/** `sinceMs` is the time of queueing even for a holder, because the server does not record grants. */
 function entryOf(
   session: LockSession,
   { mode, limit }: QueueRequest,

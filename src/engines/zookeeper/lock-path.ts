@@ -1,7 +1,6 @@
 /**
- * Where a lock name stands on the server: one segment below the root, from which the name can be read again. Letters,
- * digits, `-` and `_` stand for themselves, every other byte of UTF-8 is `%XX`: no name can reach another's node, no
- * character is one that ZooKeeper refuses, and `~` is free for our own purposes.
+ * Maps lock names to paths, reversibly. Every UTF-8 byte other than a letter, digit, `-` or `_` is encoded as `%XX`.
+ * Names therefore cannot collide or contain an invalid character, and `~` is reserved for Holdfast's own nodes.
  */
 
 const PLAIN = /^[\w-]+$/;
@@ -27,7 +26,7 @@ export function encodeName(name: string): string {
   return encoded;
 }
 
-/** The lock name of a child of the root; undefined when it is none of ours. */
+/** Decodes a child of the root. Returns undefined if it is not a lock's container. */
 export function nameOf(segment: string): string | undefined {
   const encoded = SEGMENT.exec(segment)?.[1];
   if (encoded === undefined) return undefined;
@@ -35,6 +34,6 @@ export function nameOf(segment: string): string | undefined {
     const name = decodeURIComponent(encoded);
     return encodeName(name) === encoded ? name : undefined;
   } catch {
-    return undefined; // bytes that are no UTF-8
+    return undefined; // invalid UTF-8
   }
 }

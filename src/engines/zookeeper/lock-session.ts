@@ -1,4 +1,4 @@
-/** One ZooKeeper session as the locks see it: its lease, its end, and the removals that could not be made yet. */
+/** The state that locks share within one ZooKeeper session: the lease, the queues and pending deletions. */
 import type { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, instant } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -20,8 +20,8 @@ export interface LockSessionOptions {
   readonly rootState: RootState;
 }
 
-/** A session with less left than this for the paths of its nodes gets no new requests. Far more than one path can take. */
-const LEAST_PATH_BYTES = 64 * 1024;
+/** A session with a smaller budget for ephemeral paths accepts no new requests. It far exceeds any single path. */
+const MIN_PATH_BYTES = 64 * 1024;
 const RETRY_REMOVAL_MS = 250;
 const MAX_BARRIER_ATTEMPTS = 4;
 
@@ -43,9 +43,9 @@ export class LockSession {
   readonly #queues = new Map<string, SessionQueue>();
   readonly #listeners = new Set<SessionListener>();
   #barrier: Promise<void> | undefined;
-  /** Removals that have to wait for a connection. */
+  /** Deletions to retry on the next connection. */
   #removals: (() => Promise<unknown>)[] = [];
-  /** Requests and grants that live in this session. */
+  /** The number of requests and grants in this session. */
   #users = 0;
   #retired = false;
 
@@ -58,7 +58,7 @@ export class LockSession {
     this.containers = new Containers(zk, clock, acl);
     this.rootState = rootState;
     zk.onState((state) => {
-      if (state === "connected") for (const remove of this.#removals.splice(0)) void this.removeSurely(remove);
+      if (state === "connected") for (const remove of this.#removals.splice(0)) void this.deleteWithRetry(remove);
       if (!this.over) return;
       for (const listener of this.#listeners) listener.ended();
       this.#listeners.clear();
@@ -77,12 +77,12 @@ export class LockSession {
     return this.zk.state === "expired" || this.zk.state === "closed";
   }
 
-  /** It has so many nodes that the next requests need another session. */
+  /** New requests need another session, because this one has too many nodes. */
   get full(): boolean {
-    return this.zk.ephemeralBytesLeft < LEAST_PATH_BYTES;
+    return this.zk.ephemeralBytesLeft < MIN_PATH_BYTES;
   }
 
-  /** The lease of every lock of this session: pings renew them all. */
+  /** The lease that all locks of this session share. Pings renew it. */
   lease(): Lease {
     return { from: this.zk.confirmedAt, ttlMs: this.leaseMs };
   }
@@ -91,7 +91,7 @@ export class LockSession {
     return remainingMs(this.lease(), instant(this.clock));
   }
 
-  /** The token of the lock that a node holds. `czxid`: the transaction that created the node. */
+  /** The fencing token of the node that the transaction `czxid` created. */
   tokenOf(czxid: bigint): bigint {
     return this.rootState.tokenOffset + czxid;
   }
@@ -131,45 +131,43 @@ export class LockSession {
     if (--queue.users === 0) this.#queues.delete(queue.container);
   }
 
-  /** A request or a grant begins to use the session. */
+  /** Called when a request or grant starts using the session. */
   retain(): void {
     this.#users++;
   }
 
-  /** It does not need the session any more. */
+  /** Reverses `retain`. */
   release(): void {
     this.#users--;
     this.#closeIfUnused();
   }
 
-  /** Another session has taken its place: it is closed when its last lock has been released. */
+  /** Closes the session after its last lock is released. Called when another session replaces it. */
   retire(): void {
     this.#retired = true;
     this.#closeIfUnused();
   }
 
-  /** Deletes the node `path`; see `removeSurely`. */
   remove(path: string): Promise<void> {
-    return this.removeSurely(() => this.zk.delete(path));
+    return this.deleteWithRetry(() => this.zk.delete(path));
   }
 
   /**
-   * Calls `remove`, which fails with NO_NODE when there is nothing to remove, until the server has confirmed it or the session is
-   * over. Resolves then, or when no server could be reached for as long as a lease lasts: the removal is then repeated
-   * with the next connection. Never rejects.
+   * Retries `remove` until it succeeds, fails with NO_NODE, or the session ends. Also resolves if no server is
+   * reachable for one lease, and then retries on the next connection. Never rejects.
    */
-  async removeSurely(remove: () => Promise<unknown>): Promise<void> {
+  async deleteWithRetry(remove: () => Promise<unknown>): Promise<void> {
     for (;;) {
       try {
         await remove();
         return;
       } catch (error) {
         if (hasCode(error, "NO_NODE") || isSessionOver(error)) return;
-        if (maybeApplied(error)) continue; // the next request waits for the next connection
+        if (maybeApplied(error)) continue; // the retry waits for the next connection
         if (hasCode(error, "CONNECTION_LOSS")) this.#removals.push(remove);
-        // A node that is left behind blocks its queue for as long as the session lives.
+        // A leftover node would block its queue until the session ends.
         else if (engineError(error) instanceof EngineUnavailableError) {
-          this.alarms.set(this.clock.monotonicMs() + RETRY_REMOVAL_MS, () => void this.removeSurely(remove));
+          this.alarms.set(this.clock.monotonicMs() + RETRY_REMOVAL_MS, () => void this.deleteWithRetry(remove));
         }
         return;
       }

@@ -1,10 +1,10 @@
 /**
- * The names of requests' nodes, `<request id>-<mode>-lock-<sequence>`, and the queue that the children of a container form. The sequence
- * alone gives the order. The end of the name is as Curator writes it, so Curator's locks see our requests in their order.
+ * Formats and parses node names, `<request id>-<mode>-lock-<sequence>`, and sorts them by sequence. The suffix matches
+ * Curator's, so its locks order these requests correctly.
  */
 import type { QueueRequest } from "../../core/contract/queue.ts";
 
-/** The server's counter stops near 2^31, or becomes negative: numbers from here on, and negative ones, are never valid. */
+/** The server's counter sticks or wraps at 2^31. Negative numbers, and those from this one on, are invalid. */
 export const FIRST_INVALID_SEQUENCE: number = 2 ** 31 - 2 ** 16;
 
 export interface QueuedRequest extends QueueRequest {
@@ -18,7 +18,7 @@ export interface QueuedRequest extends QueueRequest {
 export type Place = Pick<QueuedRequest, "name" | "sequence">;
 
 const OURS = /^([\w-]{22})-(x|r|s([1-9]\d*))-lock-(-?\d+)$/;
-/** Other libraries' names end in ten digits. A dash in front of them is part of the name: Curator's end in `lock-0000000012`. */
+/** Other libraries' names end in ten digits. A preceding dash is not a sign, as in Curator's `lock-0000000012`. */
 const OTHERS = /(\d{10})$/;
 
 /** The server appends the sequence. */
@@ -27,7 +27,7 @@ export function namePrefix(requestId: string, { mode, limit }: QueueRequest): st
   return `${requestId}-${letter}-lock-`;
 }
 
-/** Undefined: not the node of a request. */
+/** Returns undefined if the node is not a request. */
 export function parseName(name: string): QueuedRequest | undefined {
   const ours = OURS.exec(name);
   if (ours !== null) {
@@ -38,7 +38,7 @@ export function parseName(name: string): QueuedRequest | undefined {
   }
   const sequence = OTHERS.exec(name)?.[1];
   if (sequence === undefined) return undefined;
-  // We do not know its mode. To take it for an exclusive request is always safe.
+  // Its mode is unknown, and assuming an exclusive request is always safe.
   return { name, requestId: undefined, mode: "exclusive", limit: 1, sequence: Number(sequence) };
 }
 

@@ -59,7 +59,7 @@ export class OwnNodes {
   async remove(): Promise<void> {
     const [known, uncertain] = [this.#node, this.#uncertain];
     this.#node = this.#uncertain = undefined;
-    await this.#session.removeSurely(async () => {
+    await this.#session.deleteWithRetry(async () => {
       const node = known ?? (uncertain && (await this.#find(uncertain)));
       if (node === undefined) return;
       await this.#session.zk.delete(node.path);

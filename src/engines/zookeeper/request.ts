@@ -1,6 +1,6 @@
 /**
- * What both kinds of requests have in common: one request for a lock, within one session. The caller may give up at any moment
- * and then has its answer at once; the nodes of the request are removed afterwards.
+ * The base of fair and unfair requests, each within one session. A cancelled request rejects immediately, and its nodes
+ * are deleted afterwards.
  */
 import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -8,10 +8,10 @@ import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
 import { type HeldNode, NodeGrant } from "./grant.ts";
 
-/** The request has to be made again: its session has ended or is full, or its node was deleted. */
+/** The request must be repeated, because its session has ended or is full, or its node was deleted. */
 export const AGAIN = "again";
 
-/** A lease with less left than this share of it is confirmed before the lock is handed over. */
+/** If less than this share of the lease remains, it is confirmed before the lock is delivered. */
 const FRESH_SHARE = 2 / 3;
 const MAX_TRIES = 10;
 
@@ -32,11 +32,11 @@ export abstract class LockRequest {
     return this.spec.isInner === true;
   }
 
-  /** Waits for the lock. Resolves to the node that holds it, the only one that is left; null: busy, and not to wait. */
+  /** Resolves to the node that holds the lock, or to null if the lock is busy and the request must not wait. */
   protected abstract run(): Promise<HeldNode | null | typeof AGAIN>;
-  /** Ends a wait within `run`: the request was withdrawn. */
+  /** Interrupts a wait in `run` after the request was withdrawn. */
   protected abstract wake(): void;
-  /** Called when `run` has failed: removes, without waiting for it, all nodes that there may be. */
+  /** Deletes the request's nodes in the background after `run` has failed. */
   protected abstract cleanUp(): void;
 
   /** `run` calls this after each wait. */
@@ -54,7 +54,7 @@ export abstract class LockRequest {
     obstacle.isOutage = false;
   }
 
-  /** Null: busy, and not to wait. Rejects at once with the signal's reason when it aborts. */
+  /** Resolves to null if the lock is busy and the request must not wait. Rejects with the signal's reason on abort. */
   grant(signal: AbortSignal | undefined): Promise<Grant | null | typeof AGAIN> {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => this.withdraw(signal?.reason);
@@ -78,7 +78,7 @@ export abstract class LockRequest {
     });
   }
 
-  /** The caller is told `reason` at once, unless it has its answer already. */
+  /** Rejects the request with `reason`, unless it has already settled. */
   withdraw(reason: unknown): void {
     if (this.#reject === undefined || this.#withdrawn) return;
     this.#withdrawn = true;
@@ -100,13 +100,13 @@ export abstract class LockRequest {
     }
   }
 
-  /** Nobody is given a lock that is over, or nearly so: events can be late, and this process may have been stopped. */
+  /** The lease may have expired, or nearly so, if an event was late or this process was paused. */
   #isFresh(): boolean {
     if (!this.session.rootState.isCurrent) return false;
     return this.session.remainingMs() >= Math.max(this.spec.graceMs, this.session.leaseMs * FRESH_SHARE);
   }
 
-  /** Asks the server until the lease is fresh. False when the node is gone. */
+  /** Contacts the server until the lease is fresh. Returns false if the node was deleted. */
   async #confirm({ path, czxid }: HeldNode): Promise<boolean> {
     for (let tries = 0; !this.#isFresh(); tries++) {
       if (tries === MAX_TRIES)
@@ -120,10 +120,10 @@ export abstract class LockRequest {
   }
 }
 
-/** The client's description as text: the same for all requests of a lock manager. */
+/** Caches the JSON that all requests of a lock manager share. */
 const clientTexts = new WeakMap<Client, string>();
 
-/** What a node tells about its request. */
+/** The data of a request's node. */
 export function clientData({ client, value }: RequestSpec): string {
   if (value !== undefined) return JSON.stringify({ ...client, value });
   let text = clientTexts.get(client);
@@ -131,7 +131,7 @@ export function clientData({ client, value }: RequestSpec): string {
   return text;
 }
 
-/** What a node tells about its request. Another library may have written anything. */
+/** Parses a node's data, which may be anything if another library wrote it. */
 export function parseClient(data: string): Client & { value?: string } {
   try {
     const { clientId, host, pid, value } = JSON.parse(data) as Record<string, unknown>;

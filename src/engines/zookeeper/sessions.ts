@@ -1,4 +1,4 @@
-/** The sessions of one lock manager: one that takes new requests, made when needed, and full ones until they are unused. */
+/** The sessions of one lock manager: the current one, opened on demand, and full ones that still hold locks. */
 import { unlessAborted } from "../../runtime/abort.ts";
 import type { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
@@ -25,13 +25,13 @@ export interface SessionSettings {
   readonly fair: boolean;
   readonly acl: Acl | undefined;
   readonly sessionTimeoutMs: number;
-  /** Undefined: asked of the servers. */
+  /** Undefined: read from the servers. */
   readonly syncLimitMs: number | undefined;
   readonly connectWithinMs: number;
   readonly auth: readonly AuthOptions[];
   readonly sasl?: SaslOptions | undefined;
   readonly tls: TlsOptions | undefined;
-  /** For tests. Default: sockets of Node. */
+  /** For tests. Default: Node's sockets. */
   readonly openSocket?: OpenSocket | undefined;
 }
 
@@ -55,7 +55,7 @@ export class Sessions {
     this.#serverCheck = new ServerCheck(settings, this.closed);
   }
 
-  /** The last session that was opened. It may be over, or full. */
+  /** The most recently opened session, which may have ended or be full. */
   get latest(): LockSession | undefined {
     return this.#latest;
   }
@@ -65,13 +65,13 @@ export class Sessions {
     return this.#closing.signal;
   }
 
-  /** The session for new requests. Undefined: `renew` has to open one. */
+  /** The session for new requests, or undefined if `renew` must open one. */
   get current(): LockSession | undefined {
     const latest = this.#latest;
     return latest === undefined || latest.over || latest.full ? undefined : latest;
   }
 
-  /** Opens a session, one for all that ask at the same time. Rejects with `EngineUnavailableError` or `ConfigError`. */
+  /** Opens a session, which concurrent callers share. Rejects with `EngineUnavailableError` or `ConfigError`. */
   async renew(signal?: AbortSignal): Promise<void> {
     this.#opening ??= this.#openNext().finally(() => {
       this.#opening = undefined;

@@ -1,10 +1,9 @@
 /**
- * A request with `fair: false`, the first lock recipe of Apache ZooKeeper's documentation: everybody tries to create the same ephemeral
- * node. Those that fail watch it; when it goes, all of them wake and try again. Exclusive only, in no order. For few
- * waiters, and for comparison.
+ * A request with `fair: false`. All requests race to create the same ephemeral node, and the losers watch it and retry
+ * when it is deleted.
  *
- * The holder creates a second node in the same transaction, named after its request, and both are removed in one transaction: so
- * a late release removes its own lock or nothing, never the next holder's.
+ * The holder also creates a node named after its request, and deletes both in one transaction. A late release therefore
+ * cannot delete the next holder's lock.
  */
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
@@ -16,7 +15,7 @@ import type { LockSession } from "./lock-session.ts";
 import type { HeldNode } from "./grant.ts";
 import { NodeWatcher } from "./node-watcher.ts";
 
-/** The node that everybody tries to create. Its data: the holder's request id, a space, the holder's client. */
+/** The contested node. Its data is the holder's request id, a space and the holder's client. */
 export const HELD = "held";
 const WAITING = /^[\w-]{22}-waiting$/;
 
@@ -30,7 +29,7 @@ export function parseHeldData(data: Buffer): { requestId: string; client: string
   return { requestId: text.slice(0, Math.max(space, 0)), client: text.slice(space + 1) };
 }
 
-/** The transaction that ends the hold of `requestId`, and no other. */
+/** The transaction that releases the lock only if `requestId` holds it. */
 export function releaseOf(container: string, requestId: string): TransactionRequest[] {
   return [
     { kind: "delete", path: `${container}/${requestId}-held` },
@@ -42,7 +41,7 @@ export class UnfairRequest extends LockRequest {
   readonly #requestId: string;
   readonly #container: string;
   readonly #heldPath: string;
-  /** Our node while we wait: only `query()` looks at it. */
+  /** Exists while the request waits, only so that `query()` can list it. */
   readonly #waitingPath: string;
   readonly #watcher: NodeWatcher;
   #isListed = false;
@@ -64,11 +63,11 @@ export class UnfairRequest extends LockRequest {
     const { containers } = this.session;
     containers.enter(this.#container);
     for (;;) {
-      const holder = await containers.createIn(this.#container, () => this.#createAndLook());
+      const holder = await containers.createIn(this.#container, () => this.#createAndRead());
       this.throwIfWithdrawn();
       if (holder !== undefined && this.#isOurs(holder)) return this.#heldNode(holder);
       if (!this.spec.wait) {
-        if (holder === undefined) continue; // it was removed before we looked
+        if (holder === undefined) continue; // released between the attempt and the read
         return null;
       }
       this.noteHolder(holder && parseHeldData(holder.data).client);
@@ -84,12 +83,12 @@ export class UnfairRequest extends LockRequest {
 
   protected override cleanUp(): void {
     this.#watcher.stop();
-    void this.session.removeSurely(() => this.session.zk.multi(releaseOf(this.#container, this.#requestId)));
+    void this.session.deleteWithRetry(() => this.session.zk.multi(releaseOf(this.#container, this.#requestId)));
     if (this.#isListed) void this.session.remove(this.#waitingPath);
   }
 
-  /** Tries to create the node and reads it, in one write. Undefined when there is none. */
-  async #createAndLook(): Promise<NodeData | undefined> {
+  /** Tries to create the node and reads it in the same round trip. Returns undefined if it does not exist. */
+  async #createAndRead(): Promise<NodeData | undefined> {
     const { zk, acl } = this.session;
     const data = `${this.#requestId} ${clientData(this.spec)}`;
     const parts: readonly TransactionRequest[] = [

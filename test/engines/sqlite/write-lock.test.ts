@@ -211,7 +211,7 @@ test("a process may end after an error that came behind a wait for the write loc
 /** Lets `queue` look until it may ask, as a process that waits since `sinceMs` does. Returns how long that took. */
 async function waitForTurn(clock: ManualClock, queue: WriteQueue, sinceMs: number): Promise<number> {
   const fromMs = clock.monotonicMs();
-  for (let looks = 0; !queue.mayAsk(sinceMs); looks++) {
+  for (let looks = 0; !queue.mayTry(sinceMs); looks++) {
     assert.ok(looks < 1_000, "its turn never comes");
     await clock.advance(queue.pauseMs(sinceMs));
   }
@@ -227,16 +227,16 @@ test("incident 94: the write lock is asked for in the order of the waits, whoeve
   const sinceMs = waiting.map((_, index) => clock.monotonicMs() + 3 - index);
   await clock.advance(QUEUE_AFTER_MS + 3);
   // The last one waits for the longest, and looks last.
-  for (const [index, queue] of waiting.entries()) queue.mayAsk(sinceMs[index] ?? 0);
-  assert.equal(newcomer.mayAsk(clock.monotonicMs()), false);
+  for (const [index, queue] of waiting.entries()) queue.mayTry(sinceMs[index] ?? 0);
+  assert.equal(newcomer.mayTry(clock.monotonicMs()), false);
   while (waiting.length > 0) {
-    const may = waiting.map((queue, index) => queue.mayAsk(sinceMs[index] ?? 0));
+    const may = waiting.map((queue, index) => queue.mayTry(sinceMs[index] ?? 0));
     assert.deepEqual(may, [...may.slice(1).fill(false), true]);
     waiting.pop()?.leave(true);
     await clock.advance(1);
   }
   assert.equal(existsSync(folder), false);
-  assert.equal(newcomer.mayAsk(clock.monotonicMs()), true);
+  assert.equal(newcomer.mayTry(clock.monotonicMs()), true);
 });
 
 test("stopped and killed processes hold up those behind them once, and get their place back when they go on", async (t) => {
@@ -246,16 +246,16 @@ test("stopped and killed processes hold up those behind them once, and get their
   const sinceMs = clock.monotonicMs();
   const stopped = Array.from({ length: 20 }, () => new WriteQueue(clock, lockFile, folder));
   await clock.advance(QUEUE_AFTER_MS);
-  for (const queue of stopped) queue.mayAsk(sinceMs);
+  for (const queue of stopped) queue.mayTry(sinceMs);
   const [next, last] = [new WriteQueue(clock, lockFile, folder), new WriteQueue(clock, lockFile, folder)];
   const tookMs = await waitForTurn(clock, next, sinceMs + 1);
   assert.ok(tookMs < 500, `asked after ${tookMs} ms`);
   next.leave(true);
   assert.equal(await waitForTurn(clock, last, sinceMs + 2), 0);
   assert.equal(readdirSync(folder).length, 1);
-  assert.equal(stopped[0]?.mayAsk(sinceMs), true);
+  assert.equal(stopped[0]?.mayTry(sinceMs), true);
   await clock.advance(5);
-  assert.equal(last.mayAsk(sinceMs + 2), false);
+  assert.equal(last.mayTry(sinceMs + 2), false);
 });
 
 test("incident 94: renewals and releases come before requests that have waited for longer", async (t) => {
