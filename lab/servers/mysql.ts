@@ -152,7 +152,7 @@ class Queue {
     const now = { monoMs: this.#server.monotonicMs(), wallMs: this.#server.wallMs() };
     const [first] = this.#space.list("lock", now);
     const held = first?.token === undefined ? undefined : first;
-    const holder = held === undefined ? null : (this.#owners.get(held.asked.requestId) ?? null);
+    const holder = held === undefined ? null : (this.#owners.get(held.spec.requestId) ?? null);
     const endsMs = held === undefined ? null : this.#recording.nowMs + held.expiresAtMs - now.monoMs;
     this.#recording.server({ server: NAME, holder, endsMs });
   }
