@@ -10,7 +10,7 @@ import { expectFaults, expectGood } from "./expect.ts";
 
 requireFacility("linux");
 
-/** Not below the directory of temporary files: on some machines that is in memory. */
+/** Not in the temporary directory, which is in memory on some machines. */
 const onDisk = join(import.meta.dirname, "../../node_modules/.cache");
 
 function folder(t: TestContext, parent: string): string {
@@ -20,7 +20,7 @@ function folder(t: TestContext, parent: string): string {
   return path;
 }
 
-test("a good file before the first use, while it is used, and afterwards", async (t) => {
+test("a healthy file before, during and after use", async (t) => {
   const path = join(folder(t, onDisk), "locks.db");
   const url = `sqlite:${path}`;
   await expectGood(url);
@@ -33,7 +33,7 @@ test("a good file before the first use, while it is used, and afterwards", async
   await expectGood(url);
 });
 
-test("each fault is named: permissions, another application's file, another version, no directory", async (t) => {
+test("each problem is reported: permissions, another application's file, another version, a missing directory", async (t) => {
   const directory = folder(t, onDisk);
   const path = join(directory, "locks.db");
   const url = `sqlite:${path}`;

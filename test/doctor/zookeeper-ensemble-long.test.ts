@@ -4,7 +4,7 @@ import { zookeeperUrl } from "../../servers/zookeeper.ts";
 import { startEnsemble } from "../../servers/zookeeper-ensemble.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
-test("an ensemble: good; a session that is too short for it; a member that is away", async (t) => {
+test("an ensemble: healthy, with a session that is too short, and with an unavailable member", async (t) => {
   const ensemble = await startEnsemble();
   t.after(() => ensemble.stop());
   const url = zookeeperUrl(ensemble.addresses);

@@ -6,7 +6,7 @@ import { connect, diagnose } from "../../src/index.ts";
 import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { expectFaults } from "./expect.ts";
 
-test("one server with short sessions, and locks that belong to others", async (t) => {
+test("a standalone server with short sessions, and a root of another account", async (t) => {
   const server = await startZooKeeper({ anonymous: true, settings: { maxSessionTimeout: 9_000 } });
   t.after(() => server.stop());
   const servers = ["unsafe", /standalone server.*ensemble of three/] as const;

@@ -1,4 +1,4 @@
-/** The ZooKeeper fence: a check of a version inside the caller's own transaction. */
+/** The ZooKeeper fence, which adds a version check to the caller's transaction. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
@@ -35,7 +35,7 @@ function guarded(epoch: number): Guarded {
             : { kind: "create", path: path(name), data: value },
         ])
         .catch(async (error: { code?: string }) => {
-          // Somebody else made the node in between: no matter of the fence.
+          // Another writer created the node concurrently, which does not concern the fence.
           if (error.code !== "NODE_EXISTS") throw error;
           await entry.multi([{ kind: "setData", path: path(name), data: value }]);
         });
@@ -66,7 +66,7 @@ test("ZooKeeper: one entry serves for the whole hold, until a later holder enter
   assert.equal((await client.getData("/hold")).data.toString(), "4");
 });
 
-test("ZooKeeper: a version of the caller's own that does not fit is not called stale", async () => {
+test("ZooKeeper: the caller's own version conflict is not reported as a stale token", async () => {
   const fence = zookeeperFence(client);
   await client.create("/versioned", "0");
   const entry = await fence.enter("versioned", 1n);
@@ -74,7 +74,7 @@ test("ZooKeeper: a version of the caller's own that does not fit is not called s
   await assert.rejects(failed, { name: "TransactionError", code: "BAD_VERSION" });
 });
 
-test("ZooKeeper: a node that holds something else is not overwritten; wrong roots are refused", async () => {
+test("ZooKeeper: a node with other data is not overwritten, and invalid roots are rejected", async () => {
   await client.create("/holdfast-fence/-taken", "hello");
   await assert.rejects(zookeeperFence(client).enter("taken", 1n), { code: "CONFIG" });
   for (const root of ["", "/", "relative", "/a/"]) {

@@ -1,4 +1,4 @@
-/** What is checked before anything is sent: connection strings, paths, options; and the arithmetic of the time-outs. */
+/** Validation of connection strings, paths and options, and the timeout arithmetic. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { digestId, parseConnectionString, ZooKeeper, ZooKeeperError } from "../../src/clients/zookeeper/index.ts";
@@ -32,7 +32,7 @@ test("connection strings", () => {
   }
 });
 
-test("hosts are tried in turn, in an order of the client's own", () => {
+test("hosts are tried in turn, in a random order per client", () => {
   const hosts = ["a", "b", "c"].map((host) => ({ host, port: 1 }));
   const orders = new Set<string>();
   for (let n = 0; n < 200; n++) {
@@ -45,7 +45,7 @@ test("hosts are tried in turn, in an order of the client's own", () => {
   assert.equal(orders.size, 6);
 });
 
-test("paths that a server would refuse are refused before they are sent", () => {
+test("invalid paths are rejected before they are sent", () => {
   for (const path of ["/", "/a", "/a/b.c", "/a/..b", "/ä/漢", "/a b", "/a/.../b"]) checkPath(path);
   const wrong = [
     "",
@@ -69,7 +69,7 @@ test("paths that a server would refuse are refused before they are sent", () => 
   assert.throws(() => checkPath("/queue//", true), invalid);
 });
 
-test("a chroot is put in front and taken off again", () => {
+test("a chroot is added and removed", () => {
   const chroot = new Chroot("/app");
   for (const [client, server] of [
     ["/", "/app"],
@@ -85,8 +85,8 @@ test("a chroot is put in front and taken off again", () => {
   assert.throws(() => new Chroot("/app/"), invalid);
 });
 
-test("with the default time-outs a holder gives up before its follower's leader can grant to another", () => {
-  // Defaults of ZooKeeper: tickTime 2,000 ms, syncLimit 5. The follower may answer pings for so long without a leader.
+test("with default timeouts, a holder on a partitioned follower stops before the leader grants its lock again", () => {
+  // With ZooKeeper's defaults (tickTime 2,000 ms, syncLimit 5), a follower answers pings this long without a leader.
   assert.equal(toSyncLimitMs(2_000, 5), DEFAULT_SYNC_LIMIT_MS);
   const sessionMs = 30_000;
   const { validMs, pingIntervalMs, readTimeoutMs, connectTimeoutMs } = sessionTiming(
@@ -94,19 +94,19 @@ test("with the default time-outs a holder gives up before its follower's leader 
     DEFAULT_SYNC_LIMIT_MS,
     3,
   );
-  // The worst case: the leader heard of the session for the last time when the follower was cut off (0 ms), and the follower
-  // answers a last ping just before it gives up. The leader ends the session after the time-out.
+  // Worst case: the leader last hears of the session at the start of the partition, and the follower answers a ping
+  // just before it gives up.
   const lastAnsweredPingSentAt = DEFAULT_SYNC_LIMIT_MS;
   assert.ok(lastAnsweredPingSentAt + validMs < sessionMs);
   // A dead link is noticed in time to try every server once.
   assert.ok(readTimeoutMs + pingIntervalMs <= sessionMs - DEFAULT_SYNC_LIMIT_MS);
   assert.ok(connectTimeoutMs * 3 <= sessionMs - DEFAULT_SYNC_LIMIT_MS);
-  // Against a standalone server the whole time-out counts, less the margin for clocks that run at different rates.
+  // With a standalone server, the entire timeout counts, minus the margin for clock drift.
   assert.equal(sessionTiming(10_000, 0, 1).validMs, 10_000 - 100 - 2);
   assert.equal(sessionTiming(600_000, 0, 1).pingIntervalMs, 10_000);
 });
 
-test("options that are wrong are refused before anything is tried", async () => {
+test("invalid options are rejected before connecting", async () => {
   for (const options of [
     { sessionTimeoutMs: 999 },
     { sessionTimeoutMs: Number.NaN },
@@ -126,7 +126,7 @@ test("options that are wrong are refused before anything is tried", async () => 
   await assert.rejects(ZooKeeper.connect("127.0.0.1:1", { tls: { cert: "nonsense" } }), invalid);
 });
 
-test("a digest id is what the server stores", () => {
+test("digestId matches the id that the server stores", () => {
   assert.equal(digestId("super", "test"), "super:D/InIHSb7yEEbrWz8b9l71RjZJU=");
   assert.throws(() => digestId("a:b", "c"), invalid);
 });

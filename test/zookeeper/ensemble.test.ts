@@ -1,4 +1,4 @@
-/** One session, three servers: it moves on when one dies, freezes or does not belong to the ensemble any more. */
+/** A session on three servers fails over when its server dies or freezes. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -45,7 +45,7 @@ function serverOf(zk: ZooKeeper): ZooKeeperServer {
   return server;
 }
 
-test("a session moves to another member when its own dies; nodes, watches and what is asked go with it", async () => {
+test("a session fails over with its nodes, watches and pending requests", async () => {
   await withClient(async (witness) => {
     await withClient(async (zk) => {
       const { id } = zk.session;
@@ -75,10 +75,10 @@ test("a session moves to another member when its own dies; nodes, watches and wh
   });
 });
 
-test("a session moves on when its server freezes", async () => {
+test("a session fails over when its server freezes", async () => {
   await withClient(async (zk) => {
     const { id } = zk.session;
-    // The client gives up the frozen server after 2 s, long before the session could expire.
+    // The client drops the frozen server after 2 s, long before the session could expire.
     zk.setSyncLimit(27_000);
     await until(async () => (await ensemble.followers()).length === 2 && zk.server !== undefined);
     const server = serverOf(zk);
@@ -146,7 +146,7 @@ test("leader killed under load: every request settles, nothing acknowledged is l
   });
 });
 
-test("the whole ensemble restarts: the session is still there", async () => {
+test("a session survives a restart of the entire ensemble", async () => {
   await withClient(async (zk) => {
     const { id } = zk.session;
     await zk.create("/all", "", { mode: "ephemeral" });
@@ -159,7 +159,7 @@ test("the whole ensemble restarts: the session is still there", async () => {
   }, 30_000);
 });
 
-test("what a lock has to know of the ensemble is told by its servers", async () => {
+test("the servers report the settings that determine the sync limit", async () => {
   const [host] = parseConnectionString(ensemble.addresses).hosts;
   assert.ok(host);
   await until(async () => (await ensemble.servers[0]?.mode()) !== undefined);

@@ -1,11 +1,11 @@
-/** A session must not end with more ephemeral paths than the servers can read again (ZOOKEEPER-4306). */
+/** A session must not end with more ephemeral paths than the servers can read back (ZOOKEEPER-4306). */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer } from "../../servers/zookeeper.ts";
 import { ZooKeeper, type ZooKeeperError } from "../../src/clients/zookeeper/index.ts";
 
 const NAME = "x".repeat(1_000);
-/** Half of what a server takes in one packet. */
+/** Half of the server's packet limit. */
 const LIMIT_BYTES = 524_287;
 
 let server: ZooKeeperServer;
@@ -23,7 +23,7 @@ test("incident 89: too many ephemeral nodes are refused, and the server survives
   }
   const parts = [{ kind: "create", path: `/${NAME}`, mode: "ephemeral" }] as const;
   await assert.rejects(zk.multi(parts), { code: "SESSION_FULL" });
-  await zk.create("/persistent"); // counts for nothing
+  await zk.create("/persistent"); // not counted
   await zk.close();
   await server.restart();
   const next = await ZooKeeper.connect(server.address);
@@ -31,7 +31,7 @@ test("incident 89: too many ephemeral nodes are refused, and the server survives
   await next.close();
 });
 
-test("nodes that were removed, by whomever, make room for others", async () => {
+test("deleted nodes free their budget, whichever client deleted them", async () => {
   const zk = await ZooKeeper.connect(server.address);
   const other = await ZooKeeper.connect(server.address);
   for (let turn = 0; turn < 40; turn++) {
@@ -41,7 +41,7 @@ test("nodes that were removed, by whomever, make room for others", async () => {
     await Promise.all(created.map(({ path }, index) => (index % 2 === 0 ? zk : other).delete(path)));
   }
   const kept = await zk.create("/kept", "", { mode: "ephemeral" });
-  // Who goes on with a session knows what it has already.
+  // A client that resumes a session counts its existing nodes.
   const heir = await ZooKeeper.connect(server.address, { session: zk.session });
   assert.equal((await heir.exists(kept.path))?.ephemeralOwner, heir.session.id);
   assert.ok(heir.ephemeralBytesLeft < LIMIT_BYTES);

@@ -1,4 +1,4 @@
-/** Packets cut out of a stream of bytes, however the network cuts it. */
+/** Splitting a byte stream into packets, at arbitrary chunk boundaries. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
@@ -15,7 +15,7 @@ const framed = (body: Uint8Array): Buffer => {
   return Buffer.concat([length, body]);
 };
 
-/** Cuts `bytes` at the given places. */
+/** Splits `bytes` at the given offsets. */
 function* pieces(bytes: Buffer, cuts: readonly number[]): Generator<Buffer> {
   const places = [...new Set(cuts.map((cut) => cut % (bytes.length + 1)))].sort((left, right) => left - right);
   let start = 0;
@@ -25,7 +25,7 @@ function* pieces(bytes: Buffer, cuts: readonly number[]): Generator<Buffer> {
   }
 }
 
-test("the same packets come out wherever the stream is cut", () => {
+test("the packets do not depend on chunk boundaries", () => {
   const bodies = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 20 });
   fc.assert(
     fc.property(bodies, fc.array(fc.nat()), (sent, cuts) => {
@@ -53,7 +53,7 @@ test("one byte at a time", () => {
   assert.deepEqual(received, ["", "a", "bc"]);
 });
 
-test("a length that is negative or over the limit is an error as soon as it is read, even in pieces", () => {
+test("a negative or excessive length fails as soon as it is read, even across chunks", () => {
   const negative = Buffer.from("ffffffff", "hex");
   assert.throws(() => [...new FrameReader(LIMIT).frames(negative)], ProtocolError);
   const large = Buffer.from("00001001", "hex");
@@ -65,7 +65,7 @@ test("a length that is negative or over the limit is an error as soon as it is r
   assert.deepEqual([...new FrameReader(LIMIT).frames(Buffer.from("00001000", "hex"))], []);
 });
 
-test("a packet that is not whole keeps what has come and no more", () => {
+test("an incomplete packet buffers only the received bytes", () => {
   const reader = new FrameReader(LIMIT);
   const body = Buffer.alloc(LIMIT, 1);
   const bytes = framed(body);
@@ -78,7 +78,7 @@ test("a packet that is not whole keeps what has come and no more", () => {
   assert.equal(reader.pendingBytes, 0);
 });
 
-test("a request packet has its length, number and op code in front", () => {
+test("a request packet starts with its length, number and op code", () => {
   const request = requestPacket(15, 0, (writer) => writer.string("/a"));
   setXid(request, 0x01020304);
   assert.equal(request.toString("hex"), ["0000000e", "01020304", "0000000f", "000000022f61"].join(""));

@@ -1,4 +1,4 @@
-/** The examples of the pages on ZooKeeper, run against a real server; what they print is what their comments say. */
+/** Runs the ZooKeeper pages' examples against a real server and compares their output with their comments. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Servers that lie, babble or fall silent: the client settles every request, says what is wrong, and never crashes. */
+/** With a malformed or silent server, the client settles every request, reports the problem and never crashes. */
 import assert from "node:assert/strict";
 import { createServer, type Server, type Socket } from "node:net";
 import { test } from "node:test";
@@ -13,12 +13,12 @@ fc.configureGlobal({ seed: SEED });
 
 interface Script {
   readonly address: string;
-  /** How many connections there have been. */
+  /** The number of connections so far. */
   readonly connections: () => number;
   close(): Promise<void>;
 }
 
-/** A server that answers each packet of a client as `answer` says. The first packet of a connection is the handshake. */
+/** A server that passes each packet to `answer`. The first packet of a connection is the handshake. */
 async function scripted(
   answer: (socket: Socket, body: Buffer, index: number, connection: number) => void,
 ): Promise<Script> {
@@ -71,7 +71,7 @@ async function withScript(
   }
 }
 
-test("a server that answers another request than the oldest: the connection is dropped, the next one is in step", async () => {
+test("a reply to the wrong request drops the connection, and the next connection works", async () => {
   await withScript(
     (socket, body, index, connection) => {
       if (index === 0) socket.write(welcome());
@@ -86,7 +86,7 @@ test("a server that answers another request than the oldest: the connection is d
   );
 });
 
-test("a server that gives another session than the one asked for: ours has expired", async () => {
+test("a handshake that returns another session counts as an expiry", async () => {
   await withScript(
     (socket, _, index, connection) => {
       if (index === 0) socket.write(welcome(77n + BigInt(connection)));
@@ -99,7 +99,7 @@ test("a server that gives another session than the one asked for: ours has expir
   );
 });
 
-test("a server that closes at once, as one does that is behind us: another attempt follows", async () => {
+test("the client retries after a server closes the connection immediately", async () => {
   const script = await scripted((socket, _, index, connection) => {
     if (connection < 4) socket.destroy();
     else if (index === 0) socket.write(welcome());
@@ -117,8 +117,8 @@ test("packets with impossible lengths and contents", async () => {
     Buffer.from("00000000", "hex"), // an empty packet
     Buffer.from("00000003000000", "hex"), // shorter than any header
     reply(-1, 0, (writer) => writer.int32(1)), // an event without a path
-    reply(99), // an answer to nothing
-    reply(1, 0, (writer) => writer.int32(2 ** 30)), // data that is not there
+    reply(99), // a reply to no request
+    reply(1, 0, (writer) => writer.int32(2 ** 30)), // missing data
   ];
   for (const bytes of nonsense) {
     await withScript(
@@ -128,7 +128,7 @@ test("packets with impossible lengths and contents", async () => {
         else socket.write(reply(xidOf(body), -101));
       },
       async (zk, script) => {
-        // The request fails as one that cannot be understood, or is answered by the next connection.
+        // The request either fails with a protocol error or is answered on the next connection.
         await assert.rejects(zk.getData("/a"), ({ code }: { code: string }) =>
           ["PROTOCOL_ERROR", "PACKET_TOO_LARGE", "NO_NODE"].includes(code),
         );
@@ -139,13 +139,13 @@ test("packets with impossible lengths and contents", async () => {
   }
 });
 
-test("any bytes at all in place of the handshake: connect settles", async () => {
+test("connect settles for arbitrary bytes instead of a handshake", async () => {
   await fc.assert(
     fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 60 }), async (bytes) => {
       const script = await scripted((socket) => socket.end(bytes));
       try {
         const zk = await ZooKeeper.connect(script.address, { sessionTimeoutMs: 1_000, connectTimeoutMs: 60 });
-        await zk.close(); // bytes that happen to be a welcome
+        await zk.close(); // the bytes happened to be a valid handshake
       } catch (error) {
         assert.equal((error as { code?: string }).code, "UNREACHABLE");
       } finally {
@@ -156,7 +156,7 @@ test("any bytes at all in place of the handshake: connect settles", async () => 
   );
 });
 
-test("any bytes at all in place of a reply: every request settles, and the session goes on", async () => {
+test("every request settles and the session continues after arbitrary bytes instead of a reply", async () => {
   await fc.assert(
     fc.asyncProperty(fc.uint8Array({ minLength: 1, maxLength: 80 }), async (bytes) => {
       await withScript(
@@ -176,7 +176,7 @@ test("any bytes at all in place of a reply: every request settles, and the sessi
   );
 });
 
-test("a watcher that throws does not end the reading: the error is an uncaught exception of its own", async () => {
+test("a watcher's error becomes an uncaught exception and does not interrupt the connection", async () => {
   const event = packet((writer) => writer.int32(-1).int64(-1n).int32(0).int32(3).int32(3).string("/a"));
   await withScript(
     (socket, body, index) => {

@@ -1,4 +1,4 @@
-/** The serialization, on bytes: whatever is written is read back, and whatever is read stays inside its frame. */
+/** Jute serialization: values round-trip, and reads stay inside their frame. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
@@ -39,7 +39,7 @@ const field: fc.Arbitrary<Field> = fc.oneof(
   })),
 );
 
-test("what is written is read back, in any order and number of fields", () => {
+test("any sequence of fields round-trips", () => {
   fc.assert(
     fc.property(fc.array(field), (fields) => {
       const writer = new JuteWriter();
@@ -81,7 +81,7 @@ test("a truncated record is an error, at every length", () => {
   );
 });
 
-test("any bytes at all give a value or a ProtocolError, and never more memory than they are long", () => {
+test("arbitrary bytes yield a value or a ProtocolError, and never allocate more than their length", () => {
   const reads: readonly ((reader: JuteReader) => unknown)[] = [
     (reader) => reader.nullableString(),
     (reader) => reader.nullableBuffer(),
@@ -104,7 +104,7 @@ test("any bytes at all give a value or a ProtocolError, and never more memory th
   );
 });
 
-test("lengths and counts that lie are refused before anything is allocated", () => {
+test("impossible lengths and counts are rejected before any allocation", () => {
   const reader = (...numbers: number[]): JuteReader => {
     const writer = new JuteWriter();
     for (const number of numbers) writer.int32(number);

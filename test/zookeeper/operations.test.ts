@@ -31,7 +31,7 @@ after(async () => {
   await server.stop();
 });
 
-/** A client of its own, closed at the end whatever happens. */
+/** Runs with a new client, which is always closed afterwards. */
 async function withClient<T>(
   options: Parameters<typeof ZooKeeper.connect>[1] & { path?: string },
   use: (client: ZooKeeper) => Promise<T>,
@@ -78,7 +78,7 @@ test("persistent node: create, read, change, delete", async () => {
   assert.equal(await zk.exists("/plain"), null);
 });
 
-test("errors of the server have codes", async () => {
+test("server errors have codes", async () => {
   await zk.create("/errors/".slice(0, -1));
   await zk.create("/errors/ephemeral", "", { mode: "ephemeral" });
   await assert.rejects(zk.create("/errors"), { code: "NODE_EXISTS", serverCode: -110 });
@@ -107,7 +107,7 @@ test("data is bytes: empty, binary, long", async () => {
   }
 });
 
-test("a request up to jute.maxbuffer passes, the next byte is refused here and the session lives on", async () => {
+test("a request up to jute.maxbuffer succeeds; a larger one is rejected locally and the session continues", async () => {
   const { path } = await zk.create("/limit");
   // xid, op code, path, the data's length, version: 4 + 4 + (4 + 6) + 4 + 4
   const overhead = 26;
@@ -142,7 +142,7 @@ test("sequential nodes get ten digits from their parent's counter, which counts 
   assert.equal(stat.numChildren, 5);
 });
 
-test("container nodes go when their last child has gone", async () => {
+test("a container is deleted after its last child", async () => {
   const { stat } = await zk.create("/container", "", { mode: "container" });
   assert.equal(stat.ephemeralOwner, 0n);
   await zk.create("/container/child", "", { mode: "ephemeral" });
@@ -152,7 +152,7 @@ test("container nodes go when their last child has gone", async () => {
   await until(async () => (await zk.exists("/container")) === null);
 });
 
-test("TTL nodes go when they have been left alone", async () => {
+test("an unchanged TTL node expires", async () => {
   await zk.create("/ttl", "", { mode: "ttl", ttlMs: 600 });
   const { path } = await zk.create("/ttl-", "", { mode: "ttl-sequential", ttlMs: 600 });
   assert.match(path, /^\/ttl-\d{10}$/);
@@ -163,7 +163,7 @@ test("TTL nodes go when they have been left alone", async () => {
   await until(async () => (await zk.exists("/ttl")) === null);
 });
 
-test("multi: all or nothing, and which part failed", async () => {
+test("multi is atomic and identifies the failed operation", async () => {
   const results = await zk.multi([
     { kind: "create", path: "/multi", data: "a" },
     { kind: "create", path: "/multi/n-", mode: "ephemeral-sequential" },
@@ -226,7 +226,7 @@ test("watches fire once, for what was read", async () => {
   assert.deepEqual(await data.event, { type: "changed", path });
   assert.deepEqual(await present.event, { type: "changed", path });
   assert.equal(zk.watchCount, 0);
-  // A watch on what is not there is set by exists alone.
+  // Only exists sets a watch on a missing node.
   await assert.rejects(zk.getData("/none", { watch: data.watch }), { code: "NO_NODE" });
   assert.equal(zk.watchCount, 0);
 });
@@ -242,7 +242,7 @@ test("a deletion is one event for the data and the children of a node", async ()
   assert.deepEqual(events, [{ type: "deleted", path }]);
 });
 
-test("an event comes before the reply to the change of one's own that caused it", async () => {
+test("an event precedes the reply to the write that caused it", async () => {
   const { path } = await zk.create("/order");
   const order: string[] = [];
   await zk.getData(path, { watch: () => order.push("event") });
@@ -277,7 +277,7 @@ test("persistent and recursive watches stay until they are removed", async () =>
   assert.doesNotMatch(await server.ask("wchp"), /stay/);
 });
 
-test("removing one watch leaves the others on the path, here and on the server", async () => {
+test("removing one watch keeps the others on the path, locally and on the server", async () => {
   const { path } = await zk.create("/removal");
   const gone: WatchEvent[] = [];
   const goneWatcher = (event: WatchEvent): void => void gone.push(event);
@@ -286,7 +286,7 @@ test("removing one watch leaves the others on the path, here and on the server",
   await zk.getData(path, { watch: goneWatcher });
   await zk.getData(path, { watch: kept.watch });
   await zk.removeWatches(path, goneWatcher);
-  // To drop a persistent watch, a 3.8 server drops all watches of the path: the others are set again.
+  // A 3.8 server removes all watches of the path, so the client sets the others again.
   await zk.getChildren(path, { watch: keptChildren.watch });
   await zk.addWatch(path, goneWatcher);
   await zk.removeWatches(path, goneWatcher);
@@ -337,7 +337,7 @@ test("access control lists", async () => {
   });
 });
 
-test("a client with credentials creates nodes of its own, by default", async () => {
+test("a client with credentials creates private nodes by default", async () => {
   await withClient({ auth: [{ scheme: "digest", secret: "bob:secret" }] }, async (bob) => {
     const { path } = await bob.create("/bobs");
     const { acl } = await bob.getAcl(path);
@@ -349,7 +349,7 @@ test("a client with credentials creates nodes of its own, by default", async () 
   await zk.getData("/everybodys");
 });
 
-test("authentication that the server refuses", async () => {
+test("rejected authentication", async () => {
   await assert.rejects(
     withClient({ auth: [{ scheme: "nonsense", secret: "x" }] }, () => Promise.resolve()),
     {
@@ -395,10 +395,10 @@ test("requests are pipelined: thousands at once, in order", async () => {
   await Promise.all(created.map(({ path }) => zk.delete(path)));
 });
 
-test("an abort ends the wait, and the session goes on in step", async () => {
+test("an abort rejects the request, and later replies still match", async () => {
   await assert.rejects(zk.getData("/zookeeper", { signal: AbortSignal.abort(new Error("before")) }), /before/);
   const controller = new AbortController();
-  // The first goes out at once, what is asked while it is under way at the end of the turn.
+  // The first request is sent immediately, and the others at the end of the turn.
   const sent = zk.create("/aborted-sent", "", { mode: "ephemeral", signal: controller.signal });
   const waiting = zk.create("/aborted", "", { signal: controller.signal });
   controller.abort(new Error("now"));
@@ -415,7 +415,7 @@ test("an abort ends the wait, and the session goes on in step", async () => {
   assert.deepEqual((await zk.getChildren("/zookeeper")).children.sort(), ["config", "quota"]);
 });
 
-test("a closed client says so", async () => {
+test("a closed client rejects requests", async () => {
   const client = await ZooKeeper.connect(server.address);
   const lost = nextEvent();
   await client.getData("/zookeeper", { watch: lost.watch });
@@ -429,7 +429,7 @@ test("a closed client says so", async () => {
   await assert.rejects(client.addAuth({ scheme: "digest", secret: "a:b" }), { code: "CLOSED" });
 });
 
-test("what a server tells outside of sessions", async () => {
+test("four-letter commands", async () => {
   const [host] = parseConnectionString(server.address).hosts;
   assert.ok(host);
   const options = { withinMs: 5_000, clock: systemClock };

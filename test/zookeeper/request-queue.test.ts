@@ -57,7 +57,7 @@ test("requests are numbered as they are sent, and answered in that order", async
   assert.throws(() => answer(line, 3), ProtocolError);
 });
 
-test("an error that is a value for the operation", async () => {
+test("an operation can convert an error into a value", async () => {
   const { line } = newLine();
   const found = add(line, exists("/a", false));
   line.takeBytes(at);
@@ -65,7 +65,7 @@ test("an error that is a value for the operation", async () => {
   assert.equal(await found, null);
 });
 
-test("after a lost connection: changes are unknown, reads are sent again, what was not sent stays", async () => {
+test("after a lost connection, writes have an unknown outcome, reads are resent and unsent requests remain", async () => {
   const { line } = newLine();
   const read = add(line, sync("/read"));
   const change = add(line, setData("/chroot/change", Buffer.from("x"), -1));
@@ -86,7 +86,7 @@ test("after a lost connection: changes are unknown, reads are sent again, what w
   await Promise.all([read, late]);
 });
 
-test("a read is not sent for ever, and a reply that cannot be read is not asked for again", async () => {
+test("a read is resent a bounded number of times, and not after an unreadable reply", async () => {
   const { line } = newLine();
   const read = add(line, sync("/a"));
   for (let n = 0; n < 3; n++) {
@@ -114,7 +114,7 @@ test("a read is not sent for ever, and a reply that cannot be read is not asked 
   await behind;
 });
 
-test("abort: not sent, it is withdrawn; sent, its reply still takes its turn", async () => {
+test("an abort withdraws an unsent request; a sent one still consumes its reply", async () => {
   const { line, idle } = newLine();
   const early = new AbortController();
   const late = new AbortController();
@@ -153,7 +153,7 @@ test("limits on the size and the number of requests", async () => {
   await assert.rejects(last, lost);
 });
 
-test("thousands of requests in a row keep their order, and the line does not grow", async () => {
+test("thousands of consecutive requests keep their order without growing the queue", async () => {
   const { line } = newLine();
   let answered = 0;
   for (let n = 1; n <= 10_000; n++) {

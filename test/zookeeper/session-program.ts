@@ -1,6 +1,6 @@
 /**
- * A program with one session, for tests that freeze it or look at when it ends. Arguments: connection string, time-out
- * in ms, mode. Prints the path of its ephemeral node, then each state, one a line.
+ * A program with one session, for tests that pause it or check when it exits. Arguments: connection string, timeout in
+ * ms, mode. Prints the path of its ephemeral node, then one line per state.
  */
 import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
@@ -15,6 +15,6 @@ zk.onState((state) => {
 console.log("ready");
 if (mode === "unref") {
   zk.unref();
-  // One request more: the process waits for its answer, and ends then.
+  // The process waits for this last request and then exits.
   void zk.getData(path).then(() => console.log("answered"));
 }

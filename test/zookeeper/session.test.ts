@@ -1,4 +1,4 @@
-/** What a session lives through, on one real server: restarts, freezes, cuts, lost replies, its own end. */
+/** A session on one real server: restarts, freezes, dropped connections, lost replies and expiry. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -17,7 +17,7 @@ import {
 requireFacility("posix");
 
 let server: ZooKeeperServer;
-/** Another session, straight to the server. */
+/** Another session, connected without a proxy. */
 let witness: ZooKeeper;
 
 before(async () => {
@@ -86,7 +86,7 @@ test("a session, its nodes and its watches survive a restart of the server; requ
   }
 });
 
-test("incident 142: a server that accepts a connection and never answers on it, as while it starts, is soon asked on another", async () => {
+test("incident 142: the client reconnects when a starting server accepts a connection and never responds", async () => {
   await proxied({}, async ({ proxy, states }) => {
     proxy.set({ toClient: "drop" });
     proxy.reset();
@@ -97,12 +97,12 @@ test("incident 142: a server that accepts a connection and never answers on it, 
   });
 });
 
-test("incident 53: a connection cut in the middle of a packet, at every byte, leaves nothing behind", async () => {
+test("incident 53: the client recovers from a connection dropped at any byte of a packet", async () => {
   await witness.create("/cut", Buffer.alloc(300, 65));
   await proxied({}, async ({ zk, proxy }) => {
     const { id } = zk.session;
     for (let byte = 0; byte < 420; byte += 13) {
-      proxy.set({ cutToClientAfter: 41 + byte }); // 41: the answer to the connect request
+      proxy.set({ cutToClientAfter: 41 + byte }); // the connect response has 41 bytes
       proxy.reset();
       const reads = await Promise.allSettled([zk.getData("/cut"), zk.getData("/cut")]);
       proxy.set({ cutToClientAfter: Infinity });
@@ -116,7 +116,7 @@ test("incident 53: a connection cut in the middle of a packet, at every byte, le
   });
 });
 
-test("a reply lost on the way: the outcome is unknown, and says so", async () => {
+test("a lost reply is reported as an unknown outcome", async () => {
   await proxied({}, async ({ zk, proxy }) => {
     proxy.set({ toClient: "drop" });
     const created = zk.create("/lost-reply", "", { mode: "ephemeral" });
@@ -133,13 +133,12 @@ test("a reply lost on the way: the outcome is unknown, and says so", async () =>
   });
 });
 
-test("incident 54: a frozen server is noticed; after the thaw the session goes on or its end is told", async () => {
+test("incident 54: a frozen server is detected, and afterwards the session continues or reports its expiry", async () => {
   const zk = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 3_000, connectTimeoutMs: 60_000 });
   try {
     server.freeze();
     await until(() => zk.state === "suspended");
-    // A request waits for a connection for as long as the session can be trusted: nothing hangs on a server that may
-    // never come back.
+    // A request waits for a connection only while the session is valid, so it cannot hang.
     const waitingMs = performance.now();
     await assert.rejects(zk.create("/never"), { code: "CONNECTION_LOSS", outcome: "not-applied" });
     const tookMs = performance.now() - waitingMs;
@@ -169,7 +168,7 @@ function startProgram(...args: string[]): {
   return { lines, child, ended };
 }
 
-test("incident 26: expiry is told after a SIGSTOP of the client that is longer than the time-out", async () => {
+test("incident 26: a client paused for longer than the timeout reports the expiry", async () => {
   const { lines, child, ended } = startProgram(server.address, "4000", "");
   try {
     await until(() => lines.includes("ready"), 30_000);
@@ -184,7 +183,7 @@ test("incident 26: expiry is told after a SIGSTOP of the client that is longer t
   }
 });
 
-test("a SIGSTOP that is shorter than the time-out leaves the session as it was", async () => {
+test("a session survives a pause shorter than the timeout", async () => {
   const { lines, child, ended } = startProgram(server.address, "30000", "");
   try {
     await until(() => lines.includes("ready"), 30_000);
@@ -200,7 +199,7 @@ test("a SIGSTOP that is shorter than the time-out leaves the session as it was",
   }
 });
 
-test("a session keeps the process alive, unless told otherwise: then only requests do", async () => {
+test("a session keeps the process alive; after unref, only requests do", async () => {
   const kept = startProgram(server.address, "4000", "");
   const free = startProgram(server.address, "4000", "unref");
   try {
@@ -216,7 +215,7 @@ test("a session keeps the process alive, unless told otherwise: then only reques
   for (const [path = ""] of [kept.lines, free.lines]) await until(async () => (await witness.exists(path)) === null);
 });
 
-test("4,000 watches are set again after a reconnect, and those that fired meanwhile are told", async () => {
+test("4,000 watches are restored after a reconnect, and missed events are delivered", async () => {
   await witness.create("/watches");
   const names = Array.from({ length: 4_000 }, (_, n) => `/watches/a-name-of-some-length-${n}`);
   await Promise.all(names.map((name) => witness.create(name)));
@@ -242,7 +241,7 @@ test("4,000 watches are set again after a reconnect, and those that fired meanwh
   });
 });
 
-test("persistent watches are set again, and told that they may have missed something", async () => {
+test("persistent watches are restored and receive a missed event", async () => {
   await witness.create("/persistent");
   await proxied({}, async ({ zk, proxy }) => {
     const events: string[] = [];
@@ -255,7 +254,7 @@ test("persistent watches are set again, and told that they may have missed somet
   });
 });
 
-test("credentials are shown again after a reconnect", async () => {
+test("credentials are sent again after a reconnect", async () => {
   await proxied({ auth: [{ scheme: "digest", secret: "a:b" }] }, async ({ zk, proxy, states }) => {
     await zk.addAuth({ scheme: "digest", secret: "late:b" });
     await zk.create("/mine", "x");
@@ -267,7 +266,7 @@ test("credentials are shown again after a reconnect", async () => {
   });
 });
 
-test("a session can be taken over with its id and password, and with nothing less", async () => {
+test("resuming a session requires its id and password", async () => {
   await proxied({}, async ({ zk: first, proxy }) => {
     const { id, password } = first.session;
     await first.create("/taken-over", "", { mode: "ephemeral" });
@@ -279,7 +278,7 @@ test("a session can be taken over with its id and password, and with nothing les
     await assert.rejects(ZooKeeper.connect(server.address, { session: { id: id + 1n, password } }), {
       code: "SESSION_EXPIRED",
     });
-    proxy.set({ refuse: true }); // or the first would come back and take it over in its turn
+    proxy.set({ refuse: true }); // otherwise the first client would reconnect and take the session back
     const second = await ZooKeeper.connect(server.address, { session: { id, password } });
     assert.equal(second.session.id, id);
     first.sync().catch(() => {}); // the server may leave the old socket open until it is used
@@ -291,7 +290,7 @@ test("a session can be taken over with its id and password, and with nothing les
   });
 });
 
-test("incident 5: nobody there: connect rejects in time", async () => {
+test("incident 5: connect rejects in time if the server is unreachable", async () => {
   const nobody = await startFaultProxy(1);
   const silent = await startFaultProxy(server.port);
   silent.set({ toClient: "drop" });
@@ -309,7 +308,7 @@ test("incident 5: nobody there: connect rejects in time", async () => {
   await silent.close();
 });
 
-test("a reply that is larger than allowed fails its request, and the session goes on", async () => {
+test("an oversized reply fails its request, and the session continues", async () => {
   await proxied({ maxReplyBytes: 2_000 }, async ({ zk }) => {
     const { id } = zk.session;
     await zk.create("/large-reply", Buffer.alloc(10_000));

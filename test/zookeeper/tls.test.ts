@@ -1,4 +1,4 @@
-/** TLS, and both families of addresses. */
+/** TLS, IPv4 and IPv6. */
 import assert from "node:assert/strict";
 import { connect, createServer } from "node:net";
 import { after, before, test } from "node:test";
@@ -15,7 +15,7 @@ after(async () => {
   await server.stop();
 });
 
-test("TLS: verified by default, to an address and to a name", async () => {
+test("TLS verifies the certificate by default, by address and by name", async () => {
   const ca = server.certificate?.authority;
   assert.ok(ca);
   for (const host of ["127.0.0.1", "localhost"]) {
@@ -26,7 +26,7 @@ test("TLS: verified by default, to an address and to a name", async () => {
   }
 });
 
-test("TLS: a certificate that is not trusted is refused, unless told otherwise", async () => {
+test("TLS rejects an untrusted certificate unless verification is disabled", async () => {
   const address = `127.0.0.1:${server.securePort}`;
   await assert.rejects(ZooKeeper.connect(address, { tls: true, connectTimeoutMs: 3_000 }), {
     code: "UNREACHABLE",
@@ -36,7 +36,7 @@ test("TLS: a certificate that is not trusted is refused, unless told otherwise",
   await zk.close();
 });
 
-test("TLS against a plain port, and the other way round, settles", async () => {
+test("connect settles for TLS on a plain port and for plain TCP on a TLS port", async () => {
   await assert.rejects(ZooKeeper.connect(server.address, { tls: true, connectTimeoutMs: 800 }), {
     code: "UNREACHABLE",
   });

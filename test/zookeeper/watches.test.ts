@@ -1,4 +1,4 @@
-/** Which watchers an event concerns, and what is set again. */
+/** Event dispatch, and restoring watches after a reconnect. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FrameReader } from "../../src/clients/zookeeper/frames.ts";
@@ -14,7 +14,7 @@ function recorder(): { seen: string[]; watcher: Watcher } {
   return { seen, watcher: ({ type, path }: WatchEvent) => void seen.push(`${type} ${path}`) };
 }
 
-test("an event uses up the one-shot watches that it stands for, and no others", () => {
+test("an event consumes only the matching one-shot watches", () => {
   const cases: readonly [event: number, used: readonly WatchType[]][] = [
     [EventType.created, ["data", "exists"]],
     [EventType.dataChanged, ["data", "exists"]],
@@ -32,7 +32,7 @@ test("an event uses up the one-shot watches that it stands for, and no others", 
   }
 });
 
-test("one event tells a watcher once, however often it was set on the path", () => {
+test("a watcher is called once per event, even if it was registered several times", () => {
   const watches = newWatches();
   const { seen, watcher } = recorder();
   for (const type of ["data", "children", "persistent", "recursive"] as const) watches.add(type, "/a", watcher);
@@ -41,7 +41,7 @@ test("one event tells a watcher once, however often it was set on the path", () 
   assert.deepEqual(seen, ["deleted /a"]);
 });
 
-test("persistent watches stay; recursive ones see all below and no lists of children", () => {
+test("persistent watches remain; recursive ones report descendants but no child lists", () => {
   const watches = newWatches();
   const persistent = recorder();
   const recursive = recorder();
@@ -67,7 +67,7 @@ test("persistent watches stay; recursive ones see all below and no lists of chil
   assert.equal(recursive.seen.at(-1), "missed /a");
 });
 
-test("at the end of the session every watcher learns it once for each path", () => {
+test("every watcher is notified once per path when the session ends", () => {
   const watches = newWatches();
   const { seen, watcher } = recorder();
   watches.add("data", "/a", watcher);
@@ -78,7 +78,7 @@ test("at the end of the session every watcher learns it once for each path", () 
   assert.equal(watches.size, 0);
 });
 
-test("a watcher may set and take away watches while it is told", () => {
+test("a watcher can add and remove watches during its callback", () => {
   const watches = newWatches();
   const again: Watcher = () => watches.add("data", "/a", again);
   const other = recorder();
@@ -90,7 +90,7 @@ test("a watcher may set and take away watches while it is told", () => {
   assert.equal(watches.has("persistent", "/a"), false);
 });
 
-test("an event of a kind that is not known is let pass", () => {
+test("an unknown event type is ignored", () => {
   const watches = newWatches();
   watches.add("data", "/a", recorder().watcher);
   watches.deliver({ type: 77, path: "/a" });
@@ -110,7 +110,7 @@ function decode(bytes: Buffer): { opCode: number; zxid: bigint; lists: string[][
   return { opCode, zxid, lists };
 }
 
-test("everything is set again, in packets of a bounded size", () => {
+test("all watches are restored, in packets of bounded size", () => {
   const watches = newWatches();
   assert.deepEqual(watches.resetPackets(7n), []);
   const paths = Array.from({ length: 4_000 }, (_, n) => `/some/parent/with-a-name/child-${n}`.padEnd(200, "x"));
@@ -129,7 +129,7 @@ test("everything is set again, in packets of a bounded size", () => {
   assert.deepEqual(set.sort(), paths.sort());
 });
 
-test("persistent watches need the newer packet; one path alone may be set again", () => {
+test("persistent watches use setWatches2, and a single path can be restored", () => {
   const watches = newWatches();
   watches.add("data", "/a", () => {});
   watches.add("persistent", "/a", () => {});

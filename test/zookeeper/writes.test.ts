@@ -1,4 +1,4 @@
-/** Which requests go out in one write, and when. */
+/** How requests are combined into writes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FrameReader, packet } from "../../src/clients/zookeeper/frames.ts";
@@ -7,7 +7,7 @@ import { type ClientSocket, ZooKeeper } from "../../src/clients/zookeeper/index.
 
 const LARGEST_PACKET = 1_048_576;
 
-/** Opens the session; answers nothing else but what it is told to. Keeps the request numbers of each write. */
+/** Accepts the session and responds only on command. Records the request numbers of each write. */
 class RecordingSocket implements ClientSocket {
   readonly writes: number[][] = [];
   readonly #frames = new FrameReader(LARGEST_PACKET);
@@ -47,7 +47,7 @@ async function open(): Promise<{ zk: ZooKeeper; socket: RecordingSocket }> {
   return { zk: zk.unref(), socket };
 }
 
-test("the first request goes out before the call returns, those made meanwhile together", async () => {
+test("the first request is sent synchronously, and later ones share a write", async () => {
   const { zk, socket } = await open();
   const first = zk.sync("/a");
   assert.deepEqual(socket.writes, [[1]]);
@@ -63,7 +63,7 @@ test("the first request goes out before the call returns, those made meanwhile t
   await next;
 });
 
-test("a request that announces another goes out with it", async () => {
+test("a request with the more option shares a write with the next", async () => {
   const { zk, socket } = await open();
   const both = [zk.sync("/a", { more: true }), zk.sync("/b")];
   assert.deepEqual(socket.writes, [[1, 2]]);
@@ -76,7 +76,7 @@ test("a request that announces another goes out with it", async () => {
   await alone;
 });
 
-test("those that got their answers together ask together, where others are under way", async () => {
+test("callers that were answered together share a write while other requests are in flight", async () => {
   const { zk, socket } = await open();
   const ask = async (path: string, again: boolean): Promise<void> => {
     await zk.sync(path);

@@ -1,4 +1,4 @@
-/** The memory engine under test. It has no server, so its faults are made between the locks and the store. */
+/** The memory engine under test. It has no server, so faults are injected in front of the store. */
 import { sleep, systemClock, type Clock } from "../../../src/runtime/clock.ts";
 import type { Engine } from "../../../src/core/contract/engine.ts";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
@@ -9,13 +9,13 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 
-/** What makes another engine of it: see wrong-engines.ts. */
+/** Hooks for injected bugs; see wrong-engines.ts. */
 export interface Alteration {
   readonly store?: (store: LeaseStore) => LeaseStore;
   readonly engine?: (engine: Engine) => Engine;
 }
 
-/** A space of its own, with its faults. */
+/** A private memory space and its fault hooks. */
 export function memorySubject({ store = (own) => own, engine = (own) => own }: Alteration = {}): Subject {
   const space = new MemorySpace();
   const faults = new Faults();
@@ -47,7 +47,7 @@ function withLatency(store: LeaseStore, roundTripMs: number): LeaseStore {
   return store;
 }
 
-/** For stores inside this process: the faults that stand in front of the store, and why there are no others. */
+/** The fault hooks of an in-process store, and the reasons for those it lacks. */
 export function faultsWithoutServer(
   faults: Faults,
   open: (clock: Clock, defaults?: LeaseOptions) => Promise<LockManager>,

@@ -1,4 +1,4 @@
-/** The SQLite engine under test: real files, real processes. Only lost replies and wake-ups are made in front of the store. */
+/** The SQLite engine under test, with real files and processes. Only lost replies and wake-ups are simulated. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 
-/** A lock file of its own, with its faults. */
+/** A private lock file and its fault hooks. */
 export function sqliteSubject(): Subject {
   const faults = new Faults();
   let folder = "";
@@ -35,7 +35,7 @@ export function sqliteSubject(): Subject {
     url: () => `sqlite:${path()}`,
     hooks: {
       connectWithClock: open,
-      /** As when another process is stopped inside its transaction. */
+      /** Simulates another process that is paused inside its transaction. */
       async freezeServer() {
         freezer = new DatabaseSync(path(), { timeout: 5_000 });
         freezer.exec("BEGIN IMMEDIATE");

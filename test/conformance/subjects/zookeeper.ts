@@ -16,10 +16,10 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import type { Subject } from "../../../engine-kit/subject.ts";
 import { FrameReader } from "../../../src/clients/zookeeper/frames.ts";
 
-/** Sessions end in steps of a tick. */
+/** Session expiry is rounded up to a tick. */
 const TICK_MS = 500;
 const SYNC_LIMIT = 5;
-/** By how much a lease is shorter than its session where a follower may be behind its leader. */
+/** The sync limit, which is subtracted from the lease in an ensemble. */
 const LAG_MS = (SYNC_LIMIT + 1) * TICK_MS;
 const LEASE_MS = 3_000;
 const LONGEST_SESSION_MS = 120 * TICK_MS;
@@ -76,24 +76,24 @@ class Stand {
     await this.#single?.stop();
   }
 
-  /** Of an ensemble the leader. */
+  /** Restarts the single server, or the ensemble's leader. */
   async restart(): Promise<void> {
     const server = this.#single ?? (await this.#ensemble?.leader());
     await server?.restart();
   }
 
-  /** How many packets the servers have had from clients. */
+  /** The number of packets that the servers have received from clients. */
   async countPackets(): Promise<number> {
     const answers = await Promise.all(this.servers.map((server) => server.ask("mntr")));
     return answers.reduce((sum, answer) => sum + Number(/^zk_packets_received\t(\d+)$/m.exec(answer)?.[1]), 0);
   }
 
-  /** Takes the notifications out of what a server sends, while wake-ups are to be dropped. */
+  /** Removes watch notifications from a server's output while wake-ups are dropped. */
   #withoutWakeups(): Filter {
     const frames = new FrameReader(2 ** 26);
     let isText: boolean | undefined;
     return (bytes) => {
-      // The answer to a four letter word is no packet: read as a length, its first letters are far too large.
+      // The response to a four-letter command is text, whose first bytes are far too large for a packet length.
       isText ??= bytes.readInt32BE(0) > 2 ** 16;
       if (isText) return bytes;
       const kept: Buffer[] = [];
@@ -170,7 +170,7 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
       async loseReplies() {
         for (const proxy of stand.proxies) proxy.set({ toClient: "drop" });
         return async () => {
-          // TCP loses nothing in the middle: a connection that lost a reply is lost with it.
+          // TCP cannot lose bytes midstream, so a connection that lost a reply must be reset.
           for (const proxy of stand.proxies) {
             proxy.set({ toClient: "pass" });
             proxy.reset();

@@ -10,7 +10,7 @@ import { ManualClock } from "../../../src/testing/manual-clock.ts";
 
 const SILENT: StoreEvents = { granted: () => {}, check: () => {}, checkAll: () => {} };
 
-test("incident 21: 10,000 names that were used, waited for or left to run out leave nothing; tokens still grow", async () => {
+test("incident 21: 10,000 released, withdrawn or expired names leave no state, and tokens still increase", async () => {
   const clock = new ManualClock();
   const space = new MemorySpace();
   const store = new MemoryStore(space, clock);
@@ -33,7 +33,7 @@ test("incident 21: 10,000 names that were used, waited for or left to run out le
     assert.ok(answer.state === "held" && answer.token > last);
     last = answer.token;
     if (n % 2 === 0) await store.request(ask(n, "waiter"));
-    // A third of them dies, both holder and waiter.
+    // For a third of the names, both the holder and the waiter expire.
     if (n % 3 === 0) continue;
     await store.release(`name ${n}`, `holder ${n}`);
     await store.withdraw(`name ${n}`, `waiter ${n}`);
@@ -46,7 +46,7 @@ test("incident 21: 10,000 names that were used, waited for or left to run out le
   assert.ok(again.state === "held" && again.token > last);
 });
 
-test("incident 21: names whose minimum hold has ended are forgotten, though nobody asks for them again", async () => {
+test("incident 21: names whose minimum hold has ended are deleted even if they are never requested again", async () => {
   const clock = new ManualClock();
   const space = new MemorySpace();
   const locks = await connect(new LeaseEngine(new MemoryStore(space, clock), clock));

@@ -1,18 +1,18 @@
-/** Errors of SQLite and of the system, as they arrive in programs with several realms, such as tests in Jest. */
+/** SQLite and system errors from another realm, as in Jest. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 import { engineError, isBusy, isDiskFull, systemCode } from "../../../src/engines/sqlite/errors.ts";
 import { ConfigError } from "../../../src/index.ts";
 
-/** An error whose class is another `Error` than ours. */
+/** An error that is not an instance of this realm's `Error`. */
 function foreignError(fields: Readonly<Record<string, unknown>>): unknown {
   const error: unknown = runInNewContext(`Object.assign(new Error("foreign"), ${JSON.stringify(fields)})`);
   assert.equal(error instanceof Error, false);
   return error;
 }
 
-test("an error of another realm is known by its code", () => {
+test("an error from another realm is recognized by its code", () => {
   assert.equal(isBusy(foreignError({ code: "ERR_SQLITE_ERROR", errcode: 261 })), true);
   assert.equal(isDiskFull(foreignError({ errcode: 13 })), true);
   assert.equal(systemCode(foreignError({ code: "EPERM" })), "EPERM");

@@ -1,4 +1,4 @@
-/** The lock file itself: where it may be, who may read it, what is refused, and what names it can hold. */
+/** The lock file's location, permissions, validation and lock names. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import {
@@ -44,7 +44,7 @@ function modeOf(path: string): string {
   return (statSync(path).mode & 0o777).toString(8);
 }
 
-test("everything that is made is private: files 0600, the folder of the presence files 0700", async (t) => {
+test("new files have mode 0600, and the presence directory has mode 0700", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const locks = await connect(`sqlite:${path}`);
   const lock = await locks.acquire("x");
@@ -63,7 +63,7 @@ test("everything that is made is private: files 0600, the folder of the presence
   assert.deepEqual(readdirSync(`${path}-presence`), []);
 });
 
-test("permissions that somebody has given to the lock file are kept, and go for what lies beside it", async (t) => {
+test("the lock file's permissions are kept and applied to its companion files", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   writeFileSync(path, "");
   chmodSync(path, 0o660);
@@ -77,7 +77,7 @@ test("permissions that somebody has given to the lock file are kept, and go for 
   await locks.close();
 });
 
-test("a missing folder, a folder as the file and a file as the folder are refused with what to do", async (t) => {
+test("a missing directory, a directory as the file and a file as the directory are rejected with advice", async (t) => {
   const folder = temporaryFolder(t);
   assert.match(await refusal(sqlite({ path: join(folder, "away", "locks.db") })), /does not exist. Create it/);
   assert.match(await refusal(sqlite({ path: folder })), /Specify the path of a lock file/);
@@ -85,7 +85,7 @@ test("a missing folder, a folder as the file and a file as the folder are refuse
   assert.match(await refusal(sqlite({ path: join(folder, "file", "locks.db") })), /is not a directory/);
 });
 
-test("a file that is no database, or a damaged one, is refused and left as it was", async (t) => {
+test("a damaged or non-database file is rejected and left unchanged", async (t) => {
   const folder = temporaryFolder(t);
   const text = "a".repeat(10_000);
   writeFileSync(join(folder, "text"), text);
@@ -100,7 +100,7 @@ test("a file that is no database, or a damaged one, is refused and left as it wa
   assert.match(await refusal(sqlite({ path })), /is not a lock file, or it is damaged/);
 });
 
-test("a file in which a table is damaged says so at the first lock", async (t) => {
+test("a damaged table is reported at the first request", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   await (await connect(`sqlite:${path}`)).close();
   const pageBytes = 1024;
@@ -114,7 +114,7 @@ test("a file in which a table is damaged says so at the first lock", async (t) =
   assert.match(await refusal(sqlite({ path })), /is not a lock file, or it is damaged/);
 });
 
-test("a database of another application is refused and left as it was", async (t) => {
+test("another application's database is rejected and left unchanged", async (t) => {
   const folder = temporaryFolder(t);
   for (const [name, sql] of [
     ["marked", "PRAGMA application_id = 1234"],
@@ -135,7 +135,7 @@ test("a database of another application is refused and left as it was", async (t
   }
 });
 
-test("a file of a newer version is refused with what to do", async (t) => {
+test("a file with a newer format is rejected with advice", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   await (await connect(`sqlite:${path}`)).close();
   const database = new DatabaseSync(path);
@@ -144,14 +144,14 @@ test("a file of a newer version is refused with what to do", async (t) => {
   assert.match(await refusal(sqlite({ path })), /format version 99.*Upgrade Holdfast/);
 });
 
-test("a file or folder that cannot be written is refused with what to do", async (t) => {
+test("an unwritable file or directory is rejected with advice", async (t) => {
   const folder = temporaryFolder(t);
   chmodSync(folder, 0o755);
   const path = join(folder, "locks.db");
   await (await connect(`sqlite:${path}`)).close();
   chmodSync(path, 0o444);
   chmodSync(folder, 0o555);
-  // Root may write everywhere, so another user tries.
+  // Root can write anywhere, so the test uses another user.
   const program = [
     `const { connect } = await import(${JSON.stringify(join(import.meta.dirname, "../../../src/index.ts"))});`,
     "for (const path of process.argv.slice(1)) {",
@@ -171,7 +171,7 @@ test("a file or folder that cannot be written is refused with what to do", async
   assert.match(made, /^CONFIG cannot create a lock file/, run.stdout + run.stderr);
 });
 
-test("network and shared file systems are refused where they can be recognised", () => {
+test("recognized network and shared file systems are rejected", () => {
   const facts = (type: number, mounts = ""): Parameters<typeof refuseNetworkFileSystem>[1] => ({
     type: () => type,
     mounts: () => mounts,
@@ -220,7 +220,7 @@ test("URLs: relative and absolute, percent-decoded", async (t) => {
   }
 });
 
-test("a path is a path: nothing in it is read as an option of SQLite", async (t) => {
+test("no part of a path is interpreted as a SQLite option", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "file:x?mode=memory&cache=shared");
   const locks = await connect(sqlite({ path }));
@@ -229,7 +229,7 @@ test("a path is a path: nothing in it is read as an option of SQLite", async (t)
   assert.ok(statSync(path).size > 0);
 });
 
-test("a lock file behind a symbolic link, and one at the end of a very long path", async (t) => {
+test("a lock file works behind a symbolic link and with a very long path", async (t) => {
   const folder = temporaryFolder(t);
   const deep = join(folder, ...Array.from({ length: 5 }, (_, index) => `${index}-${"long".repeat(20)}`));
   mkdirSync(deep, { recursive: true });
@@ -246,7 +246,7 @@ test("a lock file behind a symbolic link, and one at the end of a very long path
   await waiter.woken();
 });
 
-test("incident 34: no name is another's prefix, path or pattern; each is its own lock", async (t) => {
+test("incident 34: names are never interpreted as prefixes, paths or patterns", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const locks = await connect(`sqlite:${path}`);
   const names = [
@@ -289,10 +289,10 @@ test("incident 34: no name is another's prefix, path or pattern; each is its own
   await locks.close();
 });
 
-test("incident 47: many processes make the file at once, and all get in", async (t) => {
+test("incident 47: many processes create the file concurrently, and all connect", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const workers = Array.from({ length: 6 }, () => startProcess(t));
-  // Started first, so that they meet.
+  // Started beforehand, so that they connect concurrently.
   await Promise.all(workers.map((worker) => worker.state("x")));
   await Promise.all(workers.map((worker) => worker.connect(path)));
   for (const worker of workers) {
@@ -301,7 +301,7 @@ test("incident 47: many processes make the file at once, and all get in", async 
   }
 });
 
-test("incident 96: a lock file is deleted during a hold: it is lost before somebody holds the same name in a new file", async (t) => {
+test("incident 96: after the lock file is deleted, a hold is lost before the name is granted in a new file", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [holder, other] = [startProcess(t), startProcess(t)];
   await holder.connect(path);
@@ -334,7 +334,7 @@ for (const how of ["deleted with all that lies beside it", "replaced by another 
   });
 }
 
-test("a lock file that is removed while it is used: the hold is lost, the next request uses the new file", async (t) => {
+test("after the lock file is deleted, the hold is lost and the next request uses a new file", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "locks.db");
   const locks = await connect(`sqlite:${path}`, { ttlMs: 600_000 });
@@ -355,7 +355,7 @@ test("a lock file that is removed while it is used: the hold is lost, the next r
   await locks.close();
 });
 
-test("incident 57: an older copy of the file that is put back gives no token twice", async (t) => {
+test("incident 57: restoring an older copy of the file repeats no token", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "locks.db");
   const locks = await connect(`sqlite:${path}`);
@@ -378,7 +378,7 @@ test("incident 57: an older copy of the file that is put back gives no token twi
   await restored.close();
 });
 
-test("a copy of a presence file, or a missing one, proves nothing: the lease decides", async (t) => {
+test("a copied or missing presence file does not count as a crash", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "locks.db");
   const holder = startProcess(t);
@@ -387,7 +387,7 @@ test("a copy of a presence file, or a missing one, proves nothing: the lease dec
   const other = await connect(`sqlite:${path}`);
   const [presence = ""] = readdirSync(`${path}-presence`).filter((name) => name.endsWith(".alive"));
   const file = join(`${path}-presence`, presence);
-  // Copied over: the same name, but another file, which nobody has locked.
+  // The copy has the same name, but is a different, unlocked file.
   cpSync(`${path}-presence`, join(folder, "copy"), { recursive: true, filter: (name) => !name.endsWith(".socket") });
   rmSync(file);
   assert.equal(await other.tryAcquire("x"), null);
@@ -397,7 +397,7 @@ test("a copy of a presence file, or a missing one, proves nothing: the lease dec
   assert.equal(await other.tryAcquire("x"), null);
   assert.equal((await holder.state("x"))?.isHeld, true);
   await other.close();
-  // The folder is made again by the next one.
+  // The next connection recreates the directory.
   const next = await connect(`sqlite:${path}`);
   assert.equal(await next.tryAcquire("x"), null);
   await next.close();
@@ -418,7 +418,7 @@ test("files of processes that crashed before they were registered are removed", 
 });
 
 for (const removed of [["-wal"], ["-shm"], ["-wal", "-shm"]]) {
-  test(`${removed.join(" and ")} removed while in use: the holder is told, and the lock has one holder afterwards`, async (t) => {
+  test(`${removed.join(" and ")} deleted while in use: the holder is notified, and the lock has one holder afterwards`, async (t) => {
     const path = join(temporaryFolder(t), "locks.db");
     const locks = await connect(`sqlite:${path}`, { ttlMs: 600_000 });
     t.after(() => locks.close());
@@ -436,7 +436,7 @@ for (const removed of [["-wal"], ["-shm"], ["-wal", "-shm"]]) {
   });
 }
 
-test("incident 120: all rows were deleted by hand: everybody who waits or comes later is served", async (t) => {
+test("incident 120: after all rows are deleted manually, waiters and later requests are served", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [one, other] = await Promise.all([connect(`sqlite:${path}`), connect(`sqlite:${path}`)]);
   const held = await one.acquire("x", { ttlMs: 900 });

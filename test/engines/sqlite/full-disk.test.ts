@@ -1,4 +1,6 @@
-/** A disk without room, which is a small tmpfs in a mount namespace of its own. Needs Linux, and root or user namespaces. */
+/**
+ * A full disk, simulated with a small tmpfs in a private mount namespace. Requires Linux, and root or user namespaces.
+ */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -11,7 +13,7 @@ requireFacility("namespaces");
 const SOURCES = join(import.meta.dirname, "../../../src");
 const MOUNT = 'mount -t tmpfs -o size=256k none "$1" && exec "$2" --input-type=module -e "$3"';
 
-/** What the programs begin with: the disk has room until `fill` is called, and has room again after `empty`. */
+/** The programs' preamble. `fill` fills the disk, and `empty` frees it again. */
 const PROLOGUE = `
   import { rmSync, writeFileSync, appendFileSync } from "node:fs";
   const { connect } = await import(${JSON.stringify(join(SOURCES, "index.ts"))});
@@ -49,7 +51,7 @@ function runOnSmallDisk(t: TestContext, program: string): string[] {
   return run.stdout.trimEnd().split("\n");
 }
 
-test("incident 95: a full disk is told as such, at once, and locks work again when it has room", (t) => {
+test("incident 95: a full disk is reported immediately, and locks work again once space is freed", (t) => {
   const lines = runOnSmallDisk(
     t,
     `
@@ -73,7 +75,7 @@ test("incident 95: a full disk is told as such, at once, and locks work again wh
   assert.deepEqual(lines, expected);
 });
 
-test("incident 95: a process that ends with its lock does not wait for a full disk to give it back", (t) => {
+test("incident 95: an exiting process does not wait for a full disk to release its lock", (t) => {
   const lines = runOnSmallDisk(
     t,
     `

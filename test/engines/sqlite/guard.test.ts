@@ -16,7 +16,7 @@ import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
 
 requireFacility("linux");
 
-/** Starts `line` as the leader of a process group of its own. The group is killed with the test. */
+/** Starts `line` as the leader of a new process group, which is killed after the test. */
 function startGroup(t: TestContext, line: string): ChildProcess & { readonly stdout: Readable } {
   const child = spawn("sh", ["-c", line], { detached: true, stdio: ["ignore", "pipe", "inherit"] });
   t.after(() => killGroup(child.pid));
@@ -28,11 +28,11 @@ function killGroup(pid: number | undefined): void {
   try {
     process.kill(-pid, "SIGKILL");
   } catch {
-    // Ended already.
+    // Already exited.
   }
 }
 
-test("while the command of a killed supervisor runs nobody is let in, and at once when it has ended", async (t) => {
+test("a killed supervisor's lock stays held until its command exits", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const command = startGroup(t, "sleep 600 & echo started; wait");
   await once(command.stdout, "data");
@@ -46,7 +46,7 @@ test("while the command of a killed supervisor runs nobody is let in, and at onc
   // Long after the lease.
   const early = await Promise.race([granted.then(() => true), sleep(2_000).then(() => false)]);
   assert.equal(early, false);
-  // The leader alone is not the group.
+  // The group outlives its leader.
   process.kill(command.pid ?? 0, "SIGKILL");
   await once(command, "exit");
   assert.equal(await Promise.race([granted.then(() => true), sleep(300).then(() => false)]), false);
@@ -54,7 +54,7 @@ test("while the command of a killed supervisor runs nobody is let in, and at onc
   await granted;
 });
 
-test("supervisor and command killed together: the next one is in at once", async (t) => {
+test("the lock is granted immediately if the supervisor and its command are both killed", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const command = startGroup(t, "sleep 600");
   const [supervisor, waiter] = [startProcess(t), startProcess(t)];
@@ -68,7 +68,7 @@ test("supervisor and command killed together: the next one is in at once", async
   await granted;
 });
 
-test("a supervisor that releases lets the next one in, whatever still runs", async (t) => {
+test("a supervisor's release frees the lock even if its command still runs", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const command = startGroup(t, "sleep 600");
   const [supervisor, waiter] = [startProcess(t), startProcess(t)];
@@ -80,8 +80,8 @@ test("a supervisor that releases lets the next one in, whatever still runs", asy
   await granted;
 });
 
-test("a group of nothing but zombies runs no more", async (t) => {
-  // `setsid` makes a group of one; nobody reaps it, because its parent has become `sleep`.
+test("a group of only zombies counts as exited", async (t) => {
+  // `setsid` creates a group of one, which is never reaped because its parent has become `sleep`.
   const parent = startGroup(t, "setsid sh -c 'echo $$; exec sleep 600' & exec sleep 600");
   const [output] = (await once(parent.stdout, "data")) as [Buffer];
   const pid = Number(output.toString());
@@ -94,7 +94,7 @@ test("a group of nothing but zombies runs no more", async (t) => {
   assert.equal(groupRuns(group), false);
 });
 
-test("a process id that was given away again is another group", (t) => {
+test("a reused process id counts as another group", (t) => {
   const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
   assert.equal(groupRuns(group), true);
@@ -109,12 +109,12 @@ test("a stopped command still counts", async (t) => {
   assert.equal(groupRuns(group), true);
 });
 
-test("guardedPid has to be a process group", () => {
+test("guardedPid must be a process group", () => {
   for (const pid of [0, 1, -5, 1.5, Number.NaN, 2 ** 30])
     assert.throws(() => describeGroup(pid), ConfigError, String(pid));
 });
 
-test("seen from another PID namespace only the lease counts, and it does count", async (t) => {
+test("from another PID namespace, only the lease applies", async (t) => {
   const file = new LockFile(t);
   const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
@@ -127,7 +127,7 @@ test("seen from another PID namespace only the lease counts, and it does count",
   tokenOf(await other.store.request(file.ask({ wait: false })));
 });
 
-test("in the same PID namespace a lease that ends does not release the lock of a running command", async (t) => {
+test("in the same PID namespace, an expired lease does not release the lock of a running command", async (t) => {
   const file = new LockFile(t);
   const command = startGroup(t, "sleep 600");
   const holder = await file.open({ guarded: describeGroup(command.pid ?? 0) });

@@ -1,4 +1,4 @@
-/** Failure modes that take several processes to show. The numbers are those of docs/incidents.md. */
+/** Failure modes that involve several processes. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { readdirSync, utimesSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type LockManager } from "../../../src/index.ts";
 import { monotonicMs, startProcess, temporaryFolder, type Granted } from "./workers.ts";
 
-/** Resolves when so many stand in the queue, or after ten seconds with a failure. */
+/** Resolves when the queue has this many waiters, or rejects after a timeout. */
 async function queued(locks: LockManager, count: number): Promise<void> {
   for (let turn = 0; turn < 500; turn++) {
     const { held, pending } = await locks.query();
@@ -17,7 +17,7 @@ async function queued(locks: LockManager, count: number): Promise<void> {
   assert.fail(`there never were ${count} in the queue`);
 }
 
-test("incident 16: when a stopped holder's lease ends the next in the queue is in, and the queue goes on", async (t) => {
+test("incident 16: the queue advances when a stopped holder's lease expires", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [stopped, second, third] = [startProcess(t), startProcess(t), startProcess(t)];
   for (const worker of [stopped, second, third]) await worker.connect(path);
@@ -31,7 +31,7 @@ test("incident 16: when a stopped holder's lease ends the next in the queue is i
   assert.ok(BigInt((await thirdGrant).token) > BigInt(token));
 });
 
-test("incident 55: many find the same crashed holder at once, and only one takes over", async (t) => {
+test("incident 55: when many processes detect the same crash, only one takes over", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const finders = Array.from({ length: 5 }, () => startProcess(t));
   await Promise.all(finders.map((finder) => finder.connect(path)));
@@ -47,7 +47,7 @@ test("incident 55: many find the same crashed holder at once, and only one takes
   }
 });
 
-test("incident 56: the times of files mean nothing", async (t) => {
+test("incident 56: file timestamps are ignored", async (t) => {
   const folder = temporaryFolder(t);
   const path = join(folder, "locks.db");
   const [holder, other] = [startProcess(t), startProcess(t)];
@@ -82,7 +82,7 @@ for (const how of ["exit", "crash"] as const) {
   });
 }
 
-test("holders and waiters that die in turn: everybody else is served, in order, tokens growing", async (t) => {
+test("when holders and waiters die in turn, the others are served in order with increasing tokens", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const workers = Array.from({ length: 7 }, () => startProcess(t));
   await Promise.all(workers.map((worker) => worker.connect(path)));
@@ -108,7 +108,7 @@ test("holders and waiters that die in turn: everybody else is served, in order, 
   }
 });
 
-test("readers in several processes share, a writer waits for all of them, and one that dies does not keep it", async (t) => {
+test("readers in several processes share the lock, and a writer waits for all but a crashed one", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [one, two, three] = [startProcess(t), startProcess(t), startProcess(t)];
   for (const worker of [one, two, three]) await worker.connect(path);
@@ -117,7 +117,7 @@ test("readers in several processes share, a writer waits for all of them, and on
   const writer = await connect(`sqlite:${path}`);
   const granted = writer.acquire("x");
   await queued(writer, 3);
-  // A reader that comes later stands behind the writer.
+  // A later reader queues behind the writer.
   assert.equal(await three.tryAcquire("x", { mode: "shared" }), null);
   await two.release("x");
   await sleep(150);

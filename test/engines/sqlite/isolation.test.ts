@@ -1,6 +1,6 @@
 /**
- * Two containers' worth of isolation on one kernel: network, mount and PID namespaces of their own, a private /tmp, and one
- * shared folder with the lock file. Needs Linux and the right to make namespaces (root, or user namespaces).
+ * Two containers on one kernel, with separate network, mount and PID namespaces and a private /tmp. They share only the
+ * lock file's directory. Requires Linux, and root or user namespaces.
  */
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ requireFacility("namespaces");
 const REPOSITORY = join(import.meta.dirname, "../../..");
 /** Where each container sees the shared folder. */
 const INSIDE = "/mnt/locks.db";
-/** The private /tmp is made elsewhere first: a repository below /tmp is mounted into it before it hides the old one. */
+/** The private /tmp is created elsewhere first, so that a repository below /tmp can be mounted into it. */
 const ENTER = `
   set -e
   mount --bind "$LOCKS" /mnt
@@ -34,7 +34,7 @@ function startContainer(t: TestContext, folder: string): WorkerProcess {
   return startProcess(t, [...UNSHARE, "sh", "-c", ENTER, "sh"], { LOCKS: folder, REPOSITORY, TMPDIR: "/tmp" });
 }
 
-test("incident 65: containers that share only the lock folder take nobody for crashed, and grant their waiters", async (t) => {
+test("incident 65: containers that share only the lock directory detect no false crash, and grant their waiters", async (t) => {
   const folder = temporaryFolder(t);
   const [one, two] = [startContainer(t, folder), startContainer(t, folder)];
   await one.connect(INSIDE);
@@ -51,7 +51,7 @@ test("incident 65: containers that share only the lock folder take nobody for cr
   assert.ok(BigInt(second.token) > BigInt(first.token));
 });
 
-test("a killed holder in one container lets the next one in at once in the other", async (t) => {
+test("a holder killed in one container is replaced immediately in the other", async (t) => {
   const folder = temporaryFolder(t);
   const [one, two] = [startContainer(t, folder), startContainer(t, folder)];
   await one.connect(INSIDE);
@@ -63,10 +63,10 @@ test("a killed holder in one container lets the next one in at once in the other
   await granted;
 });
 
-test("the command of a killed supervisor cannot be seen from another container: there the lease has to end", async (t) => {
+test("from another container, a killed supervisor's lock is freed only when its lease expires", async (t) => {
   const folder = temporaryFolder(t);
   const [one, two] = [startContainer(t, folder), startContainer(t, folder)];
-  // Its whole PID namespace ends with it, the group too; nobody outside can know.
+  // Its PID namespace ends with it, including the group, but that is invisible from outside.
   await one.connect(INSIDE, await one.tell<number>({ verb: "group" }));
   await two.connect(INSIDE);
   const ttlMs = 3_000;

@@ -1,4 +1,4 @@
-/** Leases, boots, minimum holds and tokens, on a clock that stands still until it is moved. */
+/** Leases, reboots, minimum holds and tokens, on a manual clock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Answer } from "../../../src/core/contract/lease-store.ts";
@@ -7,13 +7,13 @@ import { LockFile, renewOne, tokenOf } from "./stores.ts";
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 
-/** When a pending request has to ask again. */
+/** The recheck delay of a pending request. */
 function recheckMs(answer: Answer): number {
   if (answer.state !== "pending") throw new Error(`expected to wait, but: ${answer.state}`);
   return answer.recheckMs ?? Infinity;
 }
 
-test("a waiter is told when the lease ahead ends, and is let in then", async (t) => {
+test("a waiter learns when its predecessor's lease expires, and is granted then", async (t) => {
   const file = new LockFile(t);
   const holder = await file.open();
   const waiter = await file.open();
@@ -39,7 +39,7 @@ test("a renewal never shortens a lease, and never revives one", async (t) => {
   assert.deepEqual(await renewOne(holder, ask), { state: "gone", reason: "expired" });
 });
 
-test("a lapsed waiter is gone, and those behind it are let in before it", async (t) => {
+test("an expired waiter is removed, and its successors are granted", async (t) => {
   const file = new LockFile(t);
   const [holder, lapsed, last] = [await file.open(), await file.open(), await file.open()];
   const first = file.ask({ ttlMs: DAY_MS });
@@ -55,7 +55,7 @@ test("a lapsed waiter is gone, and those behind it are let in before it", async 
   assert.deepEqual(await renewOne(lapsed, second), { state: "gone", reason: "expired" });
 });
 
-test("a stolen and an evicted holder are told why they are gone, for as long as their lease would have been", async (t) => {
+test("a stolen or evicted holder can learn the reason until its lease would have expired", async (t) => {
   const file = new LockFile(t);
   const [victim, thief] = [await file.open(), await file.open()];
   const stolen = file.ask({ ttlMs: 5_000 });
@@ -76,7 +76,7 @@ test("a stolen and an evicted holder are told why they are gone, for as long as 
   );
 });
 
-test("a request that is made twice with the same id stands in the queue once", async (t) => {
+test("a request repeated with the same id is queued once", async (t) => {
   const file = new LockFile(t);
   const [one, two] = [await file.open(), await file.open()];
   const first = file.ask();
@@ -88,7 +88,7 @@ test("a request that is made twice with the same id stands in the queue once", a
   assert.equal((await one.store.inspect("x")).length, 2);
 });
 
-test("a release is of one hold: another token ends nothing", async (t) => {
+test("a release with another token has no effect", async (t) => {
   const file = new LockFile(t);
   const [one, two] = [await file.open(), await file.open()];
   const first = file.ask();
@@ -104,11 +104,11 @@ test("a release is of one hold: another token ends nothing", async (t) => {
   );
 });
 
-test("after a reboot an old holder is let be for one TTL from the first look, then it is over", async (t) => {
+test("after a reboot, an old holder expires one TTL after it is first observed", async (t) => {
   const file = new LockFile(t);
   const before = await file.open({ bootId: "boot 1" });
   tokenOf(await before.store.request(file.ask({ ttlMs: 2_000 })));
-  // The new boot's clock begins again, so the old times mean nothing.
+  // The clock restarts at the reboot, so the old times are meaningless.
   const clock = new ManualClock({ seed: 2, monotonicMs: 10 });
   const cron = await file.open({ bootId: "boot 2", clock });
   const ask = file.ask({ wait: false });
@@ -116,12 +116,12 @@ test("after a reboot an old holder is let be for one TTL from the first look, th
   await clock.advance(1_900);
   assert.equal((await cron.store.request(ask)).state, "busy");
   await clock.advance(110);
-  // Not the one who looked first, but any later connection of the same boot gets through.
+  // Any later connection of the same boot is granted, not only the first observer.
   const later = await file.open({ bootId: "boot 2", clock });
   tokenOf(await later.store.request(file.ask({ wait: false })));
 });
 
-test("a holder on another machine that shares the file is not taken for crashed while it renews", async (t) => {
+test("a holder with another boot id is not considered crashed while it renews", async (t) => {
   const file = new LockFile(t);
   const there = await file.open({ bootId: "there" });
   const clock = new ManualClock({ seed: 3, monotonicMs: 10 });
@@ -142,7 +142,7 @@ test("a holder on another machine that shares the file is not taken for crashed 
   tokenOf(await renewOne(here, waiting));
 });
 
-test("two machines look at a third one that has crashed, and neither keeps the other from taking over", async (t) => {
+test("two machines that observe a crashed third one do not prevent each other's takeover", async (t) => {
   const file = new LockFile(t);
   const crashed = await file.open({ bootId: "third" });
   tokenOf(await crashed.store.request(file.ask({ ttlMs: 1_000 })));
@@ -156,7 +156,7 @@ test("two machines look at a third one that has crashed, and neither keeps the o
   tokenOf(await left.store.request(one));
 });
 
-test("a time that is too far ahead is on no clock of ours, whatever the boot says", async (t) => {
+test("a time too far ahead is treated as another clock's, even with the same boot id", async (t) => {
   const file = new LockFile(t, new ManualClock({ seed: 5, monotonicMs: DAY_MS }));
   const before = await file.open();
   tokenOf(await before.store.request(file.ask({ ttlMs: 1_000 })));
@@ -173,7 +173,7 @@ test("a minimum hold outlives a reboot by the wall clock, and by no more than it
   const once = file.ask({ minHoldMs: 600_000 });
   const token = tokenOf(await before.store.request(once));
   await before.store.release("x", once.requestId, token);
-  // The machine was away for five minutes.
+  // The machine was down for five minutes.
   const clock = new ManualClock({ seed: 7, monotonicMs: 10, wallMs: file.clock.wallMs() + 300_000 });
   const after = await file.open({ bootId: "boot 2", clock });
   assert.equal((await after.store.request(file.ask({ wait: false }))).state, "busy");
@@ -183,7 +183,7 @@ test("a minimum hold outlives a reboot by the wall clock, and by no more than it
   const next = file.ask({ wait: false, minHoldMs: 60_000 });
   const nextToken = tokenOf(await after.store.request(next));
   await after.store.release("x", next.requestId, nextToken);
-  // Now the wall clock is an hour slow after the boot: what was seen bounds it.
+  // The wall clock is an hour slow after the reboot, so the observed time bounds the hold.
   const slow = new ManualClock({ seed: 8, monotonicMs: 10, wallMs: clock.wallMs() - 3_600_000 });
   const last = await file.open({ bootId: "boot 3", clock: slow });
   assert.equal((await last.store.request(file.ask({ wait: false }))).state, "busy");
@@ -191,7 +191,7 @@ test("a minimum hold outlives a reboot by the wall clock, and by no more than it
   tokenOf(await last.store.request(file.ask({ wait: false })));
 });
 
-test("incident 21: names leave nothing behind, and tokens still grow", async (t) => {
+test("incident 21: unused names leave no rows, and tokens still increase", async (t) => {
   const file = new LockFile(t);
   const opened = await file.open();
   let last = 0n;
@@ -207,7 +207,7 @@ test("incident 21: names leave nothing behind, and tokens still grow", async (t)
   }
 });
 
-test("incident 21: rows of crashed processes go even if nobody asks for their names again", async (t) => {
+test("incident 21: rows of crashed processes are deleted even if their names are never requested again", async (t) => {
   const file = new LockFile(t);
   const opened = await file.open();
   for (let turn = 0; turn < 100; turn++) await opened.store.request(file.ask({ name: `name ${turn}`, ttlMs: 1_000 }));
@@ -217,7 +217,7 @@ test("incident 21: rows of crashed processes go even if nobody asks for their na
   assert.deepEqual(file.rows("SELECT name FROM request"), []);
 });
 
-test("incident 56: a jump of the wall clock, either way, ends no lease and keeps none", async (t) => {
+test("incident 56: a wall clock jump in either direction neither expires nor extends a lease", async (t) => {
   const file = new LockFile(t);
   const [holder, other] = [await file.open(), await file.open()];
   tokenOf(await holder.store.request(file.ask({ ttlMs: 10_000 })));
@@ -230,7 +230,7 @@ test("incident 56: a jump of the wall clock, either way, ends no lease and keeps
   tokenOf(await other.store.request(ask));
 });
 
-test("incident 57: tokens grow though the wall clock goes back", async (t) => {
+test("incident 57: tokens increase although the wall clock goes back", async (t) => {
   const file = new LockFile(t);
   const opened = await file.open();
   let last = 0n;
@@ -274,7 +274,7 @@ test("a withdrawn request keeps no minimum hold", async (t) => {
   tokenOf(await opened.store.request(file.ask({ wait: false })));
 });
 
-test("a connection that ends with its process goes on after a release, also while its minimum hold lasts", async (t) => {
+test("a connection with endsWithProcess remains usable after a release, also during its minimum hold", async (t) => {
   const file = new LockFile(t);
   const opened = await file.open({ endsWithProcess: true });
   const once = file.ask({ minHoldMs: 60_000 });

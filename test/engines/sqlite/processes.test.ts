@@ -1,4 +1,4 @@
-/** Several processes at one lock file. */
+/** Several processes that share one lock file. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -6,7 +6,7 @@ import { monotonicMs, startProcess, startThread, temporaryFolder } from "./worke
 
 const TTL = { ttlMs: 600_000 };
 
-test("a release wakes the next process at once, in the order of their requests", async (t) => {
+test("a release wakes the next process immediately, in request order", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const workers = [startProcess(t), startProcess(t), startProcess(t)] as const;
   for (const worker of workers) await worker.connect(path);
@@ -24,7 +24,7 @@ test("a release wakes the next process at once, in the order of their requests",
   assert.ok(BigInt(one.token) < BigInt(two.token) && BigInt(two.token) < BigInt(three.token));
 });
 
-test("a killed holder's lock passes on at once, long before its lease ends", async (t) => {
+test("a killed holder's lock is granted again long before its lease expires", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [holder, waiter] = [startProcess(t), startProcess(t)];
   await holder.connect(path);
@@ -37,7 +37,7 @@ test("a killed holder's lock passes on at once, long before its lease ends", asy
   assert.ok(BigInt(second.token) > BigInt(first.token));
 });
 
-test("a holder that crashed before anybody waited is noticed by the first request, waiting or not", async (t) => {
+test("the first request detects a holder that crashed earlier, whether or not it waits", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [one, two, other] = [startProcess(t), startProcess(t), startProcess(t)];
   for (const worker of [one, two, other]) await worker.connect(path);
@@ -49,7 +49,7 @@ test("a holder that crashed before anybody waited is noticed by the first reques
   await other.acquire("y", TTL);
 });
 
-test("a killed waiter does not stand in the way of those behind it", async (t) => {
+test("a killed waiter does not block its successors", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const workers = [startProcess(t), startProcess(t), startProcess(t)] as const;
   for (const worker of workers) await worker.connect(path);
@@ -64,7 +64,7 @@ test("a killed waiter does not stand in the way of those behind it", async (t) =
   await granted;
 });
 
-test("a stopped holder keeps its lock until its lease ends, and knows on waking that it has lost it", async (t) => {
+test("a stopped holder keeps its lock until its lease expires, and detects the loss when it resumes", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [holder, waiter] = [startProcess(t), startProcess(t)];
   await holder.connect(path);
@@ -82,7 +82,7 @@ test("a stopped holder keeps its lock until its lease ends, and knows on waking 
   assert.equal((await waiter.state("x"))?.isHeld, true);
 });
 
-test("eight processes hammer one lock: never two inside, tokens grow in the order of the holds", async (t) => {
+test("eight contending processes keep mutual exclusion, and tokens increase in grant order", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const workers = Array.from({ length: 8 }, () => startProcess(t));
   await Promise.all(workers.map((worker) => worker.connect(path)));
@@ -100,7 +100,7 @@ test("eight processes hammer one lock: never two inside, tokens grow in the orde
   }
 });
 
-test("threads of one process are as separate as processes: one that is terminated lets the next one in", async (t) => {
+test("a terminated thread frees its lock like a killed process", async (t) => {
   const path = join(temporaryFolder(t), "locks.db");
   const [holder, waiter] = [startThread(t), startThread(t)];
   await holder.connect(path);

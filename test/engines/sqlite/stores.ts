@@ -1,4 +1,4 @@
-/** Lease stores at one lock file, driven directly and in one process, on a clock that the test moves. */
+/** Lease stores that share one lock file in one process, on a manual clock. */
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { TestContext } from "node:test";
@@ -9,7 +9,7 @@ import { SqliteStore } from "../../../src/engines/sqlite/store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { temporaryFolder } from "./workers.ts";
 
-/** One store and the wake-ups that it got. */
+/** A store and the wake-ups that it received. */
 export interface OpenStore {
   readonly store: SqliteStore;
   readonly granted: Map<string, bigint>;
@@ -66,7 +66,7 @@ export class LockFile {
     };
   }
 
-  /** What stands in the file, past the engine. */
+  /** Queries the file directly. */
   rows(sql: string): Record<string, unknown>[] {
     const database = new DatabaseSync(this.path, { readOnly: true });
     try {
@@ -87,7 +87,7 @@ export async function renewOne({ store }: OpenStore, ask: LeaseRequest): Promise
   return answer;
 }
 
-/** The token of an answer that has to be a grant. */
+/** The token of a response that must be a grant. */
 export function tokenOf(answer: Answer): bigint {
   if (answer.state !== "held") throw new Error(`expected to hold, but: ${answer.state}`);
   return answer.token;

@@ -1,4 +1,4 @@
-/** One lock file for several users of a group. Needs root, to start processes as other users. */
+/** One lock file for several users of a group. Requires root, to start processes as other users. */
 import assert from "node:assert/strict";
 import { chmodSync, chownSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -11,7 +11,7 @@ requireFacility("linux", "root");
 const GROUP = 54_000;
 const [ANN, BOB, EVE] = [54_001, 54_002, 54_003];
 
-/** As `install -d -m 2770 -g GROUP` makes it. */
+/** Like `install -d -m 2770 -g GROUP`. */
 function sharedFolder(t: TestContext): string {
   const folder = temporaryFolder(t);
   chownSync(folder, 0, GROUP);
@@ -19,7 +19,7 @@ function sharedFolder(t: TestContext): string {
   return folder;
 }
 
-/** A process of the user `id`, whose own group nobody shares and whose umask is as strict as can be. */
+/** A process of the user `id`, with a private group and the strictest umask. */
 function startAs(t: TestContext, id: number, groups: readonly number[] = [GROUP]): WorkerProcess {
   const more = groups.length === 0 ? "--clear-groups" : `--groups=${groups.join(",")}`;
   const user = ["setpriv", `--reuid=${id}`, `--regid=${id}`, more];
@@ -31,7 +31,7 @@ function rightsOf(path: string): string {
   return `${(mode & 0o7777).toString(8)} ${gid}`;
 }
 
-test("incident 97: in a directory that hands its group on, all members of the group share the locks", async (t) => {
+test("incident 97: in a setgid directory, all members of the group share the locks", async (t) => {
   const path = join(sharedFolder(t), "locks.db");
   const [ann, bob, root] = [startAs(t, ANN), startAs(t, BOB), startProcess(t)];
   await ann.connect(path);
@@ -48,7 +48,7 @@ test("incident 97: in a directory that hands its group on, all members of the gr
   await ann.release("x");
   await granted;
   await bob.woken();
-  // Root leaves nothing behind that keeps the others out.
+  // Root's files must not lock the other users out.
   await root.connect(path);
   await root.tell({ verb: "hammer", name: "y", count: 10 });
   const next = ann.acquire("x", { ttlMs: 600_000 });
@@ -57,13 +57,13 @@ test("incident 97: in a directory that hands its group on, all members of the gr
   await next;
 });
 
-test("incident 97: whoever may not use an existing lock file is told whose it is and what to do", async (t) => {
+test("incident 97: a user without access to the lock file is told its owner and the fix", async (t) => {
   const folder = sharedFolder(t);
   const path = join(folder, "locks.db");
   const ann = startAs(t, ANN);
   await ann.connect(path);
   await ann.tell({ verb: "close" });
-  // As it was made before the directory was shared.
+  // Created before the directory was shared.
   for (const name of readdirSync(folder)) chmodSync(join(folder, name), 0o600);
   const outsider = startAs(t, EVE, []);
   await assert.rejects(startAs(t, BOB).connect(path), {

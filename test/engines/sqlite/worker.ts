@@ -1,4 +1,4 @@
-/** A process (or thread) that locks on command: the other end of `workers.ts`. */
+/** A process or thread that executes the commands of `workers.ts`. */
 import { spawn } from "node:child_process";
 import { parentPort } from "node:worker_threads";
 import { connect, type AcquireOptions, type HeldLock, type LockManager } from "../../../src/index.ts";
@@ -76,7 +76,7 @@ function lockState(name: string): LockState | null {
   return { isHeld: lock.isHeld(), aborted: lock.signal.aborted, reason: why };
 }
 
-/** Locks and unlocks as fast as it can; says when it was inside, on the clock that all processes share. */
+/** Acquires and releases in a loop. Returns the intervals of its holds on the shared monotonic clock. */
 async function hammer(name: string, count: number): Promise<[from: number, to: number, token: string][]> {
   const spans: [number, number, string][] = [];
   for (let turn = 0; turn < count; turn++) {

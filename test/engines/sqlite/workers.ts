@@ -13,7 +13,7 @@ import type { Command, LockState, Reply } from "./worker.ts";
 /** Its `acquire` waits for 90 s, so a grant behind a lease of 600 s shows that the holder's crash was detected. */
 const PROGRAM = join(import.meta.dirname, "worker.ts");
 
-/** A folder that goes with the test. */
+/** A directory that is deleted after the test. */
 export function temporaryFolder(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-sqlite-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
@@ -132,7 +132,7 @@ export class WorkerProcess extends Remote {
   }
 }
 
-/** Starts a process; `through` is put before it (`unshare` and its like). It is killed with the test. */
+/** Starts a process, which is killed after the test. `through` is a command prefix, such as `unshare`. */
 export function startProcess(
   t: TestContext,
   through: readonly string[] = [],

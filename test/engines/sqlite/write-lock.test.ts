@@ -1,4 +1,4 @@
-/** The write lock of the lock file: what it costs, who gets it, and what happens when somebody keeps it. */
+/** SQLite's write lock: its cost, its fairness, and a process that never releases it. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { LockFile, renewOne, tokenOf } from "./stores.ts";
 import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
 
-/** Another program that has begun to write, and does not end. */
+/** Another program that starts a write transaction and leaves it open. */
 function occupy(t: TestContext, path: string): { free(): void } {
   const database = new DatabaseSync(path);
   database.exec("BEGIN IMMEDIATE");
@@ -28,7 +28,7 @@ function occupy(t: TestContext, path: string): { free(): void } {
   return { free };
 }
 
-/** How many transactions this process has committed since it was last asked. */
+/** The number of transactions that this process has committed since the last call. */
 function countCommits(t: TestContext): () => number {
   let count = 0;
   // oxlint-disable-next-line typescript/unbound-method -- it is applied to its statement below
@@ -44,7 +44,7 @@ function countCommits(t: TestContext): () => number {
   };
 }
 
-test("one transaction to lock, one to unlock, and one for many renewals", async (t) => {
+test("one transaction to acquire, one to release, and one for many renewals", async (t) => {
   const file = new LockFile(t);
   const { store } = await file.open();
   const commits = countCommits(t);
@@ -60,7 +60,7 @@ test("one transaction to lock, one to unlock, and one for many renewals", async 
   assert.equal(commits(), 1);
 });
 
-test("requests that are made together share transactions", async (t) => {
+test("concurrent requests share transactions", async (t) => {
   const file = new LockFile(t);
   const { store } = await file.open();
   const commits = countCommits(t);
@@ -82,7 +82,7 @@ test("while another process writes, the event loop turns and the request waits",
   await locks.close();
 });
 
-test("incident 43: time is read after the wait for the write lock: what ended meanwhile has ended, what is new is whole", async (t) => {
+test("incident 43: the clock is read after waiting for the write lock, so expiries are seen and new leases are complete", async (t) => {
   const file = new LockFile(t);
   const { store } = await file.open({ clock: systemClock });
   tokenOf(await store.request(file.ask({ ttlMs: 400 })));
@@ -95,7 +95,7 @@ test("incident 43: time is read after the wait for the write lock: what ended me
   assert.ok(file.rows("SELECT ends_ms FROM request")[0].ends_ms >= freedAtMs + 5_000);
 });
 
-test("a write lock that is never given back is reported in bounded time, and the process may end", async (t) => {
+test("a write lock that is never released is reported in bounded time, and the process can exit", async (t) => {
   const file = new LockFile(t);
   const { store } = await file.open({ clock: systemClock });
   const other = occupy(t, file.path);
@@ -111,13 +111,13 @@ test("a write lock that is never given back is reported in bounded time, and the
   tokenOf(await store.request(file.ask()));
 });
 
-test("incident 94: a write lock in demand is not a stuck one: the wait goes on while others write", async (t) => {
+test("incident 94: a contended write lock is not considered stuck while other processes write", async (t) => {
   const file = new LockFile(t);
   const { store } = await file.open({ clock: systemClock });
   const other = new DatabaseSync(file.path);
   const write = "BEGIN IMMEDIATE; UPDATE counter SET token = token + 1";
   other.exec(write);
-  // Nobody else gets in between: the next transaction begins in the same turn.
+  // The next transaction begins in the same turn, so no other process can intervene.
   const writing = setInterval(() => other.exec(`COMMIT; ${write}`), 200);
   t.after(() => clearInterval(writing));
   const asking = store.request(file.ask());
@@ -127,7 +127,7 @@ test("incident 94: a write lock in demand is not a stuck one: the wait goes on w
   other.close();
   const answer = await asking;
   tokenOf(answer);
-  // The wait takes nothing off the lease.
+  // The wait does not shorten the lease.
   assert.ok(answer.state === "held" && answer.from !== undefined && answer.from.monoMs >= freedAtMs);
 });
 
@@ -185,7 +185,7 @@ test("busy processes do not starve one another", async (t) => {
   assert.ok(skipped < TURNS, `a process waited for ${skipped} turns of the others`);
 });
 
-test("a process may end after an error that came behind a wait for the write lock", (t) => {
+test("a process can exit after an error that follows a wait for the write lock", (t) => {
   const program = `
     const { systemClock } = await import(${JSON.stringify(import.meta.resolve("../../../src/runtime/clock.ts"))});
     const folder = ${JSON.stringify(new URL("../../../src/engines/sqlite", import.meta.url))};
@@ -208,7 +208,7 @@ test("a process may end after an error that came behind a wait for the write loc
   assert.equal(run.status, 0);
 });
 
-/** Lets `queue` look until it may ask, as a process that waits since `sinceMs` does. Returns how long that took. */
+/** Polls `queue` like a process that has waited since `sinceMs`. Returns the time until it may try the lock. */
 async function waitForTurn(clock: ManualClock, queue: WriteQueue, sinceMs: number): Promise<number> {
   const fromMs = clock.monotonicMs();
   for (let looks = 0; !queue.mayTry(sinceMs); looks++) {
@@ -218,7 +218,7 @@ async function waitForTurn(clock: ManualClock, queue: WriteQueue, sinceMs: numbe
   return clock.monotonicMs() - fromMs;
 }
 
-test("incident 94: the write lock is asked for in the order of the waits, whoever comes to the queue first", async (t) => {
+test("incident 94: the write lock is tried in order of waiting time, regardless of ticket creation", async (t) => {
   const lockFile = temporaryFolder(t);
   const folder = join(lockFile, "waiting");
   const clock = new ManualClock({ monotonicMs: 5_000 });
@@ -226,7 +226,7 @@ test("incident 94: the write lock is asked for in the order of the waits, whoeve
   assert.ok(newcomer !== undefined);
   const sinceMs = waiting.map((_, index) => clock.monotonicMs() + 3 - index);
   await clock.advance(QUEUE_AFTER_MS + 3);
-  // The last one waits for the longest, and looks last.
+  // The last one has waited longest and creates its ticket last.
   for (const [index, queue] of waiting.entries()) queue.mayTry(sinceMs[index] ?? 0);
   assert.equal(newcomer.mayTry(clock.monotonicMs()), false);
   while (waiting.length > 0) {
@@ -239,7 +239,7 @@ test("incident 94: the write lock is asked for in the order of the waits, whoeve
   assert.equal(newcomer.mayTry(clock.monotonicMs()), true);
 });
 
-test("stopped and killed processes hold up those behind them once, and get their place back when they go on", async (t) => {
+test("stopped and killed processes delay their successors once, and regain their place when they resume", async (t) => {
   const lockFile = temporaryFolder(t);
   const folder = join(lockFile, "waiting");
   const clock = new ManualClock({ monotonicMs: 5_000 });
@@ -279,7 +279,7 @@ test("incident 94: renewals and releases come before requests that have waited f
   await advanceUntil("both transactions", () => isDone);
 });
 
-test("tickets from before a restart of the machine keep nobody waiting", async (t) => {
+test("tickets from before a reboot block no process", async (t) => {
   const lockFile = temporaryFolder(t);
   const folder = join(lockFile, "waiting");
   mkdirSync(folder);
@@ -293,7 +293,7 @@ test("tickets from before a restart of the machine keep nobody waiting", async (
   assert.equal(existsSync(folder), false);
 });
 
-/** The machine's clock, which a test moves on: as if this process had had no processor for so long. */
+/** The system clock, which a test can advance to simulate a process that got no CPU time. */
 class LaterClock extends PausableClock {
   aheadMs = 0;
 
@@ -302,7 +302,7 @@ class LaterClock extends PausableClock {
   }
 }
 
-test("incident 94: a process that got no processor for a while does not take the write lock for stuck", async (t) => {
+test("incident 94: a process that got no CPU time does not consider the write lock stuck", async (t) => {
   const file = new LockFile(t);
   const clock = new LaterClock();
   const { store } = await file.open({ clock });

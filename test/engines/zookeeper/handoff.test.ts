@@ -1,4 +1,4 @@
-/** What a lock and a hand-off cost on the wire, and that nobody overtakes. */
+/** The round trips of an acquire and a handoff, and the order of grants. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startZooKeeper, type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
@@ -8,7 +8,7 @@ import { eventually } from "../../../engine-kit/expect.ts";
 import { Permission, ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 const WAITERS = 8;
-/** So long that no ping is due. */
+/** Long enough that no ping is due. */
 const SESSION_MS = 60_000;
 
 let server: ZooKeeperServer;
@@ -51,7 +51,7 @@ test("waiters of several sessions: a listing only behind a holder that does not 
   assert.equal(listings, 1);
 });
 
-test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", async () => {
+test("a withdrawn waiter does not let its successor overtake the holder", async () => {
   const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   const holder = await locks.acquire("left");
   const leaving = new AbortController();
@@ -71,7 +71,7 @@ test("a waiter that leaves, or is evicted, lets nobody past those ahead of it", 
   await locks.close();
 });
 
-test("a name that nobody else uses: one request to lock and one to unlock", async (t) => {
+test("an uncontended name needs one request to acquire and one to release", async (t) => {
   const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: SESSION_MS }));
   await (await locks.acquire("quiet")).release();
   const { mock } = t.mock.method(ZooKeeper.prototype, "getChildren");
@@ -82,7 +82,7 @@ test("a name that nobody else uses: one request to lock and one to unlock", asyn
   assert.ok(mock.callCount() < TURNS / 2, `${mock.callCount()} listings`);
 });
 
-test("a session that was alone lists again as soon as another one has come, and waits for it", async () => {
+test("a session lists the queue again after another session has used the name", async () => {
   const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const [one, other] = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
   for (let turn = 0; turn < 3; turn++) await (await one.acquire("shared name")).release();
@@ -94,7 +94,7 @@ test("a session that was alone lists again as soon as another one has come, and 
   const lock = await waiting;
   assert.ok(lock.token > holder.token);
   await lock.release();
-  // Come and gone again while nobody looked.
+  // The other session acquires and releases unobserved.
   await (await one.acquire("shared name")).release();
   await (await other.acquire("shared name")).release();
   const last = await one.acquire("shared name");
@@ -103,7 +103,7 @@ test("a session that was alone lists again as soon as another one has come, and 
   await Promise.all([one.close(), other.close()]);
 });
 
-test("a session that was alone notices a container that was removed and counts from 0 again", async () => {
+test("a session detects a container that was recreated", async () => {
   const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS };
   const [one, other] = [await connect(zookeeper(engine)), await connect(zookeeper(engine))];
   const zk = await ZooKeeper.connect(server.address, { auth });
@@ -112,7 +112,7 @@ test("a session that was alone notices a container that was removed and counts f
     for (let turn = 0; turn < turns; turn++) await (await one.acquire(name)).release();
     await eventually(30_000, "the container is gone", async () => (await zk.exists(`/holdfast/${name}`)) === null);
     for (let turn = 1; turn < turns; turn++) await (await other.acquire(name)).release();
-    // Its number is the last that the first session had: the next is what that would get had nobody come.
+    // It has the first session's last number, so the next number looks like a direct successor.
     const holder = await other.acquire(name);
     assert.equal(await one.tryAcquire(name), null, `after ${turns}`);
     await holder.release();
@@ -121,7 +121,7 @@ test("a session that was alone notices a container that was removed and counts f
   await Promise.all([one.close(), other.close()]);
 });
 
-test("a crowd whose nodes nobody may write to is served all the same", async () => {
+test("waiters are served even if the ACL denies writes to their nodes", async () => {
   const permissions = Permission.read | Permission.create | Permission.delete;
   const acl = [{ permissions, scheme: "world", id: "anyone" }];
   const engine = { auth, servers: server.address, sessionTimeoutMs: SESSION_MS, root: "/holdfast/unwritable", acl };

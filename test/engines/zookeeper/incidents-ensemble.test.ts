@@ -9,7 +9,7 @@ import { eventually, stillPending, within } from "../../../engine-kit/expect.ts"
 
 const SESSION_MS = 60_000;
 
-test("incidents 48, 57: members are killed, the leader too: what is held stays held, calls succeed, tokens grow", async (t) => {
+test("incidents 48, 57: locks stay held, calls succeed and tokens increase when a follower or the leader is killed", async (t) => {
   const ensemble = await startEnsemble();
   t.after(() => ensemble.stop());
   const locks = await connect(zookeeper({ auth, servers: ensemble.addresses, sessionTimeoutMs: SESSION_MS }));

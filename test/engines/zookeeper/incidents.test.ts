@@ -16,12 +16,12 @@ import { eventually, pause, stillPending, within } from "../../../engine-kit/exp
 import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
 import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
-/** Long enough that nothing here is solved by the end of a session. */
+/** Long enough that no test passes through a session expiry. */
 const SESSION_MS = 60_000;
 const SOON_MS = 30_000;
 
 let server: ZooKeeperServer;
-/** A session of somebody else's. */
+/** An unrelated session. */
 let other: ZooKeeper;
 
 before(async () => {
@@ -64,7 +64,7 @@ async function pending(locks: LockManager, count: number, name: string): Promise
   });
 }
 
-/** All request ids are the same: as if somebody had guessed ours, or an earlier request of ours had left a node. */
+/** Makes all request ids equal, as if another client had guessed one. */
 class SameRequestId extends AdjustableClock {
   override randomBytes(size: number): Uint8Array {
     return Buffer.alloc(size, 7);
@@ -72,7 +72,7 @@ class SameRequestId extends AdjustableClock {
 }
 const REQUEST_ID = Buffer.alloc(16, 7).toString("base64url");
 
-test("incident 21: names that are not used any more leave no node, and tokens still grow", async (t) => {
+test("incident 21: unused names leave no node, and tokens still increase", async (t) => {
   const { locks } = await client(t, { root: "/holdfast/forget" });
   const first = await locks.acquire("name-0");
   await first.release();
@@ -89,7 +89,7 @@ test("incident 21: names that are not used any more leave no node, and tokens st
 for (const recipe of RECIPES) {
   const kind = recipe.fair ? "fair" : "unfair";
 
-  test(`incident 24: a release that never reaches the server is tried again, within the same session (${kind})`, async (t) => {
+  test(`incident 24: a release that never reaches the server is retried in the same session (${kind})`, async (t) => {
     const { locks, engine, proxy } = await proxied(t, recipe);
     const next = await client(t, recipe);
     const lock = await locks.acquire("release");
@@ -105,7 +105,7 @@ for (const recipe of RECIPES) {
     assert.equal(engine.session?.zk.session.id, id);
   });
 
-  test(`incident 25: cancelled waits, hand-offs and nodes that are gone already leave no watch (${kind})`, async (t) => {
+  test(`incident 25: cancelled waits, handoffs and deleted nodes leave no watch (${kind})`, async (t) => {
     const { locks: holding } = await client(t, recipe);
     const { locks, engine } = await client(t, recipe);
     const holder = await holding.acquire("watches");
@@ -127,7 +127,7 @@ for (const recipe of RECIPES) {
     await eventually(SOON_MS, "one watcher", () => engine.session?.zk.watchCount === 1);
   });
 
-  test(`incident 30: what a waiter waits for goes while it is cut off: it is granted with the next connection (${kind})`, async (t) => {
+  test(`incident 30: a waiter that is disconnected during the release is granted after reconnecting (${kind})`, async (t) => {
     const { locks, proxy } = await proxied(t, recipe);
     const { locks: holding } = await client(t, recipe);
     const holder = await holding.acquire("cut off");
@@ -144,7 +144,7 @@ for (const recipe of RECIPES) {
   });
 }
 
-test("incident 27: after a lost reply, a node of another session is not ours, even with our request id", async (t) => {
+test("incident 27: after a lost reply, another session's node with the same request id is not adopted", async (t) => {
   const { locks, proxy } = await proxied(t, { root: "/holdfast/queue", clock: new SameRequestId() });
   await other.create("/holdfast/queue/leader", "", { mode: "container" });
   await other.create("/holdfast/queue/leader/keep");
@@ -165,7 +165,7 @@ test("incident 27: after a lost reply, a node of another session is not ours, ev
   await lock.release();
 });
 
-test("incident 27: with fair: false neither, whatever request id it tells", async (t) => {
+test("incident 27: with fair: false, another session's node with the same request id is not adopted", async (t) => {
   const { locks } = await client(t, { fair: false, root: "/holdfast/unfair", clock: new SameRequestId() });
   await other.create("/holdfast/unfair/leader", "", { mode: "container" });
   await other.create("/holdfast/unfair/leader/held", `${REQUEST_ID} {}`, { mode: "ephemeral" });
@@ -176,7 +176,7 @@ test("incident 27: with fair: false neither, whatever request id it tells", asyn
   await (await within(SOON_MS, "the second", acquiring)).release();
 });
 
-test("incident 47: many make the root, the container and the session at once, and all are served", async (t) => {
+test("incident 47: concurrent clients create the root, the container and a session, and all are served", async (t) => {
   const all = await Promise.all(Array.from({ length: 6 }, () => client(t, { root: "/holdfast/made/by/many" })));
   const tokens = await Promise.all(all.map(({ locks }) => locks.request("same", (lock) => lock.token)));
   assert.equal(new Set(tokens).size, 6);

@@ -1,4 +1,4 @@
-/** Curator's InterProcessMutex on the same path: its requests and ours stand in one queue, and both see that. */
+/** Curator's InterProcessMutex on the same path shares one queue with Holdfast. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -22,7 +22,7 @@ after(async () => {
   await server.stop();
 });
 
-test("we wait for Curator's lock in the order of the numbers", async () => {
+test("Holdfast waits for Curator's lock in sequence order", async () => {
   await curator("acquire");
   assert.equal(await locks.tryAcquire("shared"), null);
   let granted = false;
@@ -33,13 +33,13 @@ test("we wait for Curator's lock in the order of the numbers", async () => {
   await (await waiting).release();
 });
 
-test("Curator waits for our lock in the order of the numbers", async () => {
+test("Curator waits for Holdfast's lock in sequence order", async () => {
   const lock = await locks.acquire("shared");
   let theirs = false;
   const answer = curator("acquire").then((line) => ((theirs = true), line));
   await eventually(30_000, "Curator waits", async () => (await locks.query()).pending.length === 1);
   assert.ok(!theirs);
-  // Behind Curator, before it is granted: the order of both is one.
+  // Queued behind Curator's waiter, so both libraries must agree on the order.
   const behind = locks.acquire("shared");
   await lock.release();
   await answer;

@@ -1,4 +1,4 @@
-/** What happens when another library's lock is used on the same path: here kazoo's, with and without telling it of ours. */
+/** kazoo's lock on the same path, with and without `extra_lock_patterns`. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
@@ -11,7 +11,7 @@ import { connect, type LockManager } from "../../../src/index.ts";
 
 await requireFile("kazoo", { directories: ["/usr/lib/python3/dist-packages"], debian: ["python3-kazoo"] });
 
-/** Takes the lock, says so, releases it when told to. */
+/** Acquires the lock, reports that, and releases it on command. */
 const PROGRAM = `
 import sys
 from kazoo.client import KazooClient
@@ -58,7 +58,7 @@ async function says(other: Kazoo, line: string): Promise<void> {
   assert.ok(other.lines.includes(line), `kazoo said ${other.lines.join(", ")}`);
 }
 
-test("we wait for kazoo's lock in the order of the numbers", async () => {
+test("Holdfast waits for kazoo's lock in sequence order", async () => {
   const other = kazoo("theirs");
   await says(other, "has");
   assert.equal(await locks.tryAcquire("theirs"), null);
@@ -70,7 +70,7 @@ test("we wait for kazoo's lock in the order of the numbers", async () => {
   await other.ended;
 });
 
-test("kazoo waits for ours when it is told how our names end", async () => {
+test("kazoo waits for Holdfast's lock with extra_lock_patterns", async () => {
   const lock = await locks.acquire("ours");
   const other = kazoo("ours", "lock-");
   await says(other, "asks");
@@ -82,7 +82,7 @@ test("kazoo waits for ours when it is told how our names end", async () => {
   await other.ended;
 });
 
-test("kazoo does not see ours when it is not told", async () => {
+test("kazoo ignores Holdfast's lock without extra_lock_patterns", async () => {
   const lock = await locks.acquire("unseen");
   const other = kazoo("unseen");
   await says(other, "has");

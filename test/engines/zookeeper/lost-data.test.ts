@@ -1,4 +1,4 @@
-/** Servers that come back without their data, or with older data, while clients stay connected. */
+/** Servers that restart without their data, or with older data, while clients stay connected. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { eventually, within } from "../../../engine-kit/expect.ts";
@@ -23,11 +23,11 @@ function loss(lock: HeldLock): Promise<unknown> {
   return new Promise((resolve) => lock.signal.addEventListener("abort", () => resolve(lock.signal.reason)));
 }
 
-/** Long enough that nothing here is solved by the end of a lease. */
+/** Long enough that no test passes through a lease expiry. */
 const LONG_MS = 60_000;
 const SOON_MS = 45_000;
 
-test("incident 91: a server comes back empty: locks are lost and say so, waiters and new requests are served", async (t) => {
+test("incident 91: after a server loses its data, holders are notified, and waiters and new requests are served", async (t) => {
   const server = await start(t);
   const locks = await client(t, server.address, LONG_MS);
   const other = await client(t, server.address, LONG_MS);
@@ -48,7 +48,7 @@ test("incident 91: a server comes back empty: locks are lost and say so, waiters
   );
 });
 
-test("incident 91: the same with an ensemble that has lost everything", async (t) => {
+test("incident 91: clients recover after an ensemble loses all its data", async (t) => {
   const ensemble = await startEnsemble();
   t.after(() => ensemble.stop());
   const locks = await client(t, ensemble.addresses, LONG_MS);
@@ -62,7 +62,7 @@ test("incident 91: the same with an ensemble that has lost everything", async (t
   await next.release();
 });
 
-test("incident 91: an older backup is restored: the session ends with its lease, and tokens still grow", async (t) => {
+test("incident 91: after a backup is restored, the session ends with its lease and tokens still increase", async (t) => {
   const server = await start(t);
   const locks = await client(t, server.address, 4_000);
   const other = await client(t, server.address, 4_000);

@@ -1,4 +1,4 @@
-/** One client with very many locks, or very many names: what that does to the servers. */
+/** The effect on the servers of one client with very many locks or names. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
@@ -39,7 +39,7 @@ test("incident 89: a client dies with 3 MB of locks, held and waited for, and th
   });
   assert.ok(held.every((lock) => lock.isHeld()));
   assert.ok((await sessions(server)) > 4);
-  // As if the process had been stopped: it keeps no session alive, also not by what it does when it hears of the end of another.
+  // Like a paused process, it must not keep any session alive, even in reaction to another session's expiry.
   clock.pause();
   proxy.set({ toServer: "drop" });
   await eventually(30_000, "the end of the sessions", async () => (await sessions(server)) === 0);
@@ -80,8 +80,8 @@ class LaterClock extends PausableClock {
   }
 }
 
-test("incident 90: idle names are removed as fast as new ones are made", async (t) => {
-  // This server itself removes none.
+test("incident 90: idle names are deleted as fast as new ones are created", async (t) => {
+  // This server deletes no containers itself.
   const server = await start(t, { java: ["-Dznode.container.checkIntervalMs=3600000"] });
   const clock = new LaterClock();
   const locks = await connect(zookeeper({ auth, servers: server.address, sessionTimeoutMs: 60_000, clock }));
@@ -95,7 +95,7 @@ test("incident 90: idle names are removed as fast as new ones are made", async (
     clock.skip(11_000);
   }
   await eventually(30_000, "only the last names", async () => (await containers()) <= NAMES);
-  // Removed and used at the same moment, again and again: everybody is served, one after the other.
+  // The container is repeatedly deleted while it is being used, and all requests are still served one at a time.
   const others = await Promise.all(
     [1, 2].map(() => connect(zookeeper({ url: server.url, sessionTimeoutMs: 60_000, clock }))),
   );

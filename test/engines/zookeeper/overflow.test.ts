@@ -1,6 +1,6 @@
 /**
- * Incident 28, for real: the counter of a container comes to its end while many clients, some of them slow, pass it. Servers
- * start from a snapshot in which the counter is about to get there.
+ * Incident 28: a container's sequence counter overflows while many clients, some of them slow, use it. The servers
+ * start from a snapshot with the counter near its limit.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -13,7 +13,7 @@ import { connect, type LockManager } from "../../../src/index.ts";
 import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 
 const PATH = "/holdfast/hot";
-/** Just before our own limit, and where the server's counter itself ends. */
+/** Just below Holdfast's limit, and just below the server's. */
 const STARTS = [FIRST_INVALID_SEQUENCE - 12, 2 ** 31 - 3];
 
 async function start(size: number, nextSequence: number): Promise<{ addresses: string; stop(): Promise<void> }> {
@@ -23,7 +23,7 @@ async function start(size: number, nextSequence: number): Promise<{ addresses: s
   return { addresses: server.address, stop: () => server.stop() };
 }
 
-/** Many requests from several sessions; each looks whether it is alone, and some are slow. Resolves to the tokens in order. */
+/** Runs many requests from several sessions and checks mutual exclusion. Resolves to the tokens in grant order. */
 async function pass(managers: readonly LockManager[], turns: number): Promise<bigint[]> {
   const tokens: bigint[] = [];
   let inside = 0;
@@ -45,7 +45,7 @@ async function pass(managers: readonly LockManager[], turns: number): Promise<bi
 
 for (const size of [1, 3]) {
   for (const nextSequence of STARTS) {
-    test(`incident 28: past the end of the counter, from ${nextSequence}, ${size} server(s)`, async () => {
+    test(`incident 28: the sequence counter overflows, from ${nextSequence}, ${size} server(s)`, async () => {
       const servers = await start(size, nextSequence);
       const engine = { auth, servers: servers.addresses, sessionTimeoutMs: 60_000, connectTimeoutMs: 60_000 };
       const managers = await Promise.all(Array.from({ length: 4 }, () => connect(zookeeper(engine))));
@@ -60,7 +60,7 @@ for (const size of [1, 3]) {
           ["sealed"],
           "only the marker keeps the used-up container",
         );
-        // Somebody who comes later finds the way, and readers, permits and eviction work there too.
+        // A later client finds the new generation, where readers, semaphores and eviction work too.
         const late = await connect(zookeeper(engine));
         const readers = await Promise.all([late, ...managers].map((each) => each.acquire("hot", { mode: "shared" })));
         assert.equal((await late.query()).held.length, 5);
@@ -80,7 +80,7 @@ for (const size of [1, 3]) {
   }
 }
 
-test("suffixes at and past the end are never valid, and never ahead of anybody", () => {
+test("sequence numbers at or past the limit are invalid and never block a request", () => {
   const requestId = "A".repeat(22);
   const node = (suffix: string): string => `${requestId}-x-lock-${suffix}`;
   for (const suffix of ["-2147483648", "-000000002", "2147483647", String(FIRST_INVALID_SEQUENCE)]) {
@@ -93,7 +93,7 @@ test("suffixes at and past the end are never valid, and never ahead of anybody",
   );
 });
 
-test("incident 29: the order is the sequence's, whatever the rest of the name; other libraries' nodes count too", () => {
+test("incident 29: only the sequence number determines the order, including other libraries' nodes", () => {
   const names = [
     `${"z".repeat(22)}-r-lock-0000000001`,
     `${"a".repeat(22)}-s3-lock-0000000002`,

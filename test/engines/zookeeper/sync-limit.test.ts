@@ -1,4 +1,4 @@
-/** A server that cannot be asked for its settings is away, not misconfigured. Found by the fault suite. */
+/** A server that does not report its settings is unavailable, not misconfigured. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
@@ -6,10 +6,10 @@ import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeep
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
 
-void test("the server does not say its sync limit: unavailable, and tried again the next time", async () => {
+void test("a missing sync limit is reported as an outage, and requested again on the next connect", async () => {
   const server = await startZooKeeper();
   let mute = true;
-  // Sessions pass; answers to four letter words, which are text, do not.
+  // Drops the text responses to four-letter commands, and passes session packets.
   const isText = (bytes: Buffer): boolean => bytes.length > 4 && bytes.readInt32BE(0) > 2 ** 16;
   const filter = (bytes: Buffer): Buffer => (mute && isText(bytes) ? Buffer.alloc(0) : bytes);
   const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);

@@ -1,6 +1,6 @@
 /**
- * A follower that has lost its leader goes on answering the pings of its clients, while the leader ends their sessions. For real: in a
- * network of Linux namespaces. Needs root, `ip` and `nft`.
+ * A partitioned follower keeps answering its clients' pings while the leader expires their sessions. Uses Linux network
+ * namespaces, and requires root, `ip` and `nft`.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -13,7 +13,7 @@ import { ensureZooKeeper } from "../../../servers/zookeeper.ts";
 
 requireFacility("root", "namespaces");
 
-const PROGRAM = `${import.meta.dirname}/cut-off-follower-program.ts`;
+const PROGRAM = `${import.meta.dirname}/partitioned-follower-program.ts`;
 
 interface Times {
   readonly abortedMs: number;
@@ -39,7 +39,7 @@ before(async () => {
 });
 
 test(
-  "incident 59: cut off with its follower, the holder knows before the next is granted",
+  "incident 59: a holder on a partitioned follower stops before its successor is granted",
   { timeout: 240_000 },
   async (t) => {
     const { abortedMs, grantedMs } = await cutOff(t.signal);
@@ -50,7 +50,7 @@ test(
   },
 );
 
-/** syncLimitMs makes the difference: this shows that the test above can fail. */
+/** Shows that the test above can fail. */
 test("without syncLimitMs both would hold the lock", { timeout: 240_000 }, async (t) => {
   const { abortedMs, grantedMs } = await cutOff(t.signal, "0");
   t.diagnostic(

@@ -1,7 +1,7 @@
 /**
- * Runs in a network of its own: three servers on three hosts, a holder connected to a follower, a waiter connected to the other two
- * servers. Cuts the follower from the others, not from the holder. Prints as JSON how long after the cut the holder's signal aborted,
- * and the waiter was granted. Argument: syncLimitMs; without one the engine asks the servers.
+ * Runs three servers in a private network, with a holder on a follower and a waiter on the other two. Partitions the
+ * follower from the other servers only. Prints as JSON when the holder's signal aborted and when the waiter was
+ * granted. Optional argument: syncLimitMs.
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -12,7 +12,7 @@ import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeep
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
 
-/** syncLimitMs is (10 + 1) × 500 ms = 5.5 s, and the follower gives up 5 s after the cut. */
+/** syncLimitMs is (10 + 1) × 500 ms = 5.5 s, and the follower gives up 5 s after the partition. */
 const SERVER = { tickTimeMs: 500, syncLimit: 10 };
 const SESSION_TIMEOUT_MS = 8_000;
 const NAME = "cut off";
