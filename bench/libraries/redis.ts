@@ -28,7 +28,7 @@ async function scriptsAlone(url: string): Promise<Lock> {
   const [redis] = await clientsOf(url);
   const { request, release } = loadScripts({ rememberMs: TTL_MS, cluster: false });
   await Promise.all([request, release].map(({ source }) => redis.script("LOAD", source)));
-  const encoder = new ArgumentEncoder("holdfast:wakeup:benchmark", TTL_MS);
+  const encoder = new ArgumentEncoder({ channel: "holdfast:wakeup:benchmark" }, TTL_MS);
   const client = { clientId: randomUUID(), host: "host", pid: process.pid };
   const lease = { ttlMs: TTL_MS, pendingTtlMs: TTL_MS, minHoldMs: 0 };
   const terms = encoder.request({

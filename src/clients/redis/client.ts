@@ -4,7 +4,15 @@ import { withTimeout } from "../../runtime/timeouts.ts";
 import { PRIORITY, type Priority } from "./call-queue.ts";
 import { type Command, type Connection, SharedClient, type Source, untilServing } from "./connection.ts";
 import { type Call, Endpoint } from "./endpoint.ts";
-import { RedisConnectionLostError, RedisOutcomeUnknownError, sendAgain, translate } from "./errors.ts";
+import {
+  isServerFull,
+  NoSpareConnectionError,
+  RedisConnectionLostError,
+  RedisOutcomeUnknownError,
+  sendAgain,
+  translate,
+} from "./errors.ts";
+import { closesConnection, ProxyRefusalError } from "./proxy.ts";
 import { type Replicated, Replicator, type Wait } from "./replicator.ts";
 import { evalAfterNoScript, type Script } from "./script.ts";
 import { type Subscriber, Subscription } from "./subscription.ts";
@@ -24,6 +32,12 @@ export interface SendOptions {
   readonly priority?: Priority;
   /** Called if the server executes the command after the call was rejected. */
   readonly late?: () => void;
+}
+
+/** A new connection, before it is used. Its methods reject like those of `RedisClient`. */
+export interface NewConnection {
+  serverCommand(command: Command): Promise<unknown>;
+  run(script: Script, keys: Command): Promise<unknown>;
 }
 
 /** A command on its way through redirections and retries. */
@@ -57,6 +71,11 @@ export class RedisClient {
   readonly #subscriptions = new Set<Subscription>();
   /** The scripts that are being sent in full, by address and SHA-1. */
   readonly #loading = new Set<string>();
+  /** The names of the server commands that are known not to close the connection. */
+  readonly #harmless = new Set<string>();
+  /** Whether a closed connection could affect the application or held locks, so that server commands need a trial first. */
+  #triesFirst = false;
+  #check: ((connection: NewConnection) => Promise<void>) | undefined;
   #nextDiscoveryMs = -Infinity;
   #closed = false;
 
@@ -83,11 +102,21 @@ export class RedisClient {
   /** Must be called first. Rejects after one failed attempt. */
   connect(): Promise<void> {
     return this.#connecting(async () => {
+      await this.#source.prepare?.();
       if (this.cluster) await this.#source.discover?.();
-      const connection = await this.#endpoint(this.masters()[0] ?? "").open();
+      const endpoint = this.#endpoint(this.masters()[0] ?? "");
+      const connection = await endpoint.open();
+      this.#triesFirst = connection instanceof SharedClient;
       if (connection instanceof SharedClient) await untilServing(connection, this.#options.clock);
+      // The user's client may have connected only now, which ends a `SharedClient`.
+      await endpoint.open();
       if (!this.cluster) await this.#source.discover?.();
     });
+  }
+
+  /** From now on, a connection for commands is used only after `check` has resolved for it. */
+  checkNewConnections(check: (connection: NewConnection) => Promise<void>): void {
+    this.#check = check;
   }
 
   /** The addresses of all masters, for `command`. */
@@ -98,6 +127,27 @@ export class RedisClient {
   /** Sends a command that needs no routing. Rejects with `RedisReplyError` or `RedisOutcomeUnknownError`. */
   command(command: Command, address: string = this.masters()[0] ?? ""): Promise<unknown> {
     return this.#send({ command, key: undefined, weight: 1, options: DEFAULTS }, address);
+  }
+
+  /**
+   * Like `command`, for an idempotent command without a key, such as INFO. Rejects with `ProxyRefusalError` if a proxy closes the
+   * connection on it.
+   */
+  async serverCommand(command: Command, address?: string): Promise<unknown> {
+    const [name] = command;
+    const send = () => this.command(command, address);
+    if (this.#source.mayBeProxy !== true || this.#harmless.has(name)) return await sendAgain(send);
+    if (!this.#triesFirst) {
+      try {
+        const reply = await send();
+        this.#harmless.add(name);
+        return reply;
+      } catch (error) {
+        if (!(error instanceof RedisConnectionLostError)) throw error;
+      }
+    }
+    await this.#tryOut(name, (connection) => connection.send(command));
+    return await sendAgain(send);
   }
 
   /** Runs a script in one round trip, or two if the server lacks it. In a Cluster, all keys must share a slot. */
@@ -130,7 +180,7 @@ export class RedisClient {
     const readPage = async (size: number): Promise<string[]> => {
       const pages = [...cursors].map(async ([address, cursor]) => {
         const command: Command = ["scan", cursor, "match", pattern, "count", String(size)];
-        const [next, keys] = (await sendAgain(() => this.command(command, address))) as [unknown, unknown[]];
+        const [next, keys] = (await this.serverCommand(command, address)) as [unknown, unknown[]];
         if (String(next) === "0") cursors.delete(address);
         else cursors.set(address, String(next));
         return keys.map(String);
@@ -148,7 +198,10 @@ export class RedisClient {
     }
   }
 
-  /** Resolves when the server has confirmed the subscription. Rejects if the first attempt fails. */
+  /**
+   * Resolves when the server has confirmed the subscription. Rejects if the first attempt fails, unless the server only lacks room
+   * for another connection. The subscription then keeps trying.
+   */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
     const subscription = new Subscription(this.#source, this.#options, channel, subscriber);
     this.#subscriptions.add(subscription);
@@ -156,8 +209,14 @@ export class RedisClient {
       await this.#connecting(() => subscription.open());
       return subscription;
     } catch (error) {
+      const isSuspect = error instanceof RedisConnectionLostError && this.#source.mayBeProxy === true;
+      const trial = isSuspect ? this.#tryOut("subscribe", (each) => each.subscribe(channel, () => {})) : undefined;
+      const failure: unknown = await trial?.catch((reason: unknown) => reason);
+      const isLater = isSuspect && (failure === undefined || failure instanceof NoSpareConnectionError);
+      if (isLater || isServerFull(error)) return subscription;
       subscription.close();
       this.#subscriptions.delete(subscription);
+      if (failure instanceof ProxyRefusalError) throw failure;
       throw error;
     }
   }
@@ -171,6 +230,35 @@ export class RedisClient {
     this.#release();
     await this.#source.close();
   }
+
+  async #tryOut(name: string, send: (connection: Connection) => Promise<unknown>): Promise<void> {
+    if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
+    const closes = await closesConnection(() => this.#source.openDedicated(""), send, this.#options).catch(
+      this.#rethrow,
+    );
+    this.#triesFirst ||= closes;
+    if (closes) throw new ProxyRefusalError(name);
+    this.#harmless.add(name);
+  }
+
+  readonly #rethrow = (error: unknown): never => {
+    throw translate(error, this.#options.secrets);
+  };
+
+  readonly #checkConnection = async (connection: Connection): Promise<void> => {
+    const source = this.#source;
+    await this.#check?.({
+      serverCommand: async (command) => {
+        if (this.#triesFirst && source.mayBeProxy === true && !this.#harmless.has(command[0]))
+          throw new ProxyRefusalError(command[0]);
+        return await connection.send(command).catch(this.#rethrow);
+      },
+      run: (script, keys) =>
+        connection
+          .send(["eval", script.source, String(keys.length), ...keys.map((key) => source.written(key))])
+          .catch(this.#rethrow),
+    });
+  };
 
   async #connecting(connect: () => Promise<void>): Promise<void> {
     const { clock, connectTimeoutMs, secrets } = this.#options;
@@ -307,6 +395,7 @@ export class RedisClient {
       open: isDedicated ? openDedicated : () => source.open(address),
       openReplacement: openDedicated,
       canReplace: () => isDedicated || source.canDuplicate?.() !== false,
+      check: this.#checkConnection,
       stalled: () => this.#rediscover(address),
       abandoned: () => this.#subscriptions.forEach((subscription) => subscription.reconnect()),
     });

@@ -27,6 +27,10 @@ export interface Source {
   readonly cluster: boolean;
   /** The driver's `keyPrefix` option. */
   readonly keyPrefix: string;
+  /** Whether the address may lead to a proxy instead of a server; see proxy.ts. Default: false. */
+  readonly mayBeProxy?: boolean;
+  /** Reads the settings that the first connection depends on. */
+  prepare?(): Promise<void>;
   /** The key as a command must contain it: with the prefix, unless the driver adds that. */
   written(key: string): string;
   /** The user's client if there is one, otherwise a new connection. */
@@ -65,14 +69,22 @@ export type Dial = (target: Target, atOnce?: boolean) => Connection;
 
 const READY_POLL_MS = 25;
 
-/** The user's client, which Holdfast never closes or reconfigures. */
+/** The user's client, which Holdfast never closes or reconfigures. It ends when it has reconnected, possibly to another server. */
 export class SharedClient implements Connection {
   readonly send: Connection["send"];
   readonly #clock: Clock;
   readonly #isConnecting: () => boolean;
+  readonly #onReady: ((listener: () => void) => () => void) | undefined;
+  #stopListening: (() => void) | undefined;
   #closed = false;
 
-  constructor(send: Connection["send"], clock: Clock, isConnecting: () => boolean = () => false) {
+  constructor(
+    send: Connection["send"],
+    clock: Clock,
+    isConnecting: () => boolean = () => false,
+    onReady?: (listener: () => void) => () => void,
+  ) {
+    this.#onReady = onReady;
     this.send = send;
     this.#clock = clock;
     this.#isConnecting = isConnecting;
@@ -88,30 +100,34 @@ export class SharedClient implements Connection {
   }
 
   keepAlive(): void {}
-  onEnd(): void {}
+
+  onEnd(listener: (error: Error) => void): void {
+    this.#stopListening = this.#onReady?.(() => {
+      this.close();
+      listener(new Error("the client has reconnected"));
+    });
+  }
 
   close(): void {
     this.#closed = true;
+    this.#stopListening?.();
   }
 }
 
 /** A connection whose server must be looked up first. */
 export class DeferredConnection implements Connection {
   readonly #find: () => Promise<Connection>;
-  readonly #verify: ((connection: Connection) => Promise<void>) | undefined;
   #found: Connection | undefined;
   #closed = false;
 
-  constructor(find: () => Promise<Connection>, verify?: (connection: Connection) => Promise<void>) {
+  constructor(find: () => Promise<Connection>) {
     this.#find = find;
-    this.#verify = verify;
   }
 
   async ready(): Promise<void> {
     this.#found = await this.#find();
     if (this.#closed) throw new Error("the connection was closed");
     await this.#found.ready();
-    await this.#verify?.(this.#found);
   }
 
   send(command: Command): Promise<unknown> {

@@ -16,6 +16,8 @@ export interface EndpointOptions {
   /** Opens the connection that takes over from a dead or demoted one. It is never the user's client. */
   readonly openReplacement: () => Connection;
   readonly canReplace: () => boolean;
+  /** Runs on each new connection before it is used. A `ConfigError` or a replica's reply fails the waiting calls. */
+  readonly check: (connection: Connection) => Promise<void>;
   /** Called repeatedly while calls wait for a silent or unreachable server. */
   readonly stalled: () => void;
   /** Called after a connection was given up. Other connections to the server are then suspect too. */
@@ -62,7 +64,11 @@ export class Endpoint {
   #ticker: Timer | undefined;
   #alive: Timer | undefined;
   #stopWaiting: (() => void) | undefined;
-  #bypassesUserClient = false;
+  /** The server has replied as a replica, and no master has been found since. */
+  #isDemoted = false;
+  #isOnUserClient = false;
+  /** The last attempt failed for a reason that waiting does not resolve. */
+  #wasRefused = false;
   #closed = false;
 
   constructor(options: EndpointOptions) {
@@ -72,10 +78,17 @@ export class Endpoint {
       clock: options.clock,
       openTimeoutMs: options.connectTimeoutMs,
       open: () => {
-        const open = this.#bypassesUserClient ? options.openReplacement : options.open;
-        this.#bypassesUserClient = false;
-        return open();
+        const connection = this.#isDemoted ? options.openReplacement() : options.open();
+        this.#isOnUserClient = connection instanceof SharedClient;
+        return connection;
       },
+      prepare: async (connection) => {
+        await options.check(connection);
+        // Only now is it certain that the address leads to the new master.
+        if (this.#isDemoted) options.abandoned();
+        this.#isDemoted = this.#wasRefused = false;
+      },
+      failed: (error) => this.#openFailed(translate(error, options.secrets)),
       isNeeded: () => false,
       lost: () => this.#failSent(translate(this.#link.lastError, options.secrets)),
     });
@@ -143,9 +156,8 @@ export class Endpoint {
 
   #refused(connection: Connection, call: Call, error: Error): void {
     if (isFromReplica(error) && this.#options.canReplace()) {
-      this.#bypassesUserClient = true;
+      this.#isDemoted = true;
       this.#link.drop(connection, new RedisConnectionLostError("the server is no longer the master"));
-      this.#options.abandoned();
     } else if (isFromReplica(error)) {
       error.message += DEMOTED_ADVICE;
     } else if (
@@ -159,12 +171,25 @@ export class Endpoint {
     this.#drain();
   }
 
+  #openFailed(error: Error): void {
+    const isReplica = isFromReplica(error);
+    this.#isDemoted = isReplica && this.#options.canReplace();
+    // A connection of our own may already lead to the new master.
+    this.#wasRefused = error instanceof ConfigError || (isReplica && !(this.#isOnUserClient && this.#isDemoted));
+    if (!this.#wasRefused) return;
+    if (isReplica && this.#isOnUserClient) error.message += DEMOTED_ADVICE;
+    for (const call of this.#queue.take()) call.reject(error);
+    this.#drain();
+  }
+
   readonly #drain = (): void => {
     const connection = this.#link.current;
     if (connection !== undefined) {
       for (const call of this.#queue.takeWindow(this.#weightSent)) this.#send(connection, call);
     } else if (!this.#queue.isEmpty) {
       this.#stopWaiting = this.#link.whenOpen(this.#drain);
+      // A refusal is immediate, so the call gets its own attempt instead of waiting for the backoff.
+      if (this.#wasRefused) this.#link.open().catch(() => {});
     }
     if (!this.#queue.isEmpty) return;
     this.#stopWaiting?.();
@@ -211,14 +236,11 @@ export class Endpoint {
   /** A queued call waits for as long as the server keeps replying to others. */
   #expireQueued(): void {
     const { commandTimeoutMs, secrets } = this.#options;
-    const { lastError, current } = this.#link;
-    const isMisconfigured = current === undefined && lastError instanceof ConfigError;
-    const expired = this.#queue.take((call) => isMisconfigured || this.#silenceMs(call) >= commandTimeoutMs);
+    const { lastError } = this.#link;
+    const expired = this.#queue.take((call) => this.#silenceMs(call) >= commandTimeoutMs);
     if (expired.length === 0) return;
     const reason = lastError === undefined ? "" : `: ${translate(lastError, secrets).message}`;
-    const error = isMisconfigured
-      ? lastError
-      : new RedisOutcomeUnknownError(`no connection for ${commandTimeoutMs} ms${reason}`);
+    const error = new RedisOutcomeUnknownError(`no connection for ${commandTimeoutMs} ms${reason}`);
     for (const call of expired) call.reject(error);
     this.#drain();
   }

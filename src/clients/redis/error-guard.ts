@@ -10,7 +10,19 @@ export interface ErrorEmitter {
   listenerCount(event: string): number;
 }
 
-const guards = new WeakMap<ErrorEmitter, { users: number; remove: () => void }>();
+interface Guard {
+  users: number;
+  readonly readyListeners: Set<() => void>;
+  readonly remove: () => void;
+}
+
+const guards = new WeakMap<ErrorEmitter, Guard>();
+
+/** Calls `listener` whenever a guarded client has connected. Returns a function that removes it. */
+export function onReady(client: ErrorEmitter, listener: () => void): () => void {
+  const listeners = guards.get(client)?.readyListeners.add(listener);
+  return () => void listeners?.delete(listener);
+}
 
 /** Returns a function that removes the listener. Lock managers with the same client share one listener. */
 export function guardErrors(client: ErrorEmitter): () => void {
@@ -26,7 +38,7 @@ export function guardErrors(client: ErrorEmitter): () => void {
   };
 }
 
-function install(client: ErrorEmitter): { users: number; remove: () => void } {
+function install(client: ErrorEmitter): Guard {
   let lastMessage = "";
   const onError = (error: unknown): void => {
     if (client.listenerCount("error") > 1) return;
@@ -35,14 +47,19 @@ function install(client: ErrorEmitter): { users: number; remove: () => void } {
     lastMessage = message;
     warn("HOLDFAST_REDIS_CLIENT_ERROR", `the Redis client has no error listener and reported: ${message}`);
   };
-  const onReady = (): void => void (lastMessage = "");
+  const readyListeners = new Set<() => void>();
+  const ready = (): void => {
+    lastMessage = "";
+    for (const listener of [...readyListeners]) listener();
+  };
   client.on("error", onError);
-  client.on("ready", onReady);
+  client.on("ready", ready);
   const guard = {
     users: 0,
+    readyListeners,
     remove: () => {
       client.off("error", onError);
-      client.off("ready", onReady);
+      client.off("ready", ready);
     },
   };
   guards.set(client, guard);

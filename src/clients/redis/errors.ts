@@ -29,6 +29,9 @@ export class RedisOutcomeUnknownError extends Error {
 /** No answer came because the connection broke. The next command has a new one. */
 export class RedisConnectionLostError extends RedisOutcomeUnknownError {}
 
+/** Holdfast cannot open a connection of its own, although the user's client may work. */
+export class NoSpareConnectionError extends RedisConnectionLostError {}
+
 /**
  * Sends a command once more when the connection breaks before the answer, as when the server closes one that was idle. Only for
  * commands that may come later than others sent after them, and do no more when they are carried out twice.
@@ -62,6 +65,11 @@ export function isFromReplica(error: unknown): boolean {
   return error instanceof RedisReplyError && ["READONLY", "UNBLOCKED", "MASTERDOWN"].includes(error.code);
 }
 
+/** Whether the server has refused a new connection because of `maxclients`. */
+export function isServerFull(error: unknown): boolean {
+  return messageOf(error).includes("ERR max number of clients");
+}
+
 const UNAVAILABLE = /unknown (\w+ )?(sub)?command|not (allowed|available|supported)|unsupported|disabled/i;
 
 /** An error reply starts with a code in capitals; the errors of the clients and of the system do not. */
@@ -89,7 +97,7 @@ export function redact(text: string, secrets: readonly string[]): string {
 }
 
 /** An AggregateError (every address refused) has no message of its own. */
-function messageOf(error: unknown): string {
+export function messageOf(error: unknown): string {
   if (!isNativeError(error)) return String(error);
   if (error.message === "" && error instanceof AggregateError) return error.errors.map(messageOf).join("; ");
   return error.message === "" ? error.name : error.message;
@@ -97,6 +105,11 @@ function messageOf(error: unknown): string {
 
 /** A TLS port drops a plain-text connection without a reply. The drivers report that in several ways. */
 const DROPPED = /ECONNRESET|EPIPE|Connection is closed|Socket closed unexpectedly/;
+
+/** Whether the server closed the connection without a reply. */
+export function isDropped(error: unknown): boolean {
+  return DROPPED.test(messageOf(error));
+}
 
 /** Adds the likely fix to the message of a connection failure. */
 export function withTlsAdvice(message: string): string {

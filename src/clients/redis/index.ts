@@ -1,10 +1,11 @@
 /** The Redis client layer of the engines. It knows nothing about locks. */
 export { PRIORITY } from "./call-queue.ts";
-export { RedisClient, type SendOptions } from "./client.ts";
+export { ProxyRefusalError } from "./proxy.ts";
+export { type NewConnection, RedisClient, type SendOptions } from "./client.ts";
 export { isUnavailableCommand, RedisOutcomeUnknownError, RedisReplyError, replyCode, sendAgain } from "./errors.ts";
 export { parseInfo, type ServerInfo } from "./info.ts";
 export { type AnyRedisClient, fromUrl, overClient } from "./open.ts";
 export { createScript, type Script } from "./script.ts";
 export type { Subscription } from "./subscription.ts";
 export { checkRedisParameters, parseRedisUrl } from "./url.ts";
-export { withTlsAdvice } from "./errors.ts";
+export { NoSpareConnectionError, withTlsAdvice } from "./errors.ts";

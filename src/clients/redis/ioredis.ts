@@ -1,5 +1,6 @@
 /** Connections through `ioredis`. The types are structural, because the package is optional. */
-import { nextTick } from "../../runtime/clock.ts";
+import type { HostPort } from "../../config/url.ts";
+import { nextTick, setImmediate } from "../../runtime/clock.ts";
 import {
   type Command,
   type Connection,
@@ -11,7 +12,10 @@ import {
   type SourceSettings,
   untilServing,
 } from "./connection.ts";
+import { onReady } from "./error-guard.ts";
+import { NoSpareConnectionError } from "./errors.ts";
 import { SERVERS_PER_LOOKUP } from "./lookup.ts";
+import { type SentinelRouting, sentinelRouting } from "./sentinel-source.ts";
 import { hashSlot } from "./slot.ts";
 
 interface IoredisCommon {
@@ -52,11 +56,27 @@ interface Details {
     readonly enableAutoPipelining?: boolean;
     readonly enableOfflineQueue?: boolean;
   };
+  /** The state before the connection was lost, until the next one is ready. */
+  readonly prevCondition?: { readonly select?: number } | null;
   readonly stream?: { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
   readonly connector?: { readonly stream?: { on?(event: "error", listener: () => void): unknown } };
   readonly condition?: { readonly select?: number };
   readonly commandQueue?: { readonly length: number };
   sendCommand?(command: unknown): unknown;
+}
+
+interface SentinelOptions {
+  readonly sentinels?: readonly Partial<HostPort & { family: number }>[] | null;
+  readonly name?: string;
+  readonly role?: string;
+  readonly Connector?: unknown;
+  readonly family?: number;
+  readonly sentinelUsername?: string;
+  readonly sentinelPassword?: string;
+  readonly sentinelTLS?: object;
+  readonly enableTLSForSentinelMode?: boolean;
+  readonly tls?: object;
+  readonly natMap?: Record<string, HostPort> | ((address: string) => HostPort | null) | null;
 }
 
 /** Our connections end when they break and never resend a command. `Link` opens the next one. */
@@ -94,24 +114,77 @@ export function ioredisDialer({ default: Redis }: IoredisModule, settings: Sourc
 
 /** The source for the user's client of one server or a Sentinel group. */
 export function ioredisSource(client: IoredisClient & Details, settings: SourceSettings): Source {
-  let selected: { db?: number } = {};
-  const openOwn = (atOnce?: boolean) =>
-    new OwnConnection(client.duplicate({ ...ownOptions(settings), ...selected }), settings, atOnce);
+  const openOwn = (atOnce?: boolean, overrides?: object): Connection => {
+    const duplicate = client.duplicate({ ...ownOptions(settings), db: selectedDatabase(client), ...overrides });
+    return new OwnConnection(duplicate, settings, atOnce, client);
+  };
   const isConnecting = connectingCheck(client);
+  const send = coalescing(client);
+  // While it reconnects, ioredis queues commands for the database in its options. The endpoint fails a command that is never sent.
+  const sendShared = (command: Command): Promise<unknown> =>
+    client.prevCondition && selectedDatabase(client) !== (client.options.db ?? 0)
+      ? new Promise(() => {})
+      : send(command);
   return {
     library: "ioredis",
     cluster: false,
     keyPrefix: String(client.options.keyPrefix ?? ""),
     written: (key) => key,
-    open: () => new SharedClient(coalescing(client), settings.clock, isConnecting),
-    openSubscriber: () => openOwn(),
-    openDedicated: (_address, atOnce) => openOwn(atOnce),
-    // duplicate() copies the options, which do not reflect a later select().
-    discover: async () => void (selected = { db: client.condition?.select ?? client.options.db ?? 0 }),
     masterOf: () => "",
     masters: () => [],
-    close: async () => {},
+    ...(routeBySentinels(client, openOwn, settings) ?? {
+      mayBeProxy: true,
+      open: () => new SharedClient(sendShared, settings.clock, isConnecting, (listener) => onReady(client, listener)),
+      openSubscriber: () => openOwn(),
+      openDedicated: (_address, atOnce) => openOwn(atOnce),
+      close: async () => {},
+    }),
   };
+}
+
+/** `duplicate` copies the options, which do not reflect a later `select`. */
+function selectedDatabase({ prevCondition, condition, options }: Details): number {
+  return (prevCondition ?? condition)?.select ?? options.db ?? 0;
+}
+
+/** An ioredis Sentinel client stays on the former master after a planned failover, so only its settings are used. */
+function routeBySentinels(
+  client: IoredisClient,
+  openOwn: (atOnce: boolean | undefined, overrides: object) => Connection,
+  settings: SourceSettings,
+): SentinelRouting | undefined {
+  const options: SentinelOptions = client.options;
+  const { sentinels, name, natMap } = options;
+  if (!sentinels || name === undefined || options.role === "slave" || options.Connector) return undefined;
+  const seeds = new Map(sentinels.map((each) => [`${each.host ?? "localhost"}:${each.port ?? 26_379}`, each.family]));
+  const mapped = (address: string): HostPort =>
+    (typeof natMap === "function" ? natMap(address) : natMap?.[address]) ?? parseAddress(address);
+  const direct = { sentinels: null, path: undefined };
+  const sentinelOptions = {
+    ...ownOptions(settings),
+    ...direct,
+    username: options.sentinelUsername,
+    password: options.sentinelPassword,
+    tls: options.sentinelTLS,
+    db: 0,
+    protocol: 2,
+    replyMapping: undefined,
+    himportFieldsets: undefined,
+    enableReadyCheck: false,
+    disableClientInfo: true,
+  };
+  const tls = options.enableTLSForSentinelMode === true ? options.tls : undefined;
+  return sentinelRouting({
+    ...settings,
+    masterName: name,
+    seeds: [...seeds.keys()],
+    openSentinel: (address) => {
+      const socket = seeds.has(address) ? parseAddress(address) : mapped(address);
+      const family = seeds.get(address) ?? options.family;
+      return new OwnConnection(client.duplicate({ ...sentinelOptions, ...socket, family }), settings);
+    },
+    openServer: (address, atOnce) => openOwn(atOnce, { ...direct, ...mapped(address), tls }),
+  });
 }
 
 /** The source for the user's Cluster client. */
@@ -193,22 +266,43 @@ function coalescing(client: IoredisClient & Details): (command: Command) => Prom
   };
 }
 
+/** Jest's fake timers replace it by default, and ioredis would then wait for the connect timeout. */
+function isNextTickFaked(): Promise<boolean> {
+  return new Promise((resolve) => {
+    process.nextTick(() => resolve(false));
+    setImmediate(() => resolve(true));
+  });
+}
+
 class OwnConnection implements Connection {
   readonly send: Connection["send"];
   readonly #client: IoredisClient & Details;
   readonly #settings: SourceSettings;
   #firstError: Error | undefined;
   #alive = false;
+  #closed = false;
 
-  constructor(client: IoredisClient, settings: SourceSettings, atOnce = false) {
+  /** With `original`, the connection follows that client's `select`. */
+  constructor(client: IoredisClient & Details, settings: SourceSettings, atOnce = false, original?: Details) {
     this.#client = client;
     this.#settings = settings;
-    this.send = atOnce ? sender(client) : coalescing(client);
+    const send = atOnce ? sender(client) : coalescing(client);
+    this.send = (command) => {
+      if (original === undefined || selectedDatabase(original) === selectedDatabase(client) || command[0] === "ping")
+        return send(command);
+      // The command has run in the wrong database if SELECT fails.
+      const selected = send(["select", String(selectedDatabase(original))]);
+      selected.catch(() => this.close());
+      return Promise.all([selected, send(command)]).then(([, reply]) => reply);
+    };
     client.on("error", (error) => (this.#firstError ??= error as Error));
     client.on("connect", () => this.keepAlive(this.#alive));
   }
 
   async ready(): Promise<void> {
+    if (await isNextTickFaked())
+      throw new NoSpareConnectionError("ioredis cannot connect while process.nextTick is faked");
+    if (this.#closed) throw new Error("the connection was closed");
     try {
       await this.#client.connect();
       await untilServing(this, this.#settings.clock);
@@ -221,7 +315,7 @@ class OwnConnection implements Connection {
   }
 
   async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
-    this.#client.on("message", (_channel, message) => onMessage(String(message)));
+    this.#client.on("message", (from, message) => from === channel && onMessage(String(message)));
     await this.#client.subscribe(channel);
   }
 
@@ -238,6 +332,7 @@ class OwnConnection implements Connection {
   }
 
   close(): void {
+    this.#closed = true;
     // ioredis handles only the first error of a socket, and one that is closed during the TLS handshake can emit two.
     this.#client.connector?.stream?.on?.("error", () => {});
     // On a client that has already ended, disconnect() starts a timer that keeps the process alive.

@@ -21,6 +21,8 @@ export interface LinkOptions {
   readonly isNeeded?: () => boolean;
   /** Called when the current connection has ended or was dropped. */
   readonly lost?: () => void;
+  /** Called when an attempt of `open` has failed. */
+  readonly failed?: (error: unknown) => void;
 }
 
 export class Link {
@@ -63,6 +65,7 @@ export class Link {
       (error: unknown) => {
         this.#attempt = undefined;
         this.#failed(isNativeError(error) ? error : new Error(String(error)));
+        this.#options.failed?.(error);
         throw error;
       },
     );

@@ -1,4 +1,4 @@
-/** Asks the first reachable one of several servers, such as Sentinels or Cluster nodes, about the topology. */
+/** Asks the first reachable one of several Cluster nodes about the topology. */
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, SourceSettings } from "./connection.ts";
 import { RedisOutcomeUnknownError, translate } from "./errors.ts";
@@ -50,11 +50,6 @@ export class Lookup {
       }
     }
     throw failure;
-  }
-
-  /** Starts the next lookup with another server, after an answer that proved to be stale. */
-  rotate(): void {
-    this.#addresses = [...this.#addresses.slice(1), ...this.#addresses.slice(0, 1)];
   }
 
   close(): void {

@@ -1,6 +1,5 @@
 /** Connections through `redis` (node-redis). The types are structural, because the package is optional. */
 import { setImmediate } from "../../runtime/clock.ts";
-import { ConfigError } from "../../runtime/errors.ts";
 import {
   type Command,
   type Connection,
@@ -13,12 +12,14 @@ import {
   type SourceSettings,
   untilServing,
 } from "./connection.ts";
-import { replyCode } from "./errors.ts";
+import { onReady } from "./error-guard.ts";
+import { NoSpareConnectionError, replyCode } from "./errors.ts";
+import { closesConnection } from "./proxy.ts";
 import { hashSlot } from "./slot.ts";
 
-type Listener = (message: string, channel: string) => unknown;
+export type Listener = (message: string, channel: string) => unknown;
 
-interface Emitter {
+export interface Emitter {
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
   listenerCount(event: string): number;
@@ -57,14 +58,6 @@ interface NodeOfCluster {
   readonly address: string;
 }
 
-/** What `createSentinel()` returns. */
-export interface NodeRedisSentinel extends Emitter {
-  readonly isOpen: boolean;
-  sendCommand(isReadonly: boolean | undefined, args: string[], options?: object): Promise<unknown>;
-  subscribe(channel: string, listener: Listener): Promise<unknown>;
-  unsubscribe(channel: string, listener: never): Promise<unknown>;
-}
-
 export interface NodeRedisModule {
   createClient(options: object): NodeRedisClient;
 }
@@ -79,7 +72,7 @@ interface Details {
 }
 
 /** Overrides the user's type mapping, such as Buffers for strings. */
-const PLAIN = { typeMapping: undefined } as const;
+export const PLAIN = { typeMapping: undefined } as const;
 
 const templates = new WeakMap<NodeRedisModule, NodeRedisClient>();
 
@@ -110,15 +103,29 @@ export function nodeRedisSource(client: NodeRedisClient & Details, settings: Sou
   const commands = (client.options?.legacyMode === true && client.v4) || client;
   const send = (command: Command) => withRealImmediate(() => commands.sendCommand(command, PLAIN));
   let selected: { database: number } | undefined;
+  let isProxy: boolean | undefined;
   const openOwn = () => new OwnConnection(client, settings, {}, selected);
   return {
     ...common(client),
-    open: () => new SharedClient(send, settings.clock, () => client.isOpen && client.isReady === false),
+    mayBeProxy: true,
+    open: () =>
+      new SharedClient(
+        send,
+        settings.clock,
+        () => client.isOpen && client.isReady === false,
+        (listener) => onReady(client, listener),
+      ),
     openSubscriber: openOwn,
     openDedicated: openOwn,
     canDuplicate: () => selected !== undefined,
     // duplicate() copies the options, which do not reflect a later select(). Only the server tells.
     discover: async () => {
+      const tryOut = (connection: Connection) => connection.send(["client", "info"]);
+      isProxy ??= await closesConnection(openOwn, tryOut, settings).catch((error: unknown) => {
+        if (error instanceof NoSpareConnectionError) return undefined;
+        throw error;
+      });
+      if (isProxy !== false) return;
       const info = await send(["client", "info"]).catch((error: unknown) => {
         if (replyCode(error) === undefined) throw error;
       });
@@ -161,22 +168,7 @@ export function nodeRedisClusterSource(cluster: NodeRedisCluster, settings: Sour
   };
 }
 
-/** The source for the user's Sentinel client. */
-export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel, { clock }: SourceSettings): Source {
-  return {
-    ...common(sentinel),
-    open: () => new SharedClient((command) => sentinel.sendCommand(false, [...command], PLAIN), clock),
-    openSubscriber: () => new SentinelSubscriber(sentinel),
-    openDedicated: () => {
-      throw new ConfigError(
-        "a dedicated connection is required, which a node-redis Sentinel client cannot provide. Use a redis+sentinel:// URL or an ioredis client.",
-      );
-    },
-    canDuplicate: () => false,
-  };
-}
-
-function common(client: object): Omit<Source, "open" | "openSubscriber" | "openDedicated"> {
+export function common(client: object): Omit<Source, "open" | "openSubscriber" | "openDedicated"> {
   // Version 6 has this option, and applies it to its typed commands only.
   const { _keyPrefix: option } = client as { _keyPrefix?: unknown };
   const keyPrefix = typeof option === "string" ? option : "";
@@ -203,7 +195,7 @@ function withRealImmediate<T>(send: () => T): T {
   }
 }
 
-class OwnConnection implements Connection {
+export class OwnConnection implements Connection {
   readonly #client: NodeRedisClient & Details;
   readonly #settings: SourceSettings;
   /** Version 4 has no other way to end a socket that is still connecting. */
@@ -278,50 +270,5 @@ class OwnConnection implements Connection {
     if (this.#client.isOpen) return;
     for (const listener of this.#endListeners.splice(0))
       listener(this.#lastError ?? new Error("the connection was closed"));
-  }
-}
-
-/** The Sentinel client has pub/sub connections of its own. When it changes to another master, we subscribe again. */
-class SentinelSubscriber implements Connection {
-  readonly #sentinel: NodeRedisSentinel;
-  readonly #onChange = (event: unknown): void => {
-    if ((event as { readonly type?: unknown }).type !== "MASTER_CHANGE") return;
-    this.close();
-    this.#ended?.(new Error("the Sentinels promoted another master"));
-  };
-  #channel = "";
-  #listener: Listener = () => {};
-  #ended: ((error: Error) => void) | undefined;
-
-  constructor(sentinel: NodeRedisSentinel) {
-    this.#sentinel = sentinel;
-  }
-
-  ready(): Promise<void> {
-    return Promise.resolve();
-  }
-
-  /** The driver does not expose its pub/sub connection, so a heartbeat goes to the master instead. */
-  send(command: Command): Promise<unknown> {
-    return this.#sentinel.sendCommand(false, [...command]);
-  }
-
-  async subscribe(channel: string, onMessage: (message: string) => void): Promise<void> {
-    this.#channel = channel;
-    this.#listener = onMessage;
-    this.#sentinel.on("topology-change", this.#onChange);
-    await this.#sentinel.subscribe(channel, onMessage);
-  }
-
-  keepAlive(): void {}
-
-  onEnd(listener: (error: Error) => void): void {
-    this.#ended = listener;
-  }
-
-  close(): void {
-    this.#sentinel.off("topology-change", this.#onChange);
-    // Without a server there is nothing to unsubscribe from.
-    this.#sentinel.unsubscribe(this.#channel, this.#listener as never).catch(() => {});
   }
 }

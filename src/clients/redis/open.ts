@@ -4,13 +4,9 @@ import { RedisClient } from "./client.ts";
 import type { Source, SourceSettings } from "./connection.ts";
 import { guardErrors } from "./error-guard.ts";
 import { ioredisClusterSource, ioredisSource, type IoredisClient, type IoredisCluster } from "./ioredis.ts";
-import {
-  isSupportedNodeRedis,
-  nodeRedisClusterSource,
-  nodeRedisSentinelSource,
-  nodeRedisSource,
-} from "./node-redis.ts";
-import type { NodeRedisClient, NodeRedisCluster, NodeRedisSentinel } from "./node-redis.ts";
+import { isSupportedNodeRedis, nodeRedisClusterSource, nodeRedisSource } from "./node-redis.ts";
+import type { NodeRedisClient, NodeRedisCluster } from "./node-redis.ts";
+import { type NodeRedisSentinel, nodeRedisSentinelSource } from "./node-redis-sentinel.ts";
 import { sourceFromUrl } from "./url-source.ts";
 import { parseRedisUrl, type RedisUrl } from "./url.ts";
 

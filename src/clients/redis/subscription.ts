@@ -1,6 +1,6 @@
 /** A subscription to one channel, on a connection of its own. */
 import { withTimeout } from "../../runtime/timeouts.ts";
-import type { Source, SourceSettings } from "./connection.ts";
+import type { Connection, Source, SourceSettings } from "./connection.ts";
 import { RedisOutcomeUnknownError, replyCode } from "./errors.ts";
 import { Link } from "./link.ts";
 
@@ -15,7 +15,8 @@ export interface Subscriber {
 export class Subscription {
   readonly #link: Link;
   readonly #settings: SourceSettings;
-  #isPinging = false;
+  /** The connection whose PING is unanswered. */
+  #pinged: Connection | undefined;
 
   constructor(source: Source, settings: SourceSettings, channel: string, subscriber: Subscriber) {
     this.#settings = settings;
@@ -33,7 +34,7 @@ export class Subscription {
 
   /** False while there is no connection or a `ping` is unanswered. */
   get isResponsive(): boolean {
-    return this.#link.current !== undefined && !this.#isPinging;
+    return this.#link.current !== undefined && this.#link.current !== this.#pinged;
   }
 
   /** Makes one attempt to subscribe. */
@@ -49,9 +50,9 @@ export class Subscription {
   /** Detects a silently dropped connection, on which nothing else is ever sent. */
   ping(): void {
     const connection = this.#link.current;
-    if (connection === undefined || this.#isPinging) return;
+    if (connection === undefined || connection === this.#pinged) return;
     const { clock, connectTimeoutMs } = this.#settings;
-    this.#isPinging = true;
+    this.#pinged = connection;
     void withTimeout(
       clock,
       connectTimeoutMs,
@@ -61,7 +62,15 @@ export class Subscription {
       .catch((error: unknown) => {
         if (replyCode(error) === undefined) this.#link.drop(connection, error as Error);
       })
-      .finally(() => (this.#isPinging = false));
+      .finally(() => {
+        if (this.#pinged === connection) this.#pinged = undefined;
+      });
+  }
+
+  /** Moves to a new connection if that responds before the unanswered `ping` does. */
+  replaceIfSilent(): void {
+    const suspect = this.#pinged;
+    if (suspect !== undefined) void this.#link.replace(() => this.#pinged === suspect);
   }
 
   /** Moves to a new connection without a gap, in which the server would take this process for crashed. */

@@ -5,10 +5,8 @@
 import { checkServerIdentity, type ConnectionOptions } from "node:tls";
 import { currentLogin } from "../../config/rotated-login.ts";
 import { serverName } from "../../config/tls.ts";
-import { ConfigError } from "../../runtime/errors.ts";
 import {
   type Connection,
-  DeferredConnection,
   type Dial,
   parseAddress,
   pick,
@@ -17,8 +15,8 @@ import {
   type Target,
 } from "./connection.ts";
 import { loadDialer } from "./drivers.ts";
-import { isUnavailableCommand } from "./errors.ts";
 import { Lookup } from "./lookup.ts";
+import { sentinelRouting } from "./sentinel-source.ts";
 import { hashSlot } from "./slot.ts";
 import type { RedisUrl } from "./url.ts";
 
@@ -45,51 +43,20 @@ export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Pr
 
 function single(url: RedisUrl, dial: Dial): Routing {
   const target = targetOf(url, seedsOf(url)[0] ?? "");
-  return { openDedicated: (_address, atOnce) => dial(target, atOnce) };
+  return { mayBeProxy: true, openDedicated: (_address, atOnce) => dial(target, atOnce) };
 }
 
-/** Every new connection asks a Sentinel for the master and then verifies the role, because the answer may be stale. */
 function sentinel(url: RedisUrl, dial: Dial, settings: SourceSettings): Routing {
   const login = { username: url.sentinelUsername, password: url.sentinelPassword, database: 0 };
-  const lookup = new Lookup(seedsOf(url), (address) => dial({ ...targetOf(url, address), ...login }), settings);
-  let wasFound = false;
-  let unverified = 0;
-  const readMaster = async (connection: Connection) => {
-    const [master, others] = await Promise.all([
-      connection.send(["sentinel", "get-master-addr-by-name", url.masterName]),
-      connection.send(["sentinel", "sentinels", url.masterName]).catch(() => []) as Promise<string[][]>,
-    ]);
-    if (!Array.isArray(master)) {
-      const message = `the Sentinels do not monitor a master named ${JSON.stringify(url.masterName)}`;
-      throw wasFound ? new Error(message) : new ConfigError(`${message}. Check the path of the URL.`);
-    }
-    wasFound = true;
-    const peers = others.map((fields) => ["ip", "port"].map((name) => fields[fields.indexOf(name) + 1]).join(":"));
-    return { result: master.join(":"), peers };
-  };
-  const verifyRole = async (connection: Connection): Promise<void> => {
-    const info = await connection.send(["info", "replication"]).catch((error: unknown) => {
-      if (!isUnavailableCommand(error)) throw error;
-    });
-    if (String(info).includes("role:slave")) throw new Error("the server that the Sentinel named is a replica");
-  };
-  const findMaster = async (atOnce?: boolean): Promise<Connection> => {
-    const connection = dial(targetOf(url, await lookup.ask(readMaster)), atOnce);
-    // A Sentinel in a minority partition keeps naming the old master, so repeated failures move on to another one.
-    if (++unverified % ATTEMPTS_PER_SENTINEL === 0) lookup.rotate();
-    return connection;
-  };
-  return {
-    openDedicated: (_address, atOnce) =>
-      new DeferredConnection(
-        () => findMaster(atOnce),
-        (connection) => verifyRole(connection).then(() => void (unverified = 0)),
-      ),
-    close: async () => lookup.close(),
-  };
+  return sentinelRouting({
+    ...settings,
+    masterName: url.masterName,
+    seeds: seedsOf(url),
+    openSentinel: (address) => dial({ ...targetOf(url, address), ...login }),
+    openServer: (address, atOnce) => dial(targetOf(url, address), atOnce),
+  });
 }
 
-const ATTEMPTS_PER_SENTINEL = 4;
 const SLOTS = 16_384;
 
 type SlotRange = [first: number, last: number, ...nodes: [host: string | null, port: number][]];

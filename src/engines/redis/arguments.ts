@@ -5,36 +5,39 @@ import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 export const NO_LIMIT = 999_999_999_999_999;
 
 export class ArgumentEncoder {
-  readonly #channel: string;
+  readonly #wakeups: { readonly channel: string };
   readonly #rememberMs: number;
   #previous: LeaseRequest | undefined;
   /** The fields of `#previous` after its id. Consecutive requests usually have the same. */
   #terms = "";
+  #termsChannel = "";
 
-  constructor(channel: string, rememberMs: number) {
-    this.#channel = channel;
+  constructor(wakeups: { readonly channel: string }, rememberMs: number) {
+    this.#wakeups = wakeups;
     this.#rememberMs = rememberMs;
   }
 
   request(request: LeaseRequest): string {
-    if (this.#previous === undefined || !haveSameTerms(request, this.#previous)) {
+    const { channel } = this.#wakeups;
+    if (this.#previous === undefined || channel !== this.#termsChannel || !haveSameTerms(request, this.#previous)) {
       const { ttlMs, pendingTtlMs, minHoldMs } = request;
       const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#rememberMs);
       const limit = request.mode === "exclusive" ? 0 : Math.min(request.limit, NO_LIMIT);
       const manner = request.steal ? "s" : request.wait ? "w" : "n";
       this.#terms = ["", ttlMs, expiryMs, minHoldMs, limit, pendingTtlMs, manner, this.client(request)].join("\0");
       this.#previous = request;
+      this.#termsChannel = channel;
     }
     return request.requestId + this.#terms;
   }
 
   release(requestId: string, keepsMinHold: "0" | "1"): string {
-    return `${requestId}\0${keepsMinHold}\0${this.#channel}`;
+    return `${requestId}\0${keepsMinHold}\0${this.#wakeups.channel}`;
   }
 
   /** The channel, the client and its published value. */
   client({ client: { clientId, host, pid }, value }: LeaseRequest): string {
-    return `${this.#channel} ${JSON.stringify(value === undefined ? [clientId, host, pid] : [clientId, host, pid, value])}`;
+    return `${this.#wakeups.channel} ${JSON.stringify(value === undefined ? [clientId, host, pid] : [clientId, host, pid, value])}`;
   }
 }
 

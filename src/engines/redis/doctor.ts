@@ -56,7 +56,7 @@ function unknownIfDenied(subject: string): (error: Error) => Finding {
 }
 
 async function judgePersistence(redis: RedisClient, address: string, info: ServerInfo): Promise<Finding> {
-  const { level, found } = await readPersistence(info, (command) => redis.command(command, address));
+  const { level, found } = await readPersistence(info, (command) => redis.serverCommand(command, address));
   if (level === "durable") return good("persistence", found);
   return (level === "unknown" ? unknown : unsafe)("persistence", found, "set appendonly yes and appendfsync always");
 }
@@ -78,7 +78,7 @@ async function judgeRights(
 ): Promise<Finding> {
   const key = redis.keyPrefix + keyOf(prefix, "doctor");
   const missing = await missingRights(
-    (command) => redis.command(command),
+    (command) => redis.serverCommand(command),
     [
       ["exists", key],
       ["mget", key],
@@ -117,6 +117,6 @@ async function judgeChannel(redis: RedisClient, options: RedisStoreOptions): Pro
 }
 
 async function readClock(redis: RedisClient): Promise<number> {
-  const [seconds, micros] = (await redis.command(["time"])) as readonly unknown[];
+  const [seconds, micros] = (await redis.serverCommand(["time"])) as readonly unknown[];
   return Number(seconds) * 1_000 + Number(micros) / 1_000;
 }

@@ -1,7 +1,7 @@
 /** Converts the errors of the Redis client layer to Holdfast errors. */
-import { isUnavailableCommand, RedisReplyError, withTlsAdvice } from "../../clients/redis/index.ts";
+import { isUnavailableCommand, ProxyRefusalError, RedisReplyError, withTlsAdvice } from "../../clients/redis/index.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
+import { markTemporary, temporaryError } from "../../runtime/temporary-condition.ts";
 
 const PRIVILEGES = "docs/engines/redis.md lists the required commands";
 export const USE_CLUSTER = "use a redis+cluster:// URL or a Cluster client";
@@ -28,6 +28,9 @@ export function toEngineError(error: unknown): HoldfastError {
   if (error instanceof HoldfastError) return error;
   const message = error instanceof Error ? error.message : String(error);
   const cause = { cause: error };
+  if (error instanceof ProxyRefusalError) {
+    return new ConfigError(`${message.replace("ERR", "Redis:")}. Connect to the Redis server directly.`, cause);
+  }
   if (error instanceof RedisReplyError) {
     if (error.code === "WRONGTYPE" || message.includes("HOLDFAST_UNKNOWN_FORMAT")) {
       return new ConfigError(
@@ -44,5 +47,8 @@ export function toEngineError(error: unknown): HoldfastError {
       return new ConfigError(`the Redis server denied a command (${PRIVILEGES}): ${message}`, cause);
     if (error.code === "MOVED") return new EngineUnavailableError(`Redis: ${message}; ${USE_CLUSTER}`, cause);
   }
-  return new EngineUnavailableError(`Redis: ${withTlsAdvice(message)}`, cause);
+  const unavailable = new EngineUnavailableError(`Redis: ${withTlsAdvice(message)}`, cause);
+  // The reply may be quoted as the reason why there is no connection.
+  if (/\b(READONLY|MASTERDOWN|UNBLOCKED)\b|is a replica/.test(message)) return markTemporary(unavailable, "read-only");
+  return /\b(WRONGPASS|NOAUTH)\b/.test(message) ? markTemporary(unavailable, "credentials") : unavailable;
 }

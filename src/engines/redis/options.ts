@@ -37,6 +37,7 @@ export interface RedisOptions {
 }
 
 const HOUR_MS = 3_600_000;
+export const DEFAULT_REMEMBER_MS: number = HOUR_MS;
 
 const OPTIONS = {
   client: factoryOption<AnyRedisClient>(),
@@ -55,7 +56,7 @@ const DEFAULTS = {
   prefix: DEFAULT_PREFIX,
   minReplicas: 0,
   replicaTimeoutMs: 1_000,
-  rememberMs: HOUR_MS,
+  rememberMs: DEFAULT_REMEMBER_MS,
   commandTimeoutMs: 5_000,
   connectTimeoutMs: 5_000,
   clock: systemClock,

@@ -1,10 +1,14 @@
 /** The checks that `connect` and `doctor` share. */
 import {
   isUnavailableCommand,
+  type NewConnection,
   parseInfo,
+  RedisReplyError,
+  sendAgain,
   type RedisClient,
   replyCode,
   type ServerInfo,
+  NoSpareConnectionError,
 } from "../../clients/redis/index.ts";
 import { broken, type Finding, good, heed, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
@@ -30,10 +34,16 @@ export interface ServerCheck {
 export async function checkServer(redis: RedisClient, prefix: string): Promise<ServerCheck> {
   const formatKey = `${prefix}format`;
   const spread = SPREAD_NAMES.map((name) => keyOf(prefix, name));
-  const codeFor = (...keys: [string, ...string[]]) => redis.run(PROBE, keys, []).then(() => undefined, replyCode);
+  // A proxy closes the connection on the concurrent INFO.
+  const probe = (...keys: [string, ...string[]]) => sendAgain(() => redis.run(PROBE, keys, []));
+  const codeFor = (...keys: [string, ...string[]]) => probe(...keys).then(() => undefined, replyCode);
   const [masters, format, code] = await Promise.all([
-    Promise.all(redis.masters().map(async (address) => ({ address, info: await readInfo(redis, address) }))),
-    redis.run(PROBE, [formatKey], []).then(judgeFormat, judgeFailedProbe),
+    Promise.all(
+      redis
+        .masters()
+        .map(async (address) => ({ address, info: await readInfo(redis.serverCommand(["info"], address)) })),
+    ),
+    probe(formatKey).then(judgeFormat, judgeFailedProbe),
     redis.cluster ? undefined : codeFor(formatKey, ...spread),
   ]);
   const findings = [format];
@@ -44,11 +54,31 @@ export async function checkServer(redis: RedisClient, prefix: string): Promise<S
   return { masters, findings, isSharded: isSharded || redis.cluster };
 }
 
-async function readInfo(redis: RedisClient, address: string): Promise<ServerInfo> {
+/**
+ * Repeats the checks of `checkServer` on a later connection, which may lead to another server. Resolves to the findings. A replica
+ * gets the error that a write would get, so that the client looks for the master.
+ */
+export async function checkConnection(
+  connection: NewConnection,
+  prefix: string,
+  isCluster: boolean,
+): Promise<Finding[]> {
+  const reading = readInfo(connection.serverCommand(["info"]));
+  // In a Cluster a replica redirects, and only one node has the format key.
+  if (isCluster) return await reading.then((info) => [judgeVersion(info), judgeEviction(info)]);
+  const [info, format] = await Promise.all([
+    reading,
+    connection.run(PROBE, [`${prefix}format`]).then(judgeFormat, judgeFailedProbe),
+  ]);
+  if (judgeRole(info).verdict === "broken") throw new RedisReplyError("READONLY the server is a replica.");
+  return [...judgeMaster(info), format];
+}
+
+async function readInfo(reply: Promise<unknown>): Promise<ServerInfo> {
   try {
-    return parseInfo(String(await redis.command(["info"], address)));
+    return parseInfo(String(await reply));
   } catch (error) {
-    if (isUnavailableCommand(error)) return new Map();
+    if (isUnavailableCommand(error) || error instanceof NoSpareConnectionError) return new Map();
     throw error;
   }
 }

@@ -3,7 +3,7 @@ import { PRIORITY, type RedisClient, type Script } from "../../clients/redis/ind
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Finding, heed } from "../../core/diagnostics/finding.ts";
-import { ClosedError } from "../../runtime/errors.ts";
+import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, requestIdOf } from "./arguments.ts";
 import { toEngineError } from "./errors.ts";
@@ -13,7 +13,7 @@ import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
-import { checkServer, requireMaster } from "./server-check.ts";
+import { checkConnection, checkServer, judgeMaster, requireMaster } from "./server-check.ts";
 import type { RedisStoreOptions } from "./settings.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
@@ -123,6 +123,8 @@ export class RedisStore implements LeaseStore {
   async *names(start: string): AsyncIterable<string> {
     const { redis, runner } = this.#inOrder();
     try {
+      // A replica would answer SCAN, but refuses this. An ACL may deny the key.
+      if (!redis.cluster) await this.#inspect([start], "n").catch(unlessConfigError);
       for await (const names of candidateNames(redis, this.#options.prefix, start, runner.isSharded)) {
         const holders = await this.#inspect(names, "n");
         yield* names.filter((_, n) => Number(holders[n]) > 0);
@@ -165,6 +167,15 @@ export class RedisStore implements LeaseStore {
     const [{ masters, findings, isSharded }] = await Promise.all([checkServer(redis, prefix), wakeups.open(redis)]);
     for (const { info } of masters) requireMaster(info);
     heed(findings, "HOLDFAST_REDIS_CLUSTER");
+    const reported = new Set(masters.flatMap(({ info }) => judgeMaster(info)).map(({ found }) => found));
+    redis.checkNewConnections(async (connection) => {
+      const news = (await checkConnection(connection, prefix, redis.cluster)).filter(
+        ({ found }) => !reported.has(found),
+      );
+      heed(news, "HOLDFAST_REDIS_EVICTION");
+      for (const { found } of news) reported.add(found);
+    });
+    if (wakeups.obstacle === "missing" && this.#options.minReplicas > 0) await redis.serverCommand(["wait", "0", "1"]);
     if (wakeups.obstacle !== undefined) {
       this.traits = { ...this.traits, wakeups: "recheck" };
       warnOnce(
@@ -173,8 +184,8 @@ export class RedisStore implements LeaseStore {
       );
     }
     const scripts = loadScripts({ rememberMs, cluster: isSharded });
-    // An endpoint without pub/sub may be a sharding proxy, which would run the whole script on the shard of its first key.
-    const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.obstacle === "missing");
+    // A sharding proxy would run the whole script on the shard of its first key.
+    const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.mayBeProxy);
     const batches = new ScriptBatches(runner);
     const requests = batches.lane(scripts.request, (items) => ({
       isReplicated: true,
@@ -189,7 +200,7 @@ export class RedisStore implements LeaseStore {
       requests,
       releases,
       wakeups,
-      encoder: new ArgumentEncoder(wakeups.channel, rememberMs),
+      encoder: new ArgumentEncoder(wakeups, rememberMs),
     };
   }
 
@@ -252,3 +263,7 @@ function isFailure(reply: unknown): boolean {
 }
 
 function ignore(): void {}
+
+function unlessConfigError(error: unknown): void {
+  if (!(error instanceof ConfigError)) throw error;
+}

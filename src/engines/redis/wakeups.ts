@@ -1,5 +1,11 @@
 /** Receives the wake-ups of this process, and polls whenever they cannot arrive. It is silent while there are no requests. */
-import { isUnavailableCommand, type RedisClient, replyCode, type Subscription } from "../../clients/redis/index.ts";
+import {
+  isUnavailableCommand,
+  type RedisClient,
+  replyCode,
+  type Subscription,
+  NoSpareConnectionError,
+} from "../../clients/redis/index.ts";
 import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
@@ -16,13 +22,14 @@ const PING_PATIENCE_MS = 400;
 const POLLING_MARK = "~";
 
 export class Wakeups {
-  /** The channel that this process stores with its requests. */
+  /** The channel that this process stores with its requests. It is marked for as long as the process polls. */
   channel = "";
   /** Set if pub/sub cannot be used: an ACL denies it, or the server does not have it. */
   obstacle: "denied" | "missing" | undefined;
   readonly #clock: Clock;
   readonly #prefix: string;
   readonly #events: StoreEvents;
+  #subscribedChannel = "";
   #subscription: Subscription | undefined;
   #timer: Timer | undefined;
 
@@ -37,13 +44,19 @@ export class Wakeups {
     // Drivers apply their prefix to keys only. An ACL may require it for channels too, or may allow only the plain channel.
     for (const channel of /^\S+$/.test(redis.keyPrefix) ? [redis.keyPrefix + plain, plain] : [plain]) {
       try {
-        await redis.command(["publish", channel, ""]);
+        await redis.serverCommand(["publish", channel, ""]).catch((error: unknown) => {
+          if (!(error instanceof NoSpareConnectionError)) throw error;
+        });
         this.#subscription = await redis.subscribe(channel, {
           message: (text) => passOnWakeup(text, this.#events),
-          subscribed: () => this.#subscription && this.#events.checkAll(),
+          subscribed: () => {
+            this.channel = channel;
+            if (this.#subscription !== undefined) this.#events.checkAll();
+          },
           isNeeded: () => this.#events.requests?.size !== 0,
         });
-        this.channel = channel;
+        this.#subscribedChannel = channel;
+        this.channel = this.#subscription.isResponsive ? channel : channel + POLLING_MARK;
         this.obstacle = undefined;
         return;
       } catch (error) {
@@ -52,6 +65,11 @@ export class Wakeups {
       }
     }
     this.channel = plain + POLLING_MARK;
+  }
+
+  /** An endpoint without working pub/sub may be a proxy that shards the keys. */
+  get mayBeProxy(): boolean {
+    return this.obstacle !== "denied" && this.#subscription?.isResponsive !== true;
   }
 
   /** Must be called for each new request. */
@@ -66,7 +84,7 @@ export class Wakeups {
 
   #watch(): void {
     const subscription = this.#subscription;
-    if (subscription?.isResponsive !== true) {
+    if (subscription?.isResponsive !== true || this.channel !== this.#subscribedChannel) {
       this.#after(Math.max(POLL_INTERVAL_MS, (this.#events.requests?.size ?? 0) * POLL_MS_PER_REQUEST), this.#poll);
       return;
     }
@@ -78,7 +96,13 @@ export class Wakeups {
 
   /** Holders poll too, because an evicted holder must stop within its grace period. */
   readonly #poll = (): void => {
-    if (this.#subscription?.isResponsive !== true) this.#events.checkAll();
+    const subscription = this.#subscription;
+    const isResponsive = subscription?.isResponsive === true;
+    const previous = this.channel;
+    if (subscription !== undefined) this.channel = this.#subscribedChannel + (isResponsive ? "" : POLLING_MARK);
+    subscription?.replaceIfSilent();
+    // The renewals also store a changed channel.
+    if (!isResponsive || this.channel !== previous) this.#events.checkAll();
     this.activate();
   };
 

@@ -83,13 +83,15 @@ export function vote(
 }
 
 /** Uses EVAL: an EVALSHA that had to be sent again could arrive after the release that was meant to undo it. */
-async function evaluate(
+export async function evaluate(
   client: Client,
   script: string,
   keys: readonly Key[],
   args: readonly string[],
   usesCallbacks: boolean,
 ): Promise<unknown> {
+  // A proxy such as twemproxy closes the connection on a script without keys.
+  if (keys.length === 0) return 0;
   const redis = client as { eval(...args: unknown[]): unknown; options?: { legacyMode?: boolean } };
   const isLegacy = redis.options?.legacyMode === true || "internal_send_command" in client;
   if ("isOpen" in client && !isLegacy) return await redis.eval(script, { keys, arguments: args });

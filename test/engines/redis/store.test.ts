@@ -76,7 +76,7 @@ test("a minimum hold of 40 days survives a restart, and its key then expires", a
 });
 
 test(
-  "query() of 200 names runs four scripts",
+  "query() of 200 names runs four scripts after the check for a replica",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis, { clock: new ManualClock() });
@@ -84,7 +84,7 @@ test(
     await locks.query({ name: "load the script" });
     const before = await scriptCalls(redis);
     assert.equal((await locks.query()).held.length, 200);
-    assert.equal((await scriptCalls(redis)) - before, 4);
+    assert.equal((await scriptCalls(redis)) - before, 1 + 4);
   }),
 );
 

@@ -60,6 +60,7 @@ function redis_commands.SET(key, value, ...)
   for index = 1, #options do
     local option = options[index]
     if option == "NX" and find(key) then return false end
+    if option == "XX" and not find(key) then return false end
     if option == "PX" then ends = now_ms + math.floor(tonumber(options[index + 1])) end
     if option == "KEEPTTL" then keep = true end
   end

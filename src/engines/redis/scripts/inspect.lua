@@ -43,4 +43,4 @@ for n = 1, #KEYS do
   end
 end
 for _, message in ipairs(callerWakeups) do answers[#answers + 1] = message end
-return answers
+return replicaError() or answers

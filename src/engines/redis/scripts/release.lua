@@ -14,7 +14,7 @@ for n = 1, #KEYS do
   local key, id, keepsMinHold = KEYS[n], struct.unpack('ss', ARGV[n])
   -- MGET does not fail when the key is a hash.
   state = redis.call('MGET', key)[1] or redis.call('HGET', key, 'queue')
-  local done = not state
+  local done = false
   if state and #state >= 42 + #id and not (others and others[key]) then
     -- Read as an 'H' string: the token is followed by two times, the minimum hold, the limit, and the length of the request id.
     local kind, token, _, _, minHold, _, length = struct.unpack('<Bc8ddddB', state)

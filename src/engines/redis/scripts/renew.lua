@@ -11,6 +11,15 @@ local now = time[1] * 1000000 + time[2]
 local callerChannel = ARGV[1]
 -- include: queue
 
+-- A process marks its channel while its subscription is down, so that its waiters are not skipped as crashed.
+local function updateChannel(request)
+  local channel, description = string.match(request.client, '^(%S+)(.*)')
+  if channel ~= callerChannel .. '~' and channel .. '~' ~= callerChannel then return end
+  if queue.holder == request.client then queue.holder = callerChannel .. description end
+  request.client = callerChannel .. description
+  putRequest(request)
+end
+
 local ENDINGS = { [STOLEN] = 's', [EVICTED] = 'e' }
 local answers = {}
 for n = 1, #KEYS do
@@ -20,6 +29,7 @@ for n = 1, #KEYS do
   if not request then
     answers[n] = queue.isReadOnly and POLL_READ_ONLY or 'x'
   else
+    if request.token >= 0 then updateChannel(request) end
     answers[n] = ENDINGS[request.token] or renewRequest(request, tonumber(ARGV[3 * n]), tonumber(ARGV[3 * n + 1]))
   end
   saveQueue()

@@ -33,6 +33,7 @@ local NEW_HASH = '\4\1\5queue\0\6\0\147O\129$\149\18\207\200'
 
 -- The open queue: its counters, and the fields that were read or changed.
 local queue
+local hasWritten = false
 
 -- When a request expires, including a holder's minimum hold.
 local function endOf(request)
@@ -158,10 +159,21 @@ end
 -- Runs a command that writes. When memory is full, Redis refuses the first one of a script if it may need more memory, but none
 -- after it. So renewals and releases always succeed.
 local function write(command, ...)
+  hasWritten = true
   local reply = redis.pcall(command, queue.key, ...)
   if type(reply) == 'table' and reply.err then
     call('PEXPIRE', queue.key, call('PTTL', queue.key)) -- changes nothing
     call(command, queue.key, ...)
+  end
+end
+
+-- Returns an error reply on a replica, which would otherwise answer a script that only reads from stale data. The SET never
+-- changes anything.
+local function replicaError()
+  if hasWritten then return end
+  local reply = redis.pcall('SET', KEYS[1], '', call('EXISTS', KEYS[1]) == 1 and 'NX' or 'XX')
+  if type(reply) == 'table' and reply.err and string.find(reply.err, 'READONLY', 1, true) then
+    return redis.error_reply('READONLY the server is a replica.')
   end
 end
 

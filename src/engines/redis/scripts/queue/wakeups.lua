@@ -20,6 +20,8 @@ end
 
 -- The answers, followed by the wake-ups for the caller's process. A single entry is returned without the list.
 local function reply(answers)
+  local refusal = replicaError()
+  if refusal then return refusal end
   for _, message in ipairs(callerWakeups) do answers[#answers + 1] = message end
   if #answers == 1 then return answers[1] end
   return answers

@@ -1,0 +1,179 @@
+/** A later connection may lead to another server or database than the first one did. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { describe, test } from "node:test";
+import { Redis } from "ioredis";
+import { freePort } from "../../../servers/free-port.ts";
+import { temporaryConditionOf } from "../../../src/runtime/temporary-condition.ts";
+import { LIBRARIES } from "../../redis/clients.ts";
+import { startRelay } from "./relay.ts";
+import {
+  aborted,
+  eventually,
+  incident,
+  locksOn,
+  locksOver,
+  pending,
+  requestFor,
+  server,
+  storeOn,
+  within,
+} from "./stage.ts";
+
+const HOUR = { ttlMs: 3_600_000 };
+const demote = async (redis, ...settings) => {
+  if (settings.length > 0) await redis.command("CONFIG", "SET", ...settings);
+  await redis.command("REPLICAOF", "127.0.0.1", await freePort());
+};
+const isReadOnly = (error) => error.code === "ENGINE_UNAVAILABLE" && temporaryConditionOf(error) === "read-only";
+const wrap = (client) => ({ client: client.on("error", () => {}), close: async () => client.disconnect() });
+
+void describe("drivers", { concurrency: 3 }, () => {
+  for (const driver of ["ioredis", LIBRARIES[0], LIBRARIES[2]]) {
+    const scenario = (title, body) =>
+      void test(
+        `${driver.name ?? "URL"}: ${title}`,
+        incident(async (t) => {
+          const redis = await server(t);
+          const relay = await startRelay(t, redis.port);
+          const locks = await (typeof driver === "string"
+            ? locksOn(t, relay.url)
+            : locksOver(t, await driver.single(relay.url)));
+          await within(title, body({ t, redis, relay, locks }));
+        }),
+      );
+
+    scenario("a read leaves a demoted master", async ({ t, redis, relay, locks }) => {
+      const promoted = await server(t);
+      const lock = await (await locksOn(t, promoted)).acquire("name");
+      relay.target = promoted.port;
+      await demote(redis);
+      assert.equal((await locks.query({ name: "name" })).held[0]?.token, lock.token);
+    });
+
+    scenario("a new connection to an unknown format is refused", async ({ t, relay, locks }) => {
+      const newer = await server(t);
+      await newer.command("SET", "holdfast:format", 3);
+      relay.target = newer.port;
+      relay.reset();
+      await assert.rejects(locks.acquire("name"), { code: "CONFIG", message: /format version 3/ });
+    });
+
+    scenario(
+      "a new connection to a writable replica is refused until its promotion",
+      async ({ redis, relay, locks }) => {
+        await demote(redis, "replica-read-only", "no");
+        relay.reset();
+        await assert.rejects(locks.tryAcquire("name"), isReadOnly);
+        await redis.promote();
+        assert.ok(await locks.tryAcquire("other"));
+      },
+    );
+  }
+});
+
+test("no operation accepts the answer of a replica", async (t) => {
+  const redis = await server(t);
+  const operations = [
+    (store) => store.request(requestFor("held", "second", { wait: false })),
+    (store) => store.renew([requestFor("free", "unknown")]),
+    (store) => store.release("free", "unknown"),
+    (store) => store.evict("free", 1n),
+    (store) => store.inspect("held"),
+    (store) => store.names("")[Symbol.asyncIterator]().next(),
+    (store) => store.names("none")[Symbol.asyncIterator]().next(),
+  ];
+  const stores = await Promise.all(operations.map(() => storeOn(t, redis.url)));
+  await stores[0].request(requestFor("held", "first"));
+  await demote(redis);
+  for (const [n, operation] of operations.entries())
+    await assert.rejects(operation(stores[n]), isReadOnly, String(operation));
+});
+
+test("a late or repeated command never shortens a lease", async (t) => {
+  const store = await storeOn(t, (await server(t)).url);
+  const short = requestFor("name", "holder", { ttlMs: 100_000, pendingTtlMs: 100_000 });
+  await store.request(short);
+  await store.renew([{ ...short, ttlMs: 900_000 }]);
+  for (const waiter of ["none", "one"]) {
+    await store.request(short);
+    await store.renew([short]);
+    assert.ok((await store.inspect("name"))[0].remainingMs > 800_000, waiter);
+    await store.request(requestFor("name", "waiter"));
+  }
+});
+
+test(
+  "ioredis: a lock requested while the client reconnects is in the selected database",
+  incident(async (t) => {
+    const redis = await server(t);
+    const relay = await startRelay(t, redis.port);
+    const client = new Redis(relay.url);
+    await client.select(3);
+    const locks = await locksOver(t, wrap(client));
+    await locks.request("warm", () => {});
+    relay.reset();
+    await once(client, "connecting");
+    await locks.acquire("name");
+    assert.deepEqual(String(await redis.command("INFO", "keyspace")).match(/db\d/g), ["db3"]);
+  }),
+);
+
+test(
+  "ioredis: a replacement connection follows a later select()",
+  incident(async (t) => {
+    const redis = await server(t);
+    const relay = await startRelay(t, redis.port);
+    const client = new Redis(relay.url);
+    const locks = await locksOver(t, wrap(client));
+    for (const database of [3, 4]) {
+      await (await locksOn(t, `${redis.url}/${database}`)).acquire(`in ${database}`);
+      client.select(database).catch(() => {});
+      if (database === 3) relay.silence();
+      assert.equal(await locks.tryAcquire(`in ${database}`), null);
+    }
+  }),
+);
+
+test(
+  "a waiter that cannot subscribe keeps its place, and is notified again once it can",
+  incident(async (t) => {
+    const redis = await server(t);
+    const [first, second] = [await locksOn(t, redis), await locksOn(t, redis.adminUrl)];
+    const holder = await second.acquire("name");
+    const waiting = [first.acquire("name", HOUR)];
+    await eventually("it waits", async () => (await pending(second, "name")) === 1);
+    waiting.push(second.acquire("name"));
+    waiting[1].catch(() => {});
+    const isMarked = async () => /~ \[/.test(String(await redis.command("HVALS", "holdfast:{name}")));
+    await redis.command("CONFIG", "SET", "maxclients", 1);
+    await redis.command("CLIENT", "KILL", "TYPE", "pubsub", "USER", "holdfast");
+    await eventually("it polls", isMarked);
+    await holder.release();
+    const lock = await Promise.race(waiting);
+    assert.equal(await pending(second, "name"), 1);
+    assert.equal(lock, await within("the first waiter", waiting[0]));
+    await redis.command("CONFIG", "SET", "maxclients", 100);
+    await eventually("it has subscribed", async () => !(await isMarked()));
+    await second.evict("name", lock.token);
+    await within("the signal", aborted(lock.signal));
+  }),
+);
+
+for (const library of [LIBRARIES[0], LIBRARIES[2]]) {
+  test(
+    `${library.name}: at maxclients the user's client alone locks and hands off`,
+    incident(async (t) => {
+      const redis = await server(t);
+      const [others, user] = [await locksOn(t, redis), await library.single(redis.url)];
+      await user.ping();
+      await redis.command("CONFIG", "SET", "maxclients", 1);
+      const locks = await locksOver(t, user);
+      const holder = await others.acquire("name");
+      const waiting = locks.acquire("name", HOUR);
+      await eventually("it waits", async () => (await pending(others, "name")) === 1);
+      await holder.release();
+      await within("the handoff", waiting);
+    }),
+  );
+}

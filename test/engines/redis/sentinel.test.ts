@@ -1,0 +1,73 @@
+/** After SENTINEL FAILOVER the former master accepts writes for about ten seconds. No client may lock there. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { startSentinelRedis } from "../../../servers/redis-topologies.ts";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
+import { LIBRARIES } from "../../redis/clients.ts";
+import { eventually, incident, locksOn, locksOver, sleep, within } from "./stage.ts";
+
+const HOUR = { ttlMs: 3_600_000 };
+
+/** The URL names only the last Sentinel, and `failOver` uses the first. */
+async function sentinelGroup(t, options) {
+  const group = await startSentinelRedis(options);
+  t.after(() => group.stop());
+  const { port } = group.sentinels[2];
+  return { ...group, port, url: `redis+sentinel://${REDIS_AUTH}127.0.0.1:${port}/main` };
+}
+
+test(
+  "every lock that is granted during a planned failover is on the new master",
+  incident(async (t) => {
+    const group = await sentinelGroup(t);
+    for (const sentinel of group.sentinels) {
+      await sentinel.command("ACL", "SETUSER", "deaf", "on", ">secret", "+@all", "-subscribe");
+    }
+    const managers = new Map();
+    for (const query of ["client=ioredis", "client=redis", "sentinelUser=deaf&sentinelPassword=secret"]) {
+      managers.set(query, await locksOn(t, `${group.url}?${query}`));
+    }
+    for (const { name, sentinel } of LIBRARIES)
+      managers.set(name, await locksOver(t, await sentinel([group.port], "main")));
+    const idle = await locksOn(t, group.url);
+
+    const granted = [];
+    let isOver = false;
+    const loops = [...managers].map(async ([driver, locks]) => {
+      for (let n = 0, remaining = 3; remaining > 0; n++) {
+        if (isOver) remaining--;
+        await locks.acquire(`${driver} ${n}`, HOUR);
+        granted.push(`holdfast:{${driver} ${n}}`);
+        await sleep(20);
+      }
+    });
+    const promoted = await group.failOver();
+    isOver = true;
+    await within("the requests", Promise.all(loops));
+    await idle.acquire("idle");
+    const stored = new Set(await promoted.command("KEYS", "*"));
+    assert.deepEqual(
+      [...granted, "holdfast:{idle}"].filter((key) => !stored.has(key)),
+      [],
+    );
+  }),
+);
+
+test(
+  "without any Sentinel, locks work for as long as the master has all its replicas",
+  incident(async (t) => {
+    const group = await sentinelGroup(t);
+    const locks = await locksOn(t, group.url, { commandTimeoutMs: 1_000 });
+    const lock = await locks.acquire("held", HOUR);
+    await Promise.all(group.sentinels.map((sentinel) => sentinel.kill()));
+    await sleep(200);
+    await lock.renew();
+    assert.ok(await locks.tryAcquire("before"));
+    await group.replicas[0].promote();
+    await eventually("the replica has left", async () =>
+      String(await group.master.command("INFO", "replication")).includes("connected_slaves:1"),
+    );
+    await sleep(200);
+    await assert.rejects(lock.renew(), { code: "ENGINE_UNAVAILABLE" });
+  }),
+);
