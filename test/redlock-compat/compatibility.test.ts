@@ -8,6 +8,7 @@ import { startRedis } from "../../servers/redis.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect, EngineUnavailableError } from "../../src/index.ts";
 import { ExecutionError, LockError, Redlock } from "../../src/integrations/redlock-compat/index.ts";
+import { Redlock as Redlock4 } from "../../src/integrations/redlock-compat/redlock4.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
 const LONG = 50_000;
@@ -179,4 +180,26 @@ test("a client of node-redis, and a wrapper that has only eval", async (t) => {
   await lock.release();
   await second.acquire(["a"], LONG);
   await first.quit();
+});
+
+test("a db setting is refused unless it is the clients' database", async (t) => {
+  const { clients } = await onRedis(t, 1);
+  const refusal = { name: "TypeError", message: /db setting.*received 2/ };
+  assert.throws(() => new Redlock(clients, { db: 2 }), refusal);
+  const redlock = new Redlock(clients, { db: 0 });
+  await assert.rejects(redlock.acquire(["a"], LONG, { db: 2 }), refusal);
+  await assert.rejects(redlock.using(["a"], LONG, { db: 2 }, assert.fail), refusal);
+  await clients[0].select(2);
+  await new Redlock(clients, { db: 2 }).acquire(["a"], LONG);
+});
+
+test("done() ends a version 4 chain, and throws what no handler takes", async (t) => {
+  const redlock = new Redlock4((await inMemory(t)).locks, { retryCount: 0 });
+  const lock = await new Promise((resolve) => assert.equal(redlock.lock("a", LONG).done(resolve), undefined));
+  assert.equal((await new Promise((resolve) => redlock.lock("a", LONG).done(null, resolve))).name, "LockError");
+  await lock.unlock();
+  t.after(() => process.setUncaughtExceptionCaptureCallback(null));
+  const thrown = new Promise((resolve) => process.setUncaughtExceptionCaptureCallback(resolve));
+  lock.unlock().done();
+  assert.equal((await thrown).name, "LockError");
 });

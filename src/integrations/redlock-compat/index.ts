@@ -3,6 +3,7 @@ import { EventEmitter } from "node:events";
 import { systemClock } from "../../runtime/clock.ts";
 import { attemptsExceeded, ExecutionError, type ExecutionResult } from "./errors.ts";
 import {
+  checkDatabase,
   checkDuration,
   type Client,
   keysOf,
@@ -194,6 +195,7 @@ export class Redlock extends EventEmitter {
     checkDuration(duration);
     const [overrides, routine] = typeof second === "function" ? [{}, second] : [second, third];
     if (typeof routine !== "function") throw new TypeError("INVARIANT: routine is not a function.");
+    checkDatabase(overrides, this.#locker.clients);
     const settings = resolveSettings(overrides, this.settings);
     if (this.clients.size > 0 && settings.automaticExtensionThreshold > duration - 100) {
       throw new Error(
@@ -209,6 +211,7 @@ export class Redlock extends EventEmitter {
   }
 
   async #acquire(resources: Resources, duration: number, settings: Overrides | undefined): Promise<Lock> {
+    checkDatabase(settings, this.#locker.clients);
     const { claim, attempts, expiration } = await this.#locker.acquire(
       resources,
       duration,

@@ -59,6 +59,28 @@ export function resolveSettings(
   return settings;
 }
 
+/**
+ * The fork `@sesamecare-oss/redlock` has a setting `db`, which selects the database inside its scripts. Ignoring it would put the
+ * same resource in two databases.
+ */
+export function checkDatabase(settings: object | null | undefined, clients: readonly Client[]): void {
+  const { db } = (settings ?? {}) as { db?: unknown };
+  if (db === undefined || db === null) return;
+  const other = clients.map(databaseOf).find((database) => database !== Number(db));
+  if (other === undefined) return;
+  throw new TypeError(
+    `The db setting must match the database of every client; received ${Number(db)}, and a client uses ${other}. Create the clients for that database.`,
+  );
+}
+
+function databaseOf(client: Client): number {
+  const { condition, options } = client as {
+    condition?: { select?: number };
+    options?: { db?: number; database?: number };
+  };
+  return condition?.select ?? options?.db ?? options?.database ?? 0;
+}
+
 export function checkDuration(duration: number): void {
   if (!Number.isInteger(duration)) throw new TypeError("Duration must be an integer value in milliseconds.");
   if (duration <= 0 || !Number.isSafeInteger(duration)) {

@@ -61,6 +61,15 @@ export class LockPromise<T> extends Promise<T> {
     return this.asCallback(callback);
   }
 
+  /** Ends the chain. An unhandled rejection is thrown as an uncaught exception. */
+  done(fulfilled?: ((value: T) => unknown) | null, rejected?: Handler<unknown> | null): void {
+    this.then(fulfilled, rejected).catch((error: unknown) =>
+      nextTick(() => {
+        throw error;
+      }),
+    );
+  }
+
   /** For Bluebird's `using`, which unwraps a promise of any object with these three methods. */
   disposer(dispose: (value: T) => unknown): object {
     return this.then((value) => ({ resource: () => value, promise: () => this, tryDispose: () => dispose(value) }));

@@ -4,7 +4,6 @@
  */
 import { hostname } from "node:os";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
-import { warnOnce } from "../../runtime/warning.ts";
 import {
   type AcquireOptions,
   ConfigError,
@@ -15,6 +14,7 @@ import {
 } from "../../index.ts";
 import { type ExecutionResult, type ExecutionStats, noQuorum, resourceLocked, ResourceLockedError } from "./errors.ts";
 import {
+  checkDatabase,
   checkDuration,
   type Client,
   digest,
@@ -26,6 +26,7 @@ import {
 } from "./input.ts";
 import { emptyStats, type LegacyKeysOptions, type ScriptName, vote } from "./legacy-keys.ts";
 import { ClientSource, FunctionSource, type ManagerSource } from "./managers.ts";
+import { Reservations } from "./reservations.ts";
 import { RetryWindow } from "./retry-window.ts";
 import { leaseFor, TimedLock } from "./timed-lock.ts";
 
@@ -38,6 +39,8 @@ export interface Claim {
   readonly value: string;
   /** Absent if only the legacy keys are held, or if the lock was rebuilt from its value. */
   timed?: TimedLock | undefined;
+  /** Whether reservations stand in for the Holdfast layer. */
+  isReserved?: boolean;
   /** Called when the Holdfast layer expires. */
   expired?: () => void;
 }
@@ -55,6 +58,7 @@ export class Locker {
   readonly clients: readonly Client[];
   readonly #source: ManagerSource;
   readonly #legacy: LegacyKeysOptions | undefined;
+  readonly #reservations: Reservations | undefined;
   readonly #report: (error: Error) => void;
 
   constructor(target: Target, options: Options | null | undefined, hooks: Omit<LegacyKeysOptions, "clients">) {
@@ -71,11 +75,14 @@ export class Locker {
         `Redlock must be instantiated with at least one redis ${hooks.usesCallbacks ? "server" : "client"}.`,
       );
     }
+    checkDatabase(options, this.clients);
     const { legacyKeys = true, maxTtlMs } = options ?? {};
     if (typeof legacyKeys !== "boolean")
       throw new TypeError(`legacyKeys must be true or false; received ${typeof legacyKeys}.`);
     this.#source = ClientSource.for([first, ...others], legacyKeys, maxTtlMs);
-    if (legacyKeys) this.#legacy = { ...hooks, clients: this.clients };
+    if (!legacyKeys) return;
+    this.#legacy = { ...hooks, clients: this.clients };
+    this.#reservations = new Reservations(this.#legacy);
   }
 
   get hasLegacyKeys(): boolean {
@@ -135,20 +142,30 @@ export class Locker {
 
   async extendKeys(claim: Claim, duration: number, settings: Resolved): Promise<Term> {
     const expiration = expirationOf(duration, settings);
-    return { ...(await this.#update("extendScript", claim, [claim.value, String(duration)], settings)), expiration };
+    const { attempts } = await this.#update("extendScript", claim, [claim.value, String(duration)], settings);
+    const error =
+      claim.isReserved === true || this.#isCarriedByKeys(claim) ? await this.#reserve(claim, duration) : undefined;
+    if (error !== undefined) throw noQuorum(attempts, error);
+    return { attempts, expiration };
   }
 
   async release(claim: Claim, settings: Resolved): Promise<ExecutionResult> {
     const { timed } = claim;
     let wasHeld = timed?.held.isHeld() ?? false;
+    // A lock that was rebuilt from its value may have reservations too.
+    const unreserved =
+      timed === undefined || claim.isReserved === true
+        ? this.#reservations?.release(claim.keys, claim.value)
+        : undefined;
     // The keys go first, so that the next holder of the Holdfast layer finds them free.
     const result = await this.#update("releaseScript", claim, [claim.value], settings).catch(async (error: Error) => {
       const released = timed?.release();
       if (error.cause instanceof ResourceLockedError) await released;
       throw error;
     });
-    if (timed === undefined) wasHeld = await this.#evict(claim).catch(() => false);
-    else await timed.release();
+    await unreserved;
+    if (timed !== undefined) await timed.release();
+    else if (claim.isReserved !== true) wasHeld = await this.#evict(claim).catch(() => false);
     if (wasHeld || this.#legacy !== undefined) return result;
     const error = resourceLocked(0, claim.keys.length);
     throw noQuorum([this.#stats(error)], error);
@@ -184,21 +201,26 @@ export class Locker {
       window.record(this.#stats());
       return expiration;
     }
-    const { error, stats } = await vote(this.#legacy, "acquireScript", keys, [value, String(duration)]);
-    window.record(stats);
+    const voted = await vote(this.#legacy, "acquireScript", keys, [value, String(duration)]);
+    const refusal =
+      voted.error === undefined && claim.timed === undefined ? await this.#reserve(claim, duration) : undefined;
+    if (refusal !== undefined) this.#report(refusal);
+    window.record(refusal === undefined ? voted.stats : this.#stats(refusal));
+    const error = voted.error ?? refusal;
     if (error === undefined && expiration > systemClock.wallMs() && claim.timed?.held.isHeld() !== false)
       return expiration;
     void this.#removeKeys(claim);
     return error ?? new Error(`the lock expired while it was being acquired; its duration is ${duration} ms`);
   }
 
-  /** Resolves to undefined if the legacy keys have to suffice. */
+  /** Resolves to undefined if the engine cannot run. */
   async #hold({ keys, value }: Claim, duration: number, window: RetryWindow): Promise<TimedLock | undefined> {
     if (keys.length === 0) return undefined;
     const source = this.#source;
     const done = source.retain();
     let startMs = systemClock.monotonicMs();
     let failure: Error | undefined;
+    let isOpen = false;
     const starting = new AbortController();
     let watch: Timer | undefined;
     // `redlock` does not wait for restarted nodes, and they can restart while the request is waiting.
@@ -209,6 +231,7 @@ export class Locker {
     };
     try {
       const locks = await source.get();
+      isOpen = true;
       startMs = systemClock.monotonicMs();
       if (this.#legacy !== undefined && this.clients.length > 1) watchNodes();
       starting.signal.throwIfAborted();
@@ -223,11 +246,10 @@ export class Locker {
       done();
       const { code, message } = error as HoldfastError;
       if (code !== "LOCK_TIMEOUT") failure = error as Error;
-      if (this.#legacy === undefined || (code !== "CONFIG" && !source.isStarting)) throw error;
-      warnOnce(
-        "HOLDFAST_REDLOCK_FALLBACK",
-        `holdfast/redlock is using only the keys of redlock, without fencing tokens: ${message}`,
-      );
+      // The Redlock engine needs more than `redlock` does: connections of its own, and clocks that agree.
+      const needsMore = code === "ENGINE_UNAVAILABLE" && (!isOpen || this.clients.length > 1);
+      if (this.#legacy === undefined || (code !== "CONFIG" && !needsMore && !source.isStarting)) throw error;
+      source.warnOfFallback(message);
       return undefined;
     } finally {
       watch?.cancel();
@@ -260,7 +282,15 @@ export class Locker {
     }
   }
 
-  async #removeKeys({ keys, value }: Claim): Promise<void> {
+  async #reserve(claim: Claim, duration: number): Promise<Error | undefined> {
+    claim.isReserved = true;
+    return await this.#reservations?.reserve(claim.keys, claim.value, duration);
+  }
+
+  async #removeKeys(claim: Claim): Promise<void> {
+    const { keys, value } = claim;
+    if (claim.isReserved === true) void this.#reservations?.release(keys, value);
+    claim.isReserved = false;
     if (this.#legacy !== undefined) await vote({ ...this.#legacy, report: () => {} }, "releaseScript", keys, [value]);
   }
 

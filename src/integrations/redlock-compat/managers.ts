@@ -1,6 +1,7 @@
 /** The lock managers behind `Redlock` instances. Programs create an instance per call and never close it, so this file does. */
 import type { EventEmitter } from "node:events";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import type { AnyRedisClient } from "../../clients/redis/open.ts";
 import { redis } from "../../engines/redis/index.ts";
 import { RedlockEngine } from "../../engines/redlock/engine.ts";
@@ -19,6 +20,7 @@ export abstract class ManagerSource {
   protected opened: Promise<LockManager> | undefined;
   protected users = 0;
   protected timer: Timer | undefined;
+  #fallbackReason: string | undefined;
 
   get maxLeaseMs(): number {
     return MAX_LEASE_MS;
@@ -27,6 +29,17 @@ export abstract class ManagerSource {
   /** The Redlock engine grants nothing yet, because most nodes are new or have restarted. */
   get isStarting(): boolean {
     return false;
+  }
+
+  /** Warns again only for another reason. The numbers in a reason, such as a clock offset, vary. */
+  warnOfFallback(message: string): void {
+    const reason = message.replaceAll(/-?\d+/g, "");
+    if (reason === this.#fallbackReason) return;
+    this.#fallbackReason = reason;
+    warnOnce(
+      "HOLDFAST_REDLOCK_FALLBACK",
+      `holdfast/redlock is locking without its engine and without fencing tokens: ${message}`,
+    );
   }
 
   /** The manager stays open until the returned function is called. */
@@ -121,7 +134,7 @@ export class ClientSource extends ManagerSource {
   readonly #legacyKeys: boolean;
   readonly #maxTtlMs: number | undefined;
   #engine: Engine | undefined;
-  #refusal: { readonly error: ConfigError; readonly untilMs: number } | undefined;
+  #refusal: { readonly error: unknown; readonly untilMs: number } | undefined;
   #hasEnded = false;
 
   static for(clients: readonly [Client, ...Client[]], legacyKeys: boolean, maxTtlMs: number | undefined): ClientSource {
@@ -171,7 +184,7 @@ export class ClientSource extends ManagerSource {
       return locks;
     } catch (error) {
       // Checking several nodes costs a connection to each.
-      if (error instanceof ConfigError && clients.length > 1)
+      if (clients.length > 1 && (error instanceof ConfigError || this.#legacyKeys))
         this.#refusal = { error, untilMs: systemClock.monotonicMs() + 5_000 };
       throw error;
     }

@@ -1,0 +1,150 @@
+/**
+ * Stands in for the Holdfast layer while the engine cannot run. Processes with `legacyKeys: false` ignore the legacy keys, so the
+ * names are also reserved in the engine's own keys. This needs only `eval` of the application's clients.
+ */
+import { readFileSync } from "node:fs";
+import { hostname } from "node:os";
+import { messageOf, replyCode } from "../../clients/redis/errors.ts";
+import { ArgumentEncoder } from "../../engines/redis/arguments.ts";
+import { DEFAULT_PREFIX, keyOf } from "../../engines/redis/keys.ts";
+import { DEFAULT_REMEMBER_MS } from "../../engines/redis/options.ts";
+import { loadScripts, type Scripts } from "../../engines/redis/scripts.ts";
+import { CHANNEL_PREFIX, lockKey, waitKey } from "../../engines/redlock/scripts.ts";
+import { systemClock, type Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
+import { resourceLocked } from "./errors.ts";
+import { type Client, digest, type Key, lockNameOf } from "./input.ts";
+import { emptyStats, evaluate, type LegacyKeysOptions } from "./legacy-keys.ts";
+
+const RESERVE = readFileSync(new URL("./scripts/reserve.lua", import.meta.url), "utf8");
+const UNRESERVE = readFileSync(new URL("./scripts/unreserve.lua", import.meta.url), "utf8");
+
+/** Ten years. Longer leases overflow the microseconds of the scripts. */
+const MAX_DURATION_MS = 315_360_000_000;
+/** How long the nodes outside the majority have to report a lock that the majority has lost in a restart. */
+const MINORITY_PATIENCE_MS = 250;
+
+type Call = readonly [script: string, keys: readonly string[], args: readonly string[]];
+
+/** The scripts for one engine's format. */
+interface Format {
+  reserve(name: string, requestId: string, ttlMs: number): Call;
+  release(name: string, requestId: string): Call;
+}
+
+let redisScripts: Scripts | undefined;
+const scripts = (): Scripts => (redisScripts ??= loadScripts({ rememberMs: DEFAULT_REMEMBER_MS, cluster: true }));
+const encoder = new ArgumentEncoder({ channel: `${DEFAULT_PREFIX}wakeup:fallback` }, DEFAULT_REMEMBER_MS);
+const self = () => ({ clientId: "fallback", host: hostname(), pid: process.pid });
+
+const REDIS: Format = {
+  reserve(name, requestId, ttlMs) {
+    const terms = { mode: "exclusive", limit: 1, ttlMs, pendingTtlMs: ttlMs, minHoldMs: 0 } as const;
+    const request = encoder.request({ ...terms, name, requestId, wait: false, steal: false, client: self() });
+    return [scripts().request.source, [keyOf(DEFAULT_PREFIX, name)], [request]];
+  },
+  release: (name, requestId) => [
+    scripts().release.source,
+    [keyOf(DEFAULT_PREFIX, name)],
+    [encoder.release(requestId, "0")],
+  ],
+};
+
+const REDLOCK: Format = {
+  reserve: (name, requestId, ttlMs) => [RESERVE, [lockKey(name)], [requestId, String(ttlMs), JSON.stringify(self())]],
+  release: (name, requestId) => [UNRESERVE, [lockKey(name), waitKey(name)], [requestId, CHANNEL_PREFIX, name]],
+};
+
+/** "locked" on any node refuses the lock. "reserved" and an error only withhold the node's vote. */
+type Outcome = "ok" | "reserved" | "locked" | Error;
+
+export class Reservations {
+  readonly #options: LegacyKeysOptions;
+  /** No engine runs on two servers. */
+  readonly #format: Format | undefined;
+
+  constructor(options: LegacyKeysOptions) {
+    const { length } = options.clients;
+    this.#options = options;
+    this.#format = length === 2 ? undefined : length === 1 ? REDIS : REDLOCK;
+  }
+
+  /** Creates or extends the reservations. Resolves to the reason for a failure, and never rejects. */
+  async reserve(keys: readonly Key[], value: string, duration: number): Promise<Error | undefined> {
+    const format = this.#format;
+    if (format === undefined || keys.length === 0) return undefined;
+    const calls = keys.map((key) => format.reserve(lockNameOf(key), idOf(value), Math.min(duration, MAX_DURATION_MS)));
+    const outcomes = await this.#gather(calls, MINORITY_PATIENCE_MS);
+    const { quorumSize } = emptyStats(this.#options.clients);
+    if (!outcomes.includes("locked") && outcomes.filter((each) => each === "ok").length >= quorumSize) return undefined;
+    const failure = outcomes.includes("locked") ? undefined : outcomes.find((each) => each instanceof Error);
+    return failure ?? resourceLocked(0, keys.length);
+  }
+
+  /** Never rejects: a reservation that stays behind expires. */
+  async release(keys: readonly Key[], value: string): Promise<void> {
+    const format = this.#format;
+    if (format !== undefined)
+      await this.#gather(
+        keys.map((key) => format.release(lockNameOf(key), idOf(value))),
+        0,
+      );
+  }
+
+  /** Resolves when every client has responded, or `patienceMs` after the outcome on a majority is known. */
+  #gather(calls: readonly Call[], patienceMs: number): Promise<Outcome[]> {
+    const { clients } = this.#options;
+    const { quorumSize } = emptyStats(clients);
+    const outcomes: Outcome[] = [];
+    const pending = new Set(clients);
+    let timer: Timer | undefined;
+    return new Promise((resolve) => {
+      const count = (client: Client, outcome: Outcome): void => {
+        pending.delete(client);
+        outcomes.push(outcome);
+        const votes = outcomes.filter((each) => each === "ok").length;
+        if (outcome !== "locked" && votes < quorumSize && votes + pending.size >= quorumSize) return;
+        if (outcome !== "locked" && patienceMs > 0 && [...pending].some(isConnected)) {
+          timer ??= startTimeout(systemClock, patienceMs, () => resolve([...outcomes]));
+        } else {
+          timer?.cancel();
+          resolve([...outcomes]);
+        }
+      };
+      for (const client of clients) void this.#run(client, calls).then((outcome) => count(client, outcome));
+    });
+  }
+
+  /** One script per name, because a Cluster or a proxy stores the names on different shards. */
+  async #run(client: Client, calls: readonly Call[]): Promise<Outcome> {
+    const replies = calls.map((call) =>
+      evaluate(client, ...call, this.#options.usesCallbacks).then(toOutcome, judgeError),
+    );
+    const outcomes = await Promise.all(replies);
+    return outcomes.includes("locked") ? "locked" : (outcomes.find((each) => each !== "ok") ?? "ok");
+  }
+}
+
+function idOf(value: string): string {
+  return `fallback.${digest(value).slice(0, 32)}`;
+}
+
+/** The Redis engine replies with a token, or with "b" for busy. */
+function toOutcome(reply: unknown): Outcome {
+  const text = String([reply].flat()[0]);
+  if (text === "locked" || text.startsWith("b")) return "locked";
+  return text === "reserved" ? text : "ok";
+}
+
+/** Where the script cannot run at all, as under an ACL, on an old server or in a mock, this account has no Holdfast locks. */
+function judgeError(error: unknown): Outcome {
+  const [code, message] = [replyCode(error), messageOf(error)];
+  if (code === "WRONGTYPE" || message.includes("HOLDFAST_UNKNOWN_FORMAT")) return "locked";
+  if (code === "NOPERM" || code === "ERR" || (code === undefined && /\blua\b/i.test(message))) return "ok";
+  return error instanceof Error ? error : new Error(message);
+}
+
+function isConnected(client: Client): boolean {
+  const { status = "ready", isReady = true } = client as { status?: unknown; isReady?: unknown };
+  return status === "ready" && isReady !== false;
+}
