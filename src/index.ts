@@ -102,17 +102,25 @@ export type {
   TryOptions,
 } from "./core/locks/options.ts";
 export type {
+  CronJobOptions,
+  CronSchedule,
   JobCallback,
   JobDone,
   JobDue,
   JobEvent,
+  JobFilter,
+  JobLastRun,
   JobOptions,
   JobRan,
   JobResult,
   JobRunning,
   JobSchedule,
   JobStatus,
+  JobSummary,
+  JobSummaryOptions,
+  JobWarning,
   ScheduledJobs,
 } from "./core/jobs/job.ts";
+export { describeJob, forgetJob, listJobs } from "./core/jobs/job-summary.ts";
 export type { JobPeriod } from "./core/jobs/period.ts";
 export { type EngineFactory, registerEngine } from "./engines/registry.ts";

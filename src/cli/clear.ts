@@ -1,11 +1,11 @@
 /** `holdfast clear NAME`: allows a scheduled job to run again in the current period. */
 import type { JobPeriod } from "../core/jobs/period.ts";
-import { type LockManager, LockTimeoutError } from "../index.ts";
+import { forgetJob, type LockManager, LockTimeoutError } from "../index.ts";
 import { type Arguments, readName } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { hasEndedHere } from "./last-runs.ts";
 import { printJson, printMessage } from "./output.ts";
-import { describePeriod, readSchedule } from "./schedule.ts";
+import { describePeriod, type GivenSchedule, scheduleSelector } from "./schedule.ts";
 import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
 type Cleared = JobPeriod | "hold" | "busy" | null;
@@ -13,9 +13,10 @@ type Cleared = JobPeriod | "hold" | "busy" | null;
 export async function clear(given: Arguments): Promise<number> {
   const name = readName(given, 1);
   const store = chooseStore(given, process.env);
-  const cleared = await withLocks(store, (locks) => clearName(locks, store, name, given));
-  if (cleared === "busy")
-    throw new Failure(EXIT.busy, `cannot clear ${name} while it is held. Wait for the run to finish.`);
+  if (given.has("forget")) return await forget(store, name, given);
+  const select = await scheduleSelector(given, name);
+  const cleared = await withLocks(store, async (locks) => clearName(locks, store, name, given, await select(locks)));
+  if (cleared === "busy") throw stillHeld(name);
   if (given.has("json")) {
     await printJson(cleared === null ? [] : [{ name, period: cleared === "hold" ? null : cleared.key }]);
   } else if (cleared === null) {
@@ -27,8 +28,29 @@ export async function clear(given: Arguments): Promise<number> {
   return EXIT.ok;
 }
 
-async function clearName(locks: LockManager, store: Store, name: string, given: Arguments): Promise<Cleared> {
-  const schedule = readSchedule(given);
+async function forget(store: Store, name: string, given: Arguments): Promise<number> {
+  const wasKnown = await withLocks(store, (locks) => forgetJob(locks, name)).catch((error: unknown) => {
+    throw error instanceof LockTimeoutError ? stillHeld(name) : error;
+  });
+  if (given.has("json")) await printJson(wasKnown ? [{ name, period: null }] : []);
+  else
+    await printMessage(
+      wasKnown ? `removed ${name} from the list of jobs` : `${name} is not a known job${scopeOf(store)}`,
+    );
+  return EXIT.ok;
+}
+
+function stillHeld(name: string): Failure {
+  return new Failure(EXIT.busy, `cannot clear ${name} while it is held. Wait for the run to finish.`);
+}
+
+async function clearName(
+  locks: LockManager,
+  store: Store,
+  name: string,
+  given: Arguments,
+  schedule: GivenSchedule | undefined,
+): Promise<Cleared> {
   const { held } = await locks.query({ name });
   if (held.some(({ isReleased }) => !isReleased)) return "busy";
   // --once and --at-least leave a minimum hold. The store reports an eviction's grace period and an ownership transfer in the

@@ -1,7 +1,8 @@
 /** The table of commands and options. Parsing, help and completion are all derived from it. */
 
 /** The placeholder for an option's value. */
-export type Argument = "TIME" | "PERIOD" | "ZONE" | "KEY" | "N" | "NAME" | "URL" | "FILE" | "MODULE" | "LINE";
+export type Argument =
+  "TIME" | "DATE" | "EXPR" | "PERIOD" | "ZONE" | "KEY" | "N" | "NAME" | "URL" | "FILE" | "MODULE" | "LINE";
 
 export interface OptionSpec {
   readonly long: string;
@@ -39,6 +40,9 @@ const NOT_FOR_JOBS = ["once", "at-least", "shared", "permits", "also"];
 export const CONFLICTS: Readonly<Record<string, readonly string[]>> = {
   "no-wait": ["wait"],
   once: ["wait", "at-least"],
+  cron: [...NOT_FOR_JOBS, "once-per", "run-key"],
+  at: ["run-key"],
+  forget: ["cron", "once-per", "run-key", "at", "force"],
   "once-per": NOT_FOR_JOBS,
   "run-key": NOT_FOR_JOBS,
   exclusive: ["shared", "permits"],
@@ -63,11 +67,25 @@ const STORE: OptionGroup = {
 
 const SCHEDULE: readonly OptionSpec[] = [
   {
+    long: "cron",
+    argument: "EXPR",
+    help: "one run per tick of the scheduler's expression across all hosts, such as '30 3 * * *' or @daily",
+  },
+  {
     long: "once-per",
     argument: "PERIOD",
-    help: "one run per PERIOD across all hosts, such as 1m, 1d, 1w or 1mo (at most 31d)",
+    help: "one run per fixed window of PERIOD, such as 1m, 1d, 1w or 1mo (at most 31d)",
   },
-  { long: "time-zone", argument: "ZONE", help: "IANA time zone in which days begin (default: UTC)" },
+  {
+    long: "time-zone",
+    argument: "ZONE",
+    help: "IANA time zone of the schedule (default: the host's for --cron, UTC for --once-per)",
+  },
+  {
+    long: "at",
+    argument: "DATE",
+    help: "select the run of DATE, such as 2026-03-01 or 2026-03-01T23:30, instead of the current one",
+  },
   {
     long: "run-key",
     argument: "KEY",
@@ -91,7 +109,7 @@ const RUNNING: OptionGroup = {
   options: [
     { long: "command", short: "c", argument: "LINE", help: "run LINE with /bin/sh, or cmd.exe on Windows" },
     { long: "foreground", help: "stay in the terminal's process group (default if standard input is a terminal)" },
-    { long: "quiet", short: "q", help: "suppress messages about waiting and skipping" },
+    { long: "quiet", short: "q", help: "suppress messages about waiting, skipping and schedules" },
     { long: "verbose", short: "v", help: "report each step and the outcome" },
     ...GENERAL,
   ],
@@ -139,13 +157,16 @@ const RUN: CommandSpec = {
       title: "Scheduled jobs (by default, hosts that do not run the job exit with 0)",
       options: [
         ...SCHEDULE,
-        { long: "retry-failed", help: "use up the period only if COMMAND succeeds (default: as soon as it starts)" },
+        {
+          long: "retry-failed",
+          help: "use up the period only if COMMAND succeeds (default: as soon as it starts). Like --run-key, it waits for a run in progress.",
+        },
         {
           long: "once",
           argument: "TIME",
           help:
             "same as -n -q -E 0 --at-least TIME. TIME counts from the last run's start, so --once 1m skips runs of " +
-            "an every-minute job. Use --once-per instead.",
+            "an every-minute job. Use --cron instead.",
         },
       ],
     },
@@ -193,6 +214,15 @@ export const COMMANDS: readonly CommandSpec[] = [
     groups: reporting({ long: "watch", help: "refresh the list until q or Ctrl-C is pressed" }),
   },
   {
+    name: "jobs",
+    usage: ["jobs [PREFIX]"],
+    summary: "list scheduled jobs with their last run and health",
+    groups: reporting(
+      { long: "check", help: "exit with 1 if a job has failed or is overdue, or if there is no job" },
+      { long: "grace", argument: "TIME", help: "how late a run may start (default: one period, from 5s to 5min)" },
+    ),
+  },
+  {
     name: "show",
     usage: ["show NAME"],
     summary: "show the holders, waiters and current period of NAME",
@@ -204,7 +234,10 @@ export const COMMANDS: readonly CommandSpec[] = [
     summary: "allow the job NAME to run again in the current period",
     groups: [
       PERIOD,
-      ...reporting({ long: "force", help: "also end a kept hold that no finished run on this host left" }),
+      ...reporting(
+        { long: "force", help: "also end a kept hold that no finished run on this host left" },
+        { long: "forget", help: "remove a retired job from 'holdfast jobs' instead" },
+      ),
     ],
   },
   {

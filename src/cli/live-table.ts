@@ -4,12 +4,13 @@ import { isInForeground } from "../platform/process-list.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
-import { ageOf, cut, holderOf, inOrder, tableOf } from "./lock-table.ts";
+import { ageOf, holderOf, inOrder, tableOf } from "./lock-table.ts";
 import { type Look, lookOf } from "./output.ts";
 import { signalNumber } from "./run/signals.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import type { Store } from "./store.ts";
+import { cut } from "./table.ts";
 
 const MIN_REFRESH_MS = 1_000;
 /** Listing can be expensive: Redis scans every key. Pausing this many times as long bounds the store's load to about 3 %. */

@@ -17,6 +17,7 @@ const HANDLERS: Record<string, () => Promise<Handler>> = {
   run: async () => (await import("./run.ts")).run,
   lead: async () => (await import("./lead.ts")).lead,
   ls: async () => (await import("./ls.ts")).ls,
+  jobs: async () => (await import("./jobs.ts")).jobs,
   show: async () => (await import("./show.ts")).show,
   clear: async () => (await import("./clear.ts")).clear,
   evict: async () => (await import("./evict.ts")).evict,

@@ -17,7 +17,7 @@ import { EndedEarly, endOf, lostFailure } from "./run/command-end.ts";
 import { type ResolvedCommand, resolveCommand } from "./run/executable.ts";
 import { checkNotHeld, HELD_VARIABLE, type HeldNames, readHeldNames, writeHeldNames } from "./run/held-names.ts";
 import { type Holding, holdWhile } from "./run/holding.ts";
-import { runJob } from "./run/job.ts";
+import { type PreparedJob, prepareJob, runJob } from "./run/job.ts";
 import type { Launched } from "./run/launched.ts";
 import { readRunOptions, type RunOptions } from "./run/options.ts";
 import { launchPosix } from "./run/posix/launch.ts";
@@ -45,6 +45,7 @@ export interface Prepared {
   readonly descriptors: readonly number[];
   /** This process ends with this run. */
   readonly isLast: boolean;
+  readonly job?: PreparedJob | undefined;
 }
 
 interface Run extends Prepared {
@@ -55,7 +56,8 @@ interface Run extends Prepared {
 /** Resolves to the exit code. Rejects with `Failure` or a library error. */
 export async function run(given: Arguments): Promise<number> {
   const prepared = prepareRun(given);
-  return await runOnce(prepared, new Signals(prepared.options.foreground));
+  const job = await prepareJob(given, prepared.options);
+  return await runOnce({ ...prepared, job }, new Signals(prepared.options.foreground));
 }
 
 /** Throws `Failure`. */
@@ -118,7 +120,7 @@ function leavesNothing({ isLast, options }: Run): boolean {
 
 async function runHolding(locks: LockManager, run: Run): Promise<number> {
   const { options, store, signals, launched } = run;
-  const { schedule, retryFailed, shared, atLeastMs } = options;
+  const { shared, atLeastMs } = options;
   const stopExplaining = explainWait(locks, options, store);
   const work = (holding: Holding): Promise<number | Failure> => {
     stopExplaining();
@@ -127,7 +129,7 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
   try {
     for (const name of [options.name, ...options.also]) await checkNotHeld(locks, run.outer, name);
     const request = requestOptions(run);
-    if (schedule !== undefined) return await runJob(locks, options, { ...request, ...schedule, retryFailed }, work);
+    if (run.job !== undefined) return await runJob(locks, options, store, { ...request, ...run.job }, work);
     const mode = shared ? "shared" : "exclusive";
     const end = await holdWhile(locks, options, { ...request, mode, minHoldMs: atLeastMs }, work);
     if (options.verbose) say(`released ${options.name}`);

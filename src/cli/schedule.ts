@@ -1,12 +1,18 @@
 /** The options and messages of scheduled jobs, shared by `run`, `show` and `clear`. */
-import type { JobSchedule, JobStatus } from "../core/jobs/job.ts";
-import { checkSchedule, type JobPeriod } from "../core/jobs/period.ts";
+import type { CronSchedule, JobSchedule, JobStatus } from "../core/jobs/job.ts";
+import type { JobPeriod } from "../core/jobs/period.ts";
+import { checkSchedule, type Occurrence, occurrenceAt, type Schedule } from "../core/jobs/schedule.ts";
+import { DAY_MS, firstInstant, localClock } from "../core/jobs/time-zone.ts";
+import { describeJob, type LockManager } from "../index.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
 import { isoTime } from "./lock-table.ts";
 import { redactArgument } from "./secrets.ts";
 
+export type GivenSchedule = JobSchedule | CronSchedule;
+
 /** How long a run key is remembered without --once-per. */
 const DEFAULT_KEY_PERIOD = "1d";
+const ISO_DATE = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)?(Z|[+-]\d\d:?\d\d)?)?$/;
 
 const OUTCOMES = {
   succeeded: "is already done",
@@ -14,27 +20,100 @@ const OUTCOMES = {
   unknown: "was started, but its outcome is unknown",
 };
 
-/** Undefined without --once-per or --run-key. Throws `UsageError`. */
-export function readSchedule(given: Arguments): JobSchedule | undefined {
-  const runKey = given.text("run-key");
-  const timeZone = given.text("time-zone");
+/** Undefined without --cron, --once-per or --run-key. Throws `UsageError`. */
+export function readSchedule(given: Arguments): GivenSchedule | undefined {
+  const [cron, runKey, timeZone] = ["cron", "run-key", "time-zone"].map((option) => given.text(option));
   const period = given.text("once-per") ?? (runKey && DEFAULT_KEY_PERIOD);
-  if (period === undefined) {
-    const dependent = ["time-zone", "retry-failed"].find((option) => given.has(option));
+  readDate(given);
+  let schedule: GivenSchedule;
+  if (cron !== undefined) schedule = { cron, timeZone };
+  else if (period !== undefined) schedule = { period, timeZone, runKey };
+  else {
+    const dependents = ["time-zone", "retry-failed", ...(given.command.runs ? ["at"] : [])];
+    const dependent = dependents.find((option) => given.has(option));
     if (dependent === undefined) return undefined;
-    throw new UsageError(`--${dependent} requires --once-per`, given.renamed("once", "once-per"));
+    throw new UsageError(`--${dependent} requires --once-per or --cron`, given.renamed("once", "once-per"));
   }
   // Rejects a bare number with the same suggestion as other options.
-  if (/^\d+$/.test(period)) given.time("once-per");
+  if (/^\d+$/.test(period ?? "")) given.time("once-per");
   try {
-    checkSchedule(period, timeZone, runKey);
+    checkSchedule(schedule, Date.now());
   } catch (error) {
-    const { message } = error as Error;
-    const mayQuoteSecret = [period, timeZone ?? ""].some((value) => redactArgument(value) !== value);
-    throw new UsageError(mayQuoteSecret ? message.replace(/; received.*/s, "") : message);
+    throw asUsageError(given, error);
   }
+  return schedule;
+}
+
+/** The run that --at selects, or the current one. Rejects with `UsageError`. */
+export async function selectRun(given: Arguments, options: GivenSchedule): Promise<Occurrence> {
   // The start of this process is closest to the scheduler's tick. Connecting may take until the next period.
-  return { period, timeZone, runKey, at: Date.now() - process.uptime() * 1_000 };
+  const startedMs = Date.now() - process.uptime() * 1_000;
+  let occurrence: Occurrence;
+  try {
+    const schedule = checkSchedule(options, startedMs);
+    const date = readDate(given);
+    occurrence = await (date === undefined ? occurrenceAt(schedule, startedMs) : occurrenceOn(schedule, date));
+  } catch (error) {
+    throw asUsageError(given, error);
+  }
+  if (occurrence.atMs <= Date.now() + DAY_MS) return occurrence;
+  throw given.invalid("at", "must be at most one day in the future");
+}
+
+/**
+ * Validates the options of `show` and `clear` before the store is opened. Resolves to a function that returns the schedule with
+ * its `at`, or undefined for the current period of the stored schedule.
+ */
+export async function scheduleSelector(
+  given: Arguments,
+  name: string,
+): Promise<(locks: LockManager) => Promise<GivenSchedule | undefined>> {
+  const select = async (options: GivenSchedule | undefined): Promise<GivenSchedule | undefined> =>
+    options && { ...options, at: (await selectRun(given, options)).atMs };
+  const explicit = await select(readSchedule(given));
+  return async (locks) => {
+    if (explicit !== undefined || !given.has("at")) return explicit;
+    const stored = (await describeJob(locks, name))?.schedule;
+    if (stored?.runKey === undefined) return await select(stored);
+    throw new UsageError("--at does not apply to a job that only uses run keys. Use --run-key.");
+  };
+}
+
+interface GivenDate {
+  /** The date and time as if they were in UTC. */
+  readonly localMs: number;
+  /** Undefined without an explicit UTC offset. */
+  readonly instantMs: number | undefined;
+  readonly hasTime: boolean;
+}
+
+function readDate(given: Arguments): GivenDate | undefined {
+  const text = given.text("at");
+  if (text === undefined) return undefined;
+  const [, day = "", time, seconds = "", offset] = ISO_DATE.exec(text) ?? [];
+  const local = `${day}T${time ?? "00:00"}${seconds}`;
+  const [localMs, instantMs] = [Date.parse(`${local}Z`), Date.parse(local + (offset ?? "Z"))];
+  // Date.parse turns February 30 into a day in March.
+  if (!(localMs >= DAY_MS && instantMs >= 0 && new Date(localMs).toISOString().startsWith(day))) {
+    throw given.invalid("at", "must be a date such as 2026-03-01, 2026-03-01T23:30 or 2026-03-01T23:30:00+01:00");
+  }
+  return { localMs, instantMs: offset === undefined ? undefined : instantMs, hasTime: time !== undefined };
+}
+
+async function occurrenceOn(schedule: Schedule, { localMs, instantMs, hasTime }: GivenDate): Promise<Occurrence> {
+  const toLocal = localClock(schedule.timeZone);
+  const occurrence = await occurrenceAt(schedule, instantMs ?? firstInstant(toLocal, localMs));
+  const { startMs, endMs } = occurrence.period;
+  // A date alone means that day's first tick. At midnight, the latest tick is usually the previous day's.
+  const isPreviousDay = toLocal(Number(startMs)) < localMs && toLocal(Number(endMs)) < localMs + DAY_MS;
+  return !hasTime && isPreviousDay ? await occurrenceAt(schedule, Number(endMs)) : occurrence;
+}
+
+function asUsageError(given: Arguments, error: unknown): UsageError {
+  const { message } = error as Error;
+  const values = ["cron", "once-per", "time-zone"].flatMap((option) => given.text(option) ?? []);
+  const mayQuoteSecret = values.some((value) => redactArgument(value) !== value);
+  return new UsageError(mayQuoteSecret ? message.replace(/; received.*/s, "") : message);
 }
 
 export function describePeriod({ key, startMs }: JobPeriod): string {
@@ -52,16 +131,19 @@ export function describeStatus(job: JobStatus): string {
 
 export function statusToJson(name: string, job: JobStatus): Record<string, unknown> {
   const { key, startMs, endMs } = job.period;
-  const iso = (ms: number | null): string | null => (ms === null ? null : new Date(ms).toISOString());
   return {
     name,
     state: job.status === "running" && job.skipped ? "skipped" : job.status,
     outcome: job.status === "done" ? job.outcome : null,
     period: key,
-    periodStarts: iso(startMs),
-    periodEnds: iso(endMs),
+    periodStarts: jsonTime(startMs),
+    periodEnds: jsonTime(endMs),
     ...(job.status === "due"
       ? { label: null, host: null, pid: null, since: null }
-      : { ...job.by, since: iso(job.sinceMs) }),
+      : { ...job.by, since: jsonTime(job.sinceMs) }),
   };
+}
+
+export function jsonTime(ms: number | null): string | null {
+  return ms === null ? null : new Date(ms).toISOString();
 }

@@ -1,11 +1,13 @@
-/** `holdfast show NAME`: the holders and waiters, the current period of a scheduled job, and the last local run. */
+/** `holdfast show NAME`: the holders and waiters, the current period of a scheduled job, and the last run. */
+import { describeJob } from "../index.ts";
 import { NotSupportedError } from "../runtime/errors.ts";
 import { type Arguments, readName } from "./arguments.ts";
 import { EXIT } from "./exit-codes.ts";
+import { describeJobHealth, healthToJson } from "./job-table.ts";
 import { describeLastRun } from "./last-runs.ts";
 import { inOrder, tableOf, toJson } from "./lock-table.ts";
 import { lookOf, print, printJson } from "./output.ts";
-import { describeStatus, readSchedule, statusToJson } from "./schedule.ts";
+import { describePeriod, describeStatus, scheduleSelector, statusToJson } from "./schedule.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import { chooseStore, scopeOf, withLocks } from "./store.ts";
@@ -13,20 +15,30 @@ import { chooseStore, scopeOf, withLocks } from "./store.ts";
 export async function show(given: Arguments): Promise<number> {
   const name = readName(given, 1);
   const store = chooseStore(given, process.env);
-  const [infos, job] = await withLocks(store, (locks) =>
+  const select = await scheduleSelector(given, name);
+  const [infos, job, summary] = await withLocks(store, (locks) =>
     Promise.all([
       locks.query({ name }).then(inOrder),
-      locks.jobStatus(name, readSchedule(given)).catch(ignoreUnsupported),
+      select(locks)
+        .then((schedule) => locks.jobStatus(name, schedule))
+        .catch(ignoreUnsupported),
+      describeJob(locks, name).catch(ignoreUnsupported),
     ]),
   );
   if (given.has("json")) {
-    await printJson([...infos.map((info) => toJson(info, Date.now())), ...(job ? [statusToJson(name, job)] : [])]);
+    const jobs = job === null ? [] : [{ ...statusToJson(name, job), ...(summary && healthToJson(summary)) }];
+    await printJson([...infos.map((info) => toJson(info, Date.now())), ...jobs]);
     return EXIT.ok;
   }
   const lastRun = describeLastRun(store, name);
   const lines = tableOf(infos, Date.now(), lookOf(process.env));
   if (infos.length === 0) lines.push(printable(withoutSecrets(`${name} is free${scopeOf(store)}`)));
-  if (job !== null) lines.push(printable(describeStatus(job)));
+  if (job !== null) {
+    // A failed attempt with --retry-failed leaves its period due, and so does `clear`.
+    const wasAttempted = job.status === "due" && job.period.key === summary?.lastRun?.period;
+    lines.push(printable(wasAttempted ? `${describePeriod(job.period)} is due again` : describeStatus(job)));
+  }
+  if (summary !== null) lines.push(...describeJobHealth(summary).map(printable));
   if (lastRun !== undefined) lines.push(lastRun);
   await print(`${lines.join("\n")}\n`);
   return EXIT.ok;

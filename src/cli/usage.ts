@@ -13,6 +13,7 @@ const CHECKS: Record<string, (given: Arguments) => unknown> = {
   run: (given) => readRunOptions(given, false),
   lead: (given) => readRunOptions(given, false),
   ls: (given) => checkCount(given, 1),
+  jobs: (given) => [checkCount(given, 1), given.time("grace")],
   show: (given) => [readName(given, 1), readSchedule(given)],
   clear: (given) => [readName(given, 1), readSchedule(given)],
   evict: (given) => [readName(given, 2), readToken(given)],

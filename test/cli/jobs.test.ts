@@ -32,20 +32,20 @@ test("a period runs once; any host can show and clear it", async () => {
   const [json] = JSON.parse((await start("show daily --json").finished).stdout);
   assert.deepEqual([json.state, new Date(json.periodStarts).getUTCHours()], ["done", (hours + 24) % 24]);
   assert.equal(await call("clear daily"), `0 cleared ${day} of daily; the next attempt will run`);
-  assert.equal(await call("show daily"), `0 daily is free\n${day} has not run`);
+  assert.match(await call("show daily"), new RegExp(`^0 daily is free\n${day} is due again\n`));
   assert.match(await call(`${run} -v`, "echo ran"), new RegExp(`^0 ran\n[^]*daily: ${day} ran$`));
 });
 
 test("a failed or crashed run uses up its period unless --retry-failed is given", async () => {
   assert.equal(await call("run strict --run-key 1", "exit 3"), "3");
-  assert.match(await call("run strict --run-key 1 -v", "echo ran"), /^0 holdfast: strict: run key 1 ran and failed/);
+  assert.match(await call("run strict --run-key 1", "echo ran"), /^0 holdfast: strict: run key 1 ran and failed/);
   assert.match(await call("show strict"), /^run key 1 ran and failed/m);
   const [{ state, outcome }] = JSON.parse((await start("show strict --json").finished).stdout);
   assert.deepEqual([state, outcome], ["done", "failed"]);
   await call("clear strict");
   assert.equal(await call("run strict --run-key 1", "kill -KILL $PPID"), "null");
-  assert.match(await call("run strict --run-key 1 --wait 1m -v", "echo ran"), /its outcome is unknown/);
-  const run = "run retried --run-key 1 --retry-failed --wait 1m";
+  assert.match(await call("run strict --run-key 1", "echo ran"), /its outcome is unknown/);
+  const run = "run retried --run-key 1 --retry-failed";
   assert.match(await call(`${run} -v`, "exit 3"), /^3 [^]*failed with exit code 3; the next attempt will retry it$/);
   assert.match(await call(`${run} --max-hold 100ms`, "trap 'exit 0' TERM; sleep 90 & wait"), /^124 /);
   assert.equal(await call(run, "kill -KILL $PPID"), "null");
@@ -56,12 +56,18 @@ test("a failed or crashed run uses up its period unless --retry-failed is given"
 test("runs do not overlap, and a skipped period is reported without -v", async () => {
   const first = start("run long --run-key 1", "echo $$; exec sleep 300");
   await first.commandPid();
-  assert.match(await call("run long --run-key 1 -v", "echo ran"), /^0 holdfast: long: run key 1 is running elsewhere/);
-  assert.match(await call("run long --run-key 2", "echo ran"), /^0 holdfast: long: run key 2 is skipped/);
+  assert.match(await call("run long --run-key 1 -n", "echo ran"), /^75 holdfast: long: run key 1 is running elsewhere/);
+  assert.match(
+    await call("run long --cron @daily --retry-failed -w 0.1", "echo ran"),
+    /^75 holdfast: long: .* is skipped/,
+  );
+  assert.match(await call("run long --cron @daily", "echo ran"), /^0 holdfast: long: period \S+ is skipped[^\n]*$/);
+  const waiting = start("run long --run-key 2 -v", "echo ran");
+  await waiting.shows(/waiting for long/, "stderr");
   assert.match(await call("clear long"), /^75 holdfast: cannot clear long while it is held/);
   first.child.kill("SIGTERM");
   await first.finished;
-  assert.equal(await call("run long --run-key 2", "echo ran"), "0 ran");
+  assert.deepEqual([(await waiting.finished).code, waiting.stdout], [0, "ran\n"]);
   assert.match(await call("clear long --run-key 1"), /^0 cleared run key 1 /);
 });
 

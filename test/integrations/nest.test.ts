@@ -110,6 +110,13 @@ test("with oncePer a method runs once per run key", async () => {
   await app.close();
 });
 
+test("with cron a method runs once per tick", async () => {
+  const { app, jobs } = await start("ticking", { cron: "0 0 29 2 *", timeZone: "UTC", onWarning() {} });
+  jobs.end.resolve();
+  assert.deepEqual([await jobs.run("a"), await jobs.run("b")], ["a", undefined]);
+  await app.close();
+});
+
 test("an undefined oncePer selects a plain lock", async () => {
   const { app, jobs } = await start("job", { oncePer: undefined });
   jobs.end.resolve();

@@ -1,7 +1,7 @@
 /** Scheduled jobs on every engine. Periods are selected with `at`, so no result depends on the speed of the machine. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { connect } from "../../src/index.ts";
+import { connect, describeJob, forgetJob, listJobs } from "../../src/index.ts";
 import { ENGINES, startStore } from "../support/stores.ts";
 
 const at = Date.now();
@@ -55,6 +55,44 @@ for (const engine of ENGINES) {
         assert.equal((await attempt(hosts[1], () => {})).status, retryFailed ? "ran" : "done");
         assert.equal((await attempt(hosts[2], assert.fail)).status, "done");
       }
+    });
+
+    test("any host lists the jobs with their last runs, also under the longest names", async () => {
+      const [a, b, c] = hosts;
+      const names = ["list/a", 'list/b"]\\', `list/${"\u0001é".repeat(169)}`];
+      const yearly = { cron: "@yearly", timeZone: "Asia/Kolkata", at };
+      await Promise.all(names.map((name, n) => hosts[n].oncePer(name, yearly, () => {})));
+      const fail = () => Promise.reject(Object.assign(new Error("failed"), { exitCode: 3 }));
+      await assert.rejects(b.oncePer(names[0], { period: "1d", runKey: "manual", retryFailed: true }, fail), /failed/);
+      const jobs = await listJobs(c, { prefix: "list/" });
+      assert.deepEqual(
+        jobs.map(({ name, schedule, lastRun, isFailed }) => [
+          name,
+          schedule.cron,
+          lastRun.by.label,
+          lastRun.exitCode,
+          isFailed,
+        ]),
+        [
+          [names[2], "@yearly", "c", null, false],
+          [names[0], "@yearly", "b", 3, true],
+          [names[1], "@yearly", "b", null, false],
+        ],
+      );
+      assert.ok(jobs.every(({ lastSuccessMs }) => lastSuccessMs >= at));
+      assert.equal(await forgetJob(a, names[0]), true);
+      assert.equal((await listJobs(c, { prefix: "list/" })).length, 2);
+    });
+
+    test("a lock that vanishes before its first renewal is reported", async () => {
+      const [a, b] = hosts;
+      const codes = [];
+      const options = minute(0, { onWarning: ({ code }) => codes.push(code) });
+      const run = a.oncePer("vanishing", options, (lock) => b.evict("vanishing", lock.token));
+      // An engine that notifies the holder before the callback returns makes the call reject instead.
+      await run.catch(({ code }) => codes.push(code));
+      assert.match(codes.join(), /^(HOLDFAST_JOB_)?LOCK_LOST$/);
+      assert.equal((await describeJob(b, "vanishing")).isFailed, true);
     });
 
     test("a 31-day record outlives its client, and another host can show and clear it", async () => {

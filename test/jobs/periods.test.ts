@@ -67,8 +67,11 @@ test("old records are deleted, and a period whose record may be gone does not ru
   const { clock, locks } = await start(t, "2026-01-01T12:00Z");
   const at = clock.wallMs();
   await locks.oncePer("job", "1m", () => {});
-  assert.equal((await locks.query({ prefix: "holdfast:job:" })).held.length, 3);
+  const count = async () => (await locks.query({ prefix: "holdfast:job:" })).held.length;
+  assert.equal(await count(), 5);
   await clock.advance(25 * HOUR);
+  assert.equal(await count(), 2, "only the history remains");
+  await clock.advance(91 * 24 * HOUR);
   assert.deepEqual((await locks.query({ prefix: "holdfast:job:" })).held, []);
   await assert.rejects(locks.oncePer("job", { period: "1m", at }, assert.fail), /too long ago/);
 });

@@ -1,36 +1,67 @@
-/** `holdfast run --once-per`: runs the command unless its period is used up, and reports the outcome. */
-import type { JobOptions } from "../../core/jobs/job.ts";
-import type { LockManager } from "../../index.ts";
+/** `holdfast run` with a schedule: runs the command unless its period is used up, and reports the outcome. */
+import type { CronJobOptions, JobOptions, JobWarning } from "../../core/jobs/job.ts";
+import { JOB_WARNINGS } from "../../core/jobs/job-warnings.ts";
+import { describeJob, type LockManager } from "../../index.ts";
+import type { Arguments } from "../arguments.ts";
 import { EXIT, Failure, QuietExit } from "../exit-codes.ts";
 import { say } from "../report.ts";
-import { describePeriod, describeStatus } from "../schedule.ts";
+import { describePeriod, describeStatus, selectRun } from "../schedule.ts";
+import { scopeOf, type Store } from "../store.ts";
 import { type Holding, holdingOne } from "./holding.ts";
 import type { RunOptions } from "./options.ts";
+
+export type PreparedJob = JobOptions | CronJobOptions;
+
+/** Selects the run once, so that retries of an unavailable store stay with it. Rejects with `UsageError`. */
+export async function prepareJob(given: Arguments, options: RunOptions): Promise<PreparedJob | undefined> {
+  const { schedule, retryFailed, ttlMs, quiet } = options;
+  if (schedule === undefined) return undefined;
+  const { atMs, lengthMs } = await selectRun(given, schedule);
+  // The default outlasts the lease of a crashed holder. It is bounded so that attempts do not pile up behind a hung run.
+  const waitMs = options.waitMs ?? Math.max(lengthMs, 2 * ttlMs);
+  const onWarning = ({ code, message }: JobWarning): void => {
+    // `runJob` reports a skipped period with its exit code.
+    if (code !== JOB_WARNINGS.skipped && !(quiet && code === JOB_WARNINGS.schedule)) say(message);
+  };
+  return { ...schedule, at: atMs, backfill: given.has("at"), retryFailed, waitMs, onWarning };
+}
 
 /** Resolves to 0 after a successful run. Every other outcome is a `Failure` that carries the exit code. */
 export async function runJob(
   locks: LockManager,
-  { name, verbose, quiet, busyCode }: RunOptions,
-  options: JobOptions,
+  { name, verbose, quiet, quietWhenBusy, busyCode, doneCode }: RunOptions,
+  store: Store,
+  job: PreparedJob,
   work: (holding: Holding) => Promise<number | Failure>,
 ): Promise<number> {
-  const result = await locks.oncePer(name, options, async (lock, period) => {
+  if (store.isDefault && !quiet && (await describeJob(locks, name)) === null) {
+    say(`${name}: other hosts and users will run this job too${scopeOf(store)}. To share it, set HOLDFAST_URL.`);
+  }
+  const result = await locks.oncePer(name, job, async (lock, period) => {
     const end = await work(holdingOne(lock));
-    if (end === EXIT.ok) return;
+    if (end === EXIT.ok) return { exitCode: end };
     const failure = end instanceof Failure ? end : new QuietExit(end);
-    const next = options.retryFailed
+    const next = job.retryFailed
       ? "the next attempt will retry it"
       : "the period is used up; 'holdfast clear' allows a rerun";
     if (verbose) say(`${name}: ${describePeriod(period)} ran and failed with exit code ${failure.exitCode}; ${next}`);
     throw failure;
   });
+  // Cron mails any output, so only work that was not done is reported by default.
   if (result.status === "ran") {
     if (verbose) say(`${name}: ${describePeriod(result.period)} ran`);
     return EXIT.ok;
   }
-  // Cron mails any output, so only dropped work is reported by default.
-  const isSkipped = result.status === "running" && result.skipped;
-  if (!verbose && (!isSkipped || quiet)) throw new QuietExit(busyCode);
-  const detailed = result.status === "done" ? await locks.jobStatus(name, options).catch(() => null) : null;
-  throw new Failure(busyCode, `${name}: ${describeStatus(detailed?.status === "done" ? detailed : result)}`);
+  if (result.status === "running") {
+    const isReported = verbose || (result.skipped ? !quiet : !quietWhenBusy);
+    throw isReported ? new Failure(busyCode, `${name}: ${describeStatus(result)}`) : new QuietExit(busyCode);
+  }
+  // A caller that names its run is told if that run did not succeed.
+  const isNamed = job.runKey !== undefined || job.backfill === true;
+  if (!verbose && (quiet || !isNamed)) throw new QuietExit(doneCode);
+  const detailed = await locks.jobStatus(name, job).catch(() => null);
+  const done = detailed?.status === "done" ? detailed : result;
+  const hasSucceeded = done.outcome === "succeeded" || (done.outcome === "unknown" && job.retryFailed === true);
+  if (!verbose && hasSucceeded) throw new QuietExit(doneCode);
+  throw new Failure(doneCode, `${name}: ${describeStatus(done)}`);
 }

@@ -1,23 +1,24 @@
 /** The options of `run` and `lead`, validated and with their defaults. */
 import { nameProblem } from "../../core/contract/name.ts";
-import type { JobSchedule } from "../../core/jobs/job.ts";
 import { type Arguments, readName, UsageError, wrongUsage } from "../arguments.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT } from "../exit-codes.ts";
-import { readSchedule } from "../schedule.ts";
+import { type GivenSchedule, readSchedule } from "../schedule.ts";
 
 export interface RunOptions {
   readonly name: string;
   /** A program with its arguments, or a shell line. */
   readonly command: readonly string[] | string;
-  readonly schedule: JobSchedule | undefined;
+  readonly schedule: GivenSchedule | undefined;
   readonly retryFailed: boolean;
+  /** The exit code if the period is already used up. */
+  readonly doneCode: number;
   readonly shared: boolean;
   /** Absent: one at a time. */
   readonly permits: number | undefined;
   /** Further names, held all or none. */
   readonly also: readonly string[];
-  /** Absent: forever. 0: do not wait. */
+  /** 0: do not wait. Absent: forever, or for one period of a scheduled job. */
   readonly waitMs: number | undefined;
   readonly busyCode: number;
   /** How long to keep trying while the store cannot be used. */
@@ -59,6 +60,7 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
     command,
     schedule,
     retryFailed: given.has("retry-failed"),
+    doneCode: readBusyCode(given, EXIT.ok),
     shared: given.has("shared"),
     permits: readPermits(given),
     also: readAlso(given),
@@ -76,8 +78,12 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
 
 type WaitOptions = Pick<RunOptions, "waitMs" | "busyCode" | "quietWhenBusy" | "atLeastMs">;
 
-/** A job that runs on another host is the normal case, so by default the others exit with 0 and print nothing. */
+/**
+ * A job that runs on another host is the normal case, so by default the others exit with 0 and print nothing. A caller that
+ * retries or names its run takes 0 to mean that the work was done, and the holder may have crashed, so that caller waits.
+ */
 function readScheduled(given: Arguments): WaitOptions {
+  if (given.has("retry-failed") || given.has("run-key")) return readWait(given);
   const quietWhenBusy = !given.has("verbose");
   return {
     waitMs: given.time("wait") ?? 0,

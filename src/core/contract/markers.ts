@@ -1,8 +1,8 @@
 /** Named records that outlive the client that wrote them. Scheduled jobs use one per period. */
 import type { Client } from "./client.ts";
 
-/** The longest period of a job (31 days) plus the time for which a late host must still find the record. */
-export const MAX_MARKER_TTL_MS: number = 40 * 86_400_000;
+/** The history of a yearly job is kept for three periods. */
+export const MAX_MARKER_TTL_MS: number = 1_100 * 86_400_000;
 
 /** The records of scheduled jobs have names with this prefix, which `query()` omits by default. */
 export const JOB_RECORD_PREFIX = "holdfast:job:";

@@ -1,7 +1,10 @@
 /** Markers for engines with minimum holds: a marker is a released lock that its minimum hold keeps. No new stored format. */
-import { EngineUnavailableError, NotSupportedError } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError, NotSupportedError } from "../../runtime/errors.ts";
+import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import type { Client, Engine } from "../contract/engine.ts";
 import type { Marker, Markers } from "../contract/markers.ts";
+import { valueProblem } from "../contract/name.ts";
+import { labelled, withLabel } from "../locks/label.ts";
 
 /** Only covers the time between the grant and the release. */
 const LEASE_MS = 30_000;
@@ -21,9 +24,15 @@ class HoldMarkers implements Markers {
 
   async set(name: string, minHoldMs: number, client: Client): Promise<void> {
     const lease = { ttlMs: LEASE_MS, graceMs: 0, minHoldMs };
+    // A request has little room for its client, so a label that carries data is stored as the published value.
+    const { label, host } = labelled(client);
+    const value = label.length > MAX_LABEL_LENGTH && client.host !== host ? label : undefined;
+    if (value !== undefined && valueProblem(value) !== undefined)
+      throw new ConfigError("the job's record is too large");
     const spec = {
       name,
-      client,
+      client: value === undefined ? client : { ...client, host },
+      value,
       ...lease,
       mode: "exclusive",
       limit: 1,
@@ -38,7 +47,8 @@ class HoldMarkers implements Markers {
   }
 
   async get(name: string): Promise<Marker | null> {
-    return (await this.#engine.inspect(name)).find(({ token }) => token !== null) ?? null;
+    const hold = (await this.#engine.inspect(name)).find(({ token }) => token !== null);
+    return hold === undefined ? null : { client: withLabel(hold.client, hold.value), sinceMs: hold.sinceMs };
   }
 
   async delete(name: string): Promise<void> {

@@ -1,37 +1,89 @@
 /**
- * The stored format of a scheduled job. It uses three kinds of marker:
+ * The stored format of a scheduled job. It uses four kinds of marker:
  *
- * - `holdfast:job:["NAME","RUN"]` exists once a period is used up. RUN is `LENGTH@START` or `#RUNKEY`.
+ * - `holdfast:job:["NAME","RUN"]` exists once a period is used up. RUN is `LENGTH@START`, `cron@INSTANT` or `#RUNKEY`.
  * - `holdfast:job:["NAME","RUN","outcome"]` has the label `succeeded` or `failed`. It is informational and may be missing.
- * - `holdfast:job:["NAME"]` holds the latest schedule in its label, as `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`, so that any
- *   host can report the current period.
+ * - `holdfast:job:["NAME"]` holds the latest window schedule in its label, as `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Clients
+ *   that keep no history read and write it, and reject any other label.
+ * - `holdfast:job:last0:["NAME"]` and `holdfast:job:last1:["NAME"]` are a register that holds the `JobHistory`.
  *
  * If a name would be too long, the JSON part is replaced by its SHA-256 digest.
  */
 import type { Client } from "../contract/engine.ts";
-import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Marker, type Markers } from "../contract/markers.ts";
+import { JOB_RECORD_PREFIX, type Marker, type Markers } from "../contract/markers.ts";
 import { nameProblem } from "../contract/name.ts";
 import { labelled, withLabel } from "../locks/label.ts";
-import { checkSchedule, DAY_MS, type JobPeriod, maxLengthMs, type Schedule } from "./period.ts";
+import type { JobHistory } from "./job-history.ts";
+import { MarkerRegister, type Versioned } from "./marker-register.ts";
+import { checkWindow, earlyToleranceMs, maxLengthMs, type WindowSchedule } from "./period.ts";
+import { type Occurrence, type Schedule, windowOccurrence } from "./schedule.ts";
+import { DAY_MS } from "./time-zone.ts";
 
 export type RunOutcome = "succeeded" | "failed";
 
-export function runId({ length, runKey }: Schedule, { key }: JobPeriod): string {
-  return runKey === undefined ? `${length}@${key}` : `#${runKey}`;
+export const HISTORY_PREFIX: string = `${JOB_RECORD_PREFIX}last`;
+const MAX_SCHEDULE_TTL_MS = 40 * DAY_MS;
+/** Replaces the client id in a window's record that was written for a cron tick. */
+const WRITTEN_FOR_TICK = "cron";
+
+/** What the store knows about a job as a whole. */
+export interface JobState {
+  readonly history: Versioned<JobHistory> | null;
+  /** The latest window schedule, which lingers for a few periods after a job has moved to cron. */
+  readonly window: { readonly schedule: WindowSchedule; readonly marker: Marker } | null;
+  /** The schedule that the job follows. */
+  readonly schedule: Schedule | null;
 }
 
-/** How long a record outlives its period, which is how far a host's clock may lag: 60 periods, from 10 minutes to a day. */
-export function retentionMs(schedule: Schedule): number {
-  return Math.min(Math.max(60 * maxLengthMs(schedule), 600_000), DAY_MS);
+/** How long every release keeps a record after its period: 60 periods, from 10 minutes to a day. A clock may lag this much. */
+function minRetentionMs({ lengthMs }: Occurrence): number {
+  return Math.min(Math.max(60 * lengthMs, 600_000), DAY_MS);
+}
+
+/** How long a new record outlives its period. 14 periods, up to 90 days, protect recent runs from a mistaken backfill. */
+export function retentionMs(occurrence: Occurrence): number {
+  const backfillMs = occurrence.schedule.runKey === undefined ? Math.min(14 * occurrence.lengthMs, 90 * DAY_MS) : 0;
+  return Math.max(minRetentionMs(occurrence), backfillMs);
+}
+
+/** Whether a missing record no longer proves that the period has not run. */
+export function mayHaveExpired(occurrence: Occurrence, nowMs: number): boolean {
+  const keptMs = occurrence.schedule.cron === undefined ? minRetentionMs(occurrence) : retentionMs(occurrence);
+  return nowMs > (occurrence.period.endMs ?? Infinity) + keptMs;
 }
 
 export class JobRecords {
+  readonly history: MarkerRegister<JobHistory>;
   readonly #markers: Markers;
   readonly #job: string;
 
   constructor(markers: Markers, job: string) {
     this.#markers = markers;
     this.#job = job;
+    this.history = new MarkerRegister(markers, (slot) => markerName(`${HISTORY_PREFIX}${slot}:`, [job]));
+  }
+
+  /**
+   * The record that has used up a period. While hosts move from windows to cron, a window's record also counts for the tick
+   * during which it was written.
+   */
+  async findRun({ id, schedule, period, lengthMs }: Occurrence): Promise<{ id: string; marker: Marker } | null> {
+    const marker = await this.readRun(id);
+    if (marker !== null) return { id, marker };
+    const windowId = schedule.cron && windowAround(await this.#readWindow(), Number(period.startMs))?.id;
+    const other = windowId ? await this.readRun(windowId) : null;
+    if (!windowId || other === null || other.client.clientId === WRITTEN_FOR_TICK) return null;
+    const writtenMs = other.sinceMs + earlyToleranceMs(lengthMs);
+    return writtenMs >= Number(period.startMs) && writtenMs < Number(period.endMs)
+      ? { id: windowId, marker: other }
+      : null;
+  }
+
+  /** The reverse of `findRun`: keeps hosts that still use windows from repeating a tick. */
+  async useUpWindow({ window }: JobState, { period }: Occurrence, client: Client): Promise<void> {
+    const around = windowAround(window, Number(period.startMs));
+    if (around === undefined || (await this.readRun(around.id)) !== null) return;
+    await this.writeRun(around.id, around.lengthMs + minRetentionMs(around), { ...client, clientId: WRITTEN_FOR_TICK });
   }
 
   readRun(id: string): Promise<Marker | null> {
@@ -58,31 +110,56 @@ export class JobRecords {
     await this.#markers.delete(this.#name(id));
   }
 
-  async readSchedule(): Promise<Schedule | null> {
+  async readState(): Promise<JobState> {
+    const [history, window] = await Promise.all([this.history.read(), this.#readWindow()]);
+    // A window that is newer than the history comes from a client that keeps none.
+    const isNewer = window !== null && window.marker.sinceMs > (history?.marker.sinceMs ?? -Infinity);
+    const replaces = isNewer && (window.schedule.runKey === undefined || !history?.value.latest);
+    return { history, window, schedule: replaces ? window.schedule : (history?.value.schedule ?? null) };
+  }
+
+  async #readWindow(): Promise<JobState["window"]> {
     const marker = await this.#markers.get(this.#name());
     if (marker === null) return null;
     const [, length, timeZone, runKey] = /^(\w+)(?:@(.+)|#(.+))?$/s.exec(labelled(marker.client).label) ?? [];
-    return checkSchedule(length === "month" ? length : Number(length), timeZone, runKey);
+    return { schedule: checkWindow(length === "month" ? length : Number(length), timeZone, runKey), marker };
   }
 
-  /** Writes only if the schedule changed or its marker needs a new lifetime. */
-  async writeSchedule(schedule: Schedule, client: Client, nowMs: number): Promise<void> {
+  /** Writes only if the schedule differs from `current` or its marker needs a new lifetime. */
+  async writeWindow(
+    current: JobState["window"],
+    schedule: WindowSchedule,
+    client: Client,
+    nowMs: number,
+  ): Promise<void> {
     const { length, timeZone, runKey } = schedule;
     const label = `${length}${timeZone === undefined ? "" : `@${timeZone}`}${runKey === undefined ? "" : `#${runKey}`}`;
-    const ttlMs = Math.min(3 * maxLengthMs(schedule) + DAY_MS, MAX_MARKER_TTL_MS);
-    const current = await this.#markers.get(this.#name());
+    const ttlMs = Math.min(3 * maxLengthMs(schedule) + DAY_MS, MAX_SCHEDULE_TTL_MS);
     if (current !== null) {
-      const isFresh = nowMs - current.sinceMs < Math.min(ttlMs / 4, DAY_MS);
-      if (isFresh && labelled(current.client).label === label) return;
+      const isFresh = nowMs - current.marker.sinceMs < Math.min(ttlMs / 4, DAY_MS);
+      if (isFresh && labelled(current.marker.client).label === label) return;
       await this.#markers.delete(this.#name());
     }
     await this.#markers.set(this.#name(), ttlMs, withLabel(client, label));
   }
 
-  #name(...id: string[]): string {
-    const text = JSON.stringify([this.#job, ...id]);
-    if (nameProblem(JOB_RECORD_PREFIX + text) === undefined) return JOB_RECORD_PREFIX + text;
-    // Loaded on demand, because node:crypto slows the start of the CLI.
-    return JOB_RECORD_PREFIX + process.getBuiltinModule("node:crypto").hash("sha256", text);
+  /** The records of single periods remain until they expire. */
+  async deleteState(): Promise<void> {
+    await Promise.all([this.history.delete(), this.#markers.delete(this.#name())]);
   }
+
+  #name(...id: string[]): string {
+    return markerName(JOB_RECORD_PREFIX, [this.#job, ...id]);
+  }
+}
+
+function windowAround(window: JobState["window"], atMs: number): Occurrence | undefined {
+  return window === null || window.schedule.runKey !== undefined ? undefined : windowOccurrence(window.schedule, atMs);
+}
+
+function markerName(prefix: string, parts: readonly string[]): string {
+  const text = JSON.stringify(parts);
+  if (nameProblem(prefix + text) === undefined) return prefix + text;
+  // Loaded on demand, because node:crypto slows the start of the CLI.
+  return prefix + process.getBuiltinModule("node:crypto").hash("sha256", text);
 }

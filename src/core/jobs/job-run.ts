@@ -2,8 +2,9 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Client } from "../contract/engine.ts";
-import type { Marker } from "../contract/markers.ts";
+import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
 import type { Hold } from "../locks/hold.ts";
 import { labelled, withLabel } from "../locks/label.ts";
@@ -11,58 +12,107 @@ import type { Wanted } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { isStoreFailure, Restarts } from "../locks/restarts.ts";
 import { markersOf } from "./hold-markers.ts";
-import type { JobCallback, JobDone, JobResult, JobStatus } from "./job.ts";
-import { JobRecords, retentionMs, runId, type RunOutcome } from "./job-records.ts";
-import { type JobPeriod, maxLengthMs, periodAt, type Schedule } from "./period.ts";
+import type { JobCallback, JobDone, JobResult, JobStatus, JobWarning } from "./job.ts";
+import { registerJob } from "./job-directory.ts";
+import { afterEnd, afterStart, exitCodeOf, historyTtlMs, type JobHistory, type RunEnd } from "./job-history.ts";
+import { JobRecords, type JobState, mayHaveExpired, retentionMs, type RunOutcome } from "./job-records.ts";
+import * as warnings from "./job-warnings.ts";
+import type { JobPeriod } from "./period.ts";
+import type { Occurrence } from "./schedule.ts";
 
 const MAX_ATTEMPTS = 12;
+/** Losses that this process causes. They do not let another run overlap a callback that has ended. */
+const OWN_ENDINGS = new Set(["closing", "closed", "max-hold"]);
+
+/** The validated arguments of `oncePer`. */
+export interface Attempt<T> {
+  readonly callback: JobCallback<T>;
+  readonly retryFailed: boolean;
+  readonly backfill: boolean;
+  readonly warn: (warning: JobWarning | undefined) => void;
+}
+
+/** A run that holds the job's lock. */
+interface Locked extends Pick<Attempt<unknown>, "warn"> {
+  readonly lock: HeldLock;
+  readonly hold: Hold;
+  readonly client: Client;
+}
+
+/** The history as this run wrote it at its start. */
+interface Started {
+  readonly version: number;
+  readonly history: JobHistory;
+}
 
 export class JobRun {
   readonly period: JobPeriod;
+  /** How long the callback ran. */
+  durationMs: number | undefined;
   readonly #requests: Requests;
   readonly #name: string;
-  readonly #schedule: Schedule;
+  readonly #occurrence: Occurrence;
   readonly #id: string;
   readonly #records: JobRecords;
-  /** When the record that this run wrote expires. Monotonic. */
-  #recordExpiresAtMs = 0;
+  /** When the record that this run wrote, if any, expires. Monotonic. */
+  #recordExpiresAtMs = -Infinity;
   /** Whether the result is settled, so that a loss of the lock while it is being recorded no longer changes it. */
   #isFinal = false;
   /** From "committed" on, the record may exist or the callback may have run, so the run must not start again. */
   #phase: "unlocked" | "locked" | "committed" = "unlocked";
 
-  constructor(requests: Requests, name: string, schedule: Schedule, atMs: number) {
-    this.period = periodAt(schedule, atMs);
+  constructor(requests: Requests, name: string, occurrence: Occurrence) {
+    this.period = occurrence.period;
     this.#requests = requests;
     this.#name = name;
-    this.#schedule = schedule;
-    this.#id = runId(schedule, this.period);
+    this.#occurrence = occurrence;
+    this.#id = occurrence.id;
     this.#records = new JobRecords(markersOf(requests.engine), name);
   }
 
   async status(): Promise<JobStatus> {
     const status = await this.#state();
-    return status.status === "done" ? { ...status, outcome: await this.#records.readOutcome(this.#id) } : status;
+    if (status.status !== "done") return status;
+    const record = await this.#records.findRun(this.#occurrence);
+    return { ...status, outcome: await this.#records.readOutcome(record?.id ?? this.#id) };
   }
 
   async #state(): Promise<JobStatus> {
     const [holder] = await this.#requests.reads.holders(this.#name);
     // A run publishes its id with its lock.
     const isThisRun = holder?.value === this.#id;
-    const record = isThisRun ? null : await this.#records.readRun(this.#id);
-    if (record !== null) return { status: "done", ...this.#describe(record) };
+    const record = isThisRun ? null : await this.#records.findRun(this.#occurrence);
+    if (record !== null) return { status: "done", ...this.#describe(record.marker) };
     if (holder === undefined) return { status: "due", period: this.period };
     return { status: "running", ...this.#describe(holder), skipped: !isThisRun };
   }
 
-  async attempt<T>(wanted: Wanted, retryFailed: boolean, callback: JobCallback<T>): Promise<JobResult<Awaited<T>>> {
+  async attempt<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+    const { warn, backfill } = attempt;
+    if (!backfill) warn(warnings.unsafeZone(this.#name, this.#occurrence));
+    const result = await this.#outlastOutages(wanted, attempt);
+    if (result.status === "running" && result.skipped) warn(warnings.skipped(this.#name, result));
+    if (result.status === "ran" || this.period.startMs === null || backfill) return result;
+    // The result stands even if this read fails.
+    const state = await this.#requests.interruptible(this.#records.readState(), wanted.signal).catch(() => null);
+    if (state !== null) warn(await warnings.disagreement(this.#name, this.#occurrence, state));
+    if (result.status === "done") {
+      // The history has the time on a host's clock, which is comparable even if the store's clock is wrong.
+      const run = state?.history?.value.run;
+      const usedAtMs = run?.id === this.#id ? run.startMs : result.sinceMs;
+      warn(warnings.usedUpEarlier(this.#name, this.#occurrence, usedAtMs, this.#requests.clock.wallMs()));
+    }
+    return result;
+  }
+
+  async #outlastOutages<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { clock } = this.#requests;
     const untilMs = clock.monotonicMs() + wanted.waitMs;
     const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
     const restarts = new Restarts(this.#requests, wanted);
     for (let { waitMs } = wanted; ; waitMs = leftMs()) {
       try {
-        return await this.#lockAndRun({ ...wanted, waitMs }, retryFailed, callback);
+        return await this.#lockAndRun({ ...wanted, waitMs }, attempt);
       } catch (error) {
         if (this.#phase === "committed") throw error;
         if (leftMs() === 0 || !restarts.allows(error, this.#phase === "locked")) throw beforeStart(error);
@@ -72,7 +122,7 @@ export class JobRun {
     }
   }
 
-  async #lockAndRun<T>(wanted: Wanted, retryFailed: boolean, callback: JobCallback<T>): Promise<JobResult<Awaited<T>>> {
+  async #lockAndRun<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { clock, client } = this.#requests;
     const backoff = new Backoff(clock, 10, 1_000);
     for (let attempts = 1; ; attempts++) {
@@ -84,7 +134,7 @@ export class JobRun {
       try {
         this.#requests.checkOpen();
         return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, (lock) => {
-          result = this.#run(lock as HeldLock, withLabel(client, wanted.label), retryFailed, callback);
+          result = this.#run(lock as HeldLock, withLabel(client, wanted.label), attempt);
           return result;
         });
       } catch (error) {
@@ -99,73 +149,138 @@ export class JobRun {
 
   /** The caller holds the job's lock. */
   async clear(): Promise<JobPeriod | null> {
-    if ((await this.#records.readRun(this.#id)) === null) return null;
-    await this.#records.deleteRun(this.#id);
+    const record = await this.#records.findRun(this.#occurrence);
+    if (record === null) return null;
+    await this.#records.deleteRun(record.id);
     return this.period;
   }
 
-  async #run<T>(
-    lock: HeldLock,
-    client: Client,
-    retryFailed: boolean,
-    callback: JobCallback<T>,
-  ): Promise<JobResult<Awaited<T>>> {
+  async #run<T>(lock: HeldLock, client: Client, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+    const { callback, retryFailed, backfill, warn } = attempt;
     const { period } = this;
-    const hold = this.#requests.nesting.holding(this.#name)?.hold as Hold;
+    const { clock, nesting } = this.#requests;
+    const hold = nesting.holding(this.#name)?.hold as Hold;
+    const locked = { lock, hold, client, warn };
     this.#phase = "locked";
-    const record = await this.#persist(lock, () => this.#records.readRun(this.#id));
+    const record = await this.#persist(lock, () => this.#records.findRun(this.#occurrence));
     this.#isFinal = record !== null;
-    if (record !== null) return { status: "done", ...this.#describe(record) };
-    const nowMs = this.#requests.clock.wallMs();
-    if (nowMs > (period.endMs ?? Infinity) + retentionMs(this.#schedule)) {
-      throw new ConfigError(
-        `the period ${period.key} ended too long ago to tell whether it ran. Use a run key to run it now.`,
-      );
+    if (record !== null) return { status: "done", ...this.#describe(record.marker) };
+    if (mayHaveExpired(this.#occurrence, clock.wallMs())) {
+      if (!backfill) throw tooOld(period);
+      warn(warnings.uncheckedBackfill(this.#name, this.#occurrence));
     }
-    await this.#persist(lock, () => this.#records.writeSchedule(this.#schedule, client, nowMs));
+    const state = await this.#persist(lock, () => this.#records.readState());
+    if (!backfill) warn(await warnings.disagreement(this.#name, this.#occurrence, state));
+    const started = await this.#recordStart(locked, state);
     // A run that has lost its lock by now must leave the period to another.
     await hold.refresh(undefined);
     lock.assertHeld();
     this.#phase = "committed";
     if (!retryFailed) {
-      await this.#record(lock, client);
+      await this.#useUp(locked, state);
       // The store must confirm the lock after the write: only then has every later holder seen the record.
       await this.#persist(lock, () => lock.renew());
       await hold.refresh(undefined);
       lock.assertHeld();
     }
-    let value: Awaited<T>;
+    const startMs = clock.monotonicMs();
+    let ending: { readonly value: Awaited<T> } | { readonly error: unknown };
     try {
-      value = await callback(lock, period);
+      ending = { value: await callback(lock, period) };
     } catch (error) {
-      if (!retryFailed) await this.#recordOutcome(lock, client, "failed");
-      throw error;
+      ending = { error };
     }
-    if (retryFailed) {
-      // A callback that returns after its signal aborted may have stopped early, so that is not a success.
-      const ending = lock.signal.reason as LockLostError | undefined;
-      if (ending !== undefined && ending.reason !== "handed-over") throw ending;
-      await this.#record(lock, client);
+    const durationMs = Math.round(clock.monotonicMs() - startMs);
+    this.durationMs = durationMs;
+    // A callback that returns after its signal aborted may have stopped early, so that is not a success.
+    const abort = lock.signal.reason as LockLostError | undefined;
+    const isInterrupted = abort !== undefined && abort.reason !== "handed-over";
+    if ("error" in ending) {
+      await this.#recordEnd(locked, started, { outcome: "failed", durationMs, exitCode: exitCodeOf(ending.error) });
+      throw ending.error;
+    }
+    if (retryFailed && !isInterrupted) {
+      await this.#useUp(locked, state);
       // A rejection would promise a retry.
       this.#isFinal = true;
     }
-    await this.#recordOutcome(lock, client, "succeeded");
-    return { status: "ran", period, value };
+    const outcome = isInterrupted ? "unknown" : "succeeded";
+    await this.#recordEnd(locked, started, { outcome, durationMs, exitCode: exitCodeOf(ending.value) });
+    if (retryFailed && isInterrupted) throw abort;
+    return { status: "ran", period, value: ending.value };
+  }
+
+  /** Precedes the record of the period, so that an outage here leaves the period due. */
+  async #recordStart(locked: Locked, state: JobState): Promise<Started> {
+    const { lock, client, warn } = locked;
+    const { label, host, pid } = labelled(client);
+    const nowMs = this.#requests.clock.wallMs();
+    const start = { by: { label, host, pid }, token: String(lock.token), startMs: nowMs };
+    const previous = state.history?.value;
+    let history = afterStart(previous, this.#name, this.#occurrence, start);
+    // A run key must not replace a schedule that is known only from a client without a history, either.
+    if (history.schedule.runKey !== undefined && state.schedule !== null && state.schedule.runKey === undefined) {
+      history = { ...history, schedule: state.schedule };
+    }
+    const { schedule } = history;
+    if (schedule.cron === undefined && schedule === this.#occurrence.schedule) {
+      await this.#persist(lock, () => this.#records.writeWindow(state.window, schedule, client, nowMs));
+    }
+    const started = { version: (state.history?.version ?? 0) + 1, history };
+    try {
+      await this.#writeHistory(locked, started);
+      await this.#persist(lock, () => registerJob(this.#requests, this.#name));
+    } catch (error) {
+      if (isRetryable(error) || lock.signal.aborted) throw error;
+      warn(warnings.notRecorded(this.#name, "the start of the run", error));
+    }
+    return started;
+  }
+
+  /** Never rejects. A run that has lost its lock records nothing, and is reported as interrupted. */
+  async #recordEnd(locked: Locked, { version, history }: Started, end: RunEnd): Promise<void> {
+    const { lock, hold, warn } = locked;
+    try {
+      if (lock.isHeld()) {
+        if (!lock.signal.aborted) this.#isFinal = true;
+        // A release does not report a missing lock, and a short run ends before its first renewal.
+        await this.#persist(lock, () => lock.renew());
+        if (end.outcome !== "unknown") await this.#recordOutcome(locked, end.outcome);
+      } else if (hold.loss === undefined || hold.loss.reason === "handed-over") {
+        // The callback gave up the lock, so another run may have started.
+        if ((await this.#records.history.read())?.version !== version) return;
+      } else if (this.#isFinal) throw hold.loss;
+      // Otherwise the call rejects with the loss.
+      else return;
+      await this.#writeHistory(locked, { version: version + 1, history: afterEnd(history, end) });
+    } catch (error) {
+      const hasVanished = error instanceof LockLostError && error.cause === undefined && !OWN_ENDINGS.has(error.reason);
+      warn(
+        hasVanished ? warnings.lockVanished(this.#name) : warnings.notRecorded(this.#name, "the end of the run", error),
+      );
+    }
+  }
+
+  #writeHistory({ lock, client }: Locked, { version, history }: Started): Promise<void> {
+    const ttlMs = historyTtlMs(history, this.#occurrence);
+    return this.#persist(lock, () => this.#records.history.write(version, history, ttlMs, client));
   }
 
   /** Makes one attempt, because only status reports depend on it. The outcome expires with the record of its run. */
-  async #recordOutcome(lock: HeldLock, client: Client, outcome: RunOutcome): Promise<void> {
+  async #recordOutcome({ lock, client }: Locked, outcome: RunOutcome): Promise<void> {
     if (!lock.isHeld() || lock.signal.aborted) return;
-    this.#isFinal = true;
     const ttlMs = this.#recordExpiresAtMs - this.#requests.clock.monotonicMs();
     if (ttlMs > 0) await this.#records.writeOutcome(this.#id, outcome, ttlMs, client).catch(() => {});
   }
 
-  #record(lock: HeldLock, client: Client): Promise<void> {
+  async #useUp({ lock, client }: Locked, state: JobState): Promise<void> {
+    const occurrence = this.#occurrence;
     const remainingMs = (this.period.endMs ?? 0) - this.#requests.clock.wallMs();
-    const ttlMs = Math.max(remainingMs, maxLengthMs(this.#schedule)) + retentionMs(this.#schedule);
+    const ttlMs = Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
     this.#recordExpiresAtMs = this.#requests.clock.monotonicMs() + ttlMs;
-    return this.#persist(lock, () => this.#records.writeRun(this.#id, ttlMs, client));
+    await this.#persist(lock, () => this.#records.writeRun(this.#id, ttlMs, client));
+    if (occurrence.schedule.cron === undefined) return;
+    await this.#persist(lock, () => this.#records.useUpWindow(state, occurrence, client));
   }
 
   /** Retries through a short outage, because giving up here would drop the period or run it again. */
@@ -175,7 +290,7 @@ export class JobRun {
       try {
         return await operation();
       } catch (error) {
-        if (!(error instanceof EngineUnavailableError) || attempts === MAX_ATTEMPTS) throw error;
+        if (!isRetryable(error) || attempts === MAX_ATTEMPTS) throw error;
       }
       await sleep(this.#requests.clock, backoff.next(), lock.signal);
     }
@@ -191,4 +306,8 @@ export class JobRun {
 function beforeStart(error: unknown): unknown {
   if (!(error instanceof LockLostError && isStoreFailure(error))) return error;
   return new EngineUnavailableError("the job's lock expired before the job could start", { cause: error });
+}
+
+function tooOld({ key }: JobPeriod): ConfigError {
+  return new ConfigError(`the period ${key} ended too long ago to tell whether it ran. Set backfill to run it anyway.`);
 }

@@ -16,6 +16,20 @@ export interface JobSchedule {
   at?: Date | number | undefined;
 }
 
+/** Selects the tick of a job: the latest one at or before `at`. Its period lasts until the next tick. */
+export interface CronSchedule {
+  /** The scheduler's expression: five fields, six with leading seconds, or a name such as "@daily". */
+  cron: string;
+  /** The IANA time zone in which the scheduler evaluates `cron`. Default: the host's. */
+  timeZone?: string | undefined;
+  /** The time at which the run was due, as a `Date` or in milliseconds since the Unix epoch. Default: now. */
+  at?: Date | number | undefined;
+  period?: undefined;
+  runKey?: undefined;
+}
+
+export interface CronJobOptions extends CronSchedule, Omit<JobOptions, keyof JobSchedule> {}
+
 export interface JobOptions extends JobSchedule, Omit<LeaseOptions, "minHoldMs"> {
   /** If true, only a successful run uses up its period. Default: false, so a run that starts uses it up (at most once). */
   retryFailed?: boolean | undefined;
@@ -23,6 +37,17 @@ export interface JobOptions extends JobSchedule, Omit<LeaseOptions, "minHoldMs">
   waitMs?: number | undefined;
   /** Cancels the attempt until the job's lock is acquired. */
   signal?: AbortSignal | undefined;
+  /** Runs the period of `at` with a warning, instead of rejecting, if it is so old that its record may have expired. Default: false. */
+  backfill?: boolean | undefined;
+  /** Receives the warnings of this call. Default: process warnings, of which those about the schedule appear once per job. */
+  onWarning?: ((warning: JobWarning) => void) | undefined;
+}
+
+/** A sign that a job has missed or repeated work, or is likely to. */
+export interface JobWarning {
+  /** For example "HOLDFAST_JOB_SKIPPED". */
+  readonly code: string;
+  readonly message: string;
 }
 
 export interface JobRan<T> {
@@ -71,6 +96,57 @@ export interface JobEvent {
   readonly period: JobPeriod;
   /** The result's status; "skipped" if its `skipped` is true; "failed" if the call rejected. */
   readonly outcome: "ran" | "done" | "running" | "skipped" | "failed";
+  /** How long the callback ran, in milliseconds. Absent if it did not start. */
+  readonly durationMs?: number | undefined;
+  /**
+   * When the next period's run should have succeeded, in milliseconds since the Unix epoch: the time at which it becomes overdue,
+   * plus twice `durationMs`. Absent with a run key.
+   */
+  readonly nextSuccessDueMs?: number | undefined;
+}
+
+/** The most recent run of a job, on any host. */
+export interface JobLastRun {
+  /** The key of its period. */
+  readonly period: string;
+  readonly by: LockHolder;
+  /** In milliseconds since the Unix epoch, on the clock of the host that ran it. */
+  readonly startMs: number;
+  /** Null unless the run recorded its end. */
+  readonly durationMs: number | null;
+  /** "unknown" while it runs, and after a crash or an aborted `lock.signal`. */
+  readonly outcome: "succeeded" | "failed" | "unknown";
+  /** The exit code of a command, or the `exitCode` property of a callback's result or error. */
+  readonly exitCode: number | null;
+}
+
+/** The health of a job, for monitoring. Times are in milliseconds since the Unix epoch. */
+export interface JobSummary {
+  readonly name: string;
+  /** The schedule of the latest period that ran. A run key does not replace a schedule. */
+  readonly schedule: JobSchedule | CronSchedule;
+  /** Null if only clients that keep no history have run the job, and their records have expired. */
+  readonly lastRun: JobLastRun | null;
+  /** When the last successful run ended. */
+  readonly lastSuccessMs: number | null;
+  /** The next tick, or the start of the next window. Null for a job that only uses run keys. */
+  readonly nextMs: number | null;
+  /** Whether `lastRun` is still in progress. */
+  readonly isRunning: boolean;
+  /** Whether the last run, or the run of the latest period, failed or was interrupted. */
+  readonly isFailed: boolean;
+  /** Whether a tick, or a whole window, has passed since the latest period that ran. */
+  readonly isOverdue: boolean;
+}
+
+export interface JobSummaryOptions {
+  /** How late a run may start before its job is overdue, in milliseconds. Default: one period, from 5 seconds to 5 minutes. */
+  graceMs?: number | undefined;
+}
+
+export interface JobFilter extends JobSummaryOptions {
+  /** Only jobs whose names start with this prefix. Default: all jobs. */
+  prefix?: string | undefined;
 }
 
 /** The methods of `LockManager` for jobs that a scheduler starts on several hosts. */
@@ -78,14 +154,14 @@ export interface ScheduledJobs {
   /**
    * Runs `callback` under the lock `name`, unless the current period is used up or another run is in progress. The period comes
    * from this host's clock. Rejects like `request`.
-   * @param period The length of the period, or options that include it.
+   * @param period The length of the period, or options with `cron` or `period`.
    * @example
-   * const result = await locks.oncePer("report", { period: "1d", timeZone: "Europe/Berlin" }, async () => "sent");
+   * const result = await locks.oncePer("report", { cron: "0 3 * * *", timeZone: "Europe/Berlin" }, async () => "sent");
    * console.log(result.status); // "ran", "done" or "running"
    */
   oncePer<T>(
     name: string,
-    period: number | string | JobOptions,
+    period: number | string | JobOptions | CronJobOptions,
     callback: JobCallback<T>,
   ): Promise<JobResult<Awaited<T>>>;
   /**
@@ -94,12 +170,12 @@ export interface ScheduledJobs {
    * @example
    * console.log((await locks.jobStatus("report"))?.status);
    */
-  jobStatus(name: string, schedule?: JobSchedule): Promise<JobStatus | null>;
+  jobStatus(name: string, schedule?: JobSchedule | CronSchedule): Promise<JobStatus | null>;
   /**
    * Deletes the record of the current period, so that the next attempt runs. Resolves to that period, or to null if it had no
    * record. Rejects with `LockTimeoutError` while a run is in progress. `schedule` is as for `jobStatus`.
    * @example
    * await locks.clearJob("report");
    */
-  clearJob(name: string, schedule?: JobSchedule): Promise<JobPeriod | null>;
+  clearJob(name: string, schedule?: JobSchedule | CronSchedule): Promise<JobPeriod | null>;
 }

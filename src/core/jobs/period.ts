@@ -1,10 +1,14 @@
-/** Maps an instant to the period of a schedule. Every host computes the same period from the same clock reading. */
+/** Maps an instant to a fixed window or a run key. Every host computes the same period from the same clock reading. */
 import { durationMs } from "../../config/duration.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { DAY_MS, firstInstant, HOUR_MS, localClock, shown } from "./time-zone.ts";
 
 /** One period of a scheduled job. */
 export interface JobPeriod {
-  /** The run key if one was given; otherwise the start of the period in the job's time zone, such as `2026-03-29T00:00:00`. */
+  /**
+   * The run key if one was given; otherwise the start of the period in the job's time zone, such as `2026-03-29T00:00:00`. The
+   * tick of a cron schedule includes its UTC offset: `2026-03-29T03:00:00+02:00`.
+   */
   readonly key: string;
   /** Milliseconds since the Unix epoch, inclusive. Null with a run key. */
   readonly startMs: number | null;
@@ -12,15 +16,14 @@ export interface JobPeriod {
   readonly endMs: number | null;
 }
 
-export interface Schedule {
+export interface WindowSchedule {
+  readonly cron?: undefined;
   /** Milliseconds, or a calendar month. */
   readonly length: number | "month";
   readonly timeZone?: string | undefined;
   readonly runKey?: string | undefined;
 }
 
-const HOUR_MS = 3_600_000;
-export const DAY_MS: number = 24 * HOUR_MS;
 const MIN_PERIOD_MS = 100;
 const MAX_PERIOD_MS = 31 * DAY_MS;
 /** The key is stored in a label, which has at most 100 characters. */
@@ -30,8 +33,8 @@ const MAX_EARLY_MS = 2_500;
 /** 1970-01-05. Weeks start on Monday. */
 const FIRST_MONDAY_MS = 4 * DAY_MS;
 
-/** Throws `ConfigError`. */
-export function checkSchedule(period: unknown, timeZone?: string, runKey?: string): Schedule {
+/** Throws `ConfigError`. The caller validates the name of the time zone. */
+export function checkWindow(period: unknown, timeZone?: string, runKey?: string): WindowSchedule {
   const length = readLength(period);
   if (runKey !== undefined) {
     if (typeof runKey !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(runKey) || runKey.length > MAX_RUN_KEY_LENGTH) {
@@ -46,15 +49,10 @@ export function checkSchedule(period: unknown, timeZone?: string, runKey?: strin
       "a time zone requires a period of at least 2h. Remove it: shorter periods are aligned to UTC.",
     );
   }
-  try {
-    localClock(timeZone);
-  } catch {
-    throw new ConfigError(`the time zone must be an IANA name such as Europe/Berlin; received ${shown(timeZone)}`);
-  }
   return { length, timeZone };
 }
 
-function readLength(period: unknown): Schedule["length"] {
+function readLength(period: unknown): WindowSchedule["length"] {
   if (typeof period === "string" && /^(1 ?)?(mo|month)$/i.test(period)) return "month";
   const ms = typeof period === "string" ? durationMs(period) : period;
   if (typeof ms === "number" && Number.isInteger(ms) && ms >= MIN_PERIOD_MS && ms <= MAX_PERIOD_MS) return ms;
@@ -63,20 +61,20 @@ function readLength(period: unknown): Schedule["length"] {
   );
 }
 
-function shown(value: unknown): string {
-  if (typeof value === "string") return JSON.stringify(value.slice(0, 40));
-  return typeof value === "number" ? String(value) : typeof value;
+/** How early a timer may fire for a tick that comes `intervalMs` after the previous one. */
+export function earlyToleranceMs(intervalMs: number): number {
+  return Math.min(intervalMs / 10, MAX_EARLY_MS);
 }
 
-export function maxLengthMs({ length }: Schedule): number {
+export function maxLengthMs({ length }: WindowSchedule): number {
   return length === "month" ? MAX_PERIOD_MS : length;
 }
 
 /** The period that a call at `nowMs` belongs to. A call just before a boundary is an early timer of the next period. */
-export function periodAt(schedule: Schedule, nowMs: number): JobPeriod {
+export function windowAt(schedule: WindowSchedule, nowMs: number): JobPeriod {
   if (schedule.runKey !== undefined) return { key: schedule.runKey, startMs: null, endMs: null };
   const toLocal = localClock(schedule.timeZone);
-  const localMs = toLocal(Math.floor(nowMs + Math.min(maxLengthMs(schedule) / 10, MAX_EARLY_MS)));
+  const localMs = toLocal(Math.floor(nowMs + earlyToleranceMs(maxLengthMs(schedule))));
   const [start, end] = localBounds(schedule.length, localMs);
   return {
     key: new Date(start).toISOString().replace(/(\.000)?Z$/, ""),
@@ -85,7 +83,7 @@ export function periodAt(schedule: Schedule, nowMs: number): JobPeriod {
   };
 }
 
-function localBounds(length: Schedule["length"], localMs: number): [start: number, end: number] {
+function localBounds(length: WindowSchedule["length"], localMs: number): [start: number, end: number] {
   if (length === "month") {
     const date = new Date(localMs);
     const [year, month] = [date.getUTCFullYear(), date.getUTCMonth()];
@@ -94,20 +92,4 @@ function localBounds(length: Schedule["length"], localMs: number): [start: numbe
   const originMs = length % (7 * DAY_MS) === 0 ? FIRST_MONDAY_MS : 0;
   const start = originMs + Math.floor((localMs - originMs) / length) * length;
   return [start, start + length];
-}
-
-/** The first instant at which the local clock reads `localMs` or later. That reading may be skipped or repeated. */
-function firstInstant(toLocal: (ms: number) => number, localMs: number): number {
-  const candidates = [localMs - DAY_MS, localMs + DAY_MS].map((nearMs) => localMs - (toLocal(nearMs) - nearMs));
-  return Math.min(...candidates.filter((ms) => toLocal(ms) >= localMs));
-}
-
-/** Returns a function that adds the zone's UTC offset to an instant. */
-function localClock(timeZone: string | undefined): (ms: number) => number {
-  if (timeZone === undefined) return (ms) => ms;
-  const format = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
-  return (ms) => {
-    const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(format.format(ms)) ?? [];
-    return ms + (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000;
-  };
 }

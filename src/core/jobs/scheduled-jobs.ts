@@ -1,72 +1,124 @@
 /** The entry points of scheduled jobs: argument checks and telemetry. */
 import { channel } from "node:diagnostics_channel";
+import { queueMicrotask } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { markersOf } from "./hold-markers.ts";
-import type { JobCallback, JobEvent, JobOptions, JobResult, JobSchedule, JobStatus } from "./job.ts";
+import type {
+  CronJobOptions,
+  CronSchedule,
+  JobCallback,
+  JobEvent,
+  JobOptions,
+  JobResult,
+  JobSchedule,
+  JobStatus,
+  JobWarning,
+} from "./job.ts";
 import { JobRecords } from "./job-records.ts";
 import { JobRun } from "./job-run.ts";
-import { checkSchedule, DAY_MS, type JobPeriod } from "./period.ts";
+import { JOB_WARNINGS } from "./job-warnings.ts";
+import type { JobPeriod } from "./period.ts";
+import { checkSchedule, nextStartDueMs, type Occurrence, occurrenceAt, windowOccurrence } from "./schedule.ts";
+import { DAY_MS } from "./time-zone.ts";
 
-const SCHEDULE_OPTIONS = ["period", "timeZone", "runKey", "at"];
-const JOB_OPTIONS = [...SCHEDULE_OPTIONS, "retryFailed", "waitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
+type GivenSchedule = JobSchedule | CronSchedule;
 
+const SCHEDULE_OPTIONS = ["period", "cron", "timeZone", "runKey", "at"];
+const LOCK_OPTIONS = ["waitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
+const JOB_OPTIONS = [...SCHEDULE_OPTIONS, ...LOCK_OPTIONS, "retryFailed", "backfill", "onWarning"];
+
+const MAX_WARNED_JOBS = 256;
+
+const warnedJobs = new Set<string>();
 const events = channel("holdfast:job");
 
 export async function oncePer<T>(
   requests: Requests,
   name: string,
-  given: number | string | JobOptions,
+  given: number | string | JobOptions | CronJobOptions,
   callback: JobCallback<T>,
 ): Promise<JobResult<Awaited<T>>> {
-  const options = typeof given === "object" && given !== null ? given : { period: given };
+  const options: JobOptions | CronJobOptions = typeof given === "object" && given !== null ? given : { period: given };
   checkObject(options, JOB_OPTIONS);
-  const { period, timeZone, runKey, at, retryFailed = false, waitMs = 0, ...lease } = options;
+  const { retryFailed = false, backfill = false, onWarning = processWarnings(name), waitMs = 0 } = options;
   if (typeof callback !== "function") throw new TypeError("oncePer takes a name, a period or options, and a callback");
   if (typeof retryFailed !== "boolean") throw new TypeError("retryFailed must be true or false");
+  if (typeof backfill !== "boolean") throw new TypeError("backfill must be true or false");
+  if (typeof onWarning !== "function") throw new TypeError("onWarning must be a function");
+  const { signal, ttlMs, maxHoldMs, graceMs, label } = options;
   // A minimum hold from the manager's defaults would block the next period.
-  const wanted = requests.check(name, { ...lease, waitMs, minHoldMs: 0 });
-  const run = runOf(requests, name, { period, timeZone, runKey, at });
+  const wanted = requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
+  const selected = occurrenceOf(requests, options);
+  const occurrence = selected instanceof Promise ? await selected : selected;
+  const run = new JobRun(requests, name, occurrence);
   wanted.signal?.throwIfAborted();
+  requests.checkOpen();
+  // An exception in the listener must not interrupt the run between two writes.
+  const warn = (warning: JobWarning | undefined): void => warning && queueMicrotask(() => onWarning(warning));
   let outcome: JobEvent["outcome"] = "failed";
   try {
-    const result = await requests.keeper.during(run.attempt(wanted, retryFailed, callback));
+    const result = await requests.keeper.during(run.attempt(wanted, { callback, retryFailed, backfill, warn }));
     outcome = result.status === "running" && result.skipped ? "skipped" : result.status;
     return result;
   } finally {
-    events.publish({ name, engine: requests.engine.traits.engine, period: run.period, outcome } satisfies JobEvent);
+    if (events.hasSubscribers) {
+      const { engine } = requests.engine.traits;
+      const { period, durationMs } = run;
+      const nextSuccessDueMs = successDueMs(occurrence, durationMs);
+      events.publish({ name, engine, period, outcome, durationMs, nextSuccessDueMs } satisfies JobEvent);
+    }
   }
 }
 
-export async function jobStatus(requests: Requests, name: string, schedule?: JobSchedule): Promise<JobStatus | null> {
+/** A problem with the schedule recurs in every period, so it is reported once per job. */
+function processWarnings(name: string): (warning: JobWarning) => void {
+  return ({ code, message }) => {
+    if (code === JOB_WARNINGS.schedule) {
+      if (warnedJobs.has(name)) return;
+      if (warnedJobs.size >= MAX_WARNED_JOBS) warnedJobs.clear();
+      warnedJobs.add(name);
+    }
+    warnOnce(code, message);
+  };
+}
+
+function successDueMs({ schedule, period: { startMs, endMs } }: Occurrence, durationMs = 0): number | undefined {
+  return startMs === null || endMs === null ? undefined : nextStartDueMs(schedule, startMs, endMs) + 2 * durationMs;
+}
+
+export async function jobStatus(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobStatus | null> {
   const run = await currentRun(requests, name, schedule);
   return run && (await requests.keeper.during(run.status()));
 }
 
-export async function clearJob(requests: Requests, name: string, schedule?: JobSchedule): Promise<JobPeriod | null> {
+export async function clearJob(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobPeriod | null> {
   const run = await currentRun(requests, name, schedule);
   if (run === null) return null;
   const wanted = requests.check(name, { waitMs: 0, minHoldMs: 0 });
   return await requests.keeper.during(requests.scoped(name, wanted, () => run.clear()));
 }
 
-async function currentRun(requests: Requests, name: string, given: JobSchedule | undefined): Promise<JobRun | null> {
+async function currentRun(requests: Requests, name: string, given: GivenSchedule | undefined): Promise<JobRun | null> {
   checkName(name);
   requests.checkOpen();
   if (given !== undefined && given !== null) {
     checkObject(given, JOB_OPTIONS);
-    return runOf(requests, name, given);
+    return new JobRun(requests, name, await occurrenceOf(requests, given));
   }
-  const schedule = await requests.keeper.during(new JobRecords(markersOf(requests.engine), name).readSchedule());
-  return schedule && new JobRun(requests, name, schedule, requests.clock.wallMs());
+  const { schedule } = await requests.keeper.during(new JobRecords(markersOf(requests.engine), name).readState());
+  return schedule && new JobRun(requests, name, await occurrenceAt(schedule, requests.clock.wallMs()));
 }
 
-function runOf(requests: Requests, name: string, { period, timeZone, runKey, at }: JobSchedule): JobRun {
+/** Synchronous for a window, so that its attempt starts in the caller's turn. */
+function occurrenceOf(requests: Requests, given: GivenSchedule): Occurrence | Promise<Occurrence> {
   const nowMs = requests.clock.wallMs();
-  const atMs: unknown = at?.valueOf() ?? nowMs;
+  const atMs: unknown = given.at?.valueOf() ?? nowMs;
   if (typeof atMs !== "number" || !(atMs >= 0 && atMs <= nowMs + DAY_MS)) {
     throw new ConfigError("at must be a Date or milliseconds since the Unix epoch, at most one day in the future");
   }
-  return new JobRun(requests, name, checkSchedule(period, timeZone, runKey), atMs);
+  const schedule = checkSchedule(given, nowMs);
+  return schedule.cron === undefined ? windowOccurrence(schedule, atMs) : occurrenceAt(schedule, atMs);
 }

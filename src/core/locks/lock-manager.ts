@@ -3,6 +3,7 @@ import type { Traits } from "../contract/engine.ts";
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
+import { enableJobSummaries } from "../jobs/job-summary.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
 import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecated.ts";
@@ -196,6 +197,7 @@ class EngineLockManager implements LockManager {
 
   constructor(engine: ManagedEngine, defaults: LeaseOptions) {
     this.#requests = new Requests(engine, defaults);
+    enableJobSummaries(this, this.#requests);
   }
 
   static async drain(manager: object, finishMs: number, sinceMs: number): Promise<void> {

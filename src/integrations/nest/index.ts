@@ -6,7 +6,7 @@ import { connect, type Engine, type LeaseOptions, type LockManager } from "../..
 import { Shutdown, shutdownModules } from "./shutdown.ts";
 import { LOCKS } from "./tokens.ts";
 
-export { Lock, type OncePerLockOptions } from "./lock-decorator.ts";
+export { type CronLockOptions, Lock, type OncePerLockOptions } from "./lock-decorator.ts";
 export { LOCKS } from "./tokens.ts";
 
 export interface HoldfastModuleOptions {

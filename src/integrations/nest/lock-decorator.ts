@@ -1,6 +1,12 @@
 /** The `@Lock` method decorator. */
 import { Inject } from "@nestjs/common";
-import { ConfigError, type JobOptions, type LockManager, type RequestOptions } from "../../index.ts";
+import {
+  ConfigError,
+  type CronJobOptions,
+  type JobOptions,
+  type LockManager,
+  type RequestOptions,
+} from "../../index.ts";
 import { LOCKS } from "./tokens.ts";
 
 /** Makes `@Lock` run the method once per period, as `locks.oncePer` does. */
@@ -10,6 +16,9 @@ export interface OncePerLockOptions extends Omit<JobOptions, "period" | "at" | "
   /** A run key, or a function that derives it from the method's arguments. */
   runKey?: string | ((...parameters: never[]) => string) | undefined;
 }
+
+/** Makes `@Lock` run the method once per tick of `cron`, which must match the expression of `@Cron`. */
+export interface CronLockOptions extends Omit<CronJobOptions, "period" | "at" | "runKey"> {}
 
 const INJECTED = Symbol("locks of the decorated class");
 
@@ -23,11 +32,11 @@ type LockDecorator<Parameters extends unknown[]> = <Method extends (...parameter
  * Runs the method under a lock, as `locks.request` does.
  *
  * @param name The lock name, or a function that derives it from the method's arguments.
- * @param options If `ifAvailable` or `oncePer` causes the method to be skipped, the call resolves to undefined.
+ * @param options If `ifAvailable`, `cron` or `oncePer` causes the method to be skipped, the call resolves to undefined.
  */
 export function Lock<Parameters extends unknown[] = never[]>(
   name: string | ((...parameters: Parameters) => string),
-  options: RequestOptions | OncePerLockOptions = {},
+  options: RequestOptions | OncePerLockOptions | CronLockOptions = {},
 ): LockDecorator<Parameters> {
   return (target, key, descriptor) => {
     const method = descriptor?.value;
@@ -39,13 +48,13 @@ export function Lock<Parameters extends unknown[] = never[]>(
         throw new ConfigError(`${String(key)} uses @Lock() and must be called on an instance that Nest created`);
       const lockName = typeof name === "string" ? name : name(...parameters);
       const run = (): Promise<unknown> => method.apply(this, parameters);
-      const { oncePer: period, ...others } = (options ?? {}) as Partial<OncePerLockOptions>;
-      if (period === undefined) {
+      const { oncePer: period, cron, ...others } = (options ?? {}) as Partial<OncePerLockOptions & CronLockOptions>;
+      if (period === undefined && cron === undefined) {
         return await locks.request(lockName, others, (lock) => (lock === null ? undefined : run()));
       }
       const { runKey: keyOf, ...rest } = others;
       const runKey = typeof keyOf === "function" ? keyOf(...(parameters as unknown[] as never[])) : keyOf;
-      const result = await locks.oncePer(lockName, { ...rest, period, runKey }, run);
+      const result = await locks.oncePer(lockName, { ...rest, period, cron, runKey } as JobOptions, run);
       return result.status === "ran" ? result.value : undefined;
     };
     copyIdentity(method, locked);

@@ -1,0 +1,20 @@
+/** `holdfast jobs [PREFIX]`: the schedule, last run and health of each scheduled job. */
+import { listJobs } from "../index.ts";
+import type { Arguments } from "./arguments.ts";
+import { EXIT } from "./exit-codes.ts";
+import { healthOf, healthToJson, jobTable } from "./job-table.ts";
+import { lookOf, print, printJson } from "./output.ts";
+import { say } from "./report.ts";
+import { chooseStore, withLocks } from "./store.ts";
+
+export async function jobs(given: Arguments): Promise<number> {
+  const [prefix] = given.positionals;
+  const store = chooseStore(given, process.env);
+  const found = await withLocks(store, (locks) => listJobs(locks, { prefix, graceMs: given.time("grace") }));
+  if (given.has("json")) await printJson(found.map((job) => ({ name: job.name, ...healthToJson(job) })));
+  else if (found.length > 0) await print(`${jobTable(found, Date.now(), lookOf(process.env)).join("\n")}\n`);
+  else say(`no jobs in ${store.shown}`);
+  // A monitor that reads the wrong store, or one that was flushed, must not report success.
+  const isHealthy = found.length > 0 && found.every((job) => ["ok", "running"].includes(healthOf(job)));
+  return given.has("check") && !isHealthy ? EXIT.failure : EXIT.ok;
+}

@@ -1,0 +1,172 @@
+/** Reports the health of jobs. These are functions because the `LockManager` interface gains no required members. */
+import { ConfigError } from "../../runtime/errors.ts";
+import { labelled } from "../locks/label.ts";
+import { checkName, checkObject } from "../locks/options.ts";
+import type { Requests } from "../locks/requests.ts";
+import { markersOf } from "./hold-markers.ts";
+import type { JobFilter, JobSummary, JobSummaryOptions, ScheduledJobs } from "./job.ts";
+import { jobNames } from "./job-directory.ts";
+import { afterStart, type JobHistory } from "./job-history.ts";
+import { JobRecords, type JobState } from "./job-records.ts";
+import { lengthText, nextStartDueMs, occurrenceAt, type Schedule, windowOccurrence } from "./schedule.ts";
+
+/** Bounds the load of a listing, so that it cannot delay renewals. */
+const CONCURRENT_JOBS = 16;
+const MAX_READS = 5;
+
+const managers = new WeakMap<ScheduledJobs, Requests>();
+
+export function enableJobSummaries(locks: ScheduledJobs, requests: Requests): void {
+  managers.set(locks, requests);
+}
+
+/**
+ * Lists the jobs that have run in the last 90 days or three periods, ordered by name. Costs a few reads per job.
+ * @param locks A lock manager from `connect`.
+ * @throws `EngineUnavailableError`; `NotSupportedError` on an engine without scheduled jobs.
+ * @example
+ * import { connect, listJobs } from "holdfast";
+ *
+ * const locks = await connect("sqlite:./locks.db");
+ * for (const { name, isFailed, isOverdue } of await listJobs(locks)) {
+ *   if (isFailed || isOverdue) console.error(name, "needs attention");
+ * }
+ * await locks.close();
+ */
+export async function listJobs(locks: ScheduledJobs, filter: JobFilter = {}): Promise<JobSummary[]> {
+  const requests = requestsOf(locks);
+  checkObject(filter, ["prefix", "graceMs"]);
+  const { prefix = "" } = filter;
+  if (typeof prefix !== "string") throw new TypeError("prefix must be a string");
+  const graceMs = checkGrace(filter);
+  const names = [...(await requests.keeper.during(jobNames(requests)))]
+    .filter((name) => name.startsWith(prefix))
+    .sort();
+  const jobs: JobSummary[] = [];
+  for (let from = 0; from < names.length; from += CONCURRENT_JOBS) {
+    const batch = names.slice(from, from + CONCURRENT_JOBS).map((name) => summarize(requests, name, graceMs));
+    jobs.push(...(await requests.keeper.during(Promise.all(batch))).filter((job) => job !== null));
+  }
+  return jobs;
+}
+
+/** Like `listJobs`, for one job. Resolves to null if the store has no record of it. */
+export async function describeJob(
+  locks: ScheduledJobs,
+  name: string,
+  options: JobSummaryOptions = {},
+): Promise<JobSummary | null> {
+  const requests = requestsOf(locks);
+  checkName(name);
+  checkObject(options, ["graceMs"]);
+  return await requests.keeper.during(summarize(requests, name, checkGrace(options)));
+}
+
+/**
+ * Deletes the schedule and last run of a retired job, so that it is no longer reported as overdue. Periods that are used up stay
+ * used up. Resolves to false if there was no such job. Rejects with `LockTimeoutError` while a run is in progress.
+ */
+export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boolean> {
+  const requests = requestsOf(locks);
+  const wanted = requests.check(name, { waitMs: 0, minHoldMs: 0 });
+  const records = new JobRecords(markersOf(requests.engine), name);
+  const forget = async (): Promise<boolean> => {
+    if ((await records.readState()).schedule === null) return false;
+    await records.deleteState();
+    return true;
+  };
+  return await requests.keeper.during(requests.scoped(name, wanted, forget));
+}
+
+function requestsOf(locks: ScheduledJobs): Requests {
+  const requests = managers.get(locks);
+  if (requests === undefined) throw new TypeError("the first argument must be a lock manager that connect() returned");
+  requests.checkOpen();
+  return requests;
+}
+
+function checkGrace({ graceMs }: JobSummaryOptions): number | undefined {
+  if (graceMs === undefined || (typeof graceMs === "number" && graceMs >= 0)) return graceMs;
+  throw new ConfigError("graceMs must be a number of at least 0. The value is in milliseconds.");
+}
+
+async function summarize(requests: Requests, name: string, graceMs: number | undefined): Promise<JobSummary | null> {
+  const records = new JobRecords(markersOf(requests.engine), name);
+  const nowMs = requests.clock.wallMs();
+  let seen: string | undefined;
+  for (let reads = 1; ; reads++) {
+    const state = await records.readState();
+    const { schedule } = state;
+    if (schedule === null) return null;
+    const history = await completeHistory(records, name, state, nowMs);
+    const { run, latest } = history ?? {};
+    const isUnfinished = run?.outcome === "unknown" && run.durationMs === null;
+    const holders = isUnfinished ? await requests.reads.holders(name) : [];
+    const isRunning = holders.some(
+      ({ token, value }) => value === run?.id && ["", String(token)].includes(run?.token ?? ""),
+    );
+    // A run that ended between the two reads would look like a crash, so the same record must be seen again.
+    if (isUnfinished && !isRunning && seen !== JSON.stringify(run) && reads < MAX_READS) {
+      seen = JSON.stringify(run);
+      continue;
+    }
+    const current = await occurrenceAt(schedule, nowMs);
+    // Without any record of a run, the schedule's marker still dates from one.
+    const { startMs, endMs } = latest ?? (await occurrenceAt(schedule, state.window?.marker.sinceMs ?? nowMs)).period;
+    const outcomes = [run, latest].flatMap((each) => (each && !(isRunning && each.id === run?.id) ? each.outcome : []));
+    return {
+      name,
+      schedule: asOptions(schedule),
+      lastRun: run === undefined ? null : lastRunOf(run),
+      lastSuccessMs: history?.lastSuccessMs ?? null,
+      nextMs: current.period.endMs,
+      isRunning,
+      isFailed: outcomes.some((outcome) => outcome !== "succeeded"),
+      isOverdue: startMs !== null && endMs !== null && nowMs > nextStartDueMs(schedule, startMs, endMs, graceMs),
+    };
+  }
+}
+
+/** Adds the runs of clients that keep no history, from the records of the previous and the current window. */
+async function completeHistory(
+  records: JobRecords,
+  name: string,
+  { history: stored, schedule }: JobState,
+  nowMs: number,
+): Promise<JobHistory | undefined> {
+  let history = stored?.value;
+  if (schedule === null || schedule.cron !== undefined) return history;
+  const current = windowOccurrence(schedule, nowMs);
+  const { startMs } = current.period;
+  const windows = startMs === null ? [current] : [windowOccurrence(schedule, startMs - current.lengthMs / 2), current];
+  for (const window of windows) {
+    const marker = await records.readRun(window.id);
+    if (marker === null) continue;
+    const { label, host, pid } = labelled(marker.client);
+    const outcome = await records.readOutcome(window.id);
+    const known = [history?.run, history?.latest].find((each) => each?.id === window.id);
+    // Such a client may also have rerun a period that the history reports as failed.
+    const isRerun =
+      outcome === "succeeded" && known?.outcome !== outcome && marker.sinceMs > Number(stored?.marker.sinceMs);
+    const isLater = !known && (window.period.startMs ?? Infinity) > (history?.latest?.startMs ?? -Infinity);
+    if (!isRerun && !isLater) continue;
+    history = afterStart(history, name, window, { by: { label, host, pid }, token: "", startMs: marker.sinceMs });
+    history = {
+      ...history,
+      run: { ...history.run, outcome },
+      latest: history.latest?.id === window.id ? { ...history.latest, outcome } : history.latest,
+      lastSuccessMs: outcome === "succeeded" ? marker.sinceMs : history.lastSuccessMs,
+    };
+  }
+  return history;
+}
+
+function lastRunOf({ period, by, startMs, durationMs, outcome, exitCode }: JobHistory["run"]): JobSummary["lastRun"] {
+  return { period, by, startMs, durationMs, outcome, exitCode };
+}
+
+function asOptions(schedule: Schedule): JobSummary["schedule"] {
+  if (schedule.cron !== undefined) return { cron: schedule.cron, timeZone: schedule.timeZone };
+  const { timeZone, runKey } = schedule;
+  return { period: lengthText(schedule), ...(timeZone && { timeZone }), ...(runKey && { runKey }) };
+}

@@ -1,0 +1,108 @@
+/** Detects and words the conditions under which a job would otherwise miss or repeat work silently. */
+import type { JobRunning, JobWarning } from "./job.ts";
+import { isBackfill } from "./job-history.ts";
+import type { JobState } from "./job-records.ts";
+import { windowAt } from "./period.ts";
+import { describeSchedule, type Occurrence, occurrenceAt } from "./schedule.ts";
+import { canonicalZone, HOUR_MS, hostOffsetsMs, isAmbiguousZone } from "./time-zone.ts";
+
+/** The messages apply to the library and the CLI. */
+const USE_CRON = "Pass the scheduler's expression as cron (--cron)";
+
+export const JOB_WARNINGS = {
+  schedule: "HOLDFAST_JOB_SCHEDULE",
+  skipped: "HOLDFAST_JOB_SKIPPED",
+  lockLost: "HOLDFAST_JOB_LOCK_LOST",
+  notRecorded: "HOLDFAST_JOB_NOT_RECORDED",
+} as const;
+
+function warning(kind: keyof typeof JOB_WARNINGS, name: string, text: string): JobWarning {
+  return { code: JOB_WARNINGS[kind], message: `job ${JSON.stringify(name)}: ${text}` };
+}
+
+function isoTime(ms: number): string {
+  return `${new Date(ms).toISOString().slice(0, 19)}Z`;
+}
+
+export function skipped(name: string, { period, by, sinceMs }: JobRunning): JobWarning {
+  const run = `${period.startMs === null ? "run key" : "period"} ${period.key}`;
+  const cause = `another run is still in progress (${by.label} since ${isoTime(sinceMs)})`;
+  return warning("skipped", name, `${run} is skipped: ${cause}`);
+}
+
+export function lockVanished(name: string): JobWarning {
+  const advice = "Check for an eviction, or a flush, restart or failover of the store.";
+  return warning(
+    "lockLost",
+    name,
+    `its lock was lost during the run, so another run may have overlapped it. ${advice}`,
+  );
+}
+
+export function notRecorded(name: string, what: string, error: unknown): JobWarning {
+  const reason = error instanceof Error ? error.message : String(error);
+  return warning("notRecorded", name, `${what} was not recorded, so its reported status may be wrong: ${reason}`);
+}
+
+export function uncheckedBackfill(name: string, { period }: Occurrence): JobWarning {
+  return warning("schedule", name, `period ${period.key} is too old to tell whether it has run before; running it now`);
+}
+
+/** A scheduler in local time fires at another UTC time after the offset changes, which may fall into a neighboring window. */
+export function unsafeZone(name: string, { schedule, period, atMs, lengthMs }: Occurrence): JobWarning | undefined {
+  const { timeZone } = schedule;
+  if (timeZone !== undefined && isAmbiguousZone(timeZone)) {
+    const text = `the time zone ${timeZone} is ambiguous and selects ${canonicalZone(timeZone)}. Use an IANA name.`;
+    return warning("schedule", name, text);
+  }
+  if (schedule.cron !== undefined || timeZone !== undefined || lengthMs < 2 * HOUR_MS) return undefined;
+  const [currentMs = 0, ...others] = hostOffsetsMs(atMs);
+  if (others.every((offsetMs) => windowAt(schedule, atMs + currentMs - offsetMs).key === period.key)) return undefined;
+  return warning(
+    "schedule",
+    name,
+    "periods are aligned to UTC, and daylight saving time on this host moves this time of day into another period, which " +
+      `drops a run. ${USE_CRON}, or set timeZone (--time-zone) to the scheduler's zone.`,
+  );
+}
+
+/** Schedules that differ only in spelling select the same period, and agree. */
+export async function disagreement(name: string, own: Occurrence, state: JobState): Promise<JobWarning | undefined> {
+  const { schedule, history } = state;
+  const { startMs, endMs } = own.period;
+  if (schedule === null || schedule.runKey !== undefined || endMs === null) return undefined;
+  if (history !== null && isBackfill(history.value, endMs, history.value.run.startMs)) return undefined;
+  const [stored, given] = [describeSchedule(schedule), describeSchedule(own.schedule)];
+  if (stored === given) return undefined;
+  // This host may not know the other's time zone.
+  const other = await occurrenceAt(schedule, own.atMs).catch(() => undefined);
+  if (other?.id === own.id && other.period.startMs === startMs && other.period.endMs === endMs) return undefined;
+  const advice =
+    own.schedule.cron === undefined ? `${USE_CRON} on every host` : "Use one expression and time zone on every host";
+  return warning(
+    "schedule",
+    name,
+    `this host uses ${given}, but the last run used ${stored}. Hosts that disagree drop or repeat runs. ${advice}.`,
+  );
+}
+
+/** Hosts that fire for the same tick arrive close together. A much later attempt is probably another tick, which is dropped. */
+export function usedUpEarlier(name: string, own: Occurrence, usedAtMs: number, nowMs: number): JobWarning | undefined {
+  const { schedule, period, lengthMs } = own;
+  const atMs = Math.min(own.atMs, nowMs);
+  if (period.startMs === null || atMs - usedAtMs < Math.max(sameTickMs(lengthMs), 5_000)) return undefined;
+  // With cron, a late attempt is expected to be a late host or a retry, unless it is closer to the next tick.
+  if (schedule.cron !== undefined && atMs - period.startMs < lengthMs / 2) return undefined;
+  const advice =
+    schedule.cron === undefined
+      ? `If this is another tick of the scheduler, it is dropped. ${USE_CRON}.`
+      : `If this is another tick, check this host's clock and that the scheduler uses ${describeSchedule(schedule)}.`;
+  const text = `period ${period.key} was used up at ${isoTime(usedAtMs)}, long before this attempt, which does not run.`;
+  return warning("schedule", name, `${text} ${advice}`);
+}
+
+/** Cron restarts a step every hour, so the ticks of an uneven step such as 59 minutes can be one minute apart. */
+function sameTickMs(lengthMs: number): number {
+  const isUneven = lengthMs < HOUR_MS && HOUR_MS % lengthMs !== 0;
+  return Math.min(lengthMs / 2, isUneven ? 45_000 : 600_000);
+}

@@ -1,0 +1,52 @@
+/**
+ * A replaceable JSON value in the labels of two markers. Replacing a marker takes a deletion and a write, so writers alternate
+ * between the two: neither a reader nor a crash can then find the value missing. The higher version wins.
+ */
+import type { Client } from "../contract/engine.ts";
+import type { Marker, Markers } from "../contract/markers.ts";
+import { labelled, withLabel } from "../locks/label.ts";
+
+export interface Versioned<T> {
+  /** Its parity selects the marker. */
+  readonly version: number;
+  readonly value: T;
+  readonly marker: Marker;
+}
+
+export class MarkerRegister<T> {
+  readonly #markers: Markers;
+  readonly #nameOf: (slot: number) => string;
+
+  constructor(markers: Markers, nameOf: (slot: number) => string) {
+    this.#markers = markers;
+    this.#nameOf = nameOf;
+  }
+
+  async read(): Promise<Versioned<T> | null> {
+    const markers = await Promise.all([0, 1].map((slot) => this.#markers.get(this.#nameOf(slot))));
+    const values = markers.flatMap((marker) => parseVersioned<T>(marker) ?? []);
+    return values.sort((left, right) => right.version - left.version)[0] ?? null;
+  }
+
+  /** `version` must follow the one that the caller read under its lock. Idempotent. */
+  async write(version: number, value: T, ttlMs: number, client: Client): Promise<void> {
+    const name = this.#nameOf(version % 2);
+    await this.#markers.delete(name);
+    await this.#markers.set(name, Math.ceil(ttlMs), withLabel(client, JSON.stringify({ version, value })));
+  }
+
+  async delete(): Promise<void> {
+    await Promise.all([0, 1].map((slot) => this.#markers.delete(this.#nameOf(slot))));
+  }
+}
+
+/** Undefined for a marker in any other format. */
+export function parseVersioned<T>(marker: Marker | null): Versioned<T> | undefined {
+  if (marker === null) return undefined;
+  try {
+    const { version, value } = JSON.parse(labelled(marker.client).label) as Versioned<T>;
+    return Number.isSafeInteger(version) && value ? { version, value, marker } : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,76 @@
+/** Validates the schedule of a job, and selects one of its periods. */
+import { ConfigError } from "../../runtime/errors.ts";
+import { checkExpression, loadTicks, type TickSchedule } from "./cron.ts";
+import { checkWindow, type JobPeriod, maxLengthMs, windowAt, type WindowSchedule } from "./period.ts";
+import { checkTimeZone, DAY_MS, hostZone } from "./time-zone.ts";
+
+export type Schedule = WindowSchedule | TickSchedule;
+
+/** One period of a schedule. */
+export interface Occurrence {
+  readonly schedule: Schedule;
+  readonly period: JobPeriod;
+  /** The time that selected the period. */
+  readonly atMs: number;
+  /** Identifies the run in the store. A tick is identified by its instant alone, so that its record outlasts a new expression. */
+  readonly id: string;
+  /** The nominal length of a window, or the time until the next tick. */
+  readonly lengthMs: number;
+}
+
+interface ScheduleOptions {
+  readonly period?: unknown;
+  readonly cron?: unknown;
+  readonly timeZone?: string | undefined;
+  readonly runKey?: string | undefined;
+}
+
+/** Throws `ConfigError`. The fields of a cron expression are validated by `occurrenceAt`, which loads the parser. */
+export function checkSchedule({ period, cron, timeZone, runKey }: ScheduleOptions, nowMs: number): Schedule {
+  if (cron !== undefined && (period !== undefined || runKey !== undefined)) {
+    throw new ConfigError("cron cannot be combined with period or runKey. Remove one of them.");
+  }
+  const schedule =
+    cron === undefined
+      ? checkWindow(period, timeZone, runKey)
+      : { cron: checkExpression(cron), timeZone: timeZone ?? hostZone(nowMs) };
+  if (timeZone !== undefined) checkTimeZone(timeZone);
+  return schedule;
+}
+
+/** Rejects with `ConfigError`. */
+export async function occurrenceAt(schedule: Schedule, atMs: number): Promise<Occurrence> {
+  if (schedule.cron === undefined) return windowOccurrence(schedule, atMs);
+  const period = (await loadTicks(schedule))(atMs);
+  const startMs = Number(period.startMs);
+  const id = `cron@${new Date(startMs).toISOString().slice(0, 19)}Z`;
+  return { schedule, period, atMs, id, lengthMs: Number(period.endMs) - startMs };
+}
+
+export function windowOccurrence(schedule: WindowSchedule, atMs: number): Occurrence {
+  const period = windowAt(schedule, atMs);
+  const id = schedule.runKey === undefined ? `${schedule.length}@${period.key}` : `#${schedule.runKey}`;
+  return { schedule, period, atMs, id, lengthMs: maxLengthMs(schedule) };
+}
+
+/**
+ * The time by which the run after the period that ends at `endMs` must have started. A scheduler may fire anywhere within a
+ * window, so that run is not late until its window ends. `graceMs` defaults to one period, from 5 seconds to 5 minutes.
+ */
+export function nextStartDueMs(schedule: Schedule, startMs: number, endMs: number, graceMs?: number): number {
+  const dueMs = schedule.cron === undefined ? Number(windowAt(schedule, endMs).endMs) : endMs;
+  return dueMs + (graceMs ?? Math.min(Math.max(endMs - startMs, 5_000), 300_000));
+}
+
+/** The length of a window as the `period` option writes it, such as "90m". */
+export function lengthText({ length }: WindowSchedule): string {
+  if (length === "month") return "1mo";
+  const units = Object.entries({ w: 7 * DAY_MS, d: DAY_MS, h: 3_600_000, m: 60_000, s: 1_000 });
+  const [unit, unitMs] = units.find(([, ms]) => length % ms === 0) ?? ["ms", 1];
+  return `${length / unitMs}${unit}`;
+}
+
+export function describeSchedule(schedule: Schedule): string {
+  const text = schedule.cron === undefined ? `once per ${lengthText(schedule)}` : `cron "${schedule.cron}"`;
+  return `${text} in ${schedule.timeZone ?? "UTC"}`;
+}

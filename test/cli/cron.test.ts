@@ -1,0 +1,94 @@
+/** `--cron`, `--at`, `holdfast jobs` and the warnings about schedules. Every call has its own wall clock. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { requireFacility } from "../../servers/facilities.ts";
+import { jobTable } from "../../src/cli/job-table.ts";
+import { folder, MAIN, start } from "./command-line.ts";
+
+requireFacility("posix");
+
+const { path } = await folder("cron");
+const LATE = ["--cron", "30 23 * * *"];
+
+/** "EXITCODE STDOUT STDERR", from a host in Berlin whose clock reads `time`. */
+async function call(time, words, env = {}) {
+  const shift = `const now = Date.now, by = ${Date.parse(time)} - now(); Date.now = () => now() + by;`;
+  const { code, stdout, stderr } = await start(
+    process.execPath,
+    ["--import", `data:text/javascript,${encodeURIComponent(shift)}`, MAIN, ...words],
+    { env: { HOLDFAST_URL: `sqlite:${join(path, "locks.db")}`, TZ: "Europe/Berlin", XDG_STATE_HOME: path, ...env } },
+  ).finished;
+  return `${code} ${stdout}${stderr}`.trim();
+}
+
+test("a host that starts after midnight does not take the next tick, and --at selects other runs", async () => {
+  const run = (time, ...words) => call(time, ["run", "close", ...LATE, ...words, "-c", "echo ran"]);
+  assert.equal(await run("2027-03-01T23:30+01:00"), "0 ran");
+  assert.equal(await run("2027-03-02T01:10+01:00"), "0");
+  const now = "2027-03-02T23:30+01:00";
+  assert.equal(await run(now), "0 ran");
+  assert.equal(await run(now, "--at", "2027-03-01"), "0");
+  assert.match(
+    await call(now, ["show", "close", "--at", "2027-03-01T23:00Z"]),
+    /03-01T23:30:00\+01:00 is already done/,
+  );
+  assert.match(await call(now, ["clear", "close", "--at", "2027-03-01T23:30"]), /^0 cleared period 2027-03-01T23:30/);
+  assert.equal(await run(now, "--at", "2027-03-01"), "0 ran");
+  assert.match(
+    await run(now, "--at", "2026-01-01"),
+    /^0 ran\nholdfast: .*2026-01-01T23:30:00\+01:00 is too old to tell/,
+  );
+  assert.match(await run(now, "--at", "2027-04-01"), /^64 holdfast: --at must be at most one day in the future/);
+  assert.match(await call(now, ["run", "x", "--cron", "61 * * * *", "-c", "echo ran"]), /^64 .*expression is invalid/);
+});
+
+test("jobs reports healthy, failed and overdue jobs to any host", async () => {
+  const night = "2027-03-02T23:30+01:00";
+  await call(night, ["run", "n/ok", ...LATE, "-c", "true"]);
+  await call(night, ["run", "n/failed", ...LATE, "--retry-failed", "-c", "exit 3"]);
+  await call("2027-03-01T23:30+01:00", ["run", "n/missed", ...LATE, "-c", "true"]);
+  const morning = (...words) =>
+    call("2027-03-03T08:00+01:00", words, { TZ: "UTC", XDG_STATE_HOME: join(path, "other") });
+  const output = await morning("jobs", "n/", "--json", "--check");
+  assert.match(output, /^1 /);
+  assert.deepEqual(
+    JSON.parse(output.slice(2)).map(({ name, health, lastRun, next }) => [name, health, lastRun.exitCode, next]),
+    [
+      ["n/failed", "failed", 3, "2027-03-03T22:30:00.000Z"],
+      ["n/missed", "overdue", 0, "2027-03-03T22:30:00.000Z"],
+      ["n/ok", "ok", 0, "2027-03-03T22:30:00.000Z"],
+    ],
+  );
+  assert.match(await morning("jobs", "n/ok", "--check"), /^0 NAME .*\nn\/ok +ok +30 23 \* \* \* +Europe\/Berlin/);
+  assert.match(await morning("show", "n/failed"), /^last run: \S+ failed with exit code 3 .*\nlast success: none/m);
+  assert.match(await morning("clear", "n/missed", "--forget"), /^0 removed n\/missed/);
+  assert.match(await morning("jobs", "n/missed", "--check"), /^1 holdfast: no jobs in /);
+});
+
+test("the table keeps the state and the result at 80 columns", () => {
+  const lastRun = {
+    startMs: 0,
+    durationMs: 5_000,
+    outcome: "failed",
+    exitCode: 3,
+    by: { label: "a-long-host-name:4711" },
+  };
+  const schedule = { cron: "0 9-17 * * mon-fri", timeZone: "America/Argentina/Buenos_Aires" };
+  const job = { name: "x".repeat(99), schedule, lastRun, lastSuccessMs: null, nextMs: 9e7, isFailed: true };
+  const [, line] = jobTable([job], 3.6e7, { colour: false, columns: 80 });
+  assert.match(line, /^x+… +failed +0 9-17 .* 10 h ago +exit 3 +- +in 15 h$/);
+  assert.ok(line.length <= 80);
+});
+
+test("warnings about the schedule and the default store are printed unless -q is given", async () => {
+  const run = (time, ...words) => call(time, ["run", "sync", "--once-per", "45m", ...words, "-c", "echo ran"]);
+  assert.equal(await run("2027-01-01T00:45Z"), "0 ran");
+  assert.match(await run("2027-01-01T01:00Z"), /^0 holdfast: job "sync": .* long before this attempt.*--cron/);
+  assert.equal(await run("2027-01-01T01:00Z", "-q"), "0");
+  const local = (time, ...words) =>
+    call(time, ["run", ...words, ...LATE, "-c", "echo ran"], { HOLDFAST_URL: undefined });
+  assert.match(await local("2027-01-01T22:30Z", "first"), /^0 ran\nholdfast: first: other hosts .*HOLDFAST_URL/);
+  assert.equal(await local("2027-01-02T22:30Z", "first"), "0 ran");
+  assert.equal(await local("2027-01-01T22:30Z", "quiet", "-q"), "0 ran");
+});
