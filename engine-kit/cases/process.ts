@@ -52,25 +52,18 @@ export const PROCESS: readonly CaseDefinition[] = [
   },
   {
     id: "process/forgotten-handle",
-    title: "a lock whose handle is garbage collected is given up, with one warning, and others get it",
+    title: "a lock whose handle is garbage collected stays held, without a warning",
     needs: { peers: "alone" },
     body: async (stage) => {
       const peer = await stage.processPeer();
       await peer.acquire("lock", stage.name, { ttlMs: 60_000 });
-      await peer.acquire("other", `${stage.name} released`);
-      await peer.release("other");
-      assert.deepEqual(await peer.forget("other", 1_500), []);
-      const warnings = await peer.forget("lock", stage.hangMs);
-      assert.equal(warnings.length, 1, `warnings: ${warnings.join("; ")}`);
-      assert.match(warnings[0] ?? "", /garbage collected/);
-      assert.ok(warnings[0]?.includes(JSON.stringify(stage.name)));
-      await within(stage.hangMs, "the lock that was given up", peer.acquire("next", stage.name));
-      await peer.release("next");
+      assert.deepEqual(await peer.forget("lock", 1_500), []);
+      assert.equal(await peer.tryAcquire("next", stage.name), null);
     },
   },
   {
     id: "process/listened-to",
-    title: "a lock whose handle is garbage collected stays held while its signal has a listener",
+    title: "a lock whose handle is garbage collected is still renewed while its signal has a listener",
     incidents: [69],
     timingSensitive: "a short lease must be renewed in time",
     needs: { peers: "alone" },

@@ -47,6 +47,8 @@ export interface Verbs {
   renew(request: number, ttlMs: number | undefined): Promise<void>;
   handOver(request: number, ttlMs: number): Promise<void>;
   leave(request: number, how: "release" | "discard"): Promise<void>;
+  /** Drops a lost grant without releasing it, which would end the grace period of an eviction. */
+  forget(request: number): Promise<void>;
   inspect(name: string, options?: InspectOptions): Promise<Queue>;
   inspectMany(names: readonly string[]): Promise<readonly Queue[]>;
   setMarker(name: string, ttlMs: number, client: Client): Promise<void>;

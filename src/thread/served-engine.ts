@@ -135,6 +135,10 @@ export class ServedEngine implements Verbs {
     await grant?.leave(how);
   }
 
+  async forget(request: number): Promise<void> {
+    this.#grants.delete(request);
+  }
+
   async inspect(name: string, options?: InspectOptions): Promise<Queue> {
     for (const watch of this.#watches.values()) if (watch.name === name) watch.isTold = false;
     return await this.#open.engine.inspect(name, options);

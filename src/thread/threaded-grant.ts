@@ -5,8 +5,8 @@ import type { Granted } from "./messages.ts";
 import { SharedLease } from "./shared-lease.ts";
 import type { ThreadConnection } from "./thread-connection.ts";
 
-/** The lock thread keeps a lost grant until it is released, which its holder may never do. */
-const neverReleased = new FinalizationRegistry<() => void>((release) => release());
+/** The lock thread keeps a lost grant until it is released, which its holder may never do. Garbage collection only frees that memory. */
+const neverReleased = new FinalizationRegistry<() => void>((forget) => forget());
 
 export class ThreadedGrant implements Grant {
   readonly token: bigint;
@@ -91,7 +91,7 @@ export class ThreadedGrant implements Grant {
     if (this.#left !== undefined || this.#loss !== undefined) return;
     this.#loss = reason;
     this.#held.delete(this.#request);
-    neverReleased.register(this, leaving(this.#thread, this.#request));
+    neverReleased.register(this, forgetting(this.#thread, this.#request));
     this.#lossListener?.(reason, detail);
   }
 
@@ -104,6 +104,6 @@ export class ThreadedGrant implements Grant {
 }
 
 /** A separate function, so that the closure does not retain the grant. */
-function leaving(thread: ThreadConnection, request: number): () => void {
-  return () => void thread.call("leave", request, "release").catch(() => {});
+function forgetting(thread: ThreadConnection, request: number): () => void {
+  return () => void thread.call("forget", request).catch(() => {});
 }

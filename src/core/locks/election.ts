@@ -4,7 +4,6 @@
  */
 import { isCausedBy } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
-import { detached } from "../../runtime/context.ts";
 import { ConfigError, LockLostError } from "../../runtime/errors.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { valueProblem } from "../contract/name.ts";
@@ -110,13 +109,11 @@ export class QueueElection implements Election {
 
   /** One term. Resolves to whether it was the last. */
   async #serve(hold: Hold, callback: (term: HeldLock) => unknown, signal: AbortSignal): Promise<boolean> {
-    // The term's listeners must not run in the async context of the code that stops the election.
-    const stop = new AbortController();
-    const onAbort = (): void => detached(() => stop.abort(signal.reason));
+    const onAbort = (): void => hold.interrupt(signal.reason);
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort, { once: true });
     try {
-      await this.#requests.runInside(hold, handleFor(hold, stop.signal), false, callback);
+      await this.#requests.runInside(hold, handleFor(hold), false, callback);
       return true;
     } catch (error) {
       const lost = hold.loss !== undefined || (!hold.released && !hold.isHeld());

@@ -1,4 +1,4 @@
-/** The handle that the caller gets. Its state is in a `Hold`, so that it is noticed when the handle is garbage collected. */
+/** The handle that the caller gets. It exposes the public part of a `Hold`. */
 import type { LockMode } from "../contract/queue.ts";
 import type { Hold } from "./hold.ts";
 import type { RenewOptions } from "./options.ts";
@@ -15,8 +15,7 @@ export interface HeldLock extends AsyncDisposable {
   readonly token: bigint;
   /**
    * Aborts with a `LockLostError` when the lock is lost, at the latest `graceMs` before the deadline. Does not abort on
-   * release. A reference to this signal, or a listener on it, keeps the lock from being garbage collected; a signal
-   * derived with `AbortSignal.any` does not.
+   * release.
    */
   readonly signal: AbortSignal;
   /** Whether the lock is held, according to the local clocks. After a suspend it is false until a renewal succeeds. */
@@ -47,30 +46,12 @@ export interface HeldLock extends AsyncDisposable {
   toJSON(): { name: string; mode: LockMode; token: string };
 }
 
-/** The object that each signal protects from garbage collection. */
-const keptBy = new WeakMap<AbortSignal, unknown>();
-
-/**
- * A signal that aborts with the first of `sources`. While it can be reached or has listeners (Node sees to the latter),
- * `kept` is not garbage collected.
- */
-export function signalKeeping(kept: unknown, sources: AbortSignal[]): AbortSignal {
-  const signal = AbortSignal.any(sources);
-  keptBy.set(signal, kept);
-  return signal;
-}
-
 class Handle implements HeldLock {
   readonly #hold: Hold;
-  readonly #stop: AbortSignal | undefined;
-  /** Garbage collected when neither the handle nor its signal can be reached. */
-  readonly #reachable = {};
-  #signal: AbortSignal | undefined;
 
-  constructor(hold: Hold, stop: AbortSignal | undefined) {
+  constructor(hold: Hold) {
     this.#hold = hold;
-    this.#stop = stop;
-    hold.deliver(this.#reachable);
+    hold.deliver();
   }
 
   get name(): string {
@@ -86,9 +67,7 @@ class Handle implements HeldLock {
   }
 
   get signal(): AbortSignal {
-    const { signal } = this.#hold;
-    this.#signal ??= signalKeeping(this.#reachable, this.#stop === undefined ? [signal] : [signal, this.#stop]);
-    return this.#signal;
+    return this.#hold.signal;
   }
 
   isHeld(): boolean {
@@ -133,7 +112,6 @@ class Handle implements HeldLock {
   }
 }
 
-/** `stop` aborts the handle's signal too. */
-export function handleFor(hold: Hold, stop?: AbortSignal): HeldLock {
-  return new Handle(hold, stop);
+export function handleFor(hold: Hold): HeldLock {
+  return new Handle(hold);
 }

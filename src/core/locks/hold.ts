@@ -9,7 +9,6 @@ import { instant, sleep } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { serializable } from "../../runtime/json.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
-import { warn } from "../../runtime/warning.ts";
 import type { Grant } from "../contract/engine.ts";
 import { ClosedError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import {
@@ -32,9 +31,6 @@ const LATE_MS = 100;
 const FIRST_RETRY_MS = 20;
 /** How long a shutdown by signal waits for the owner of a handle to pass on the text of `handOver`. */
 const PASS_ON_MS = 5_000;
-
-/** Releases holds whose handles were garbage collected. */
-const forgotten = new FinalizationRegistry<Hold>((hold) => hold.forget());
 
 export class Hold {
   readonly name: string;
@@ -68,9 +64,6 @@ export class Hold {
   /** Whether the lock has ended. False during the grace period between the signal's abort and the deadline. */
   #gone = false;
   #controller: AbortController | undefined;
-  /** The argument of `deliver`, until it is registered for finalization. */
-  #toRegister: object | undefined;
-  #registered = false;
   #event: HoldEvent | undefined;
 
   constructor(keeper: HoldKeeper, grant: Grant, name: string, wanted: Wanted) {
@@ -258,18 +251,20 @@ export class Hold {
     detached(() => this.#controller?.abort(this.#notice));
   }
 
+  /** Aborts the signal with the caller's own reason. The lock stays held. */
+  interrupt(reason: unknown): void {
+    const { aborted } = this.signal;
+    if (!aborted) detached(() => this.#controller?.abort(reason));
+  }
+
   /** Ends it from our side: the signal aborts, then the lock is released. */
   async end(reason: LossReason): Promise<void> {
     this.#lose(reason, false);
     await this.release();
   }
 
-  /**
-   * The caller receives the lock: `maxHoldMs` starts, and the lock is released if `reachable` is garbage collected.
-   * Registering that costs more than a lock, so it is deferred until the first clock check.
-   */
-  deliver(reachable: object): void {
-    this.#toRegister = reachable;
+  /** The caller receives the lock, and `maxHoldMs` starts. */
+  deliver(): void {
     this.#isDelivered = true;
     if (this.#maxHoldMs === Infinity || this.#loss !== undefined) return;
     this.#endsAtMs = this.#keeper.clock.monotonicMs() + this.#maxHoldMs;
@@ -279,23 +274,7 @@ export class Hold {
 
   /** Compares the clocks to detect a suspend. */
   checkClocks(): void {
-    if (this.#toRegister !== undefined) {
-      forgotten.register(this.#toRegister, this, this);
-      this.#toRegister = undefined;
-      this.#registered = true;
-    }
     if (isUncertain(this.#grant.lease(), instant(this.#keeper.clock))) this.#renewSoon();
-  }
-
-  /** Releases a lock whose handle and signal are unreachable. */
-  forget(): void {
-    if (this.#released !== undefined || this.#loss !== undefined) return;
-    warn(
-      "HOLDFAST_FORGOTTEN",
-      `lock ${JSON.stringify(this.name)} was released, because its handle and its signal were garbage collected while it ` +
-        "was held. Keep the handle until you release the lock, or use locks.request().",
-    );
-    void this.end("forgotten");
   }
 
   /** The loss of an expired lock whose alarm has not run yet. */
@@ -331,10 +310,6 @@ export class Hold {
   #stop(): void {
     this.#alarm?.cancel();
     this.#alarm = undefined;
-    this.#toRegister = undefined;
-    // The registry would keep this hold, and with it the signal and its listeners.
-    if (this.#registered) forgotten.unregister(this);
-    this.#registered = false;
     this.#keeper.remove(this);
   }
 

@@ -1,7 +1,7 @@
 /** The handle of several locks that are acquired together, and the validation of their names. */
 import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
-import { handleFor, type HeldLock, signalKeeping } from "./held-lock.ts";
+import { handleFor, type HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
 import { checkName, type RenewOptions, type Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
@@ -52,8 +52,13 @@ class HeldLockSet implements LockSet {
 
   get signal(): AbortSignal {
     if (this.#signal === undefined) {
-      const signals = this.locks.map((lock) => lock.signal);
-      this.#signal = signalKeeping(signals, signals);
+      // Not AbortSignal.any: Node never collects such a signal if one of its listeners references the set.
+      const controller = new AbortController();
+      for (const { signal } of this.locks) {
+        if (signal.aborted) controller.abort(signal.reason);
+        else signal.addEventListener("abort", () => controller.abort(signal.reason), { once: true });
+      }
+      this.#signal = controller.signal;
     }
     return this.#signal;
   }
