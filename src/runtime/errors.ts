@@ -56,6 +56,15 @@ function primitiveFields(cause: unknown): unknown {
   return Object.fromEntries(Object.entries(jsonFields(cause)).filter(([, field]) => typeof field !== "object"));
 }
 
+/** Escapes control characters. Names and labels come from other clients, and must not forge log lines or control a terminal. */
+function printable(text: string): string {
+  // Secrets first: an escaped one would no longer match.
+  return redact(text).replaceAll(
+    /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}
+
 /** Identifies a holder in logs and messages. */
 export interface LockHolder {
   /** The `label` of its request; by default host and pid, "web-1:4711". */
@@ -78,7 +87,7 @@ export class LockTimeoutError extends HoldfastError {
   constructor(lockName: string, waitMs: number, holder?: LockHolder, reason?: string) {
     const why = reason ?? (holder && `held by ${holder.label}`);
     const text = `lock ${JSON.stringify(lockName)} was not granted within ${waitMs} ms`;
-    super("LOCK_TIMEOUT", why === undefined ? text : `${text}: ${why}`);
+    super("LOCK_TIMEOUT", printable(why === undefined ? text : `${text}: ${why}`));
     this.lockName = lockName;
     this.holder = holder;
   }
@@ -105,7 +114,7 @@ export class LockLostError extends HoldfastError {
 
   /** `detail` replaces the standard description of `reason` in the message. */
   constructor(lockName: string, reason: LossReason, options?: ErrorOptions, detail?: string) {
-    super("LOCK_LOST", `lock ${JSON.stringify(lockName)} was lost: ${detail ?? LOSS_TEXT[reason]}`, options);
+    super("LOCK_LOST", printable(`lock ${JSON.stringify(lockName)} was lost: ${detail ?? LOSS_TEXT[reason]}`), options);
     this.lockName = lockName;
     this.reason = reason;
   }
@@ -122,7 +131,7 @@ export class StaleTokenError extends HoldfastError {
 
   constructor(resource: string, token: bigint, seen?: bigint, options?: ErrorOptions) {
     const later = seen === undefined ? "it has seen a higher token" : `it has already seen token ${seen}`;
-    super("STALE_TOKEN", `${JSON.stringify(resource)} refuses token ${token}: ${later}`, options);
+    super("STALE_TOKEN", printable(`${JSON.stringify(resource)} refuses token ${token}: ${later}`), options);
     this.resource = resource;
     this.token = token;
     this.seen = seen;

@@ -4,6 +4,8 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { build } from "esbuild";
 import { eventually, rejectsWith, rejection } from "../../engine-kit/expect.ts";
 import { connect, diagnose } from "../../src/index.ts";
@@ -180,4 +182,19 @@ test("a lease that becomes shorter in the thread moves the holder's alarm", asyn
   const { signal } = await locks.acquire("a", { ttlMs: 1_000_000, graceMs: 450_000 });
   await locks.query({ name: "a" });
   await eventually(10_000, "the grace period begins", () => signal.aborted);
+});
+
+test("a lock that was lost in the thread cannot be transferred, and garbage collection does not end its grace period", async (t) => {
+  const locks = await connect(threaded(`sqlite:${join(temporaryFolder(t), "locks.db")}`, options));
+  t.after(() => locks.close());
+  const reference = await locks.acquire("a").then(async (lock) => {
+    await locks.evict("a", lock.token, { graceMs: 60_000 });
+    await eventually(20_000, "the holder is notified", () => lock.signal.aborted);
+    await rejectsWith("LOCK_LOST", lock.handOver());
+    return new WeakRef(lock);
+  });
+  setFlagsFromString("--expose-gc");
+  await eventually(20_000, "the handle is collected", () => (runInNewContext("gc")(), reference.deref() === undefined));
+  await locks.query();
+  assert.equal(await locks.tryAcquire("a"), null);
 });

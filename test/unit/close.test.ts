@@ -1,5 +1,6 @@
 /** Closing: with time to finish, and while the engine does not answer. */
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
@@ -206,4 +207,60 @@ test("drain waits for recent locks only, and the manager works afterwards", asyn
   assert.equal(draining.status, "resolved");
   await clock.advance(20_000);
   assert.equal(await locks.request("a", () => lifetime.signal.aborted), false);
+});
+
+test("finishMs: a callback that awaits the shutdown is not waited for, but other work is", async () => {
+  for (const shutDown of [
+    (locks) => locks.close({ finishMs: 60_000 }),
+    (locks) => locks.close({ finishMs: 60_000 }).finally(() => {}),
+    (locks) => drain(locks, 60_000, 0),
+  ]) {
+    const { clock, join } = createWorld();
+    const { locks } = await join();
+    const other = await locks.acquire("other");
+    let isClosed = false;
+    track(locks.request("outer", () => locks.request("inner", async () => (await shutDown(locks), (isClosed = true)))));
+    await clock.advance(1_000);
+    assert.equal(isClosed, false);
+    await other.release();
+    await clock.settle();
+    assert.equal(isClosed, true);
+  }
+});
+
+test("finishMs: a callback that starts the shutdown without awaiting it keeps its lock", async () => {
+  const { clock, join } = createWorld();
+  const { locks } = await join();
+  const done = Promise.withResolvers<void>();
+  let isClosed = false;
+  const running = locks.request("a", async (lock) => {
+    const closing = locks.close({ finishMs: 60_000 });
+    void closing.then(() => (isClosed = true)).finally(() => {});
+    await done.promise;
+    return lock.isHeld();
+  });
+  await clock.advance(1_000);
+  done.resolve();
+  assert.equal(await running, true);
+  await clock.settle();
+  assert.equal(isClosed, true);
+});
+
+test("a request that has not reached its caller ends with CLOSED, whatever it holds by then", async () => {
+  for (const finishMs of [0, 1_000]) {
+    const { clock, join } = createWorld();
+    const [{ locks }, other] = [await join(), await join()];
+    await other.locks.acquire("b");
+    const sets = [track(locks.acquireAll(["a", "b"], { graceMs: 5_000 }))];
+    track(locks.request("c", () => void sets.push(track(locks.acquireAll(["a1", "b"]))) ?? new Promise(() => {})));
+    await clock.settle();
+    void locks.close({ finishMs });
+    await clock.advance(1_000);
+    assert.deepEqual([sets[0].status, sets[1].status], ["CLOSED", "CLOSED"]);
+  }
+});
+
+test("close resolves where AsyncLocalStorage cannot be disabled", async (t) => {
+  t.mock.method(AsyncLocalStorage.prototype, "disable", () => assert.fail("not implemented"));
+  await (await createWorld().join()).locks.close();
 });

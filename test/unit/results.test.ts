@@ -30,3 +30,15 @@ test("instanceof recognizes the errors of another copy of the library, but not o
   );
   assert.ok(new Own("a", "expired") instanceof Own);
 });
+
+test("control characters in a label or a name are escaped in messages, and kept in fields", async () => {
+  const text = "a\n\u001b[2J\u009b\u2028\u202e";
+  const [ours, theirs] = [await connect("memory:escapes"), await connect("memory:escapes")];
+  const lock = await ours.acquire(text, { label: text });
+  const errors = await Promise.all(
+    [ours, theirs].map((locks) => locks.acquire(text, { waitMs: 0 }).catch((error) => error)),
+  );
+  await Promise.all([ours.close(), theirs.close()]);
+  assert.equal(errors[1].holder.label, text);
+  for (const { message } of [...errors, lock.signal.reason]) assert.match(message, /^[ -~]+$/);
+});

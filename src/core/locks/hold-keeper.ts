@@ -54,6 +54,12 @@ export class HoldKeeper {
     this.#finishIfIdle();
   }
 
+  /** The current graceful shutdown no longer waits for `holds`. */
+  exempt(holds: readonly KeptHold[]): void {
+    for (const drain of this.#drains) for (const hold of holds) drain.remove(hold);
+    this.#finishIfIdle();
+  }
+
   /** Makes a graceful shutdown wait for work that can outlive its lock. The returned function ends that, and is idempotent. */
   beginWork(): () => void {
     let isRunning = true;

@@ -24,7 +24,7 @@ import type { LockMode } from "../contract/queue.ts";
 import { held, type HoldEvent, lost, released } from "./channels.ts";
 import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
-import { checkHandOver, checkRenewal, checkTransit, type RenewOptions, type Wanted } from "./options.ts";
+import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type Wanted } from "./options.ts";
 
 /** An alarm that fires this late indicates a blocked event loop. */
 const LATE_MS = 100;
@@ -104,6 +104,11 @@ export class Hold {
 
   get released(): boolean {
     return this.#released !== undefined;
+  }
+
+  /** Released, and not because of a loss. */
+  get wasReleasedByCaller(): boolean {
+    return this.#released !== undefined && this.#loss === undefined;
   }
 
   get signal(): AbortSignal {
@@ -203,9 +208,10 @@ export class Hold {
 
   /** Ends this hold and reserves the lock for `ttlMs`. Returns the text for `takeOver`. */
   async handOver(options: RenewOptions): Promise<string> {
-    const ttlMs = checkTransit(options, this.#grant.lease().ttlMs);
+    const requestedMs = checkTtl(options);
     checkHandOver(this.#keeper.traits);
     if (!this.isHeld()) throw this.notHeld();
+    const ttlMs = requestedMs ?? Math.ceil(this.#grant.lease().ttlMs);
     const handingOver = detached(() => this.#grant.handOver?.(ttlMs)) ?? Promise.resolve();
     this.#delayShutdown(handingOver);
     // Synchronous, so that this holder stops before a successor can start.
@@ -403,4 +409,10 @@ export class Hold {
       },
     );
   }
+}
+
+/** A caller that has not received its lock has not lost one when the manager closes. Returns other errors unchanged. */
+export function closedInstead(error: unknown): unknown {
+  const isClosing = error instanceof LockLostError && (error.reason === "closed" || error.reason === "closing");
+  return isClosing ? new ClosedError() : error;
 }

@@ -38,7 +38,8 @@ const LOST_MESSAGE_CHECK_MS = 30_000;
 export async function currentLeader(requests: Requests, name: string): Promise<Leader | null> {
   requests.checkOpen();
   const queue = await requests.keeper.during(requests.reads.holders(name));
-  const held = queue.find((entry) => entry.mode === "exclusive");
+  // A released entry only reserves the name: during a minimum hold, the grace period of an eviction, or a transfer.
+  const held = queue.find((entry) => entry.mode === "exclusive" && entry.isReleased !== true);
   if (held === undefined || held.token === null) return null;
   const { token, value = null, client, sinceMs, remainingMs } = held;
   return serializable({ token, value, ...labelled(client), sinceMs, remainingMs });

@@ -1,5 +1,6 @@
 /** The lock manager that `connect` returns. */
 import type { Traits } from "../contract/engine.ts";
+import { whenAwaited } from "../../runtime/when-awaited.ts";
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
@@ -10,6 +11,7 @@ import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecate
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";
+import type { Hold } from "./hold.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
@@ -161,8 +163,9 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   detach<T>(callback: () => T): T;
   /**
    * Rejects pending requests with `ClosedError`, releases held locks and disconnects. With `finishMs`, running
-   * callbacks and handles first get that long to finish, and the callbacks may still acquire other locks. A second call
-   * can only shorten that time. An unresponsive store adds at most a few seconds.
+   * callbacks and handles first get that long to finish, and the callbacks may still acquire other locks. A callback
+   * that awaits `close` is not waited for, and loses its lock. A second call can only shorten that time.
+   * An unresponsive store adds at most a few seconds.
    */
   close(options?: CloseOptions): Promise<void>;
   /** @deprecated Passing `close` as a listener is supported for older programs. Use `closeOnSignal`. */
@@ -293,13 +296,18 @@ class EngineLockManager implements LockManager {
     return this.#requests.nesting.outside(callback);
   }
 
-  async close(options: CloseOptions | string | Event = {}): Promise<void> {
-    const finishMs = isListenerArgument(options) ? 0 : checkFinish(options);
+  close(options: CloseOptions | string | Event = {}): Promise<void> {
     const { keeper, nesting } = this.#requests;
-    nesting.exemptCaller();
-    if (this.#closing === undefined) this.#closing = keeper.during(this.#close(finishMs));
-    else void keeper.finish(finishMs);
-    await this.#closing;
+    let own: Hold[] = [];
+    const closed = (async () => {
+      const finishMs = isListenerArgument(options) ? 0 : checkFinish(options);
+      own = nesting.exemptCaller();
+      if (this.#closing === undefined) this.#closing = keeper.during(this.#close(finishMs));
+      else void keeper.finish(finishMs);
+      await this.#closing;
+    })();
+    // A callback that awaits the shutdown cannot release its locks first. One that continues to work still needs them.
+    return own.length === 0 ? closed : whenAwaited(closed, () => keeper.exempt(own));
   }
 
   closeOnSignal(options: CloseOptions = {}): void {

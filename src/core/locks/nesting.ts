@@ -74,14 +74,23 @@ export class NestingWatch {
     return this.#scopes.run(undefined, run);
   }
 
-  /** A callback that awaits `close()` must not be waited for in turn. */
-  exemptCaller(): void {
-    for (let scope = this.#scopes.getStore(); scope !== undefined; scope = scope.outer) scope.endWork?.();
+  /** A callback that calls `close()` must not be waited for in turn. Returns the locks of the callbacks around the caller. */
+  exemptCaller(): Hold[] {
+    const holds: Hold[] = [];
+    for (let scope = this.#scopes.getStore(); scope !== undefined; scope = scope.outer) {
+      scope.endWork?.();
+      if (scope.open) holds.push(scope.hold);
+    }
+    return holds;
   }
 
   /** Before Node 24, an enabled storage is never collected and slows down every promise of the process. */
   close(): void {
-    this.#scopes.disable();
+    try {
+      this.#scopes.disable();
+    } catch {
+      // Cloudflare Workers do not implement it.
+    }
   }
 
   /** Settles like `wait`. Warns if it is still pending after a second inside a scope that holds `name`. */
@@ -97,17 +106,18 @@ export class NestingWatch {
     return scope !== undefined;
   }
 
-  /** The nearest open scope around the caller that holds `name`. */
+  /** The nearest open scope around the caller that holds `name` and has not released it. */
   holding(name: string): Scope | undefined {
     let scope = this.#scopes.getStore();
-    while (scope !== undefined && (scope.hold.name !== name || !scope.open)) scope = scope.outer;
+    while (scope !== undefined && (scope.hold.name !== name || !scope.open || scope.hold.released)) scope = scope.outer;
     return scope;
   }
 
-  /** The nearest open reentrant scope around the caller that holds `name`. */
+  /** The nearest open reentrant scope around the caller that holds `name`, or has lost it. */
   entered(name: string): Scope | undefined {
     let scope = this.#scopes.getStore();
-    while (scope !== undefined && !(scope.reentrant && scope.hold.name === name)) scope = scope.outer;
+    while (scope !== undefined && !(scope.reentrant && scope.hold.name === name && !scope.hold.wasReleasedByCaller))
+      scope = scope.outer;
     return scope;
   }
 
@@ -121,7 +131,7 @@ export class NestingWatch {
   }
 
   #warn(scope: Scope): void {
-    if (this.#warned || !scope.open) return;
+    if (this.#warned || !scope.open || scope.hold.released) return;
     this.#warned = true;
     warn(
       "HOLDFAST_NESTED",

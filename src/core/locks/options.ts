@@ -209,9 +209,8 @@ export function callbackOf<T, Lock>(
 
 /** Returns the new length of the lease, if it is to change. Throws `TypeError`, `ConfigError` or `NotSupportedError`. */
 export function checkRenewal(options: RenewOptions, graceMs: number, hasLease: boolean): number | undefined {
-  checkObject(options, ["ttlMs"]);
-  if (options?.ttlMs === undefined) return undefined;
-  const ttlMs = Math.ceil(between("ttlMs", options.ttlMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
+  const ttlMs = checkTtl(options);
+  if (ttlMs === undefined) return undefined;
   checkGraceOf(ttlMs, graceMs);
   if (!hasLease)
     throw new NotSupportedError("ttlMs cannot be changed: this engine uses the session timeout as the lease");
@@ -224,10 +223,11 @@ export function checkHandOver(traits: Traits): void {
   throw new NotSupportedError(`the ${traits.engine} engine does not support handOver and takeOver`);
 }
 
-/** Returns the length of a transfer's reservation. Throws `TypeError` or `ConfigError`. */
-export function checkTransit(options: RenewOptions, usualMs: number): number {
+/** Returns `ttlMs` in whole milliseconds, if it was given. Throws `TypeError` or `ConfigError`. */
+export function checkTtl(options: RenewOptions): number | undefined {
   checkObject(options, ["ttlMs"]);
-  return Math.ceil(between("ttlMs", options?.ttlMs ?? usualMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
+  if (options?.ttlMs === undefined) return undefined;
+  return Math.ceil(between("ttlMs", options.ttlMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
 }
 
 function checkGraceOf(ttlMs: number, graceMs: number): void {

@@ -26,6 +26,11 @@ export async function reenter<T>(
   const untilMs = hasToWait ? requests.clock.monotonicMs() + wanted.waitMs : Infinity;
   const end = await requests.inTime(hold.name, wanted, turn, untilMs);
   try {
+    // An earlier branch has released the lock, so this one queues like any other request.
+    if (hold.wasReleasedByCaller) {
+      const waitMs = hasToWait ? Math.max(0, Math.ceil(untilMs - requests.clock.monotonicMs())) : wanted.waitMs;
+      return await requests.scoped(hold.name, { ...wanted, waitMs }, run, true);
+    }
     if (hold.remainingMs() === 0) await hold.lossAtEnd();
     if (hold.loss !== undefined || hold.released) throw hold.notHeld();
     // The previous branch may have blocked the event loop for most of the lease.

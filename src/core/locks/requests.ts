@@ -16,7 +16,7 @@ import { acquiring, running, traced } from "./channels.ts";
 import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import { checkLabel, labelled, withLabel } from "./label.ts";
-import { Hold } from "./hold.ts";
+import { closedInstead, Hold } from "./hold.ts";
 import { HoldKeeper } from "./hold-keeper.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
 import { NestingWatch } from "./nesting.ts";
@@ -80,8 +80,10 @@ export class Requests {
   async drain(finishMs: number, sinceMs: number): Promise<void> {
     if (this.#isShut || this.#isDraining) return;
     this.#beginDrain();
-    this.nesting.exemptCaller();
-    await this.keeper.during(this.keeper.finish(finishMs, sinceMs));
+    const own = this.nesting.exemptCaller();
+    const finished = this.keeper.finish(finishMs, sinceMs);
+    this.keeper.exempt(own);
+    await this.keeper.during(finished);
     this.#isDraining = this.closing.aborted;
   }
 
@@ -161,7 +163,9 @@ export class Requests {
     } catch (error) {
       void hold.release();
       // The caller never received this lock, so it has not lost one.
-      throw error instanceof LockLostError && error.reason === "expired" ? slowStoreError(wanted.ttlMs) : error;
+      throw error instanceof LockLostError && error.reason === "expired"
+        ? slowStoreError(wanted.ttlMs)
+        : closedInstead(error);
     }
   }
 

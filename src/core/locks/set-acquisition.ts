@@ -4,7 +4,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import { newRequestId } from "../contract/name.ts";
-import type { Hold } from "./hold.ts";
+import { closedInstead, type Hold } from "./hold.ts";
 import type { Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { Restarts } from "./restarts.ts";
@@ -37,7 +37,7 @@ export class SetAcquisition {
       await this.#requests.inTime("", this.#wanted, (signal) => this.#acquireThroughOutages(signal));
       return this.#holds;
     } catch (error) {
-      if (!(error instanceof LockTimeoutError && error.lockName === "")) throw error;
+      if (!(error instanceof LockTimeoutError && error.lockName === "")) throw closedInstead(error);
       const { obstacle } = this.#wanted;
       // A request that was made during an outage does not know how long it has lasted.
       if (this.#restarts.wasInterrupted && this.#holds.length === 0 && obstacle?.reason !== undefined)
