@@ -167,8 +167,8 @@ const querying: CaseDefinition[] = [
       assert.deepEqual(await found("a"), names.slice(0, 4).sort());
       assert.deepEqual(await found("A"), names.slice(4));
       assert.deepEqual(await found("none"), []);
-      const { held: few, pending } = await locks.query({ prefix: stage.name, limit: 2 });
-      assert.equal(few.length + pending.length, 2);
+      const { held: few, pending, truncated } = await locks.query({ prefix: stage.name, limit: 2 });
+      assert.deepEqual([few.length + pending.length, truncated], [2, true]);
       await rejectsWith(
         "CONFIG",
         neverThrows(() => locks.query({ limit: 0 })),

@@ -1,31 +1,59 @@
-/** Fills a lock manager with waiters. limits-long.test.ts runs it with a small heap. */
+/** Overloads a lock manager with each kind of call. limits-long.test.ts runs it with a small heap, whose size is the argument. */
 import assert from "node:assert/strict";
-import { getHeapStatistics } from "node:v8";
-import { limitForHeap } from "../../src/core/locks/pending-limit.ts";
+import { setImmediate } from "node:timers/promises";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/index.ts";
 
-const limit = limitForHeap(getHeapStatistics().heap_size_limit);
-const refusal = { code: "ENGINE_UNAVAILABLE", message: new RegExp(`at most ${limit} pending requests`) };
+const megabytes = Number(process.argv[2]);
+const refusal = { code: "ENGINE_UNAVAILABLE", message: /at most \d+ pending requests/ };
 const locks = await connect(memory({ clock: new ManualClock() }));
 const work = () => {};
 
-const held = await locks.acquire("a");
-const waiters = Promise.all(Array.from({ length: limit }, () => locks.request("a", { waitMs: 60_000 }, work)));
-await assert.rejects(locks.request("b", work), refusal);
-await assert.rejects(locks.tryAcquire("b"), refusal);
-await assert.rejects(locks.acquireAll(["b", "c"]), refusal);
-await assert.rejects(locks.semaphore("b", { permits: 2 }).acquire(), refusal);
-await assert.rejects(locks.election("b").campaign(), refusal);
-await assert.rejects(locks.oncePer("b", "1d", work), refusal);
-await held.renew();
-await held.release();
-await waiters;
+/** Makes far more calls than fit in the heap, and returns how many were served. */
+async function overload(call, whileFull = async () => {}) {
+  let [served, settled, isFull] = [0, 0, false];
+  const onValue = () => void (served++, settled++);
+  const onError = (error) => void (assert.match(error.message, refusal.message), (isFull = true), settled++);
+  let calls = 0;
+  for (; !isFull; await setImmediate())
+    for (let count = 0; count < 2_000; count++) call(calls++).then(onValue, onError);
+  await whileFull();
+  while (settled < calls) await setImmediate();
+  return served;
+}
+
+for (const [perMegabyte, call] of [
+  [170, () => locks.request("a", work)],
+  [130, () => locks.request("a", { waitMs: 60_000 }, work)],
+  [60, () => locks.acquireAll(["a", "b"], { waitMs: 60_000 }).then((set) => set.release())],
+]) {
+  const held = await locks.acquire("a");
+  const served = await overload(call, async () => {
+    await assert.rejects(locks.acquireAll(["b", "c"]), refusal);
+    await held.renew();
+    await held.release();
+  });
+  assert.ok(served >= perMegabyte * megabytes, `${served} served: ${call}`);
+}
 
 const mutex = locks.mutex("a", { reentrant: true });
 await mutex.request(async () => {
-  for (let count = 0; count < limit; count++) void mutex.request(work);
-  await assert.rejects(mutex.request(work), refusal);
+  const { promise, resolve } = Promise.withResolvers<void>();
+  await overload(
+    () => mutex.request(() => promise),
+    async () => resolve(),
+  );
 });
 await locks.close();
+
+const onFile = await connect(`sqlite:${process.argv[3]}`);
+for (const read of [(n) => onFile.query({ name: `n${n}` }), (n) => onFile.election(`n${n}`).leader()]) {
+  const codes = new Set();
+  const reads = Array.from({ length: 310 * megabytes }, (_, n) =>
+    read(n).then(work, ({ code }) => void codes.add(code)),
+  );
+  await Promise.all(reads);
+  assert.deepEqual([...codes], [refusal.code]);
+}
+await onFile.close();

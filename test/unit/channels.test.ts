@@ -1,10 +1,11 @@
 /** The diagnostics channels: which events a lock has, in which order, and what they do not tell. */
 import assert from "node:assert/strict";
-import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import { subscribe, tracingChannel, unsubscribe } from "node:diagnostics_channel";
 import { after, before, beforeEach, test } from "node:test";
 import { type AcquireEvent, connect, type HoldEvent, type LockManager, type RunEvent } from "../../src/index.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { ManualClock } from "../../src/testing/index.ts";
+import { createWorld, track } from "./unreliable-store.ts";
 
 const CHANNELS = [
   ...["start", "error", "asyncEnd"].map((event) => `tracing:holdfast:acquire:${event}`),
@@ -99,4 +100,24 @@ test("a lock that is handed over is released, not lost", async () => {
   const taken = await locks.takeOver(await lock.handOver());
   await taken?.release();
   assert.deepEqual(told(), ["acquire:start", "held", "acquire:asyncEnd", "released", "held", "released"]);
+});
+
+test("a failed acquire says whether the store was the cause", async (t) => {
+  const { clock, join } = createWorld();
+  const { link, locks } = await join();
+  await locks.acquire("a");
+  const seen = [];
+  const handlers = { error: ({ error, isStoreUnavailable }) => seen.push([error.code, isStoreUnavailable]) };
+  tracingChannel("holdfast:acquire").subscribe(handlers);
+  t.after(() => tracingChannel("holdfast:acquire").unsubscribe(handlers));
+  for (const fault of [{}, { latencyMs: 500 }, { isDown: true }]) {
+    Object.assign(link, fault);
+    track(locks.acquire("a", { waitMs: 200 }));
+    await clock.advance(1_000);
+  }
+  assert.deepEqual(seen, [
+    ["LOCK_TIMEOUT", undefined],
+    ["LOCK_TIMEOUT", true],
+    ["ENGINE_UNAVAILABLE", true],
+  ]);
 });

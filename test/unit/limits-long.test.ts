@@ -6,13 +6,16 @@ import { test } from "node:test";
 import { connect } from "../../src/index.ts";
 import { threaded } from "../../src/thread/index.ts";
 import { LockFile } from "../engines/sqlite/stores.ts";
+import { temporaryFolder } from "../engines/sqlite/workers.ts";
 import { startStore } from "../support/stores.ts";
 
-test("waiters are refused before the heap is exhausted, and those already queued are served", () => {
-  for (const megabytes of [256, 512])
+test("requests and reads are refused before the heap is exhausted, and those already queued are served", (t) => {
+  for (const megabytes of [128, 256])
     execFileSync(process.execPath, [
       `--max-old-space-size=${megabytes}`,
       join(import.meta.dirname, "backlog-program.ts"),
+      String(megabytes),
+      join(temporaryFolder(t), "locks.db"),
     ]);
 });
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { NestFactory } from "@nestjs/core";
-import { checkPending, limitForHeap } from "../../src/core/locks/pending-limit.ts";
+import { Backlog, oldSpaceBytes } from "../../src/core/locks/backlog.ts";
 import { mysql } from "../../src/engines/mysql/index.ts";
 import { postgres } from "../../src/engines/postgres/index.ts";
 import { redis } from "../../src/engines/redis/index.ts";
@@ -145,9 +145,17 @@ test("URL length, hosts per URL and Redlock nodes", async () => {
   }
 });
 
-test("the limit of pending requests follows the heap", () => {
-  assert.deepEqual([1e8, 2e9, 64e9].map(limitForHeap), [10_000, 180_000, 1_000_000]);
-  assert.throws(() => checkPending(1_000_001), { code: "ENGINE_UNAVAILABLE" });
+test("the backlog follows the size of the old generation, and has room again when calls end", async () => {
+  const MB = 2 ** 20;
+  assert.equal(oldSpaceBytes(320 * MB, "--max-old-space-size=64 --max_old_space_size=128"), 128 * MB);
+  assert.equal(oldSpaceBytes(304 * MB, "", 256), 256 * MB);
+  assert.equal(oldSpaceBytes(4_288 * MB, ""), 4_088 * MB);
+  const [backlog, { promise, resolve }] = [new Backlog(), Promise.withResolvers<void>()];
+  for (let count = 0; count < 10_000; count++) void backlog.run(1e9, () => promise);
+  await assert.rejects(backlog.run(1, assert.fail), { code: "ENGINE_UNAVAILABLE", message: /at most 10000 pending/ });
+  resolve();
+  await promise;
+  await backlog.run(1, () => promise);
 });
 
 test("the CLI names the limit and does not run the command", async () => {

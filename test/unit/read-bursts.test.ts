@@ -47,3 +47,30 @@ test("four scans run at a time, and an outage fails the waiting ones together", 
   Object.assign(link, { isDown: false, latencyMs: 0 });
   await Promise.all(Array.from({ length: 10 }, (_, n) => locks.query({ limit: n + 1 })));
 });
+
+test("500 reads of single names run at a time", async () => {
+  const { clock, join } = createWorld();
+  const { link, locks } = await join();
+  link.latencyMs = 10;
+  link.calls.length = 0;
+  const reads = times(600, (n) => (n % 2 ? locks.query({ name: `n${n}` }) : locks.election(`n${n}`).leader()));
+  await clock.advance(1);
+  assert.equal(link.calls.length, 500);
+  link.latencyMs = 0;
+  await clock.advance(10);
+  while (reads.some(({ status }) => status === "pending")) await setImmediate();
+  assert.ok(reads.every(({ status }) => status === "resolved"));
+});
+
+test("a query is marked as truncated only if it omits an entry", async () => {
+  const { locks } = await createWorld().join();
+  await Promise.all(["a", "b", "c"].map((name) => locks.acquire(name)));
+  track(locks.acquire("c"));
+  const shape = async (filter) => {
+    const { held, pending, truncated } = await locks.query(filter);
+    return [held.length + pending.length, truncated];
+  };
+  assert.deepEqual(await shape({ limit: 2 }), [2, true]);
+  assert.deepEqual(await shape({ limit: 4 }), [4, undefined]);
+  assert.deepEqual(await shape({ name: "c", limit: 1 }), [1, true]);
+});

@@ -1,6 +1,5 @@
 /** Serializes the reentrant requests of one scope. */
 import { unlessAborted } from "../../runtime/abort.ts";
-import { checkPending } from "./pending-limit.ts";
 
 /** A branch is a reentrant request. The branches of a scope run one at a time, in FIFO order. */
 export class Branches {
@@ -15,7 +14,6 @@ export class Branches {
   /** Waits for the earlier branches and returns a function that ends this one. Rejects with the signal's reason. */
   async turn(signal: AbortSignal | undefined): Promise<() => void> {
     signal?.throwIfAborted();
-    checkPending(this.#count + 1);
     const before = this.#last;
     const ended = Promise.withResolvers<void>();
     this.#last = ended.promise;

@@ -21,6 +21,8 @@ export interface AcquireEvent {
   readonly waitMs: number;
   /** Set from `asyncStart`: the lock, or null if it was busy and the request did not wait. */
   result?: HoldEvent | null;
+  /** Set from the `error` event if the request failed or timed out because of the store, and not because of a holder. */
+  isStoreUnavailable?: boolean;
   /** Set from the `error` event. */
   error?: unknown;
 }

@@ -6,6 +6,7 @@ import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, Schedu
 import type { JobPeriod } from "../jobs/period.ts";
 import { enableJobSummaries } from "../jobs/job-summary.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
+import { READ_BYTES } from "./backlog.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
 import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecated.ts";
 import { type Election, QueueElection } from "./election.ts";
@@ -138,7 +139,7 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   election(name: string, defaults?: LeaseOptions): Election;
   /**
    * Lists holders and waiters, each name's waiters in queue order. The result is for monitoring and may already be out
-   * of date. `JSON.stringify` writes its tokens as strings.
+   * of date. It has `truncated: true` if it was cut off at `limit`. `JSON.stringify` writes its tokens as strings.
    * @example
    * const { held, pending } = await locks.query({ prefix: "invoice:" });
    * for (const { name, label } of held) console.log(name, "is held by", label);
@@ -289,7 +290,8 @@ class EngineLockManager implements LockManager {
     this.#requests.checkOpen();
     // No engine gives such a token, and not every one can be asked about it.
     if (token < 1n || token > HIGHEST_TOKEN) return false;
-    return await this.#requests.keeper.during(this.#requests.engine.evict(name, token, graceMs));
+    const { backlog, engine, keeper } = this.#requests;
+    return await keeper.during(backlog.run(READ_BYTES, () => engine.evict(name, token, graceMs)));
   }
 
   detach<T>(callback: () => T): T {

@@ -1,6 +1,7 @@
 /** The handle of several locks that are acquired together, and the validation of their names. */
 import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
+import { SET_BYTES } from "./backlog.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
 import { checkName, type RenewOptions, type Wanted } from "./options.ts";
@@ -107,7 +108,7 @@ export function inByteOrder(names: readonly string[]): string[] {
 
 /** Acquires all of `names`, which are sorted, or none. */
 export async function acquireSet(requests: Requests, names: readonly string[], wanted: Wanted): Promise<LockSet> {
-  const holds = await new SetAcquisition(requests, names, wanted).run();
+  const holds = await requests.backlog.run(SET_BYTES, () => new SetAcquisition(requests, names, wanted).run());
   const locks = holds.map((hold) => handleFor(hold));
   const runInside = (run: () => unknown): Promise<unknown> =>
     requests.nesting.inside(holds[0] as Hold, locks[0] as HeldLock, false, run);

@@ -96,6 +96,7 @@ export interface Wanted {
   readonly steal: boolean;
   readonly label: string | undefined;
   readonly isElection: boolean;
+  readonly isInSet?: boolean;
   /** Filled by the engine while the request waits. Undefined for an unbounded wait. */
   readonly obstacle: Obstacle | undefined;
   /** Published with the request; elections only. */

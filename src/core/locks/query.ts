@@ -36,6 +36,8 @@ export interface QueryFilter {
 export interface QueryResult {
   held: LockInfo[];
   pending: LockInfo[];
+  /** Present and true if more entries exist than `limit` allows. */
+  truncated?: boolean;
 }
 
 const DEFAULT_LIMIT = 10_000;
@@ -53,13 +55,13 @@ export function checkFilter(filter: QueryFilter): void {
 export async function queryEngine(engine: Engine, filter: QueryFilter): Promise<QueryResult> {
   const result: QueryResult = { held: [], pending: [] };
   let room = filter.limit ?? DEFAULT_LIMIT;
-  const batches = filter.name === undefined ? nameBatches(engine, filter.prefix ?? "", room) : [[filter.name]];
+  const batches = filter.name === undefined ? nameBatches(engine, filter.prefix ?? "", room + 1) : [[filter.name]];
   for await (const names of batches) {
     const queues = await inspectMany(engine, names);
     for (const [index, name] of names.entries()) {
       for (const entry of queues[index] ?? []) {
+        if (room-- <= 0) return { ...result, truncated: true };
         (entry.token === null ? result.pending : result.held).push(info(name, entry));
-        if (--room <= 0) return result;
       }
     }
   }

@@ -2,9 +2,11 @@
 import { setImmediate } from "../../runtime/clock.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Engine, Queue } from "../contract/engine.ts";
+import { type Backlog, READ_BYTES } from "./backlog.ts";
 import { queryEngine, type QueryFilter, type QueryResult } from "./query.ts";
 
 const MAX_SCANS = 4;
+const MAX_NAME_READS = 500;
 
 /**
  * Merges concurrent reads with the same key. A caller never joins a read that has started, because that might miss the caller's
@@ -33,56 +35,72 @@ class MergedReads<T> {
   }
 }
 
-export class Reads {
-  readonly #engine: Engine;
-  readonly #holders = new MergedReads<Queue>();
-  readonly #queries = new MergedReads<QueryResult>();
-  readonly #waitingScans = new Set<PromiseWithResolvers<void>>();
-  #scans = 0;
+/** Runs a limited number of reads at a time, in FIFO order. */
+class Slots {
+  readonly #waiting = new Set<PromiseWithResolvers<void>>();
+  #free: number;
 
-  constructor(engine: Engine) {
-    this.#engine = engine;
+  constructor(count: number) {
+    this.#free = count;
   }
 
-  holders(name: string): Promise<Queue> {
-    return this.#holders.read(name, async () =>
-      (await this.#engine.inspect(name, { holdersOnly: true })).filter(({ token }) => token !== null),
-    );
-  }
-
-  /** Callers of a merged query get their own arrays of the same entries. */
-  async query({ name, prefix, limit }: QueryFilter): Promise<QueryResult> {
-    const run = (): Promise<QueryResult> => queryEngine(this.#engine, { name, prefix, limit });
-    const key = JSON.stringify([name, prefix, String(limit)]);
-    const { held, pending } = await this.#queries.read(key, name === undefined ? () => this.#scan(run) : run);
-    return { held: [...held], pending: [...pending] };
-  }
-
-  async #scan(run: () => Promise<QueryResult>): Promise<QueryResult> {
-    if (this.#scans < MAX_SCANS) this.#scans++;
-    else {
-      const turn = Promise.withResolvers<void>();
-      this.#waitingScans.add(turn);
-      await turn.promise;
+  run<T>(read: () => Promise<T>): Promise<T> {
+    if (this.#free > 0) {
+      this.#free--;
+      return this.#occupy(read);
     }
+    const turn = Promise.withResolvers<void>();
+    this.#waiting.add(turn);
+    return turn.promise.then(() => this.#occupy(read));
+  }
+
+  async #occupy<T>(read: () => Promise<T>): Promise<T> {
     try {
-      return await run();
+      return await read();
     } catch (error) {
-      // Otherwise the waiting scans would time out one after another.
+      // Otherwise the waiting reads would time out one after another.
       if (isRetryable(error)) {
-        for (const turn of this.#waitingScans) turn.reject(error);
-        this.#waitingScans.clear();
+        for (const turn of this.#waiting) turn.reject(error);
+        this.#waiting.clear();
       }
       throw error;
     } finally {
-      this.#passTurn();
+      const [turn] = this.#waiting;
+      if (turn === undefined) this.#free++;
+      // An engine in this process needs no I/O, so timers would not run between its reads.
+      else if (this.#waiting.delete(turn)) setImmediate(() => turn.resolve());
     }
   }
+}
 
-  #passTurn(): void {
-    const [turn] = this.#waitingScans;
-    if (turn === undefined) this.#scans--;
-    // An engine in this process needs no I/O, so timers would not run between its scans.
-    else if (this.#waitingScans.delete(turn)) setImmediate(() => turn.resolve());
+export class Reads {
+  readonly #engine: Engine;
+  readonly #backlog: Backlog;
+  readonly #holders = new MergedReads<Queue>();
+  readonly #queries = new MergedReads<QueryResult>();
+  readonly #scans = new Slots(MAX_SCANS);
+  readonly #nameReads = new Slots(MAX_NAME_READS);
+
+  constructor(engine: Engine, backlog: Backlog) {
+    this.#engine = engine;
+    this.#backlog = backlog;
   }
+
+  holders(name: string): Promise<Queue> {
+    const read = async (): Promise<Queue> =>
+      (await this.#engine.inspect(name, { holdersOnly: true })).filter(({ token }) => token !== null);
+    return this.#backlog.run(READ_BYTES, () => this.#holders.read(name, () => this.#nameReads.run(read)));
+  }
+
+  /** Callers of a merged query get their own arrays of the same entries. */
+  query({ name, prefix, limit }: QueryFilter): Promise<QueryResult> {
+    const slots = name === undefined ? this.#scans : this.#nameReads;
+    const read = (): Promise<QueryResult> => slots.run(() => queryEngine(this.#engine, { name, prefix, limit }));
+    const key = JSON.stringify([name, prefix, String(limit)]);
+    return this.#backlog.run(READ_BYTES, () => this.#queries.read(key, read)).then(copyOf);
+  }
+}
+
+function copyOf(result: QueryResult): QueryResult {
+  return { ...result, held: [...result.held], pending: [...result.pending] };
 }

@@ -2,6 +2,7 @@
  * Reentrancy: a request inside a callback that holds the name runs under the same hold.
  * Ownership follows the async context, not a thread or process, which an asynchronous program shares between many tasks.
  */
+import { requestBytes } from "./backlog.ts";
 import type { HeldLock } from "./held-lock.ts";
 import type { Scope } from "./nesting.ts";
 import type { Requests } from "./requests.ts";
@@ -24,7 +25,7 @@ export async function reenter<T>(
   const hasToWait = scope.branches.busy;
   const turn = scope.branches.turn.bind(scope.branches);
   const untilMs = hasToWait ? requests.clock.monotonicMs() + wanted.waitMs : Infinity;
-  const end = await requests.inTime(hold.name, wanted, turn, untilMs);
+  const end = await requests.backlog.run(requestBytes(wanted), () => requests.inTime(hold.name, wanted, turn, untilMs));
   try {
     // An earlier branch has released the lock, so this one queues like any other request.
     if (hold.wasReleasedByCaller) {

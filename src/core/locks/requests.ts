@@ -10,9 +10,11 @@ import {
   LockTimeoutError,
   NOT_ANSWERED,
 } from "../../runtime/errors.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { slowStoreError } from "../contract/lease.ts";
 import { newRequestId } from "../contract/name.ts";
-import { acquiring, running, traced } from "./channels.ts";
+import { Backlog, requestBytes } from "./backlog.ts";
+import { type AcquireEvent, acquiring, running, traced } from "./channels.ts";
 import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import { checkLabel, labelled, withLabel } from "./label.ts";
@@ -28,7 +30,6 @@ import {
   type RequestOptions,
   type Wanted,
 } from "./options.ts";
-import { checkPending } from "./pending-limit.ts";
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
 
@@ -41,11 +42,11 @@ export class Requests {
   readonly reads: Reads;
   readonly defaults: LeaseOptions;
   readonly client: Client;
+  readonly backlog: Backlog = new Backlog();
   readonly #closing = new AbortController();
   #isShut = false;
   #isDraining = false;
   #hasDrained = false;
-  #pending = 0;
 
   constructor(engine: ManagedEngine, defaults: LeaseOptions) {
     this.engine = engine;
@@ -53,7 +54,7 @@ export class Requests {
     const client = { clientId: newRequestId(engine.clock), host: hostname(), pid: process.pid };
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
-    this.reads = new Reads(engine);
+    this.reads = new Reads(engine, this.backlog);
     this.nesting = new NestingWatch(this.keeper);
   }
 
@@ -128,27 +129,39 @@ export class Requests {
   hold(name: string, wanted: Wanted, granted?: Grant): Promise<Hold | null> {
     if (!acquiring.hasSubscribers) return this.#hold(name, wanted, granted);
     const { mode, limit, steal, isElection, ttlMs, waitMs } = wanted;
-    const event = { name, mode, limit, engine: this.engine.traits.engine, steal, isElection, ttlMs, waitMs };
+    const event: AcquireEvent = {
+      name,
+      mode,
+      limit,
+      engine: this.engine.traits.engine,
+      steal,
+      isElection,
+      ttlMs,
+      waitMs,
+    };
     return traced(
       acquiring,
       event,
-      () => this.#hold(name, wanted, granted),
+      () =>
+        this.#hold(name, wanted, granted).catch((error: unknown) => {
+          const isSilent = error instanceof LockTimeoutError && wanted.obstacle?.reason !== undefined;
+          if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
+          throw error;
+        }),
       (hold) => hold && hold.event,
     );
   }
 
   async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
     const untilMs = this.#waitEnd(wanted);
-    this.#pending++;
-    try {
-      const grant = granted ?? (await this.keeper.during(this.#granted(name, wanted)));
-      if (grant === null) return null;
-      const hold = this.#holdOf(grant, name, wanted, this.#isOpen);
-      if (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
-      return hold;
-    } finally {
-      this.#pending--;
-    }
+    const request = (): Promise<Grant | null> => this.#granted(name, wanted);
+    const grant =
+      granted ??
+      (await this.keeper.during(wanted.isInSet ? request() : this.backlog.run(requestBytes(wanted), request)));
+    if (grant === null) return null;
+    const hold = this.#holdOf(grant, name, wanted, this.#isOpen);
+    if (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
+    return hold;
   }
 
   /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
@@ -313,7 +326,6 @@ export class Requests {
   #granted(name: string, wanted: Wanted): Promise<Grant | null> {
     wanted.signal?.throwIfAborted();
     this.checkOpen();
-    checkPending(this.#pending);
     const spec = this.#specOf(name, wanted);
     if (!spec.wait || !wanted.isPatient) return this.engine.request(spec, wanted.signal);
     return this.inTime(spec.name, wanted, (signal) =>

@@ -61,14 +61,16 @@ export class SetAcquisition {
   async #pass(timeout: AbortSignal | undefined): Promise<void> {
     const names = this.#names;
     const holds = this.#holds;
-    const lost = new AbortController();
-    const onLoss = (event: Event): void => lost.abort((event.target as AbortSignal).reason);
+    const stop = new AbortController();
+    const onAbort = (event: Event): void => stop.abort((event.target as AbortSignal).reason);
     const keep = (hold: Hold): void => {
       holds.push(hold);
-      hold.signal.addEventListener("abort", onLoss, { once: true });
+      hold.signal.addEventListener("abort", onAbort, { once: true });
     };
-    const signal = timeout === undefined ? lost.signal : AbortSignal.any([timeout, lost.signal]);
-    const each = { ...this.#wanted, waitMs: this.#wanted.waitMs === 0 ? 0 : Infinity, signal };
+    const { signal } = stop;
+    timeout?.throwIfAborted();
+    timeout?.addEventListener("abort", onAbort, { once: true });
+    const each = { ...this.#wanted, waitMs: this.#wanted.waitMs === 0 ? 0 : Infinity, signal, isInSet: true };
     try {
       let conflicts = 0;
       for (let name = names[0]; name !== undefined; name = names[holds.length]) {
@@ -82,7 +84,8 @@ export class SetAcquisition {
       for (const hold of holds) void hold.release();
       throw error;
     } finally {
-      for (const hold of holds) hold.signal.removeEventListener("abort", onLoss);
+      timeout?.removeEventListener("abort", onAbort);
+      for (const hold of holds) hold.signal.removeEventListener("abort", onAbort);
     }
   }
 

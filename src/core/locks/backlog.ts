@@ -1,0 +1,62 @@
+/** Bounds the pending requests and reads of a lock manager, so that a backlog is refused before it exhausts the heap. */
+import { EngineUnavailableError } from "../../runtime/errors.ts";
+
+/** The measured heap usage of each kind of call, plus about a third for the application. */
+const REQUEST_BYTES = 6_000;
+const TIMEOUT_BYTES = 2_000;
+export const READ_BYTES = 4_500;
+/** Includes the requests of the set, which are not refused once it has been admitted. */
+export const SET_BYTES = 16_000;
+
+/** The heap size is not even read for a backlog of this length. */
+const MIN_CALLS = 10_000;
+const MAX_CALLS = 1_000_000;
+/** V8 does not report the maximum size of the young generation. */
+const MAX_YOUNG_BYTES = 200 * 2 ** 20;
+
+let budgetBytes: number | undefined;
+
+export function requestBytes({ waitMs }: { readonly waitMs: number }): number {
+  return waitMs === Infinity ? REQUEST_BYTES : REQUEST_BYTES + TIMEOUT_BYTES;
+}
+
+export class Backlog {
+  #calls = 0;
+  #bytes = 0;
+
+  /** Counts a call until `work` settles. Rejects with `EngineUnavailableError` instead of starting it if the backlog is full. */
+  run<T>(bytes: number, work: () => Promise<T>): Promise<T> {
+    if (
+      this.#calls >= MIN_CALLS &&
+      (this.#calls >= MAX_CALLS || this.#bytes + bytes > (budgetBytes ??= heapBudget()))
+    ) {
+      const limit = `a lock manager allows at most ${this.#calls} pending requests and reads in this process`;
+      return Promise.reject(new EngineUnavailableError(`${limit}. Set waitMs or limit concurrency.`));
+    }
+    const result = work();
+    this.#calls++;
+    this.#bytes += bytes;
+    const settled = (): void => {
+      this.#calls--;
+      this.#bytes -= bytes;
+    };
+    result.then(settled, settled);
+    return result;
+  }
+}
+
+function heapBudget(): number {
+  const limitBytes = process.getBuiltinModule("node:v8").getHeapStatistics().heap_size_limit;
+  const workerMb = process.getBuiltinModule("node:worker_threads").resourceLimits.maxOldGenerationSizeMb;
+  return oldSpaceBytes(limitBytes, `${process.env["NODE_OPTIONS"]} ${process.execArgv.join(" ")}`, workerMb);
+}
+
+/**
+ * Waiters live in the old generation. V8 normally sizes the young one in proportion, but not if only the old one is configured,
+ * and it can then be most of the heap limit.
+ */
+export function oldSpaceBytes(limitBytes: number, flags: string, workerMb?: number): number {
+  const configuredMb = [...flags.matchAll(/--max[-_]old[-_]space[-_]size=(\d+)/g)].at(-1)?.[1] ?? workerMb;
+  if (Number(configuredMb) > 0) return Math.min(Number(configuredMb) * 2 ** 20, limitBytes);
+  return limitBytes - Math.min(MAX_YOUNG_BYTES, limitBytes / 4);
+}
