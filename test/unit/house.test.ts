@@ -227,7 +227,7 @@ test("no folder of the source is a drawer for everything", () => {
 /** Directories that exist on one machine only, and hosts that packages were downloaded from. */
 const TRACES: readonly RegExp[] = [
   /(?<![\w.~-])\/(work|home\/\w+|Users\/\w+)\//,
-  /\b(registry|artifactory|nexus|pypi|npm-?proxy|mirrors?)(\.[a-z0-9-]+){2,}\b/i,
+  /\b(registry|artifactory|nexus|pypi|npm-?proxy|mirrors?)(?!\.d\.ts\b)(\.[a-z0-9-]+){2,}\b/i,
   /"resolved": "(https?|file):/,
 ];
 

@@ -231,7 +231,7 @@ export class MemorySpace {
     request.expiresAtMs = request.holdUntilMs;
     queue.earliestEndMs = Math.min(queue.earliestEndMs, request.holdUntilMs);
     queue.kept++;
-    this.#tellWatchers(request.asked.name);
+    this.#notifyWatchers(request.spec.name);
   }
 
   /** Grants eligible waiters and wakes them, except for `caller`, which gets a reply instead. */
