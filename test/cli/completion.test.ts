@@ -68,6 +68,7 @@ test("fish", async () => {
     "completion",
     "doctor",
     "evict",
+    "jobs",
     "lead",
     "ls",
     "run",
