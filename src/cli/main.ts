@@ -3,6 +3,7 @@
 import { nodeProblem } from "../runtime/node-version.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
 import { EXIT, exitCodeOf, Failure, QuietExit } from "./exit-codes.ts";
+import { exitProcess } from "./exit-signal.ts";
 import { printHelp, printOverview, printVersion } from "./help.ts";
 import { sayLast } from "./report.ts";
 import { WATCHDOG_ARGUMENT } from "./run/windows/messages.ts";
@@ -59,4 +60,4 @@ async function outcome(): Promise<number> {
 }
 
 // No `await` out here: the bundle is CommonJS.
-void outcome().then((code) => process.exit(code));
+void outcome().then(exitProcess);

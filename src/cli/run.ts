@@ -11,6 +11,7 @@ import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
 import { Failure } from "./exit-codes.ts";
+import { exitProcess } from "./exit-signal.ts";
 import { recordRun } from "./last-runs.ts";
 import { leaveStderrAlone, say } from "./report.ts";
 import { EndedEarly, endOf, lostFailure } from "./run/command-end.ts";
@@ -162,7 +163,7 @@ async function runCommand(holding: Holding, run: Run): Promise<number | Failure>
   const exitNow = (): void => {
     if (signalsToIgnore-- > 0) return;
     if (end instanceof Failure) say(end.message);
-    process.exit(exitCode);
+    exitProcess(exitCode);
   };
   // On SQLite, exiting also releases the lock, so there is no need to wait for a file that cannot be written.
   signals.exitWith(exitNow, store.isEmbedded && leavesNothing(run) ? RELEASE_MS : undefined);

@@ -22,18 +22,17 @@ export function describeGroup(pid: number): ProcessGroup {
   return { pid, startedAt: fromProc(pid)?.start ?? "", pidSpace: pidSpace() };
 }
 
-/** Whether a process of the group still runs. Only for groups of this process's own PID namespace, of this boot. */
+/** Whether a process of the group, or of the session that its leader started, still runs. Only for groups of this process's own PID namespace, of this boot. */
 export function groupRuns(group: ProcessGroup): boolean {
   // Windows has no process groups: libuv passes the id to OpenProcess.
   if (process.platform === "win32") return exists(group.pid);
-  if (!exists(-group.pid) && !exists(group.pid)) return false;
-  if (process.platform !== "linux") return true;
+  if (process.platform !== "linux") return exists(-group.pid) || exists(group.pid);
   const leader = fromProc(group.pid);
   // The number was given away again, and it is only given away when the old group has ended.
   if (leader !== undefined && group.startedAt !== "" && leader.start !== group.startedAt) return false;
   // A command in the terminal's process group leads none of its own: then it alone counts.
   if (leader !== undefined && runs(leader)) return true;
-  return allProcesses().some((each) => each.group === group.pid && runs(each));
+  return allProcesses().some((each) => (each.group === group.pid || each.session === group.pid) && runs(each));
 }
 
 /** Identifies the PID namespace of this process. Empty if unknown, as when /proc belongs to another namespace. */

@@ -6,6 +6,8 @@ export interface ProcessEntry {
   readonly pid: number;
   readonly parent: number;
   readonly group: number;
+  /** Undefined without /proc: `ps` has no portable column for it. */
+  readonly session?: number;
   /** The foreground process group of its terminal; 0 or -1 without a terminal. */
   readonly terminalGroup: number;
   /** The start time in a system-specific form. It distinguishes processes that had the same id. */
@@ -58,17 +60,27 @@ export function fromProc(pid: number): ProcessEntry | undefined {
     const text = readFileSync(`/proc/${pid}/stat`, "utf8");
     // After the command in parentheses, which may hold anything: state, parent, group, … and the start as the 20th field.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
-    const [state = "", parent, group] = fields;
+    const [state = "", parent, group, session] = fields;
     return {
       pid,
       state,
       parent: Number(parent),
       group: Number(group),
+      session: Number(session),
       terminalGroup: Number(fields[5]),
       start: fields[19] ?? "",
     };
   } catch {
     return undefined; // it ended meanwhile
+  }
+}
+
+/** Whether the process was started with `variable`, given as NAME=VALUE. False without /proc. */
+export function hasVariable(pid: number, variable: string): boolean {
+  try {
+    return `\0${readFileSync(`/proc/${pid}/environ`, "utf8")}`.includes(`\0${variable}\0`);
+  } catch {
+    return false; // It has exited, or belongs to another user.
   }
 }
 

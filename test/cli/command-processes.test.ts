@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
-import { ProcessGroup } from "../../src/platform/process-tree.ts";
+import { ProcessSession } from "../../src/platform/process-tree.ts";
 import { start, stateOf, until } from "./command-line.ts";
 
 requireFacility("linux");
@@ -13,7 +13,7 @@ test("a group of which only zombies are left is gone: not everybody's parent col
   const leader = await parent.commandPid();
   await until(() => stateOf(leader) === "Z", "the leader is a zombie");
   assert(process.kill(-leader, 0), "the system still lists the group");
-  assert(new ProcessGroup(leader).areGone());
+  assert(new ProcessSession(leader).areGone());
   parent.child.kill("SIGKILL");
   await parent.finished;
 });
@@ -21,7 +21,7 @@ test("a group of which only zombies are left is gone: not everybody's parent col
 test("a group with a member that runs is not gone", async () => {
   const parent = start("/bin/sh", ["-c", 'setsid sh -c "echo \\$\\$; exec sleep 60" & exec sleep 60']);
   const leader = await parent.commandPid();
-  const group = new ProcessGroup(leader);
+  const group = new ProcessSession(leader);
   assert(!group.areGone());
   group.signal("SIGKILL");
   await until(() => group.areGone(), "the group is gone");

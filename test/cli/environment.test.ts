@@ -109,6 +109,6 @@ test("a --url with a secret is not to be read in ps while COMMAND runs", async (
   for (const pid of everybody) assert.doesNotMatch(readFileSync(`/proc/${pid}/cmdline`, "utf8"), /s3cr3tword/);
   assert(everybody.includes(command));
   run.child.kill("SIGTERM");
-  assert.equal((await run.finished).code, 143);
+  assert.equal((await run.finished).signal, "SIGTERM");
   assert(!existsSync(path));
 });

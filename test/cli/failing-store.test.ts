@@ -77,7 +77,7 @@ test("--store-wait ends with a signal, too", async () => {
   const waiting = holdfast(["run", "x", "--store-wait", "1m", "--", "true"], { env });
   await waiting.shows(/retrying/, "stderr");
   waiting.child.kill("SIGTERM");
-  assert.equal((await waiting.finished).code, 143);
+  assert.equal((await waiting.finished).signal, "SIGTERM");
 });
 
 test("no home directory, or no more open files: one line that says so, 78", async () => {

@@ -227,18 +227,14 @@ test("holdfast is killed while it waits: nothing is left, in the system or in th
   await (await locks.acquire("waiting", { waitMs: 60_000 })).release();
 });
 
-test("a signal ends the wait: 128 + n, and the request leaves the queue", async () => {
+test("a signal ends the wait and the process, and the request leaves the queue", async () => {
   const lock = await locks.acquire("interrupted");
-  for (const [signal, code] of [
-    ["SIGINT", 130],
-    ["SIGTERM", 143],
-    ["SIGHUP", 129],
-  ] as const) {
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     const waiter = run(["interrupted", "--", "echo", "never"]);
     await until(async () => (await locks.query({ name: "interrupted" })).pending.length === 1, "it waits");
     waiter.child.kill(signal);
     const finished = await waiter.finished;
-    assert.equal(finished.code, code);
+    assert.equal(finished.signal, signal);
     assert.equal(finished.stdout + finished.stderr, "");
     assert.equal((await locks.query({ name: "interrupted" })).pending.length, 0);
   }

@@ -1,9 +1,11 @@
 /** Signals that come to `holdfast run`, without a terminal. */
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
 import { assumeTiming, timingSensitive } from "../support/timing.ts";
-import { holdfast, lives, pause, until } from "./command-line.ts";
+import { cleanEnvironment, holdfast, lives, MAIN, pause, Running, until } from "./command-line.ts";
 
 requireFacility("linux");
 
@@ -42,8 +44,7 @@ test("incident 36: a signal reaches the whole group, not only the shell that COM
   const run = holdfast(["run", "x", "-c", "sleep 60 & echo $!; wait; echo never"]);
   const child = await run.commandPid();
   run.child.kill("SIGTERM");
-  const { code } = await run.finished;
-  assert.equal(code, 143);
+  assert.equal((await run.finished).signal, "SIGTERM");
   assert(!lives(child), "the child of the shell survived");
 });
 
@@ -71,6 +72,39 @@ test("after a forwarded TERM the rest of the group that ignores it is killed", a
   assert(!lives(child), "the rest of the group survived");
 });
 
+const IN_OTHER_GROUP = {
+  "timeout(1)": "timeout 1h sh -c 'echo $$; exec sleep 90'; echo finished",
+  "job control": `exec bash -c 'set -m; (trap "" TERM; echo $BASHPID; exec sleep 90) & wait'`,
+};
+
+for (const [how, line] of Object.entries(IN_OTHER_GROUP)) {
+  for (const signal of ["SIGTERM", "SIGKILL"] as const) {
+    test(`work started through ${how} is stopped when holdfast receives ${signal}`, async () => {
+      const run = holdfast(["run", "x", "-k", "200ms", "-c", line]);
+      const worker = await run.commandPid();
+      const exited = once(run.child, "exit");
+      run.child.kill(signal);
+      await exited;
+      if (signal === "SIGKILL") await until(() => !lives(worker), "the watchdog stops the work", 20_000);
+      assert(!lives(worker), "the work survived");
+    });
+  }
+}
+
+for (const ending of ["", "trap 'exit 130' INT;"]) {
+  test(`Ctrl-C in the foreground stops the calling script and work in another group: ${ending || "no trap"}`, async () => {
+    const line = `${ending} timeout 1h sh -c 'echo $$; exec sleep 90' & wait`;
+    const words = [process.execPath, MAIN, "run", "x", "--foreground", "-c", line];
+    const env = cleanEnvironment({});
+    const shell = new Running(spawn("bash", ["-c", '"$@"; echo next step', "bash", ...words], { detached: true, env }));
+    const worker = await shell.commandPid();
+    const exited = once(shell.child, "exit");
+    process.kill(-shell.pid, "SIGINT");
+    assert.deepEqual(await exited, [null, "SIGINT"]);
+    assert(!lives(worker), "the work survived");
+  });
+}
+
 test("what COMMAND leaves running after an orderly end is left alone", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 >/dev/null 2>&1 & echo $!"]);
   const child = await run.commandPid();
@@ -87,7 +121,7 @@ test("a second INT kills", async () => {
   await run.shows(/^INT$/m);
   assert(lives(pid));
   run.child.kill("SIGINT");
-  assert.equal((await run.finished).code, 137);
+  assert.equal((await run.finished).signal, "SIGINT");
   await until(() => !lives(pid), "COMMAND is gone");
 });
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
 import { connect } from "../../src/index.ts";
-import { folder, holdfast, until } from "./command-line.ts";
+import { folder, holdfast, lives, until } from "./command-line.ts";
 
 requireFacility("posix");
 
@@ -95,8 +95,8 @@ test("lead: a lost term stops COMMAND, and the next term starts it again", async
   await until(() => linesOf(file).length === 2, "the second term");
   assert.ok(BigInt(linesOf(file)[1] ?? "0") > BigInt(linesOf(file)[0] ?? "0"));
   leading.child.kill("SIGTERM");
-  const { code, stderr } = await leading.finished;
-  assert.equal(code, 143);
+  const { signal, stderr } = await leading.finished;
+  assert.equal(signal, "SIGTERM");
   assert.match(stderr, /^holdfast: leadership lost \(.*\); campaigning again for e\n$/);
   assert.equal(await locks.election("e").leader(), null, "resigned");
   await locks.close();
@@ -109,7 +109,7 @@ test("lead: a signal ends a candidacy", async () => {
   const standing = holdfast(["lead", "e", "--url", url, "--", "true"]);
   await until(async () => (await locks.query()).pending.length === 1, "the candidacy");
   standing.child.kill("SIGINT");
-  assert.equal((await standing.finished).code, 130);
+  assert.equal((await standing.finished).signal, "SIGINT");
   await term.release();
   await locks.close();
 });
@@ -124,8 +124,9 @@ test("lead: a shutdown request is honored even if leadership is lost while COMMA
   leading.child.kill("SIGTERM");
   await leading.shows(/draining/);
   await locks.evict("e", BigInt(token));
-  await until(() => leading.child.exitCode !== null || leading.stderr.includes("campaigning"), "its decision");
-  assert.equal(leading.child.exitCode, 143);
+  await until(() => !lives(leading.pid) || leading.stderr.includes("campaigning"), "its decision");
+  assert.doesNotMatch(leading.stderr, /campaigning/);
+  assert.equal((await leading.finished).signal, "SIGTERM");
 });
 
 test("HOLDFAST_HELD refuses a nested run only while the outer run holds the lock in the same store", async (t) => {

@@ -2,6 +2,7 @@
 import { constants } from "node:os";
 import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
 import { EXIT, QuietExit } from "../exit-codes.ts";
+import { noteSignal } from "../exit-signal.ts";
 import { Keyboard } from "./posix/keyboard.ts";
 import type { Launched } from "./launched.ts";
 import { isStopped } from "../../platform/process-list.ts";
@@ -99,6 +100,7 @@ export class Signals {
 
   async #received(signal: NodeJS.Signals): Promise<void> {
     const ends = (ENDING as readonly string[]).includes(signal);
+    noteSignal(signal);
     if (this.#running !== undefined) {
       // SIGHUP is excluded, because many daemons reload on it.
       if (ends && signal !== "SIGHUP") this.#shutdown ??= signal;
@@ -120,6 +122,7 @@ export class Signals {
     if (signal === "SIGWINCH" && this.#foreground) return;
     if (ends) listener.endRequested();
     const second = signal === "SIGINT" && ++this.#interrupts > 1;
+    if (second) noteSignal(signal, "SIGKILL");
     launched.processes.signal(second ? "SIGKILL" : signal);
   }
 

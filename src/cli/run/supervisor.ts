@@ -1,6 +1,7 @@
 /** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
+import { signalBehind } from "../exit-signal.ts";
 import type { Holding } from "./holding.ts";
 import type { Ended, Launched, Watchdog } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
@@ -53,8 +54,8 @@ export class Supervisor implements SignalListener {
     const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
     // After an orderly end, what COMMAND has left running is left alone: daemons are started that way.
-    if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || ended.signal !== null)
-      await this.#stop();
+    const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
+    if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
     for (const timer of this.#timers) clearTimeout(timer);
     this.#watchdog.dismiss();
     return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByWatchdog };
@@ -124,9 +125,15 @@ export class Supervisor implements SignalListener {
       processes.signal("SIGCONT"); // a stopped process acts on TERM only when it goes on
     }
     while (this.#untilKillMs(killAtMs) > 0 && !processes.areGone()) await pause(POLL_MS);
-    processes.signal("SIGKILL");
     const untilMs = systemClock.monotonicMs() + AFTER_KILL_MS;
-    while (systemClock.monotonicMs() < untilMs && !processes.areGone()) await pause(POLL_MS);
+    // Repeated, because a process may start another group between the listing and the signal.
+    for (
+      processes.signal("SIGKILL");
+      systemClock.monotonicMs() < untilMs && !processes.areGone();
+      processes.signal("SIGKILL")
+    ) {
+      await pause(POLL_MS);
+    }
   }
 
   /** --kill-after, but never past the end of the lease. */

@@ -2,7 +2,8 @@
 import { spawn, type StdioOptions } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
-import { ProcessGroup, ProcessTree } from "../../../platform/process-tree.ts";
+import { ProcessSession, ProcessTree } from "../../../platform/process-tree.ts";
+import { HELD_VARIABLE } from "../held-names.ts";
 import { type Ended, type Launched, type LaunchOptions, notStarted } from "../launched.ts";
 import { launcherEnvironment } from "./environment.ts";
 import { ShellWatchdog } from "./watchdog.ts";
@@ -28,6 +29,7 @@ export async function launchPosix(options: LaunchOptions): Promise<Launched> {
   if (pid === undefined) return await notStarted(child, shell);
   const toShell = child.stdio[channel] as Writable;
   toShell.on("error", () => {}); // EPIPE: the shell has exited, which `ended` reports
+  const tree = foreground ? new ProcessTree(pid) : undefined;
   let hasBegun = false;
   const cancel = (): void => {
     if (hasBegun) return;
@@ -36,7 +38,7 @@ export async function launchPosix(options: LaunchOptions): Promise<Launched> {
   };
   return {
     pid,
-    processes: foreground ? new ProcessTree(pid) : new ProcessGroup(pid),
+    processes: tree ?? new ProcessSession(pid),
     ended: new Promise<Ended>((resolve) => child.once("exit", (code, signal) => resolve({ code, signal }))),
     watchdog: await ShellWatchdog.start({ ...options, pid }).catch((error: unknown) => {
       cancel();
@@ -47,6 +49,7 @@ export async function launchPosix(options: LaunchOptions): Promise<Launched> {
     },
     begin(token, held) {
       hasBegun = true;
+      tree?.includeHeirs(`${HELD_VARIABLE}=${held}`);
       toShell.end(`${token}\n${held}\n`);
     },
     cancel,

@@ -1,5 +1,5 @@
 # Stops COMMAND when holdfast has ended or does not renew the lease any more: nothing goes on without the lock.
-# $1: "group" (COMMAND leads a process group of its own) or "tree" (COMMAND and its descendants, one by one)
+# $1: "group" (COMMAND leads its own session and process group) or "tree" (COMMAND and its descendants, one by one)
 # $2: the process id of COMMAND
 # $3: tenths of a second from TERM to KILL
 # Input: a line for each renewed lease: the seconds until TERM, and from TERM until KILL. holdfast is its only writer, so the end of
@@ -39,12 +39,20 @@ tree() {
     }'
 }
 
+# The other process groups in the target's session, which timeout(1) and job control create. ps(1) has no portable session column.
+other_groups() {
+  cat /proc/[0-9]*/stat | awk -v target="$target" '
+    { sub(/^.*\) /, "") }
+    $4 == target && $3 != target && $1 !~ /^Z/ && !seen[$3]++ { print $3 }'
+} 2>/dev/null
+
 # $@: signals, one after the other, for all that belong to COMMAND.
 send() {
   [ "$kind" = group ] || known=$(tree)
   for signal in "$@"; do
     if [ "$kind" = group ]; then
       kill "-$signal" "-$target"
+      for each in $(other_groups); do kill "-$signal" "-$each"; done
     else
       for each in $known; do kill "-$signal" "${each%/*}"; done
     fi
@@ -52,7 +60,7 @@ send() {
 } 2>/dev/null
 
 gone() {
-  if [ "$kind" = group ]; then ! kill -0 "-$target"; else [ -z "$(tree)" ]; fi
+  if [ "$kind" = group ]; then ! kill -0 "-$target" && [ -z "$(other_groups)" ]; else [ -z "$(tree)" ]; fi
 } 2>/dev/null
 
 # A stopped process acts on TERM only when it goes on (CONT). The lease still covers that.
