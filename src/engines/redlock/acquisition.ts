@@ -1,8 +1,9 @@
 /** How one request gets its lock: by a ballot, between which it waits with a claim. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
-import type { Client, RequestSpec } from "../../core/contract/engine.ts";
+import type { Client, Engine, RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { endEpisode, isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
@@ -16,6 +17,7 @@ import { nodeLeaseMs } from "./settings.ts";
 import type { WakeupListener } from "./wakeup-listener.ts";
 
 export interface AcquisitionParts extends GrantParts {
+  readonly engine: Engine;
   /** The wake-up channel of this process. */
   readonly channel: string;
   readonly wakeups: WakeupListener;
@@ -118,6 +120,7 @@ export class Acquisition {
         await this.#afterSilence(outcome, queue);
         continue;
       }
+      if (queue.outageSinceMs !== undefined) endEpisode(this.#parts.engine);
       queue.isConfirmed = true;
       queue.outageSinceMs = undefined;
       queue.setOutage(undefined);
@@ -259,8 +262,9 @@ export class Acquisition {
   /** Waits for a better moment, or throws when there is no point in another try. */
   async #afterSilence({ why, outdated }: Failure & { state: "silent" }, queue?: LocalQueue): Promise<void> {
     const { group } = this.#parts;
-    group.checkServers();
-    if (outdated) {
+    const configError = await this.#orAborted(group.configError());
+    if (configError !== undefined && !(isRetryable(configError) && queue?.isConfirmed)) throw configError;
+    if (outdated && configError === undefined) {
       this.#withoutVotesSinceMs ??= this.#now();
       if (this.#now() - this.#withoutVotesSinceMs < OUTDATED_PATIENCE_MS) {
         if (!group.hasQuorum()) await this.#orAborted(group.change(group.settings.nodeTimeoutMs));
@@ -268,17 +272,19 @@ export class Acquisition {
       }
     }
     const { message, passes } = group.outage(why);
-    if (passes) {
+    if (passes && configError === undefined) {
       if (queue === undefined) throw new EngineUnavailableError(message);
       queue.outageSinceMs = undefined;
       await this.#orAborted(group.change(1_000));
       return;
     }
     const sinceMs = queue === undefined ? (this.#silentSinceMs ??= this.#now()) : (queue.outageSinceMs ??= this.#now());
-    if (++this.#silentTries >= SILENT_TRIES && !group.mayRecover(sinceMs)) {
-      if (!queue?.isConfirmed || this.#now() - sinceMs >= (this.#spec.outageMs ?? 0))
-        throw new EngineUnavailableError(message);
-      queue.setOutage(message);
+    const mayRecover = ++this.#silentTries < SILENT_TRIES || group.mayRecover(sinceMs);
+    if (!mayRecover || group.lacksClockQuorum) {
+      const error = configError ?? new EngineUnavailableError(message);
+      if (!queue?.isConfirmed || this.#now() - sinceMs >= (this.#spec.outageMs ?? 0)) throw error;
+      warnOfRetry(this.#parts.engine, error);
+      queue.setOutage(error.message);
     }
     this.#silentBackoff ??= new Backoff(group.clock, FIRST_SILENT_PAUSE_MS, 1_000);
     const delayMs = this.#silentBackoff.next();

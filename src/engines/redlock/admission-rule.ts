@@ -5,6 +5,7 @@
  * had them. Either gets its vote only after every lease that the lost votes may have been part of has ended, with counters that
  * are as high as those of a majority of the others. See docs/design/redlock.md.
  */
+import { withListedAddresses } from "./aliases.ts";
 import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "./members.ts";
 import { disagreement } from "./membership-check.ts";
 import { isReplaced, isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
@@ -37,8 +38,9 @@ export type Step =
   | { readonly kind: "stuck"; readonly why: string };
 
 /** Returns the next step for the servers that may not vote. */
-export function nextStep(views: readonly NodeView[], { settings, bootstrap, sawVotes }: Situation): Step {
-  const newest = newestList(views);
+export function nextStep(servers: readonly NodeView[], { settings, bootstrap, sawVotes }: Situation): Step {
+  const newest = newestList(servers);
+  const views = withListedAddresses(servers, newest);
   const disagrees = newest === undefined ? undefined : disagreement(views, newest, settings);
   if (disagrees !== undefined) return { kind: "stuck", why: disagrees };
   const voters = nodesOf(views, (view) => isVoter(view, newest));

@@ -4,6 +4,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { warn } from "../../runtime/warning.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { nextStep, type Step } from "./admission-rule.ts";
+import { aliasesOf, aliasesToStore } from "./aliases.ts";
 import { copyMarkers } from "./marker-copy.ts";
 import { migrate, needsMigration } from "./migration.ts";
 import { listOf, textOf, voteKey } from "./members.ts";
@@ -99,6 +100,7 @@ export class Admission {
       this.#alarm?.cancel();
       this.#alarm = undefined;
       await this.#takeSteps();
+      await this.#storeAliases();
     } while (this.#again && !this.#closed);
   }
 
@@ -115,6 +117,23 @@ export class Admission {
       // A server went away meanwhile.
     }
     if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
+  }
+
+  /** Best effort: a client that loses a race with another writer stores its aliases at its next connection. */
+  async #storeAliases(): Promise<void> {
+    const { nodes } = this.#parts;
+    const views = nodes.map(({ view }) => view);
+    const newest = newestList(views);
+    if (newest === undefined) return;
+    const aliases = aliasesOf(views, newest);
+    const store = async (node: RedlockNode): Promise<void> => {
+      const json = aliasesToStore(node.view, aliases);
+      if (json === undefined) return;
+      await node.command(["hset", node.source.written(NODE_KEY), "aliases", json]);
+      await node.refresh();
+      this.#assignVotes();
+    };
+    await Promise.allSettled(nodes.filter((node) => node.hasVote).map(store));
   }
 
   async #look(): Promise<Step> {

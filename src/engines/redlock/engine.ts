@@ -243,6 +243,7 @@ export class RedlockEngine implements Engine {
 
   #partsFor(group: NodeGroup, wakeups: WakeupListener, held: HeldLocks): AcquisitionParts {
     return {
+      engine: this,
       group,
       releases: this.#releases,
       renewals: new Renewals(group),

@@ -1,4 +1,5 @@
 /** Checks that the configured servers belong to one deployment, and explains the fix if they do not. */
+import { withListedAddresses } from "./aliases.ts";
 import { listOf, type MemberList } from "./members.ts";
 import { isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
 import type { Settings } from "./settings.ts";
@@ -22,8 +23,9 @@ export function duplicateServer(views: readonly NodeView[]): string | undefined 
 }
 
 /** Returns the most serious problem of the connected servers. */
-export function membershipProblem(views: readonly NodeView[], settings: Settings): MembershipProblem | undefined {
-  const newest = newestList(views);
+export function membershipProblem(servers: readonly NodeView[], settings: Settings): MembershipProblem | undefined {
+  const newest = newestList(servers);
+  const views = withListedAddresses(servers, newest);
   if (newest === undefined || !settings.restartGuard) return undefined;
   const general = disagreement(views, newest, settings);
   if (general !== undefined) return { tolerable: false, message: general };

@@ -1,5 +1,6 @@
 /** Reasons why a server cannot be a node. */
 import { ConfigError } from "../../runtime/errors.ts";
+import { temporaryError } from "../../runtime/temporary-condition.ts";
 import type { ServerInfo } from "../../clients/redis/info.ts";
 import type { NodeRecord } from "./node-view.ts";
 import { FORMAT } from "./scripts.ts";
@@ -12,7 +13,7 @@ export function settingsProblem(address: string, info: ServerInfo): ConfigError 
     return new ConfigError(`${address} runs Redis ${version}; Redlock requires Redis 6 or later`);
   }
   if (info.get("role") !== "master") {
-    return new ConfigError(`${address} is a replica; Redlock nodes must be independent primaries`);
+    return temporaryError("read-only", `${address} is a replica; Redlock nodes must be independent primaries`);
   }
   if (info.get("cluster_enabled") === "1") {
     return new ConfigError(`${address} is part of a Redis Cluster; Redlock nodes must be standalone servers`);

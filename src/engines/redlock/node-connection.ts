@@ -1,7 +1,10 @@
 /** The connection to one node. It sends commands, detects silence and reconnects. */
 import type { Clock } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { temporaryConditionOf, temporaryError } from "../../runtime/temporary-condition.ts";
 import type { Command, Connection } from "../../clients/redis/connection.ts";
 import {
+  isFromReplica,
   isUnavailableCommand,
   RedisOutcomeUnknownError,
   RedisReplyError,
@@ -37,7 +40,8 @@ interface Asked {
 
 /** A failure older than this says nothing about the node now. */
 const RECENT_MS = 1_500;
-const REFUSED = /^(WRONGPASS|NOAUTH|FORMAT|ERR (invalid password|Client sent AUTH|AUTH |invalid DB|DB index))/i;
+const LOGIN_REJECTED = /^(WRONGPASS|NOAUTH|ERR (invalid password|Client sent AUTH|AUTH ))/i;
+const REFUSED = /^(FORMAT|ERR (invalid DB|DB index))/i;
 
 export class NodeConnection {
   readonly #options: NodeConnectionOptions;
@@ -48,7 +52,7 @@ export class NodeConnection {
   /** Attempts to connect since the last success. */
   #attempts = 0;
   #attemptAtMs = -Infinity;
-  #denial: { readonly message: string; readonly atMs: number } | undefined;
+  #denial: { readonly error: ConfigError; readonly atMs: number } | undefined;
 
   constructor(options: NodeConnectionOptions) {
     this.#options = options;
@@ -93,11 +97,17 @@ export class NodeConnection {
     return error === undefined ? "not connected" : translate(error, this.#options.secrets).message;
   }
 
-  /** Why the server does not let us in, when it is there and says so; undefined otherwise. */
-  get refusal(): string | undefined {
+  /** Why the latest connection failed the checks of the server's configuration. */
+  get problem(): ConfigError | undefined {
+    const error = this.isOpen ? undefined : this.#link.lastError;
+    return error instanceof ConfigError ? error : undefined;
+  }
+
+  /** Why a reachable server rejects this client's login or commands. */
+  get refusal(): ConfigError | undefined {
     const { clock, secrets } = this.#options;
     if (!this.isOpen) return this.#link.lastError && refusalOf(translate(this.#link.lastError, secrets));
-    return this.#denial && clock.monotonicMs() - this.#denial.atMs < RECENT_MS ? this.#denial.message : undefined;
+    return this.#denial && clock.monotonicMs() - this.#denial.atMs < RECENT_MS ? this.#denial.error : undefined;
   }
 
   /** Reconnects in the background if the connection was lost. */
@@ -111,8 +121,8 @@ export class NodeConnection {
   }
 
   /** Gives the present connection up; another is opened. */
-  reopen(why: string): void {
-    this.#link.drop(this.#link.current, new RedisOutcomeUnknownError(why));
+  reopen(why: Error): void {
+    this.#link.drop(this.#link.current, why);
   }
 
   close(): void {
@@ -144,8 +154,10 @@ export class NodeConnection {
         const inFull = script && evalAfterNoScript(error, script, command);
         if (inFull !== undefined) return this.send(inFull, read);
         const translated = translate(error, secrets);
-        const message = refusalOf(translated);
-        if (message !== undefined) this.#denial = { message, atMs: this.#heardAtMs };
+        const refusal = refusalOf(translated);
+        // The next connection logs in again and may reach the new primary.
+        if (temporaryConditionOf(refusal) !== undefined) this.#link.drop(connection, translated);
+        else if (refusal !== undefined) this.#denial = { error: refusal, atMs: this.#heardAtMs };
         throw translated;
       },
     );
@@ -182,9 +194,11 @@ export class NodeConnection {
   }
 }
 
-function refusalOf(error: Error): string | undefined {
-  if (!(error instanceof RedisReplyError) || !(REFUSED.test(error.message) || isUnavailableCommand(error)))
-    return undefined;
-  // The arguments include request ids.
-  return error.message.replace(/, with args beginning with.*/s, "");
+function refusalOf(error: Error): ConfigError | undefined {
+  if (error instanceof ConfigError) return temporaryConditionOf(error) === undefined ? undefined : error;
+  if (!(error instanceof RedisReplyError)) return undefined;
+  const { message } = error;
+  if (isFromReplica(error)) return temporaryError("read-only", message);
+  if (LOGIN_REJECTED.test(message)) return temporaryError("credentials", message);
+  return REFUSED.test(message) || isUnavailableCommand(error) ? new ConfigError(message) : undefined;
 }

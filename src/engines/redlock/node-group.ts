@@ -3,6 +3,7 @@ import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { markTemporary, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { warn } from "../../runtime/warning.ts";
 import { Admission } from "./admission.ts";
@@ -72,8 +73,10 @@ export class NodeGroup {
     try {
       await this.#connectNodes();
       await this.#admission.connect();
-      this.checkServers();
+      const error = this.#serverError() ?? this.#membershipError();
+      if (error !== undefined) throw error;
       this.#warnOfServers();
+      this.#warnOfClocks();
     } finally {
       this.leave();
     }
@@ -131,6 +134,12 @@ export class NodeGroup {
     return this.settings.clockGuard ? this.#guard.quarantineLeftMs(node.index, this.clock.monotonicMs()) : 0;
   }
 
+  /** So many clocks are wrong that no majority can vote in the near future. */
+  get lacksClockQuorum(): boolean {
+    const { nodes, quorum } = this.settings;
+    return this.nodes.filter((node) => this.outOfStepMs(node) > RECONNECT_MS).length > nodes - quorum;
+  }
+
   hasQuorum(): boolean {
     return this.nodes.filter((node) => node.hasVote).length >= this.settings.quorum;
   }
@@ -149,25 +158,34 @@ export class NodeGroup {
     });
   }
 
-  /** Throws `ConfigError` when servers are set up wrongly, are the same one, or do not belong together: no waiting helps. */
-  checkServers(): void {
-    this.#checkSettings();
-    const membership = this.#membershipProblem();
-    if (membership?.tolerable === false) throw new ConfigError(membership.message);
+  /** The error if the servers are misconfigured, do not belong together, or reject this client. It may be a temporary condition. */
+  async configError(): Promise<ConfigError | undefined> {
+    // The failure of an earlier connection may have been fixed since.
+    if (this.#serverError() !== undefined) {
+      await Promise.allSettled(this.nodes.filter((node) => node.refusal ?? node.problem).map((node) => node.open()));
+    }
+    return this.#serverError() ?? this.#membershipError();
   }
 
-  #checkSettings(): void {
-    const problem = this.nodes.find((node) => node.problem !== undefined)?.problem;
-    if (problem !== undefined) throw problem;
+  #membershipError(): ConfigError | undefined {
+    const membership = this.#membershipProblem();
+    return membership?.tolerable === false ? new ConfigError(membership.message) : undefined;
+  }
+
+  #serverError(): ConfigError | undefined {
+    const problem = this.nodes.find((node) => node.problem && !node.refusal)?.problem;
+    if (problem !== undefined) return problem;
     const duplicate = duplicateServer(this.nodes.map(({ view }) => view));
-    if (duplicate !== undefined) throw new ConfigError(duplicate);
-    const refusals = this.nodes.flatMap(({ address, refusal }) =>
-      refusal === undefined ? [] : `${address}: ${refusal}`,
+    if (duplicate !== undefined) return new ConfigError(duplicate);
+    const tolerated = this.settings.nodes - this.settings.quorum;
+    const refusing = this.nodes.filter(({ refusal }) => refusal !== undefined);
+    if (refusing.length <= tolerated) return undefined;
+    const reasons = refusing.map(({ address, refusal }) => `${address}: ${refusal?.message}`).join("; ");
+    const error = new ConfigError(
+      `too many nodes reject this client (${reasons}). Check the credentials and the requirements in docs/engines/redlock.md.`,
     );
-    if (refusals.length <= this.settings.nodes - this.settings.quorum) return;
-    throw new ConfigError(
-      `too many nodes reject this client (${refusals.join("; ")}). Check the credentials and the requirements in docs/engines/redlock.md.`,
-    );
+    const conditions = refusing.flatMap(({ refusal }) => temporaryConditionOf(refusal) ?? []);
+    return markTemporary(error, refusing.length - conditions.length <= tolerated ? conditions[0] : undefined);
   }
 
   /** Explains the missing quorum. `why` contains the nodes' errors from the failed attempt. */
@@ -185,12 +203,8 @@ export class NodeGroup {
       const why = "the others have just started and may have lost locks that are still held";
       return { message: `${what}; ${why}. They may vote in ${leftSeconds} s`, passes: true };
     }
-    const clocks = here
-      .filter((node) => !this.isInStep(node))
-      .map(({ address, index }) => {
-        const leftSeconds = Math.ceil(this.#guard.quarantineLeftMs(index, now) / 1_000);
-        return `the clock of ${address} is ${Math.round(this.#guard.skewMs(index))} ms off the median and the node may vote in ${leftSeconds} s`;
-      });
+    this.#warnOfClocks();
+    const clocks = here.filter((node) => !this.isInStep(node)).map((node) => this.#describeClock(node));
     const details = [why, ...clocks].filter((each) => each !== "").join("; ");
     return { message: `no quorum: ${quorum} of ${nodes} nodes are required (${details})`, passes: false };
   }
@@ -227,14 +241,18 @@ export class NodeGroup {
             settled();
           },
           (error: unknown) => {
-            if (error instanceof ConfigError) reject(error);
+            // A member that is read-only for the moment is tolerated like one that is down. Any other replica is a mistake.
+            const { run, record } = node.view;
+            const isTolerated = temporaryConditionOf(error) !== undefined && record.run === run;
+            if (error instanceof ConfigError && !isTolerated) reject(error);
             failures.push(`${node.address}: ${node.lastError}`);
             settled();
           },
         );
       }
     });
-    this.#checkSettings();
+    const error = this.#serverError();
+    if (error !== undefined) throw error;
     if (connected >= quorum) return;
     throw new EngineUnavailableError(
       `${connected} of ${nodes} nodes are reachable; ${quorum} are required (${withTlsAdvice(failures.join("; "))})`,
@@ -261,16 +279,32 @@ export class NodeGroup {
   /** Warns immediately, because a majority hides one faulty server until a second one fails. */
   #warnOfServers(): void {
     if (this.#closed) return;
-    for (const { refusal, address } of this.nodes) {
-      if (refusal !== undefined) this.#warn(`${address} rejects this client and cannot vote: ${refusal}`);
+    for (const { refusal, problem, address } of this.nodes) {
+      const error = refusal ?? problem;
+      if (error !== undefined) this.#warn(`${address} rejects this client and cannot vote: ${error.message}`);
     }
     const membership = this.#membershipProblem();
     if (membership !== undefined) this.#warn(membership.message);
   }
 
-  #warn(text: string): void {
-    if (this.#warned.has(text) || this.#warned.size >= 1_000) return;
-    this.#warned.add(text);
+  #warnOfClocks(): void {
+    for (const node of this.nodes) {
+      if (!node.connected || this.isInStep(node)) continue;
+      const advice = `Synchronize the nodes' clocks to within maxClockSkewMs (${this.settings.maxClockSkewMs})`;
+      this.#warn(`${this.#describeClock(node)}. ${advice}`, node.address);
+    }
+  }
+
+  #describeClock(node: RedlockNode): string {
+    const skewMs = Math.round(this.#guard.skewMs(node.index));
+    const state = Math.abs(skewMs) > this.settings.maxClockSkewMs ? `is ${skewMs} ms off the median` : "has jumped";
+    return `the clock of ${node.address} ${state}, so the node cannot vote for at least ${Math.ceil(this.outOfStepMs(node) / 1_000)} s`;
+  }
+
+  /** Once per `subject`. */
+  #warn(text: string, subject = text): void {
+    if (this.#warned.has(subject) || this.#warned.size >= 1_000) return;
+    this.#warned.add(subject);
     warn("HOLDFAST_REDLOCK_NODE", `redlock: ${text}`);
   }
 
@@ -286,6 +320,8 @@ export class NodeGroup {
       if (this.settings.clockGuard && now - node.heardAtMs >= WATCH_MS / 2) node.readClock().catch(() => {});
     }
     this.#admitNodes();
+    this.#warnOfServers();
+    this.#warnOfClocks();
     this.#watch = this.alarms.set(now + WATCH_MS, () => this.#watchNodes());
   }
 }

@@ -1,4 +1,5 @@
 /** The last known state of a server, and pure functions that compare it with a member list. */
+import { aliasesOf } from "./aliases.ts";
 import { listOf, type MemberList, newestOf } from "./members.ts";
 
 /** The record that a server stores about itself. Missing fields are empty or 0. */
@@ -23,6 +24,8 @@ export interface NodeRecord {
   readonly members: string;
   /** See `voteKey`. Empty: it has no vote. */
   readonly key: string;
+  /** JSON; see aliases.ts. */
+  readonly aliases: string;
 }
 
 /** One server of this client, as it was last seen. */
@@ -59,10 +62,13 @@ export function isReplaced({ run, record }: NodeView): boolean {
  */
 export function positionsOf(
   views: readonly NodeView[],
-  { members }: MemberList,
+  list: MemberList,
   replaces: readonly string[],
   fill = false,
 ): number[] {
+  const { members } = list;
+  const aliases = aliasesOf(views, list);
+  const replaced = replaces.map((address) => aliases.get(address) ?? address);
   const positions = views.map(() => -1);
   const assign = (matches: (view: NodeView, position: number) => boolean): void => {
     for (const position of members.keys()) {
@@ -76,6 +82,6 @@ export function positionsOf(
   assign(({ record }, position) => record.id === members[position]?.id);
   assign(({ record }, position) => record.formerId === members[position]?.id);
   assign((view, position) => view.address === members[position]?.address && !isReplaced(view));
-  assign((_, position) => fill || replaces.includes(members[position]?.address ?? ""));
+  assign((_, position) => fill || replaced.includes(members[position]?.address ?? ""));
   return positions;
 }

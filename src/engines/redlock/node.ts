@@ -10,6 +10,7 @@ import { parseInfo } from "../../clients/redis/info.ts";
 import { replyCode } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { ClockGuard } from "./clock-guard.ts";
+import { SelectedDatabase } from "./database.ts";
 import { formatProblem, settingsProblem } from "./node-check.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
@@ -56,7 +57,6 @@ export class RedlockNode {
   #record: NodeRecord = NO_RECORD;
   #isOutdated = false;
   #voteKey: string | undefined;
-  #problem: ConfigError | undefined;
 
   constructor(index: number, { address, source, secrets }: Server, parts: NodeParts) {
     this.index = index;
@@ -65,6 +65,7 @@ export class RedlockNode {
     this.#parts = parts;
     const { clock, inFlight, changed, settings } = parts;
     this.#runs = new VoteRuns((calls) => this.#sendCalls(calls));
+    const database = new SelectedDatabase(source);
     this.#connection = new NodeConnection({
       clock,
       inFlight,
@@ -72,8 +73,8 @@ export class RedlockNode {
       connectTimeoutMs: settings.connectTimeoutMs,
       isNeeded: parts.isActive,
       secrets,
-      open: () => source.openDedicated(NODE_KEY, true),
-      prepare: (connection) => this.#introduce(connection),
+      open: () => database.open(),
+      prepare: (connection) => database.verify(connection, address, clock).then(() => this.#introduce(connection)),
       changed: () => {
         if (this.connected) for (const call of this.#onReconnect.splice(0)) this.call(call);
         changed();
@@ -112,9 +113,9 @@ export class RedlockNode {
     return changed;
   }
 
-  /** Why this server can never be one of the nodes as it is set up. */
+  /** Why the server cannot be a node as it is configured. */
   get problem(): ConfigError | undefined {
-    return this.#problem;
+    return this.#connection.problem;
   }
 
   /** Why there is no connection. */
@@ -122,8 +123,8 @@ export class RedlockNode {
     return this.#connection.lastError;
   }
 
-  /** Why the server does not let us in, when it is there and says so; undefined otherwise. */
-  get refusal(): string | undefined {
+  /** Why a reachable server rejects this client's login or commands. */
+  get refusal(): ConfigError | undefined {
     return this.#connection.refusal;
   }
 
@@ -163,7 +164,7 @@ export class RedlockNode {
 
   /** Reconnects, because the address now leads to another server. */
   reconnect(): void {
-    this.#connection.reopen("another server has replaced this node");
+    this.#connection.reopen(new Error("another server has replaced this node"));
   }
 
   /** Sends a vote or a release, batched with the other calls of this event loop turn. */
@@ -223,8 +224,8 @@ export class RedlockNode {
   async refresh(): Promise<void> {
     this.#record = await this.#connection.send(this.#recordCommand(), recordOf);
     this.#isOutdated = false;
-    this.#problem = formatProblem(this.address, this.#record, this.#parts.settings);
-    if (this.#problem !== undefined) this.#connection.reopen(this.#problem.message);
+    const problem = formatProblem(this.address, this.#record, this.#parts.settings);
+    if (problem !== undefined) this.#connection.reopen(problem);
   }
 
   /** The server has rejected `voteKey`, so the cached record is stale. */
@@ -268,9 +269,9 @@ export class RedlockNode {
     this.#record = recordOf(record);
     this.#isOutdated = false;
     this.#voteKey = undefined;
-    this.#problem =
+    const problem =
       settingsProblem(this.address, settings) ?? formatProblem(this.address, this.#record, this.#parts.settings);
-    if (this.#problem !== undefined) throw this.#problem;
+    if (problem !== undefined) throw problem;
   }
 
   async #disablePrevious(connection: Connection): Promise<void> {
@@ -305,6 +306,7 @@ const RECORD_FIELDS = [
   "nodes",
   "high",
   "intact_id",
+  "aliases",
 ] as const;
 
 function recordOf(reply: unknown): NodeRecord {
@@ -325,6 +327,7 @@ function recordOf(reply: unknown): NodeRecord {
     maxTtlMs: Number(value("ttl")),
     members: value("members"),
     key: value("key"),
+    aliases: value("aliases"),
   };
 }
 

@@ -19,7 +19,8 @@ export async function askQuorum<T>(group: NodeGroup, ask: (node: RedlockNode) =>
       const results = await Promise.allSettled(nodes.map(ask));
       const responses = results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
       if (responses.length >= settings.quorum) return responses;
-      group.checkServers();
+      const error = await group.configError();
+      if (error !== undefined) throw error;
       failedAtMs ??= clock.monotonicMs();
       if (!group.mayRecover(failedAtMs)) {
         const reasons = results.flatMap((result, index) =>

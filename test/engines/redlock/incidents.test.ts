@@ -2,13 +2,11 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { aborted, eventually } from "../../../engine-kit/expect.ts";
+import { aborted, eventually, within } from "../../../engine-kit/expect.ts";
 import { assumeTiming, timingSensitive } from "../../support/timing.ts";
-import { startFaultProxy } from "../../../servers/fault-proxy.ts";
-import { REDIS_AUTH } from "../../../servers/redis.ts";
-import { redlock } from "../../../src/engines/redlock/index.ts";
-import { connect, EngineUnavailableError, LockLostError } from "../../../src/index.ts";
-import { startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
+import { waitKey } from "../../../src/engines/redlock/scripts.ts";
+import { EngineUnavailableError, LockLostError } from "../../../src/index.ts";
+import { proxiesTo, startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
 
 const settings = { ...SETTINGS, maxTtlMs: 60_000 };
 
@@ -91,20 +89,25 @@ describe("five nodes", () => {
     await next.release();
   });
 
-  test("two of five slow: acquire and renew succeed", async () => {
-    const proxies = await Promise.all(deployment.servers.slice(0, 2).map(({ port }) => startFaultProxy(port)));
-    const urls = deployment.servers.map(({ url }, number) => {
-      const proxy = proxies[number];
-      return proxy === undefined ? url : `redis://${REDIS_AUTH}${proxy.address}`;
-    });
-    const locks = await connect(redlock({ urls, ...settings }));
-    for (const proxy of proxies) proxy.set({ delayMs: 1_000 });
-    const lock = await locks.acquire("slow");
-    await lock.renew();
-    await lock.release();
-    for (const proxy of proxies) proxy.set({ delayMs: 0 });
-    await locks.close();
-    await Promise.all(proxies.map((proxy) => proxy.close()));
+  test("two of five slow: acquire, handoff and release do not wait for their replies", async (t) => {
+    const { proxies, urls } = await proxiesTo(t, deployment.servers);
+    // No timeout ends the wait for a node, so only a majority of the replies can complete an operation.
+    const open = () => deployment.connect({ urls, nodeTimeoutMs: 60_000 });
+    const [locks, other] = [await open(), await open()];
+    for (const proxy of proxies.slice(0, 2)) proxy.set({ toClient: "stall" });
+    try {
+      const lock = await within(20_000, "the grant", locks.acquire("slow"));
+      assert.equal(await within(20_000, "the refusal", other.tryAcquire("slow")), null);
+      const waiting = other.acquire("slow");
+      await eventually(20_000, "it waits", () =>
+        deployment.servers[2].command("EXISTS", waitKey("slow")).then(Boolean),
+      );
+      await within(20_000, "the release", lock.release());
+      await within(20_000, "the next release", (await within(20_000, "the handoff", waiting)).release());
+    } finally {
+      for (const proxy of proxies) proxy.set({ toClient: "pass" });
+    }
+    await Promise.all([locks.close(), other.close()]);
   });
 
   test("two of five frozen: acquire and renew succeed, also for a client that has just started", async () => {

@@ -135,7 +135,9 @@ for index = 2, #KEYS do
         answer = "busy|" .. age .. "|" .. string.match(holder, "^[^.|]*") .. "|"
         if #record - at < 400 then answer = answer .. sub(record, at) end
       end
-    elseif not record then
+    end
+
+    if answer == "0" and counter == 0 then
       -- A forgotten name was last used at least rememberMs ago. Starting from then instead of now keeps a clock that is briefly
       -- ahead out of the tokens.
       local node_key = sub(KEYS[1], 1, -10)
