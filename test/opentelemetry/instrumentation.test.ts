@@ -11,6 +11,7 @@ import { PrometheusExporter } from "@opentelemetry/exporter-prometheus";
 import { registerInstrumentations } from "@opentelemetry/instrumentation";
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
+import { freePort } from "../../servers/free-port.ts";
 import { connect, type LockManager } from "../../src/index.ts";
 import { HoldfastInstrumentation } from "../../src/integrations/opentelemetry/index.ts";
 
@@ -95,16 +96,6 @@ test("metrics: what waits, what is held, time-outs, busy requests, losses, leade
   assert.equal(valueOf(text, "holdfast_lock_active", { holdfast_lock_state: "pending" }), 0);
 });
 
-test("every query of the dashboard and of the alerts names metrics and labels that the exporter prints", async () => {
-  const printed = new Set((await scrape()).match(/\b\w+(?=[{=])/g));
-  const queries = globSync("docs/guide/telemetry/*", { cwd: ROOT }).flatMap(
-    (file) => readFileSync(join(ROOT, file), "utf8").match(/\b(holdfast|error)_[\w()?]+(?=["\\[{=),])/g) ?? [],
-  );
-  assert.ok(new Set(queries).size >= 8, queries.join(", "));
-  const unknown = queries.filter((name) => ![...printed].some((each) => new RegExp(`^${name}$`).test(each)));
-  assert.deepEqual(unknown, []);
-});
-
 test("a trace: the lock's spans stand below the caller's, and what the callback does below the lock's", async () => {
   spans.reset();
   const tracer = tracerProvider.getTracer("program");
@@ -166,4 +157,19 @@ test("metrics: attempts of scheduled jobs are counted by outcome", async () => {
   const text = await scrape();
   assert.match(text, /^holdfast_job_attempts_total\{.*outcome="ran".*\} 1$/m);
   assert.match(text, /^holdfast_job_attempts_total\{.*outcome="done".*\} 2$/m);
+});
+
+test("every query of the dashboard and of the alerts names metrics and labels that the exporter prints", async () => {
+  instrumentation.setConfig({ lockNames: true });
+  await locks.oncePer("scheduled", "1d", () => {});
+  const unreachable = await connect(`redis://127.0.0.1:${await freePort()}`, { lazy: true });
+  await assert.rejects(unreachable.tryAcquire("a"), { code: "ENGINE_UNAVAILABLE" });
+  await unreachable.close();
+  const printed = new Set((await scrape()).match(/\b\w+(?=[{=])/g));
+  const queries = globSync("docs/guide/telemetry/*", { cwd: ROOT }).flatMap(
+    (file) => readFileSync(join(ROOT, file), "utf8").match(/\b(holdfast|error)_[\w()?]+(?=["\\[{=),])/g) ?? [],
+  );
+  assert.ok(new Set(queries).size >= 8, queries.join(", "));
+  const unknown = queries.filter((name) => ![...printed].some((each) => new RegExp(`^${name}$`).test(each)));
+  assert.deepEqual(unknown, []);
 });

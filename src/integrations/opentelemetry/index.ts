@@ -2,6 +2,7 @@
  * `holdfast/opentelemetry`: metrics and spans for locks. Requires only `@opentelemetry/api`. See docs/guide/telemetry.md.
  */
 import type { AsyncLocalStorage } from "node:async_hooks";
+import { createHash } from "node:crypto";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import {
   type Attributes,
@@ -17,9 +18,11 @@ import {
   type TracerProvider,
 } from "@opentelemetry/api";
 import { systemClock } from "../../runtime/clock.ts";
+import { LockTimeoutError } from "../../runtime/errors.ts";
 import { VERSION } from "../../runtime/version.ts";
 import type { AcquireEvent, HoldEvent, JobEvent, RunEvent } from "../../index.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
+import { JobDeadlines } from "./job-deadlines.ts";
 
 export interface HoldfastInstrumentationConfig {
   /** Default: true. */
@@ -30,11 +33,16 @@ export interface HoldfastInstrumentationConfig {
   lockNames?: boolean;
 }
 
+const HASH_LENGTH = 8;
+const BUSY: Attributes = { "holdfast.lock.busy": true };
+
 /** A request that waits, or a lock that is held. */
 interface Ongoing {
   readonly fromMs: number;
   readonly attributes: Attributes;
   readonly state: "pending" | "held";
+  /** Identifies the election, if this is a candidate or a leader. */
+  readonly election: Attributes | undefined;
   /** None for elections: a term lasts for days, and a span is exported when it ends. */
   readonly span: Span | undefined;
 }
@@ -56,6 +64,9 @@ export class HoldfastInstrumentation {
   /** By the event of the request or of the held lock. */
   readonly #ongoing = new WeakMap<object, Ongoing>();
   readonly #leaveSpan = new WeakMap<RunEvent, () => void>();
+  /** Locks that are held for a callback. */
+  readonly #scoped = new WeakSet<HoldEvent>();
+  readonly #jobDeadlines = new JobDeadlines();
   #isEnabled = false;
 
   constructor(config: HoldfastInstrumentationConfig = {}) {
@@ -91,56 +102,96 @@ export class HoldfastInstrumentation {
     for (const [channel, listener] of this.#listeners) unsubscribe(channel, listener);
   }
 
-  /** What began before this was enabled is left out. */
+  /** Requests and locks that began before this instrumentation was enabled are ignored. */
   readonly #listeners = Object.entries({
     "tracing:holdfast:acquire:start": (event: AcquireEvent) => this.#begin(event, "pending"),
-    "tracing:holdfast:acquire:asyncEnd": (event: AcquireEvent) => {
-      if (event.error !== undefined) this.#end(event, { "error.type": typeOf(event.error) }, event.error);
-      else this.#end(event, event.result === null ? { "holdfast.lock.busy": true } : {});
-    },
+    "tracing:holdfast:acquire:asyncEnd": (event: AcquireEvent) => this.#endRequest(event),
     "holdfast:held": (event: HoldEvent) => this.#begin(event, "held"),
-    "holdfast:lost": (event: HoldEvent) => {
-      const { loss } = event;
-      this.#end(event, { "error.type": typeOf(loss), "holdfast.lock.loss_reason": loss?.reason }, loss);
-    },
+    "holdfast:lost": (event: HoldEvent) => this.#endByLoss(event),
     "holdfast:released": (event: HoldEvent) => this.#end(event, {}),
-    "holdfast:job": ({ engine, name, outcome }: JobEvent) => {
-      const named = this.#config.lockNames === true && { "holdfast.lock.name": name };
-      this.#instruments.jobs.add(1, { "holdfast.engine": engine, "holdfast.job.outcome": outcome, ...named });
+    "holdfast:job": (event: JobEvent) => {
+      const { engine, name, outcome } = event;
+      this.#instruments.jobs.add(1, {
+        "holdfast.engine": engine,
+        "holdfast.job.outcome": outcome,
+        ...this.#named(name),
+      });
+      this.#jobDeadlines.record(event, this.#identify(event));
     },
-    "tracing:holdfast:run:start": (event: RunEvent) => this.#enterSpan(event),
+    "tracing:holdfast:run:start": (event: RunEvent) => {
+      this.#scoped.add(event.hold);
+      this.#enterSpan(event);
+    },
     "tracing:holdfast:run:end": (event: RunEvent) => this.#leaveSpan.get(event)?.(),
   }) as [string, (event: unknown) => void][];
 
   #createInstruments(provider: MeterProvider): Instruments {
-    return createInstruments(provider.getMeter(this.instrumentationName, this.instrumentationVersion));
+    const instruments = createInstruments(provider.getMeter(this.instrumentationName, this.instrumentationVersion));
+    instruments.jobOverdue.addCallback((result) => {
+      if (this.#isEnabled) this.#jobDeadlines.observe(result);
+    });
+    return instruments;
+  }
+
+  #named(name: string): Attributes {
+    return this.#config.lockNames === true ? { "holdfast.lock.name": name } : {};
+  }
+
+  /** Lets a query compare one election or job across processes, also if names are not exported. */
+  #identify({ engine, name }: { readonly engine: string; readonly name: string }): Attributes {
+    const hash = createHash("sha256").update(name).digest("hex").slice(0, HASH_LENGTH);
+    return { "holdfast.engine": engine, "holdfast.name.hash": hash, ...this.#named(name) };
   }
 
   #begin(event: AcquireEvent | HoldEvent, state: Ongoing["state"]): void {
     const { lockNames = false } = this.#config;
-    const attributes: Attributes = { "holdfast.engine": event.engine, "holdfast.lock.mode": event.mode };
-    if (lockNames) attributes["holdfast.lock.name"] = event.name;
+    const attributes: Attributes = {
+      "holdfast.engine": event.engine,
+      "holdfast.lock.mode": event.mode,
+      ...this.#named(event.name),
+    };
     if (event.isElection) attributes["holdfast.election"] = true;
     this.#instruments.active.add(1, { ...attributes, "holdfast.lock.state": state });
+    const election = event.isElection ? { ...this.#identify(event), "holdfast.lock.state": state } : undefined;
+    if (election !== undefined) this.#instruments.candidates.add(1, election);
     // Without a 0 before it, Prometheus' `increase()` does not see the first loss.
     if (state === "held") this.#instruments.losses.add(0, attributes);
     const title = `${state === "held" ? "hold" : "acquire"} ${lockNames ? event.name : "lock"}`;
     const span = event.isElection ? undefined : this.#tracer.startSpan(title, { kind: SpanKind.INTERNAL, attributes });
     if ("token" in event) span?.setAttribute("holdfast.lock.token", String(event.token));
-    this.#ongoing.set(event, { fromMs: systemClock.monotonicMs(), attributes, state, span });
+    this.#ongoing.set(event, { fromMs: systemClock.monotonicMs(), attributes, state, election, span });
+  }
+
+  #endRequest(event: AcquireEvent): void {
+    const { error, isStoreUnavailable = false } = event;
+    if (error === undefined) return this.#end(event, event.result === null ? BUSY : {});
+    const failure = { "error.type": typeOf(error) };
+    if (isStoreUnavailable) this.#instruments.storeFailures.add(1, { "holdfast.engine": event.engine, ...failure });
+    // With `waitMs: 0`, a timeout is the ordinary result for a busy lock.
+    const isBusy = event.waitMs === 0 && error instanceof LockTimeoutError && !isStoreUnavailable;
+    this.#end(event, isBusy ? { ...failure, ...BUSY } : failure, error);
+  }
+
+  #endByLoss(event: HoldEvent): void {
+    const { loss } = event;
+    const attributes = this.#ongoing.get(event)?.attributes;
+    // Closing the manager is the ordinary end of a term, and of a lock that is held for the life of the process.
+    const isShutdown = loss?.reason === "closed" && (event.isElection || !this.#scoped.has(event));
+    if (attributes !== undefined && !isShutdown) this.#instruments.losses.add(1, attributes);
+    this.#end(event, { "error.type": typeOf(loss), "holdfast.lock.loss_reason": loss?.reason }, loss);
   }
 
   #end(event: AcquireEvent | HoldEvent, outcome: Attributes, error?: unknown): void {
     const ongoing = this.#ongoing.get(event);
     if (ongoing === undefined) return;
     this.#ongoing.delete(event);
-    const { fromMs, attributes, state, span } = ongoing;
-    const { active, acquireDuration, holdDuration, losses } = this.#instruments;
+    const { fromMs, attributes, state, election, span } = ongoing;
+    const { active, acquireDuration, holdDuration, candidates } = this.#instruments;
     active.add(-1, { ...attributes, "holdfast.lock.state": state });
     const duration = state === "held" ? holdDuration : acquireDuration;
     duration.record((systemClock.monotonicMs() - fromMs) / 1_000, { ...attributes, ...outcome });
-    if (state === "held" && error !== undefined) losses.add(1, attributes);
-    // Without the message, which has the lock's name.
+    if (election !== undefined) candidates.add(-1, election);
+    // The message is omitted because it contains the lock's name.
     if (error !== undefined) span?.setStatus({ code: SpanStatusCode.ERROR });
     span?.setAttributes(outcome).end();
   }
@@ -164,7 +215,7 @@ interface ContextApi {
   _getContextManager?(): { readonly _asyncLocalStorage?: AsyncLocalStorage<Context | undefined> };
 }
 
-/** As the conventions want `error.type`: few values. */
+/** The semantic conventions require a low-cardinality `error.type`. */
 function typeOf(error: unknown): string {
   const { code, name } = (error ?? {}) as { readonly code?: unknown; readonly name?: unknown };
   return [code, name].find((each) => typeof each === "string") ?? "_OTHER";

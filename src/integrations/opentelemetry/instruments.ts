@@ -1,12 +1,15 @@
-/** The metrics: what is counted, in which units. */
-import type { Counter, Histogram, Meter, UpDownCounter } from "@opentelemetry/api";
+/** The metric instruments and their units. */
+import type { Counter, Histogram, Meter, ObservableGauge, UpDownCounter } from "@opentelemetry/api";
 
 export interface Instruments {
   readonly acquireDuration: Histogram;
   readonly holdDuration: Histogram;
   readonly active: UpDownCounter;
   readonly losses: Counter;
+  readonly storeFailures: Counter;
+  readonly candidates: UpDownCounter;
   readonly jobs: Counter;
+  readonly jobOverdue: ObservableGauge;
 }
 
 /** In seconds, from an uncontended lock in memory to a job that waits for half an hour. The SDK's own are for milliseconds. */
@@ -30,6 +33,18 @@ export function createInstruments(meter: Meter): Instruments {
     jobs: meter.createCounter("holdfast.job.attempts", {
       unit: "{attempt}",
       description: "Attempts to run a scheduled job, by outcome.",
+    }),
+    jobOverdue: meter.createObservableGauge("holdfast.job.overdue", {
+      unit: "s",
+      description: "Time by which the next run of a scheduled job is late, or 0.",
+    }),
+    storeFailures: meter.createCounter("holdfast.store.failures", {
+      unit: "{request}",
+      description: "Requests that failed because the store was unavailable.",
+    }),
+    candidates: meter.createUpDownCounter("holdfast.election.candidates", {
+      unit: "{candidate}",
+      description: "Candidates and leaders in this process, by election.",
     }),
     losses: meter.createCounter("holdfast.lock.losses", {
       unit: "{lock}",
