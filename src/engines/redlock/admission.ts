@@ -12,7 +12,7 @@ import type { RedlockNode } from "./node.ts";
 import { isVoter, newestList } from "./node-view.ts";
 import {
   ADMIT,
-  FORGET_NAMES,
+  DELETE_NAMES,
   globOf,
   HIGHEST_COUNTER,
   IDENTIFY,
@@ -28,8 +28,8 @@ const MARK_MS = 24 * 3_600_000;
 /** The delay after a pass in which a node disconnected or another client acted first. */
 const RETRY_MS = 500;
 /** The limit on consecutive steps without a pause. */
-const MOST_STEPS = 20;
-const MOST_LOOKS = 10;
+const MAX_STEPS = 20;
+const MAX_LOOKS = 10;
 
 export interface AdmissionParts {
   readonly nodes: readonly RedlockNode[];
@@ -106,7 +106,7 @@ export class Admission {
 
   async #takeSteps(): Promise<void> {
     try {
-      for (let steps = 0; steps < MOST_STEPS; steps++) {
+      for (let steps = 0; steps < MAX_STEPS; steps++) {
         const step = await this.#look();
         if (this.#closed) return;
         this.#stuck = step.kind === "stuck" ? step.why : undefined;
@@ -140,7 +140,7 @@ export class Admission {
     const { nodes, settings, clock } = this.#parts;
     if (nodes.every((node) => !node.connected || node.hasVote)) return { kind: "none" };
     for (let looks = 0; looks === 0 || nodes.some((node) => node.isOutdated); looks++) {
-      if (looks === MOST_LOOKS) throw new Error("the nodes do not stop changing");
+      if (looks === MAX_LOOKS) throw new Error("the nodes do not stop changing");
       await this.#refresh();
     }
     while (nodes.some(needsMigration)) {
@@ -227,7 +227,7 @@ export class Admission {
   async #identify(node: RedlockNode): Promise<void> {
     const pattern = `${globOf(node.source.keyPrefix + LOCK_PREFIX)}*`;
     let cursor = "0";
-    do [cursor] = (await node.eval(FORGET_NAMES, [NODE_KEY], [node.view.run, cursor, pattern, "1000"])) as [string];
+    do [cursor] = (await node.eval(DELETE_NAMES, [NODE_KEY], [node.view.run, cursor, pattern, "1000"])) as [string];
     while (cursor !== "0");
     const id = newRequestId(this.#parts.clock).slice(0, 12);
     const { run, record } = node.view;

@@ -22,7 +22,7 @@ import { isVoter, newestList } from "./node-view.ts";
 import { RedlockNode, type Server } from "./node.ts";
 import { CHANNEL_PREFIX, FORMAT, LOCK_PREFIX } from "./scripts.ts";
 import { quarantineMs, type Settings } from "./settings.ts";
-import { WakeupListener } from "./wakeup-listener.ts";
+import { Wakeups } from "./wakeups.ts";
 
 const PERMISSIONS = "grant the permissions listed in docs/engines/redlock.md";
 
@@ -207,7 +207,7 @@ async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, 
   const released = (_: string, node: number): void => {
     if (told.add(node).size === nodes.length) arrival.resolve();
   };
-  const listener = new WakeupListener(channel, nodes, settings, clock, {
+  const listener = new Wakeups(channel, nodes, settings, clock, {
     isNeeded: () => false,
     released,
     expires: () => {},

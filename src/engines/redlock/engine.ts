@@ -10,18 +10,19 @@ import type { Finding } from "../../core/diagnostics/finding.ts";
 import { ClosedError } from "../../runtime/errors.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import { newRequestId } from "../../core/contract/name.ts";
-import { Acquisition, type AcquisitionParts } from "./acquisition.ts";
-import { BallotPace } from "./ballot-pace.ts";
+import { Acquisition, type AcquisitionParts } from "./request.ts";
+import { AttemptLimiter } from "./attempt-limiter.ts";
 import { HeldLocks } from "./held-locks.ts";
 import { takeOver } from "./take-over.ts";
-import { evict, inspectMany, names } from "./inspection.ts";
-import { LocalQueue, type LocalRequest } from "./local-queue.ts";
+import { evict } from "./evict.ts";
+import { inspectMany, names } from "./inspect.ts";
+import { LocalQueue, type LocalRequest } from "./wait.ts";
 import { RedlockMarkers } from "./markers.ts";
 import { NodeGroup } from "./node-group.ts";
 import type { Server } from "./node.ts";
-import { Renewals } from "./renewals.ts";
+import { Renewals } from "./renew.ts";
 import { checkTtl, type Settings } from "./settings.ts";
-import { WakeupListener } from "./wakeup-listener.ts";
+import { Wakeups } from "./wakeups.ts";
 
 export const REDLOCK_TRAITS: Traits = {
   engine: "redlock",
@@ -41,7 +42,7 @@ export const REDLOCK_TRAITS: Traits = {
 };
 
 /** How long `close` waits for releases. The remaining locks expire with their leases. */
-const CLOSE_PATIENCE_MS = 2_000;
+const CLOSE_TIMEOUT_MS = 2_000;
 /** How long a crashed waiter remains listed. */
 const MAX_ANNOUNCEMENT_MS = 10_000;
 
@@ -62,8 +63,7 @@ export class RedlockEngine implements Engine {
   readonly #onWithdraw = new Set<(reason: unknown) => void>();
   readonly #closing = new AbortController();
   readonly #waiting = new Set<Promise<unknown>>();
-  #opened:
-    { readonly group: NodeGroup; readonly wakeups: WakeupListener; readonly parts: AcquisitionParts } | undefined;
+  #opened: { readonly group: NodeGroup; readonly wakeups: Wakeups; readonly parts: AcquisitionParts } | undefined;
   #removeListeners: (() => void)[] = [];
   #closed: Promise<void> | undefined;
 
@@ -96,7 +96,7 @@ export class RedlockEngine implements Engine {
     };
     const group = new NodeGroup(servers, this.#settings, this.clock, this.#alarms, recheck);
     const held = new HeldLocks(group, () => void wakeups.open());
-    const wakeups: WakeupListener = new WakeupListener(this.#channel, group.nodes, this.#settings, this.clock, {
+    const wakeups: Wakeups = new Wakeups(this.#channel, group.nodes, this.#settings, this.clock, {
       isNeeded: () => group.isActive,
       released: (name, node, processes) => this.#localQueues.get(name)?.released(node, processes),
       expires: (name, ms) => this.#localQueues.get(name)?.wakeWithin(ms + 1),
@@ -211,7 +211,7 @@ export class RedlockEngine implements Engine {
     this.#closing.abort(reason);
     this.#opened?.group.stopWatching();
     await this.#endOfWaiting();
-    await this.#releases.finish(CLOSE_PATIENCE_MS);
+    await this.#releases.finish(CLOSE_TIMEOUT_MS);
     await this.#disconnect();
   }
 
@@ -227,7 +227,7 @@ export class RedlockEngine implements Engine {
   /** Requests that were aborted just now end within the next turns, and only then begin to take their votes back. */
   async #endOfWaiting(): Promise<void> {
     await new Promise<void>((resolve) => {
-      const alarm = this.#alarms.set(this.clock.monotonicMs() + CLOSE_PATIENCE_MS, resolve);
+      const alarm = this.#alarms.set(this.clock.monotonicMs() + CLOSE_TIMEOUT_MS, resolve);
       void Promise.allSettled(this.#waiting).then(() => {
         alarm.cancel();
         resolve();
@@ -241,14 +241,14 @@ export class RedlockEngine implements Engine {
     return this.#opened;
   }
 
-  #partsFor(group: NodeGroup, wakeups: WakeupListener, held: HeldLocks): AcquisitionParts {
+  #partsFor(group: NodeGroup, wakeups: Wakeups, held: HeldLocks): AcquisitionParts {
     return {
       engine: this,
       group,
       releases: this.#releases,
       renewals: new Renewals(group),
       channel: this.#channel,
-      pace: new BallotPace(),
+      limiter: new AttemptLimiter(),
       withdrawing: this.#withdrawing.signal,
       onWithdraw: this.#onWithdraw,
       wakeups,
@@ -257,11 +257,11 @@ export class RedlockEngine implements Engine {
     };
   }
 
-  #newLocalQueue({ group, pace }: AcquisitionParts, { name, client }: RequestSpec): LocalQueue {
+  #newLocalQueue({ group, limiter }: AcquisitionParts, { name, client }: RequestSpec): LocalQueue {
     const forget = (queue: LocalQueue): void => {
       if (this.#localQueues.get(name) === queue) this.#localQueues.delete(name);
     };
-    const parts = { group, pace, alarms: this.#alarms, releases: this.#releases, channel: this.#channel, forget };
+    const parts = { group, limiter, alarms: this.#alarms, releases: this.#releases, channel: this.#channel, forget };
     const queue = new LocalQueue(parts, name, client);
     this.#localQueues.set(name, queue);
     return queue;

@@ -5,9 +5,9 @@ import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { remainingMs, renewedLease } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { handedOverId, passOn } from "./hand-over.ts";
+import { handedOverId, transfer } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
-import type { RenewalResult, Renewals } from "./renewals.ts";
+import type { RenewalResult, Renewals } from "./renew.ts";
 import { releaseVotes } from "./release.ts";
 import { checkTtl, nodeLeaseMs } from "./settings.ts";
 
@@ -19,7 +19,7 @@ export interface GrantParts {
   forget(grant: RedlockGrant): void;
 }
 
-export interface WonBallot {
+export interface WonAttempt {
   readonly name: string;
   readonly requestId: string;
   readonly client: string;
@@ -38,7 +38,7 @@ export class RedlockGrant implements Grant {
   readonly token: bigint;
   readonly name: string;
   readonly #parts: GrantParts;
-  readonly #won: WonBallot;
+  readonly #won: WonAttempt;
   #lease: Lease;
   #ttlMs: number;
   /** Nodes whose votes arrived while the lease was running. */
@@ -53,7 +53,7 @@ export class RedlockGrant implements Grant {
   #loss: LossReason | undefined;
   #lossListener: ((reason: LossReason) => void) | undefined;
 
-  constructor(parts: GrantParts, won: WonBallot) {
+  constructor(parts: GrantParts, won: WonAttempt) {
     this.#parts = parts;
     this.#won = won;
     this.#lease = won.lease;
@@ -118,7 +118,7 @@ export class RedlockGrant implements Grant {
     const { name, requestId: own, client } = this.#won;
     const requestId = handedOverId(this.token);
     const askedNodes = new AskedNodes();
-    const passing = passOn(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
+    const passing = transfer(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
     // Nodes that still have our own request are free of it then. Closing waits for both.
     const passed = passing.then(() => this.#takeVotesBack());
     this.#releasing = releases.release(() => passed, group.clock.monotonicMs() + leaseMs);

@@ -8,9 +8,9 @@ import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import { lockKey, NODE_KEY, PASS_ON } from "./scripts.ts";
+import { lockKey, NODE_KEY, TRANSFER } from "./scripts.ts";
 
-export interface Passing {
+export interface Transfer {
   readonly name: string;
   /** Request ids. */
   readonly from: string;
@@ -23,7 +23,7 @@ export interface Passing {
   readonly askedNodes: AskedNodes;
 }
 
-export interface Passed {
+export interface TransferResult {
   /**
    * "refused", "evicted": the first request no longer has the lock. "split": a majority responded, but no request has a majority.
    * "silent": too few nodes responded in time.
@@ -48,7 +48,7 @@ export function isHandedOverId(requestId: string): boolean {
 }
 
 /** One round trip, repeated while too few nodes respond. Never rejects. */
-export async function passOn(group: NodeGroup, passing: Passing): Promise<Passed> {
+export async function transfer(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
   const startMs = group.clock.monotonicMs();
   const backoff = new Backoff(group.clock, 20, 500);
   for (let rounds = 1; ; rounds++) {
@@ -59,14 +59,14 @@ export async function passOn(group: NodeGroup, passing: Passing): Promise<Passed
 }
 
 /** Needs no timer: the connection to a silent node times out. */
-function round(group: NodeGroup, passing: Passing): Promise<Passed> {
+function round(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
   const { nodes: total, quorum } = group.settings;
   const from = instant(group.clock);
   const nodes = new Set<number>();
   const verdicts: string[] = [];
   const count = (verdict: string): number => verdicts.filter((each) => each === verdict).length;
   return new Promise((resolve) => {
-    const end = (state: Passed["state"]): void => resolve({ state, from, nodes });
+    const end = (state: TransferResult["state"]): void => resolve({ state, from, nodes });
     for (const node of group.nodes) {
       void ask(group, node, passing).then((verdict) => {
         verdicts.push(verdict);
@@ -82,13 +82,13 @@ function round(group: NodeGroup, passing: Passing): Promise<Passed> {
   });
 }
 
-async function ask(group: NodeGroup, node: RedlockNode, passing: Passing): Promise<string> {
+async function ask(group: NodeGroup, node: RedlockNode, passing: Transfer): Promise<string> {
   const { name, from, to, token, leaseMs, client, askedNodes } = passing;
   if (!node.hasVote) return "silent";
   const args = [String(group.settings.rememberMs), from, to, String(token).padStart(16, "0"), String(leaseMs), client];
   askedNodes.asked(node);
   try {
-    const [verdict] = await node.evalAsVoter(PASS_ON, [lockKey(name), NODE_KEY], args);
+    const [verdict] = await node.evalAsVoter(TRANSFER, [lockKey(name), NODE_KEY], args);
     return verdict === "passed" && !group.isInStep(node) ? "silent" : String(verdict);
   } catch {
     return "silent";

@@ -3,12 +3,12 @@ import { systemClock, type Clock } from "../../runtime/clock.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { factoryOption, readOptions } from "../../config/option-table.ts";
-import { urlText } from "../../config/url.ts";
 import { openSource, type AnyRedisClient } from "../../clients/redis/open.ts";
-import { checkRedisParameters, parseRedisUrl, type RedisUrl } from "../../clients/redis/url.ts";
+import { checkRedisParameters, type RedisUrl } from "../../clients/redis/url.ts";
 import { RedlockEngine } from "./engine.ts";
 import type { Server } from "./node.ts";
 import { SETTINGS, settingsOf, type RedlockSettings } from "./settings.ts";
+import { forNode, mergeParameters, nodeUrls, parseNodeUrl } from "./url.ts";
 
 export interface RedlockOptions extends RedlockSettings {
   /** One `ioredis` or `redis` client per server. The engine opens its own connections with their settings. */
@@ -45,25 +45,7 @@ export function redlock(options: RedlockOptions): Engine {
 
 /** Creates the engine for `redlock:redis://a,redis://b,redis://c?maxTtlMs=30000`. Throws `ConfigError`. */
 export function fromUrl(url: string | URL): Engine {
-  const list = urlText(url).slice("redlock:".length);
-  // A URL object encodes whitespace that follows a question mark.
-  const urls = list.split(/,(?:\s|%20)*(?=(?:redis|valkey)s?(?:\+\w+)?:\/\/|unix:\/\/)/i);
-  return redlock({ urls });
-}
-
-function parseNodeUrl(url: string | URL, index: number): RedisUrl {
-  try {
-    const parsed = parseRedisUrl(url);
-    if (parsed.topology === "single") return parsed;
-    throw new ConfigError("Redlock nodes must be single, independent servers, not Sentinel groups or Clusters");
-  } catch (error) {
-    throw forNode(error, index);
-  }
-}
-
-/** If two URLs set the same option, the last one applies. */
-function mergeParameters(urls: readonly RedisUrl[]): Map<string, string> {
-  return new Map(urls.flatMap(({ rest }) => [...rest]));
+  return redlock({ urls: nodeUrls(url) });
 }
 
 async function openServers(
@@ -83,12 +65,6 @@ async function openServers(
     await Promise.all(servers.map(({ source }) => source.close()));
     throw forNode(error, servers.filter(({ source }) => !source.cluster).length);
   }
-}
-
-function forNode(error: unknown, index: number): unknown {
-  return error instanceof ConfigError
-    ? new ConfigError(`node ${index + 1}: ${error.message}`, { cause: error })
-    : error;
 }
 
 /** `host:port`, as far as a client's options reveal it. */

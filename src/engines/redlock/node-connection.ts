@@ -18,7 +18,7 @@ export interface NodeConnectionOptions {
   readonly clock: Clock;
   readonly inFlight: Timeouts;
   /** The connection is dropped if it is silent for this long with a command outstanding. */
-  readonly patienceMs: number;
+  readonly responseTimeoutMs: number;
   readonly connectTimeoutMs: number;
   /** Whether to reconnect without being asked. */
   readonly isNeeded: () => boolean;
@@ -83,7 +83,9 @@ export class NodeConnection {
   /** The connection has just been lost, and its replacement is probably about to open. */
   get isConnecting(): boolean {
     if (this.isOpen || this.isDown) return false;
-    return this.#attempts === 0 || this.#options.clock.monotonicMs() - this.#attemptAtMs < this.#options.patienceMs;
+    return (
+      this.#attempts === 0 || this.#options.clock.monotonicMs() - this.#attemptAtMs < this.#options.responseTimeoutMs
+    );
   }
 
   /** When the node answered last, on our monotonic clock. */
@@ -139,11 +141,11 @@ export class NodeConnection {
       this.wake();
       return Promise.reject(new RedisOutcomeUnknownError(this.lastError));
     }
-    const { clock, inFlight, patienceMs, secrets } = this.#options;
+    const { clock, inFlight, responseTimeoutMs, secrets } = this.#options;
     const sentMs = clock.monotonicMs();
     const sent = connection.send(command);
     const asked: Asked = { connection, sentMs, waiting: undefined };
-    asked.waiting = inFlight.add(patienceMs, () => this.#overdue(asked), sentMs);
+    asked.waiting = inFlight.add(responseTimeoutMs, () => this.#overdue(asked), sentMs);
     return sent.then(
       (reply) => {
         this.#answered(asked);
@@ -184,12 +186,12 @@ export class NodeConnection {
    */
   #overdue(asked: Asked): void {
     if (asked.connection !== this.#link.current) return;
-    const { clock, inFlight, patienceMs } = this.#options;
+    const { clock, inFlight, responseTimeoutMs } = this.#options;
     const quietMs = clock.monotonicMs() - Math.max(this.#heardAtMs, asked.sentMs);
-    if (quietMs < patienceMs && this.#answeredUpToMs <= asked.sentMs) {
-      asked.waiting = inFlight.add(Math.ceil(patienceMs - quietMs), () => this.#overdue(asked));
+    if (quietMs < responseTimeoutMs && this.#answeredUpToMs <= asked.sentMs) {
+      asked.waiting = inFlight.add(Math.ceil(responseTimeoutMs - quietMs), () => this.#overdue(asked));
     } else {
-      this.#link.drop(asked.connection, new RedisOutcomeUnknownError(`no response within ${patienceMs} ms`));
+      this.#link.drop(asked.connection, new RedisOutcomeUnknownError(`no response within ${responseTimeoutMs} ms`));
     }
   }
 }

@@ -11,12 +11,12 @@ import { replyCode } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { ClockGuard } from "./clock-guard.ts";
 import { SelectedDatabase } from "./database.ts";
-import { formatProblem, settingsProblem } from "./node-check.ts";
+import { formatProblem, settingsProblem } from "./server-check.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
 import { FORMAT, NODE_KEY, type NodeScript, replacedConnectionKey, VOTE, VOTE_KEY } from "./scripts.ts";
-import { patienceMs, type Settings } from "./settings.ts";
-import { type VoteCall, VoteRuns } from "./vote-runs.ts";
+import { responseTimeoutMs, type Settings } from "./settings.ts";
+import { type VoteCall, VoteBatches } from "./script-batches.ts";
 
 /** The address and connection source of a server. */
 export interface Server {
@@ -48,7 +48,7 @@ export class RedlockNode {
   readonly source: Source;
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
-  readonly #runs: VoteRuns;
+  readonly #batches: VoteBatches;
   readonly #onReconnect: VoteCall[] = [];
   /** The run id that was read on the latest connection. */
   #run = "";
@@ -64,12 +64,12 @@ export class RedlockNode {
     this.source = source;
     this.#parts = parts;
     const { clock, inFlight, changed, settings } = parts;
-    this.#runs = new VoteRuns((calls) => this.#sendCalls(calls));
+    this.#batches = new VoteBatches((calls) => this.#sendCalls(calls));
     const database = new SelectedDatabase(source);
     this.#connection = new NodeConnection({
       clock,
       inFlight,
-      patienceMs: patienceMs(settings),
+      responseTimeoutMs: responseTimeoutMs(settings),
       connectTimeoutMs: settings.connectTimeoutMs,
       isNeeded: parts.isActive,
       secrets,
@@ -169,7 +169,7 @@ export class RedlockNode {
 
   /** Sends a vote or a release, batched with the other calls of this event loop turn. */
   call(call: VoteCall, withNext = false): void {
-    this.#runs.add(call, withNext);
+    this.#batches.add(call, withNext);
   }
 
   /** Sends a call once, as soon as there is a connection, and ignores the result. */
@@ -181,7 +181,7 @@ export class RedlockNode {
 
   /** Runs a script whose reply starts {verdict, s, µs}; resolves to the reply. One round trip. */
   eval(script: NodeScript, keys: readonly string[], args: readonly string[]): Promise<readonly unknown[]> {
-    this.#runs.flush();
+    this.#batches.flush();
     const command: [string, ...string[]] = ["evalsha", script.sha, ""];
     for (const key of keys) command.push(this.source.written(key));
     if (script.checksConnection) command.push(this.#connectionKey);

@@ -4,7 +4,7 @@ import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { lockKey } from "./scripts.ts";
-import type { VoteCall } from "./vote-runs.ts";
+import type { VoteCall } from "./script-batches.ts";
 
 export interface Release {
   readonly name: string;

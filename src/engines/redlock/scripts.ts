@@ -15,15 +15,15 @@ function checked(source: string): NodeScript {
 
 export const VOTE: NodeScript = checked(readFileSync(new URL("./scripts/vote.lua", import.meta.url), "utf8"));
 export const RENEW: NodeScript = checked(readFileSync(new URL("./scripts/renew.lua", import.meta.url), "utf8"));
-export const PASS_ON: NodeScript = checked(readFileSync(new URL("./scripts/pass-on.lua", import.meta.url), "utf8"));
+export const TRANSFER: NodeScript = checked(readFileSync(new URL("./scripts/transfer.lua", import.meta.url), "utf8"));
 export const ANNOUNCE: NodeScript = checked(readFileSync(new URL("./scripts/announce.lua", import.meta.url), "utf8"));
 export const RAISE: Script = createScript(readFileSync(new URL("./scripts/raise.lua", import.meta.url), "utf8"));
 export const EVICT: Script = createScript(readFileSync(new URL("./scripts/evict.lua", import.meta.url), "utf8"));
 export const INSPECT: Script = createScript(readFileSync(new URL("./scripts/inspect.lua", import.meta.url), "utf8"));
 export const IDENTIFY: Script = createScript(readFileSync(new URL("./scripts/identify.lua", import.meta.url), "utf8"));
 export const ADMIT: Script = createScript(readFileSync(new URL("./scripts/admit.lua", import.meta.url), "utf8"));
-export const FORGET_NAMES: Script = createScript(
-  readFileSync(new URL("./scripts/forget-names.lua", import.meta.url), "utf8"),
+export const DELETE_NAMES: Script = createScript(
+  readFileSync(new URL("./scripts/delete-names.lua", import.meta.url), "utf8"),
 );
 export const HIGHEST_COUNTER: Script = createScript(
   readFileSync(new URL("./scripts/highest-counter.lua", import.meta.url), "utf8"),

@@ -109,13 +109,13 @@ export function quarantineMs(settings: Settings): number {
 }
 
 /** How long a connection may stay silent with a command outstanding before it is replaced. */
-export function patienceMs({ nodeTimeoutMs }: Settings): number {
+export function responseTimeoutMs({ nodeTimeoutMs }: Settings): number {
   return Math.max(250, 5 * nodeTimeoutMs);
 }
 
 /** How long the votes of an attempt may stand before it has either won or released them. */
 export function undecidedMs(settings: Settings): number {
-  return patienceMs(settings) + settings.nodeTimeoutMs;
+  return responseTimeoutMs(settings) + settings.nodeTimeoutMs;
 }
 
 /** Fills in defaults and checks. Throws `ConfigError`. */

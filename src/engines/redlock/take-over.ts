@@ -8,10 +8,10 @@ import type { RequestSpec } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
-import { type AcquisitionParts, textOf } from "./acquisition.ts";
+import { type AcquisitionParts, textOf } from "./request.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { RedlockGrant } from "./grant.ts";
-import { handedOverId, type Passing, passOn } from "./hand-over.ts";
+import { handedOverId, type Transfer, transfer } from "./hand-over.ts";
 import type { RedlockNode } from "./node.ts";
 import { releaseVotes } from "./release.ts";
 import { lockKey, NODE_KEY, UNDO_TAKE_OVER } from "./scripts.ts";
@@ -38,7 +38,7 @@ export async function takeOver(
     const requestId = `${channel}.${newRequestId(clock)}`;
     const askedNodes = new AskedNodes();
     const passing = { name, from: handedOverId(before), to: requestId, token, leaseMs, client, askedNodes };
-    const { state, from, nodes: voters } = await passOn(group, passing);
+    const { state, from, nodes: voters } = await transfer(group, passing);
     const lease = { from, ttlMs };
     if (state === "passed" && remainingMs(lease, instant(clock)) >= spec.graceMs + ttlMs / 3) {
       const won = { name, requestId, client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended: true };
@@ -61,7 +61,7 @@ export async function takeOver(
   }
 }
 
-async function undo({ group }: AcquisitionParts, node: RedlockNode, { name, to, askedNodes }: Passing): Promise<void> {
+async function undo({ group }: AcquisitionParts, node: RedlockNode, { name, to, askedNodes }: Transfer): Promise<void> {
   await new Promise<void>((resolve) => askedNodes.whenAnswered(node, resolve));
   await node.eval(UNDO_TAKE_OVER, [lockKey(name), NODE_KEY], [to, String(group.settings.rememberMs)]);
 }

@@ -1,7 +1,7 @@
 /**
- * The arithmetic of one ballot, pure. A request has won with token t when a quorum of nodes has *accepted exactly* t: by
+ * The arithmetic of one attempt, pure. A request has won with token t when a quorum of nodes has *accepted exactly* t: by
  * answering t to its question, or by raising their counter from below to t. Each counter takes each value at most once and
- * two quorums share a node, so a token is never given twice, and a later ballot always ends with a higher one.
+ * two quorums share a node, so a token is never given twice, and a later attempt always ends with a higher one.
  */
 
 export type VoteState =
@@ -20,7 +20,7 @@ export class VoteCount {
   readonly #counters: (number | undefined)[] = [];
   /** Voters that can accept the token no more, by node. */
   readonly #refused: boolean[] = [];
-  /** Nodes that will not vote in this ballot, by node. */
+  /** Nodes that will not vote in this attempt, by node. */
   readonly #out: boolean[] = [];
   /** Voters that were asked to accept the token, by node. */
   readonly #raised: boolean[] = [];

@@ -45,7 +45,7 @@ test("a holder's deadline passes before its lease on any node, with clocks that 
   }
 });
 
-test("a ballot with equal counters is won by the quorum's last vote", () => {
+test("an attempt with equal counters is won by the quorum's last vote", () => {
   const votes = new VoteCount(5, 3);
   votes.voted(0, 7);
   votes.voted(1, 7);
@@ -93,7 +93,7 @@ test("a refusal is final", () => {
   assert.equal(votes.state, "lost");
 });
 
-test("a ballot ends as soon as a quorum is out of reach: also with an even number of nodes and split votes", () => {
+test("an attempt ends as soon as a quorum is out of reach: also with an even number of nodes and split votes", () => {
   for (let nodes = 3; nodes <= 9; nodes++) {
     const votes = new VoteCount(nodes, quorumOf(nodes));
     for (let node = 0; node < nodes; node++) {

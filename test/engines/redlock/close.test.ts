@@ -33,7 +33,7 @@ test("requests that wait are withdrawn from every node before close resolves", a
   }
 });
 
-test("a request that is closed in the middle of its ballot leaves no votes", async () => {
+test("a request that is closed in the middle of its attempt leaves no votes", async () => {
   const other = await deployment.connect();
   for (let turn = 0; turn < 5; turn++) {
     const name = `voting ${turn}`;

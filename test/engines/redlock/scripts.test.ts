@@ -7,14 +7,14 @@ import {
   ADMIT,
   ANNOUNCE,
   EVICT,
-  FORGET_NAMES,
+  DELETE_NAMES,
   HIGHEST_COUNTER,
   IDENTIFY,
   INSPECT,
   LOCK_PREFIX,
   lockKey,
   NODE_KEY,
-  PASS_ON,
+  TRANSFER,
   RAISE,
   RENEW,
   START_WAIT,
@@ -291,12 +291,12 @@ test("admit: new names start above the floor; only the node that the client look
   assert.deepEqual(await acquire("x.1", { key: "key-2" }), ["vote", 9_000_001]);
 });
 
-test("forget-names: a server that was restarted with data forgets its names; one with a vote keeps them", async () => {
+test("delete-names: a server that was restarted with data forgets its names; one with a vote keeps them", async () => {
   const names = Array.from({ length: 50 }, (_, n) => `name ${n}`);
   await Promise.all(names.map((name) => acquire("x.1", { name })));
   const forget = async (runId: string): Promise<unknown> => {
     let cursor: unknown = "0";
-    do [cursor] = await run(FORGET_NAMES, [NODE_KEY], [runId, String(cursor), `${LOCK_PREFIX}*`, "10"]);
+    do [cursor] = await run(DELETE_NAMES, [NODE_KEY], [runId, String(cursor), `${LOCK_PREFIX}*`, "10"]);
     while (cursor !== "0");
     return ((await server.command("KEYS", `${LOCK_PREFIX}*`)) as unknown[]).length;
   };
@@ -343,14 +343,16 @@ test("start-wait: the first begins the wait, whoever comes later finds it runnin
 test("incident 131: pass-on, from the holder to the next; a copy that comes late does not make the lease shorter", async () => {
   const renew = async (id: string) =>
     (await run(RENEW, [NODE_KEY, lockKey("a")], [KEY, REMEMBER, id, 60_000, "7", CLIENT]))[3];
-  const passOn = async (from: string, to: string) =>
-    (await run(PASS_ON, [lockKey("a"), NODE_KEY], [KEY, REMEMBER, from, to, "8".padStart(16, "0"), 30_000, CLIENT]))[0];
+  const transfer = async (from: string, to: string) =>
+    (
+      await run(TRANSFER, [lockKey("a"), NODE_KEY], [KEY, REMEMBER, from, to, "8".padStart(16, "0"), 30_000, CLIENT])
+    )[0];
   assert.equal(await renew("one"), "joined");
-  assert.equal(await passOn("one", "two"), "passed");
-  assert.equal(await passOn("one", "three"), "taken|two");
+  assert.equal(await transfer("one", "two"), "passed");
+  assert.equal(await transfer("one", "three"), "taken|two");
   assert.equal(await renew("two"), "held");
   const renewed = await server.command("GET", lockKey("a"));
-  assert.equal(await passOn("one", "two"), "passed");
+  assert.equal(await transfer("one", "two"), "passed");
   assert.equal(await server.command("GET", lockKey("a")), renewed);
 });
 

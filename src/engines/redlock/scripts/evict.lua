@@ -6,7 +6,7 @@
 -- Returns {1 or 0, s, µs}: whether the lock was there. Publishes "evicted|0|<name>" for the process of the holder, and
 -- "released|<how many processes are told>|<name>" for each process that waits.
 local time = redis.call("TIME")
--- An ACL may deny either channel; see wakeup-listener.ts.
+-- An ACL may deny either channel; see wakeups.ts.
 local function publish(channel, message)
   local prefixed = string.sub(KEYS[3], 1, -5) .. "wakeup:"
   redis.pcall("PUBLISH", ARGV[3] .. channel, message)

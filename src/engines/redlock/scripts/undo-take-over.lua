@@ -1,4 +1,4 @@
--- Restores the record that a failed takeover replaced (see pass-on.lua), including its token and its expiry.
+-- Restores the record that a failed takeover replaced (see transfer.lua), including its token and its expiry.
 --
 -- KEYS[1] record of the name (see vote.lua)   KEYS[2] record of the node
 -- ARGV[1] the request that failed   ARGV[2] rememberMs

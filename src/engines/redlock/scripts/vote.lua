@@ -52,7 +52,7 @@ local function serve_waiters(prefix, name, counter)
   if not time then time, vote_key = call("TIME"), call("GET", KEYS[1]) end
   local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 
-  -- Returns whether the process is subscribed. An ACL may deny either channel; see wakeup-listener.ts.
+  -- Returns whether the process is subscribed. An ACL may deny either channel; see wakeups.ts.
   local function publish(channel, event)
     local message = event .. "|" .. name
     local plain = redis.pcall("PUBLISH", "holdfast:redlock:wakeup:" .. channel, message)

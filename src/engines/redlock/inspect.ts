@@ -1,13 +1,13 @@
-/** Combines the nodes' reports of holders, waiters and names, and evicts holders. */
+/** Combines the nodes' reports of holders, waiters and names. */
 import type { Client, Queue, QueueEntry } from "../../core/contract/engine.ts";
 import { Backoff } from "../../runtime/backoff.ts";
-import { isClaimId } from "./claim.ts";
+import { isClaimId } from "./reserve.ts";
 import { isHandedOverId } from "./hand-over.ts";
-import type { Announcement } from "./local-queue.ts";
+import type { Announcement } from "./wait.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { askQuorum } from "./quorum.ts";
-import { CHANNEL_PREFIX, EVICT, globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
+import { globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
 import { holderLeftMs, type Settings, undecidedMs } from "./settings.ts";
 
 /** A page blocks the node, so pages grow beyond the minimum only while they take less than `PAGE_MS`. */
@@ -170,15 +170,4 @@ export async function* names(group: NodeGroup, prefix: string): AsyncIterable<st
     isFinished = (await askQuorum(group, nextPage)).every(Boolean);
     yield* found.splice(0);
   }
-}
-
-/** Evicts the holder of `name` with `token`. False if no node has it. */
-export async function evict(group: NodeGroup, name: string, token: bigint): Promise<boolean> {
-  const args = [String(token), String(group.settings.rememberMs), CHANNEL_PREFIX, name];
-  let wasHeld = false;
-  await askQuorum(group, async (node) => {
-    const [evicted] = await node.eval(EVICT, [lockKey(name), waitKey(name), NODE_KEY], args);
-    wasHeld ||= Number(evicted) === 1;
-  });
-  return wasHeld;
 }

@@ -5,7 +5,7 @@ import type { Clock, Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
-import { patienceMs, type Settings } from "./settings.ts";
+import { responseTimeoutMs, type Settings } from "./settings.ts";
 
 export interface WakeupEvents {
   /** One node has released `name`, or reserved it for this process, and has woken `processes` processes. */
@@ -33,7 +33,7 @@ interface Listener {
 const OPEN_TIMEOUT_MS = 250;
 const PING_INTERVAL_MS = 1_000;
 
-export class WakeupListener {
+export class Wakeups {
   readonly #channel: string;
   readonly #listeners: Listener[];
   readonly #settings: Settings;
@@ -112,7 +112,7 @@ export class WakeupListener {
       if (listener.isPinged) listener.subscription.ping();
       else if (listener.node.connected) void this.#subscribe(listener);
     }
-    this.#timer = startTimeout(this.#clock, patienceMs(this.#settings), () => {
+    this.#timer = startTimeout(this.#clock, responseTimeoutMs(this.#settings), () => {
       for (const listener of this.#listeners) listener.isPinged = false;
       const silent = this.#listeners.filter(({ subscription }) => !subscription.isResponsive);
       for (const { subscription } of silent) subscription.reconnect();

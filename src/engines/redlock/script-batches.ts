@@ -6,7 +6,7 @@ import { setImmediate } from "../../runtime/clock.ts";
 import { RedisReplyError } from "../../clients/redis/errors.ts";
 
 /** Enough to be worth a run, few enough that the node works on one while we make the next, and serves others in between. */
-const LARGEST_RUN = 16;
+const MAX_BATCH_SIZE = 16;
 
 /** One vote or release: see vote.lua. */
 export interface VoteCall {
@@ -26,7 +26,7 @@ function endTurn(): void {
   for (const send of runs) send();
 }
 
-export class VoteRuns {
+export class VoteBatches {
   readonly #send: (calls: readonly VoteCall[]) => Promise<readonly string[]>;
   #calls: VoteCall[] = [];
   #underWay = 0;
@@ -40,7 +40,7 @@ export class VoteRuns {
   /** With `withNext`, the call waits for the others of this turn even if the node is idle. */
   add(call: VoteCall, withNext = false): void {
     this.#calls.push(call);
-    if (this.#calls.length >= LARGEST_RUN) this.flush();
+    if (this.#calls.length >= MAX_BATCH_SIZE) this.flush();
     else if (this.#endsWithTurn) return;
     else if (this.#underWay === 0 && !withNext) this.flush();
     else {

@@ -1,26 +1,26 @@
 /**
- * Limits the concurrent ballots of a process and tracks their duration. Thousands of them would queue at the servers,
+ * Limits the concurrent attempts of a process and tracks their duration. Thousands of them would queue at the servers,
  * time out and delay renewals.
  */
 
-const MOST_BALLOTS = 128;
+const MAX_ATTEMPTS = 128;
 
-export class BallotPace {
+export class AttemptLimiter {
   readonly #waiting = new Set<() => void>();
   #underWay = 0;
   #averageMs = 1;
 
-  /** Of the ballots that were won lately. */
+  /** Of the attempts that were won lately. */
   get averageMs(): number {
     return this.#averageMs;
   }
 
   /**
-   * Returns undefined if a ballot may begin immediately, or else a promise for its turn. `end` must follow in both
+   * Returns undefined if an attempt may begin immediately, or else a promise for its turn. `end` must follow in both
    * cases.
    */
   begin(): Promise<void> | undefined {
-    if (this.#underWay < MOST_BALLOTS) {
+    if (this.#underWay < MAX_ATTEMPTS) {
       this.#underWay++;
       return undefined;
     }

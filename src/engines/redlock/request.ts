@@ -1,4 +1,4 @@
-/** How one request gets its lock: by a ballot, between which it waits with a claim. */
+/** How one request gets its lock: by an attempt, between which it waits with a claim. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, Engine, RequestSpec } from "../../core/contract/engine.ts";
@@ -7,21 +7,21 @@ import { endEpisode, isRetryable, warnOfRetry } from "../../runtime/temporary-co
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { Ballot, type BallotResult, type Majority } from "./ballot.ts";
-import type { BallotPace } from "./ballot-pace.ts";
-import { Claim } from "./claim.ts";
+import { Attempt, type AttemptResult, type Majority } from "./acquire.ts";
+import type { AttemptLimiter } from "./attempt-limiter.ts";
+import { Claim } from "./reserve.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
-import type { LocalQueue, LocalRequest } from "./local-queue.ts";
+import type { LocalQueue, LocalRequest } from "./wait.ts";
 import { type Release, releaseVotes } from "./release.ts";
 import { nodeLeaseMs } from "./settings.ts";
-import type { WakeupListener } from "./wakeup-listener.ts";
+import type { Wakeups } from "./wakeups.ts";
 
 export interface AcquisitionParts extends GrantParts {
   readonly engine: Engine;
   /** The wake-up channel of this process. */
   readonly channel: string;
-  readonly wakeups: WakeupListener;
-  readonly pace: BallotPace;
+  readonly wakeups: Wakeups;
+  readonly limiter: AttemptLimiter;
   /** Aborted when the engine withdraws its requests. */
   readonly withdrawing: AbortSignal;
   /** Called with the reason at the same time: a listener here costs a request much less than one of the signal. */
@@ -29,19 +29,19 @@ export interface AcquisitionParts extends GrantParts {
   add(grant: RedlockGrant): void;
 }
 
-type Failure = Exclude<BallotResult, { state: "won" }>;
+type Failure = Exclude<AttemptResult, { state: "won" }>;
 
 /** The number of attempts when too few nodes respond. */
 const SILENT_TRIES = 4;
 const FIRST_SILENT_PAUSE_MS = 40;
 /** How long to keep retrying nodes that appear to have no vote, because that information may be stale. */
-const OUTDATED_PATIENCE_MS = 1_000;
+const OUTDATED_TIMEOUT_MS = 1_000;
 /** The number of attempts that a non-waiting request makes while the votes are split. */
 const SPLIT_TRIES = 12;
-const LONGEST_SPLIT_PAUSE_MS = 500;
+const MAX_SPLIT_PAUSE_MS = 500;
 /** A grant that arrives with most of its lease used up is released. The request fails after this many. */
 const SLOW_TRIES = 3;
-const CLEANUP_PATIENCE_MS = 1_000;
+const CLEANUP_TIMEOUT_MS = 1_000;
 /** How often a waiter polls if it receives no wake-ups. */
 const POLL_MS = 500;
 
@@ -67,14 +67,14 @@ export class Acquisition {
   #splitBackoff: Backoff | undefined;
   #silentBackoff: Backoff | undefined;
   #silentTries = 0;
-  /** Since when ballots have failed for want of votes. */
+  /** Since when attempts have failed for want of votes. */
   #withoutVotesSinceMs: number | undefined;
   /** Others want the lock as well. */
   #contended = false;
   #splitTries = 0;
   #slowTries = 0;
   #silentSinceMs: number | undefined;
-  /** Resolves when a majority has dropped the votes of the ballots that got no response. */
+  /** Resolves when a majority has dropped the votes of the attempts that got no response. */
   #cleanup: Promise<unknown> | undefined;
 
   constructor(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal | undefined) {
@@ -95,7 +95,7 @@ export class Acquisition {
         await this.#afterSilence(outcome);
       } else if (this.#cleanup !== undefined) {
         // The request may have collided with its own earlier votes.
-        await this.#orAborted(Promise.race([this.#cleanup, sleep(this.#parts.group.clock, CLEANUP_PATIENCE_MS)]));
+        await this.#orAborted(Promise.race([this.#cleanup, sleep(this.#parts.group.clock, CLEANUP_TIMEOUT_MS)]));
         this.#cleanup = undefined;
       } else {
         if (outcome.held || ++this.#splitTries >= SPLIT_TRIES) return null;
@@ -151,7 +151,7 @@ export class Acquisition {
 
   /** Waits until the lock may be free: for a wake-up, until the leases in the way end, or for a keep-alive period. */
   async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
-    const { wakeups, pace, group } = this.#parts;
+    const { wakeups, limiter, group } = this.#parts;
     await this.#orAborted(wakeups.open());
     const isSubscribed = wakeups.hasQuorum;
     if (isSubscribed) this.#claim = new Claim(this.#newRequestId(), group.nodeTimeMs(this.#startedAtMs), this.#client);
@@ -160,12 +160,12 @@ export class Acquisition {
     await this.#orAborted(queue.waitUntilFree(isSubscribed ? this.#claim : undefined, keepAliveMs));
     // A random delay keeps the woken processes from voting simultaneously and splitting the votes.
     if (queue.processesTold > 1) {
-      const spreadMs = queue.processesTold * Math.max(1, pace.averageMs);
-      await this.#pause(Math.min(spreadMs, LONGEST_SPLIT_PAUSE_MS) * group.clock.random());
+      const spreadMs = queue.processesTold * Math.max(1, limiter.averageMs);
+      await this.#pause(Math.min(spreadMs, MAX_SPLIT_PAUSE_MS) * group.clock.random());
     }
   }
 
-  /** Each ballot and each claim has its own id, so that a late release cannot take the votes of the next one. */
+  /** Each attempt and each claim has its own id, so that a late release cannot take the votes of the next one. */
   #newRequestId(): string {
     return `${this.#parts.channel}.${newRequestId(this.#parts.group.clock)}`;
   }
@@ -193,38 +193,38 @@ export class Acquisition {
   }
 
   async #attempt(retries: boolean): Promise<RedlockGrant | Failure> {
-    const turn = this.#parts.pace.begin();
-    if (turn === undefined) return await this.#holdBallot(retries);
+    const turn = this.#parts.limiter.begin();
+    if (turn === undefined) return await this.#vote(retries);
     try {
       await this.#orAborted(turn);
     } catch (error) {
-      void turn.then(() => this.#parts.pace.end());
+      void turn.then(() => this.#parts.limiter.end());
       throw error;
     }
-    return await this.#holdBallot(retries);
+    return await this.#vote(retries);
   }
 
-  async #holdBallot(retries: boolean): Promise<RedlockGrant | Failure> {
-    const { group, releases, pace } = this.#parts;
+  async #vote(retries: boolean): Promise<RedlockGrant | Failure> {
+    const { group, releases, limiter } = this.#parts;
     const { name, ttlMs } = this.#spec;
     const leaseMs = this.#leaseMs;
     if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, "drop");
     const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
     const untilMs = this.#now() + leaseMs;
-    const ballot = Ballot.hold(group, { name, requestId, leaseMs, client: this.#client, askedNodes });
-    void ballot.then(() => pace.end());
+    const attempt = Attempt.run(group, { name, requestId, leaseMs, client: this.#client, askedNodes });
+    void attempt.then(() => limiter.end());
     // Even a request that will retry wakes the waiters: one of them may have gone to sleep because of these votes.
     const release = (isFinal: boolean): Promise<void> => {
       const mode = isFinal && this.#claim !== undefined ? "next" : "wake";
       return releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
     };
-    let result: BallotResult;
+    let result: AttemptResult;
     try {
-      result = await this.#orAborted(ballot);
+      result = await this.#orAborted(attempt);
     } catch (error) {
       // `close` waits for this, so that votes still in flight are released.
-      void releases.release(() => ballot.then(() => release(true)), untilMs);
+      void releases.release(() => attempt.then(() => release(true)), untilMs);
       throw error;
     }
     if (result.state !== "won") {
@@ -236,7 +236,7 @@ export class Acquisition {
     }
     const grant = this.#grantOf(requestId, askedNodes, result);
     if (remainingMs(grant.lease(), instant(group.clock)) >= this.#spec.graceMs + ttlMs / 3) {
-      pace.won(this.#now() - result.from.monoMs);
+      limiter.won(this.#now() - result.from.monoMs);
       this.#parts.add(grant);
       return grant;
     }
@@ -266,7 +266,7 @@ export class Acquisition {
     if (configError !== undefined && !(isRetryable(configError) && queue?.isConfirmed)) throw configError;
     if (outdated && configError === undefined) {
       this.#withoutVotesSinceMs ??= this.#now();
-      if (this.#now() - this.#withoutVotesSinceMs < OUTDATED_PATIENCE_MS) {
+      if (this.#now() - this.#withoutVotesSinceMs < OUTDATED_TIMEOUT_MS) {
         if (!group.hasQuorum()) await this.#orAborted(group.change(group.settings.nodeTimeoutMs));
         return;
       }
@@ -293,8 +293,8 @@ export class Acquisition {
   }
 
   #splitPauseMs(): number {
-    const { group, pace } = this.#parts;
-    this.#splitBackoff ??= new Backoff(group.clock, 2 * Math.max(1, pace.averageMs), LONGEST_SPLIT_PAUSE_MS);
+    const { group, limiter } = this.#parts;
+    this.#splitBackoff ??= new Backoff(group.clock, 2 * Math.max(1, limiter.averageMs), MAX_SPLIT_PAUSE_MS);
     return this.#splitBackoff.next();
   }
 

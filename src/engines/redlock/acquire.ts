@@ -1,7 +1,7 @@
 /**
  * One attempt to acquire a lock, decided by the first majority to respond. It takes one round trip, or two if counters
  * must be raised. Leases follow Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/), and
- * the token is agreed like a Paxos ballot number. See docs/design/redlock.md.
+ * the token is agreed like a Paxos attempt number. See docs/design/redlock.md.
  */
 import type { AwaitedReply } from "../../runtime/timeouts.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
@@ -11,9 +11,9 @@ import type { RedlockNode } from "./node.ts";
 import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { undecidedMs } from "./settings.ts";
 import { VoteCount } from "./vote-count.ts";
-import type { VoteCall } from "./vote-runs.ts";
+import type { VoteCall } from "./script-batches.ts";
 
-export interface BallotRequest {
+export interface AttemptRequest {
   readonly name: string;
   readonly requestId: string;
   /** The length of the lease on the nodes. */
@@ -32,22 +32,22 @@ export interface Majority {
   readonly voters: ReadonlySet<number>;
 }
 
-export type BallotResult =
+export type AttemptResult =
   | ({ readonly state: "won" } & Majority)
   /** `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON. */
   | { readonly state: "busy"; readonly held: boolean; readonly holder?: string }
   /** Too few nodes voted. `outdated`: some are there without a vote, which may change at any moment. */
   | { readonly state: "silent"; readonly why: string; readonly outdated: boolean };
 
-export class Ballot {
+export class Attempt {
   readonly #group: NodeGroup;
-  readonly #request: BallotRequest;
+  readonly #request: AttemptRequest;
   readonly #votes: VoteCount;
   /** For each node that voted for another request, the age of that vote and the request's wake-up channel. */
   readonly #busy = new Map<number, { ageMs: number; channel: string }>();
   /** Why nodes did not vote at all. */
   readonly #silent = new Map<number, string>();
-  readonly #done: (result: BallotResult) => void;
+  readonly #done: (result: AttemptResult) => void;
   readonly #from: Instant;
   readonly #voters = new Set<number>();
   #timeout: AwaitedReply | undefined;
@@ -55,7 +55,7 @@ export class Ballot {
   #holder = "";
   #outdated = false;
 
-  private constructor(group: NodeGroup, request: BallotRequest, done: (result: BallotResult) => void) {
+  private constructor(group: NodeGroup, request: AttemptRequest, done: (result: AttemptResult) => void) {
     this.#group = group;
     this.#request = request;
     this.#done = done;
@@ -63,9 +63,9 @@ export class Ballot {
     this.#from = instant(group.clock);
   }
 
-  /** Holds the ballot. Never rejects. Unless it was won, the caller has to take the votes back. */
-  static hold(group: NodeGroup, request: BallotRequest): Promise<BallotResult> {
-    return new Promise((resolve) => new Ballot(group, request, resolve).#start());
+  /** Holds the attempt. Never rejects. Unless it was won, the caller has to take the votes back. */
+  static run(group: NodeGroup, request: AttemptRequest): Promise<AttemptResult> {
+    return new Promise((resolve) => new Attempt(group, request, resolve).#start());
   }
 
   #start(): void {
@@ -102,7 +102,7 @@ export class Ballot {
     this.#wait();
   }
 
-  /** Nodes that have not answered by then do not count in this ballot. */
+  /** Nodes that have not answered by then do not count in this attempt. */
   #wait(): void {
     const { settings, timeouts } = this.#group;
     if (this.#timeout !== undefined) timeouts.remove(this.#timeout);
@@ -159,7 +159,7 @@ export class Ballot {
   }
 
   #decide(): void {
-    // Late voters are raised as well, without waiting: it spares the next ballot a round trip.
+    // Late voters are raised as well, without waiting: it spares the next attempt a round trip.
     this.#raise();
     if (!this.#isOpen) return;
     const { state, token } = this.#votes;
@@ -174,7 +174,7 @@ export class Ballot {
   }
 
   /** After an idle period, a wrong clock shows only when a later response can be compared with it. */
-  #clockFailure(): BallotResult | undefined {
+  #clockFailure(): AttemptResult | undefined {
     const suspect = this.#group.nodes.find((node) => this.#voters.has(node.index) && !this.#group.isInStep(node));
     if (suspect === undefined) return undefined;
     const why = `${suspect.address}: its clock is out of sync`;
@@ -226,7 +226,7 @@ export class Ballot {
     });
   }
 
-  #lost(): BallotResult {
+  #lost(): AttemptResult {
     const { nodes, settings } = this.#group;
     if (this.#silent.size <= settings.nodes - settings.quorum) {
       return { state: "busy", held: this.#isHeld(), holder: this.#holder };

@@ -5,15 +5,15 @@
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
-import type { BallotPace } from "./ballot-pace.ts";
-import type { Claim } from "./claim.ts";
+import type { AttemptLimiter } from "./attempt-limiter.ts";
+import type { Claim } from "./reserve.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { ANNOUNCE, claimsKey, lockKey, waitKey } from "./scripts.ts";
 
 export interface LocalQueueParts {
   readonly group: NodeGroup;
-  readonly pace: BallotPace;
+  readonly limiter: AttemptLimiter;
   readonly alarms: Alarms;
   readonly releases: ReleaseRetries;
   /** The wake-up channel of this process. */
@@ -41,9 +41,9 @@ export interface LocalRequest {
 }
 
 /** The maximum number of processes that receive wake-ups for one name. The others poll. */
-const MOST_PROCESSES = 256;
+const MAX_PROCESSES = 256;
 /** The maximum number of requests that a process announces. */
-const MOST_SHOWN = 100;
+const MAX_SHOWN = 100;
 /** After the first node's wake-up, how long to wait for those of a majority. */
 const GATHER_MS = 10;
 
@@ -86,7 +86,7 @@ export class LocalQueue {
   join(request: LocalRequest): void {
     this.#requests.push(request);
     if (this.#outage !== undefined) this.#tellOutage(request);
-    if (this.#isAnnounced && this.#requests.length <= MOST_SHOWN) void this.#announce();
+    if (this.#isAnnounced && this.#requests.length <= MAX_SHOWN) void this.#announce();
   }
 
   /** While there is a `reason`, a request that times out reports an outage instead of a busy lock. */
@@ -110,7 +110,7 @@ export class LocalQueue {
       this.wake();
       this.#requests[0]?.onTurn?.();
     }
-    if (this.#isAnnounced && index < MOST_SHOWN) this.#withdraw(request);
+    if (this.#isAnnounced && index < MAX_SHOWN) this.#withdraw(request);
     if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
@@ -138,12 +138,12 @@ export class LocalQueue {
     void releases.release(() => told, group.clock.monotonicMs() + pendingTtlMs);
   }
 
-  /** Changes made before the announcement is sent share it. It is paced like a ballot, so that renewals do not queue behind a burst. */
+  /** Changes made before the announcement is sent share it. It is paced like an attempt, so that renewals do not queue behind a burst. */
   #announce(): Promise<void> {
-    const { pace } = this.#parts;
-    this.#nextAnnouncement ??= Promise.resolve(pace.begin()).then(() => {
+    const { limiter } = this.#parts;
+    this.#nextAnnouncement ??= Promise.resolve(limiter.begin()).then(() => {
       this.#nextAnnouncement = undefined;
-      return this.#send().finally(() => pace.end());
+      return this.#send().finally(() => limiter.end());
     });
     return this.#nextAnnouncement;
   }
@@ -151,7 +151,7 @@ export class LocalQueue {
   /** Resolves when all nodes have responded. */
   async #send(): Promise<void> {
     const { group, channel } = this.#parts;
-    const shown = this.#requests.slice(0, MOST_SHOWN);
+    const shown = this.#requests.slice(0, MAX_SHOWN);
     const lastingMs = Math.ceil(Math.max(0, ...shown.map(({ pendingTtlMs }) => pendingTtlMs)));
     this.#isAnnounced = lastingMs > 0;
     const { clientId, host, pid } = this.#client;
@@ -159,7 +159,7 @@ export class LocalQueue {
     const claim = this.#isClaimSent || this.#claim?.askedNodes.released ? undefined : this.#claim;
     this.#isClaimSent = true;
     const announcement: Announcement = { claims: this.#claim !== undefined, clientId, host, pid, waiting };
-    const args = [channel, String(lastingMs), JSON.stringify(announcement), String(MOST_PROCESSES)];
+    const args = [channel, String(lastingMs), JSON.stringify(announcement), String(MAX_PROCESSES)];
     const keys = [lockKey(this.name), waitKey(this.name), claimsKey(this.name)];
     /** How long each node that has responded remains taken. */
     const takenForMs: number[] = [];

@@ -1,0 +1,33 @@
+/** Parses the URLs of the nodes. */
+import { parseRedisUrl, type RedisUrl } from "../../clients/redis/url.ts";
+import { urlText } from "../../config/url.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+
+/** Splits `redlock:redis://a,redis://b,redis://c` into one URL per node. */
+export function nodeUrls(url: string | URL): string[] {
+  const list = urlText(url).slice("redlock:".length);
+  // A URL object encodes whitespace that follows a question mark.
+  return list.split(/,(?:\s|%20)*(?=(?:redis|valkey)s?(?:\+\w+)?:\/\/|unix:\/\/)/i);
+}
+
+export function parseNodeUrl(url: string | URL, index: number): RedisUrl {
+  try {
+    const parsed = parseRedisUrl(url);
+    if (parsed.topology === "single") return parsed;
+    throw new ConfigError("Redlock nodes must be single, independent servers, not Sentinel groups or Clusters");
+  } catch (error) {
+    throw forNode(error, index);
+  }
+}
+
+/** If two URLs set the same option, the last one applies. */
+export function mergeParameters(urls: readonly RedisUrl[]): Map<string, string> {
+  return new Map(urls.flatMap(({ rest }) => [...rest]));
+}
+
+/** Adds the position of the node to a `ConfigError`. */
+export function forNode(error: unknown, index: number): unknown {
+  return error instanceof ConfigError
+    ? new ConfigError(`node ${index + 1}: ${error.message}`, { cause: error })
+    : error;
+}
