@@ -5,7 +5,7 @@ import { MemberModel } from "./redlock/member-model.ts";
 import { TokenModel } from "./redlock/token-model.ts";
 import { breaks, holds } from "./redlock/verdict.ts";
 
-test("tokens: a node is restarted without its memory", () => {
+test("tokens: a node is restarted without its data", () => {
   holds(new TokenModel({ nodes: 3, ballots: 2, crashes: 1 }), 500_000);
 });
 
@@ -18,6 +18,6 @@ test("members: two servers are replaced at the same time, by clients that know o
   holds(new MemberModel({ nodes: 3, replaced: [1, 2], clients: [[1], [2]] }), 1_000_000);
 });
 
-test("planted: nodes that may have lost the lock and set it again count after the deadline", () => {
+test("injected bug: nodes that may have lost the lock and set it again count after the deadline", () => {
   breaks(new LeaseModel({ nodes: 3, ballots: 2, renewals: 2, lease: 2, confirming: "heard" }), /held in between/);
 });

@@ -20,7 +20,7 @@ export interface AttemptRequest {
   readonly leaseMs: number;
   /** JSON, shown by `query()`. */
   readonly client: string;
-  /** Collects every node that is asked, because each may have voted. */
+  /** Collects every node that receives the request, because each may have voted. */
   readonly askedNodes: AskedNodes;
 }
 
@@ -36,7 +36,7 @@ export type AttemptResult =
   | ({ readonly state: "won" } & Majority)
   /** `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON. */
   | { readonly state: "busy"; readonly held: boolean; readonly holder?: string }
-  /** Too few nodes voted. `outdated`: some are there without a vote, which may change at any moment. */
+  /** Too few nodes voted. `outdated`: some are connected but may not vote, which may change at any moment. */
   | { readonly state: "silent"; readonly why: string; readonly outdated: boolean };
 
 export class Attempt {
@@ -63,7 +63,7 @@ export class Attempt {
     this.#from = instant(group.clock);
   }
 
-  /** Holds the attempt. Never rejects. Unless it was won, the caller has to take the votes back. */
+  /** Never rejects. Unless the attempt is won, the caller must release the votes. */
   static run(group: NodeGroup, request: AttemptRequest): Promise<AttemptResult> {
     return new Promise((resolve) => new Attempt(group, request, resolve).#start());
   }
@@ -102,7 +102,7 @@ export class Attempt {
     this.#wait();
   }
 
-  /** Nodes that have not answered by then do not count in this attempt. */
+  /** Nodes that have not responded within `nodeTimeoutMs` do not count in this attempt. */
   #wait(): void {
     const { settings, timeouts } = this.#group;
     if (this.#timeout !== undefined) timeouts.remove(this.#timeout);
@@ -117,9 +117,9 @@ export class Attempt {
     const tookMs = clock.monotonicMs() - this.#from.monoMs;
     for (const node of nodes) {
       if (this.#busy.has(node.index) || this.#silent.has(node.index)) continue;
-      // A node with much to do answers others meanwhile, and us in our turn.
+      // A busy node is still responding to earlier commands.
       if (node.isAnswering && tookMs < this.#request.leaseMs / 3) continue;
-      // A voter that was asked to raise its counter has not said that it did.
+      // This voter has not confirmed that it raised its counter.
       if (this.#voters.has(node.index)) this.#votes.refused(node.index);
       else {
         this.#silent.set(node.index, `no response within ${settings.nodeTimeoutMs} ms`);

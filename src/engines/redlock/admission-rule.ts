@@ -87,9 +87,9 @@ function start(
   { settings, bootstrap }: Situation,
 ): Step {
   const missing = newest?.members.filter((_, position) => !positions.includes(position));
-  const away = (missing ?? views.filter(({ connected }) => !connected)).map(({ address }) => address);
-  if (away.length > 0) {
-    const why = `fewer than ${settings.quorum} of ${settings.nodes} nodes may vote, and ${away.join(", ")} cannot be reached`;
+  const unreachable = (missing ?? views.filter(({ connected }) => !connected)).map(({ address }) => address);
+  if (unreachable.length > 0) {
+    const why = `fewer than ${settings.quorum} of ${settings.nodes} nodes may vote, and ${unreachable.join(", ")} cannot be reached`;
     return { kind: "stuck", why: `${why}. All nodes must be reachable to start the deployment` };
   }
   const servers = views.map(({ address, record }) => ({ address, id: record.id }));

@@ -29,7 +29,7 @@ const MARK_MS = 24 * 3_600_000;
 const RETRY_MS = 500;
 /** The limit on consecutive steps without a pause. */
 const MAX_STEPS = 20;
-const MAX_LOOKS = 10;
+const MAX_READS = 10;
 
 export interface AdmissionParts {
   readonly nodes: readonly RedlockNode[];
@@ -47,7 +47,7 @@ export class Admission {
   /** When this client saw each quarantine begin, on the monotonic clock. */
   readonly #sinceMs = new Map<string, number>();
   readonly #warned = new Set<string>();
-  /** Run ids of servers that we have left because another one has their position. */
+  /** The run ids of replaced servers from which this client has disconnected. */
   readonly #leftRuns = new Set<string>();
   #alarm: Alarm | undefined;
   #pass: Promise<void> | undefined;
@@ -62,7 +62,7 @@ export class Admission {
     this.#parts = parts;
   }
 
-  /** Why servers have no vote although they are there, when no waiting helps. */
+  /** Why connected servers may not vote, if waiting will not change that. */
   get stuck(): string | undefined {
     return this.#stuck;
   }
@@ -72,7 +72,7 @@ export class Admission {
     return this.#readyAtMs;
   }
 
-  /** The first look, for which `bootstrap` counts. Never rejects. */
+  /** The first check, which is the only one that `bootstrap` applies to. Never rejects. */
   async connect(): Promise<void> {
     await this.check();
     this.#connecting = false;
@@ -107,14 +107,14 @@ export class Admission {
   async #takeSteps(): Promise<void> {
     try {
       for (let steps = 0; steps < MAX_STEPS; steps++) {
-        const step = await this.#look();
+        const step = await this.#nextStep();
         if (this.#closed) return;
         this.#stuck = step.kind === "stuck" ? step.why : undefined;
         this.#readyAtMs = undefined;
         if (!(await this.#take(step))) return;
       }
     } catch {
-      // A server went away meanwhile.
+      // A server has disconnected.
     }
     if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
   }
@@ -136,11 +136,11 @@ export class Admission {
     await Promise.allSettled(nodes.filter((node) => node.hasVote).map(store));
   }
 
-  async #look(): Promise<Step> {
+  async #nextStep(): Promise<Step> {
     const { nodes, settings, clock } = this.#parts;
     if (nodes.every((node) => !node.connected || node.hasVote)) return { kind: "none" };
-    for (let looks = 0; looks === 0 || nodes.some((node) => node.isOutdated); looks++) {
-      if (looks === MAX_LOOKS) throw new Error("the nodes do not stop changing");
+    for (let reads = 0; reads === 0 || nodes.some((node) => node.isOutdated); reads++) {
+      if (reads === MAX_READS) throw new Error("the nodes do not stop changing");
       await this.#refresh();
     }
     while (nodes.some(needsMigration)) {
@@ -155,7 +155,7 @@ export class Admission {
     );
   }
 
-  /** A frozen server is waited for; the others may vote as soon as they have answered. */
+  /** Waits for all servers, but each may vote as soon as it has responded. */
   async #refresh(): Promise<void> {
     const refresh = async (node: RedlockNode): Promise<void> => {
       try {
@@ -186,7 +186,7 @@ export class Admission {
     if (changed.length > 0) this.#parts.votesChanged(changed.some((node) => node.hasVote));
   }
 
-  /** Returns whether something was done, so that it is worth looking again. */
+  /** Returns whether the step changed anything, so that another may follow. */
   async #take(step: Step): Promise<boolean> {
     switch (step.kind) {
       case "none":
@@ -223,7 +223,7 @@ export class Admission {
     }
   }
 
-  /** A server that was restarted with data may miss the last counters of its names. So it forgets the names, and starts above all. */
+  /** A server that restarted with data may lack the latest counters, so its names are deleted and restart from the floor. */
   async #identify(node: RedlockNode): Promise<void> {
     const pattern = `${globOf(node.source.keyPrefix + LOCK_PREFIX)}*`;
     let cursor = "0";
@@ -311,7 +311,7 @@ export class Admission {
     return Math.max(...bounds.map(({ high }) => high), ...clocks);
   }
 
-  /** Gives the node the list and, if it is a member, its vote. Does nothing when the node has changed since we looked. */
+  /** Stores the list and, for a member, the vote key. Does nothing if the node has changed since it was read. */
   async #admit(node: RedlockNode, members: string, floor = 0): Promise<void> {
     const { run, record } = node.view;
     const { maxTtlMs } = this.#parts.settings;

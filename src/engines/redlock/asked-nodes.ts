@@ -18,14 +18,14 @@ export class AskedNodes {
     return this.#released;
   }
 
-  /** `node` is sent a command that may set the lock. */
+  /** Records a command to `node` that may set the lock. */
   asked(node: RedlockNode): void {
     const asked = this.#asked.get(node);
     if (asked === undefined) this.#asked.set(node, { unanswered: 1, whenAnswered: undefined });
     else asked.unanswered++;
   }
 
-  /** One of those commands has its answer, or failed. */
+  /** Records the response to such a command, or its failure. */
   answered(node: RedlockNode): void {
     const asked = this.#asked.get(node);
     if (asked === undefined || --asked.unanswered > 0) return;
@@ -40,12 +40,12 @@ export class AskedNodes {
     return [...this.#asked.keys()];
   }
 
-  /** Whether every command to `node` has its answer. */
+  /** Whether no command to `node` is outstanding. */
   isAnswered(node: RedlockNode): boolean {
     return (this.#asked.get(node)?.unanswered ?? 0) === 0;
   }
 
-  /** Calls `go` when every command to `node` has its answer: now, or later. */
+  /** Calls `go` as soon as no command to `node` is outstanding, possibly synchronously. */
   whenAnswered(node: RedlockNode, go: () => void): void {
     const asked = this.#asked.get(node);
     if (asked === undefined || asked.unanswered === 0) go();

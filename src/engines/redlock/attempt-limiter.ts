@@ -7,10 +7,10 @@ const MAX_ATTEMPTS = 128;
 
 export class AttemptLimiter {
   readonly #waiting = new Set<() => void>();
-  #underWay = 0;
+  #inFlight = 0;
   #averageMs = 1;
 
-  /** Of the attempts that were won lately. */
+  /** The moving average of the duration of successful attempts. */
   get averageMs(): number {
     return this.#averageMs;
   }
@@ -20,8 +20,8 @@ export class AttemptLimiter {
    * cases.
    */
   begin(): Promise<void> | undefined {
-    if (this.#underWay < MAX_ATTEMPTS) {
-      this.#underWay++;
+    if (this.#inFlight < MAX_ATTEMPTS) {
+      this.#inFlight++;
       return undefined;
     }
     return new Promise((resolve) => this.#waiting.add(resolve));
@@ -30,7 +30,7 @@ export class AttemptLimiter {
   end(): void {
     const [next] = this.#waiting;
     if (next === undefined) {
-      this.#underWay--;
+      this.#inFlight--;
       return;
     }
     this.#waiting.delete(next);

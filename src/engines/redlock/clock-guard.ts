@@ -25,7 +25,7 @@ interface NodeClock {
   isDisputed: boolean;
 }
 
-/** Times of a node older than this say nothing about its clock now. */
+/** Older readings of a clock are ignored. */
 const FRESH_MS = 5_000;
 /** The next reading of the clocks may settle a dispute. */
 const DISPUTE_MS = 1_000;
@@ -43,7 +43,7 @@ export class ClockGuard {
     this.#options = options;
   }
 
-  /** A reply of `node` that was asked for at `sentMs`, came at `receivedMs` (our monotonic clock), and says `nodeMs`. */
+  /** Records that `node` reported the time `nodeMs` between `sentMs` and `receivedMs` on the local monotonic clock. */
   sample(node: number, sentMs: number, receivedMs: number, nodeMs: number): void {
     const offset = { low: nodeMs - receivedMs, high: nodeMs - sentMs, atMs: receivedMs };
     const clock = this.#clocks.get(node);
@@ -101,7 +101,7 @@ export class ClockGuard {
   }
 
   /**
-   * The new time of one node may show that any of them is off from the median. A reply tells a clock only to within its round trip:
+   * The new time of one node may show that any of them is off from the median. A reading is only as precise as its round trip:
    * a node counts as off only if it is so wherever within these limits all the clocks are.
    */
   #compareAll(nowMs: number): void {

@@ -31,10 +31,14 @@ export function diagnose(
   settings: Settings,
   clock: Clock,
 ): Promise<readonly Finding[]> {
-  return examine(clock, look(servers, settings, clock), (error) => error);
+  return examine(clock, runChecks(servers, settings, clock), (error) => error);
 }
 
-async function* look(open: () => Promise<readonly Server[]>, settings: Settings, clock: Clock): AsyncIterable<Finding> {
+async function* runChecks(
+  open: () => Promise<readonly Server[]>,
+  settings: Settings,
+  clock: Clock,
+): AsyncIterable<Finding> {
   const servers = await open();
   const guard = new ClockGuard({ maxSkewMs: settings.maxClockSkewMs, quarantineMs: quarantineMs(settings) });
   const inFlight = new Timeouts(clock);
@@ -43,19 +47,19 @@ async function* look(open: () => Promise<readonly Server[]>, settings: Settings,
   try {
     await Promise.allSettled(all.map((node) => node.open()));
     const nodes = all.filter((node) => node.connected);
-    yield judgeConnections(all, settings);
-    const hosts = judgeHosts(all);
+    yield checkConnections(all, settings);
+    const hosts = checkHosts(all);
     yield hosts;
     if (nodes.length < settings.quorum || hosts.verdict === "broken") return;
-    yield judgeFormat(nodes);
-    yield judgeVotes(all, settings);
-    yield judgeGuards(settings);
-    yield await judgePersistence(nodes, settings);
-    yield await judgeRights(nodes);
-    yield await judgeMessages(nodes, settings, clock);
+    yield checkFormat(nodes);
+    yield checkVotes(all, settings);
+    yield checkGuards(settings);
+    yield await checkPersistence(nodes, settings);
+    yield await checkRights(nodes);
+    yield await checkMessages(nodes, settings, clock);
     const times = await measure(clock, () => Promise.all(nodes.map((node) => node.readClock())));
-    yield judgeTimes(times, settings);
-    yield judgeClocks(nodes, guard, settings);
+    yield checkTimes(times, settings);
+    yield checkClocks(nodes, guard, settings);
   } finally {
     await Promise.all(all.map((node) => node.close()));
     inFlight.clear();
@@ -63,19 +67,19 @@ async function* look(open: () => Promise<readonly Server[]>, settings: Settings,
   }
 }
 
-function judgeConnections(all: readonly RedlockNode[], { quorum }: Settings): Finding {
+function checkConnections(all: readonly RedlockNode[], { quorum }: Settings): Finding {
   const wrong = all.find(({ problem }) => problem !== undefined);
   if (wrong?.problem !== undefined)
     return broken("connection", wrong.problem.message, "clients cannot connect until this is fixed");
-  const away = all.filter((node) => !node.connected).map((node) => `${node.address}: ${node.lastError}`);
-  if (away.length === 0) return good("connection", `all ${all.length} nodes are reachable`);
-  const found = `${all.length - away.length} of ${all.length} nodes are reachable (${withTlsAdvice(away.join("; "))})`;
+  const unreachable = all.filter((node) => !node.connected).map((node) => `${node.address}: ${node.lastError}`);
+  if (unreachable.length === 0) return good("connection", `all ${all.length} nodes are reachable`);
+  const found = `${all.length - unreachable.length} of ${all.length} nodes are reachable (${withTlsAdvice(unreachable.join("; "))})`;
   const fix = certificateAdvice(found) === undefined ? "restart the unreachable nodes" : "correct the TLS settings";
-  if (all.length - away.length < quorum) return broken("connection", found, `${quorum} are required; ${fix}`);
+  if (all.length - unreachable.length < quorum) return broken("connection", found, `${quorum} are required; ${fix}`);
   return unsafe("connection", found, `${fix}; another failure may cause an outage`);
 }
 
-function judgeHosts(all: readonly RedlockNode[]): Finding {
+function checkHosts(all: readonly RedlockNode[]): Finding {
   const same = duplicateServer(all.map(({ view }) => view));
   if (same !== undefined) return broken("hosts", same, "list independent servers");
   const byHost = Map.groupBy(all, ({ address }) =>
@@ -87,13 +91,13 @@ function judgeHosts(all: readonly RedlockNode[]): Finding {
   return unsafe("hosts", `${addresses} are on one host and would fail together`, "run each node on a separate machine");
 }
 
-function judgeFormat(nodes: readonly RedlockNode[]): Finding {
+function checkFormat(nodes: readonly RedlockNode[]): Finding {
   if (nodes.every(({ view }) => view.record.format === FORMAT)) return good("format", `format version ${FORMAT}`);
   const found = `format version 1; the next client migrates it to version ${FORMAT}`;
   return good("format", found, "stop the clients of the release that wrote it first");
 }
 
-function judgeVotes(all: readonly RedlockNode[], settings: Settings): Finding {
+function checkVotes(all: readonly RedlockNode[], settings: Settings): Finding {
   const { quorum, bootstrap, durableNodes } = settings;
   const views = all.map(({ view }) => view);
   const membership = membershipProblem(views, settings);
@@ -137,12 +141,12 @@ function judgeVotes(all: readonly RedlockNode[], settings: Settings): Finding {
   );
 }
 
-function judgeGuards({ restartGuard, clockGuard }: Settings): Finding {
+function checkGuards({ restartGuard, clockGuard }: Settings): Finding {
   if (restartGuard && clockGuard) return good("guards", "restartGuard and clockGuard are on");
   return unsafe("guards", "restartGuard or clockGuard is off", "enable both; mutual exclusion depends on them");
 }
 
-async function judgePersistence(nodes: readonly RedlockNode[], { durableNodes }: Settings): Promise<Finding> {
+async function checkPersistence(nodes: readonly RedlockNode[], { durableNodes }: Settings): Promise<Finding> {
   if (!durableNodes)
     return good(
       "persistence",
@@ -168,7 +172,7 @@ async function judgePersistence(nodes: readonly RedlockNode[], { durableNodes }:
   );
 }
 
-async function judgeRights(nodes: readonly RedlockNode[]): Promise<Finding> {
+async function checkRights(nodes: readonly RedlockNode[]): Promise<Finding> {
   for (const node of nodes) {
     const key = node.source.keyPrefix + LOCK_PREFIX;
     const missing = await missingRights(
@@ -200,7 +204,7 @@ async function judgeRights(nodes: readonly RedlockNode[]): Promise<Finding> {
 }
 
 /** A message to ourselves on each node. */
-async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, clock: Clock): Promise<Finding> {
+async function checkMessages(nodes: readonly RedlockNode[], settings: Settings, clock: Clock): Promise<Finding> {
   const channel = newRequestId(clock).slice(0, 12);
   const told = new Set<number>();
   const arrival = Promise.withResolvers<void>();
@@ -228,13 +232,13 @@ async function judgeMessages(nodes: readonly RedlockNode[], settings: Settings, 
   }
 }
 
-function judgeTimes(times: RoundTrips, { nodeTimeoutMs }: Settings): Finding {
+function checkTimes(times: RoundTrips, { nodeTimeoutMs }: Settings): Finding {
   if (times.usualMs < nodeTimeoutMs / 2) return judgeRoundTrips(times);
   const found = `the slowest node responds in ${times.usualMs.toFixed(1)} ms, and nodeTimeoutMs is ${nodeTimeoutMs}`;
   return unsafe("round trip", found, `set nodeTimeoutMs to ${Math.ceil(times.usualMs * 4)} to avoid missed votes`);
 }
 
-function judgeClocks(nodes: readonly RedlockNode[], guard: ClockGuard, { maxClockSkewMs }: Settings): Finding {
+function checkClocks(nodes: readonly RedlockNode[], guard: ClockGuard, { maxClockSkewMs }: Settings): Finding {
   const skews = nodes.map(({ address, index }) => ({ address, ms: Math.round(Math.abs(guard.skewMs(index))) }));
   const worst = skews.reduce((left, right) => (right.ms > left.ms ? right : left), { address: "", ms: 0 });
   if (worst.ms <= maxClockSkewMs) return good("clock", `the nodes' clocks are within ${worst.ms} ms of each other`);

@@ -58,7 +58,7 @@ export class RedlockEngine implements Engine {
   /** The wake-up channel of this process on every node. */
   readonly #channel: string;
   readonly #localQueues = new Map<string, LocalQueue>();
-  /** Ends all requests but inner ones. */
+  /** Aborts all requests except inner ones. */
   readonly #withdrawing = new AbortController();
   readonly #onWithdraw = new Set<(reason: unknown) => void>();
   readonly #closing = new AbortController();
@@ -224,7 +224,7 @@ export class RedlockEngine implements Engine {
     for (const remove of this.#removeListeners.splice(0)) remove();
   }
 
-  /** Requests that were aborted just now end within the next turns, and only then begin to take their votes back. */
+  /** Aborted requests settle asynchronously, and only then begin to release their votes. */
   async #endOfWaiting(): Promise<void> {
     await new Promise<void>((resolve) => {
       const alarm = this.#alarms.set(this.clock.monotonicMs() + CLOSE_TIMEOUT_MS, resolve);

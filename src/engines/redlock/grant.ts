@@ -43,9 +43,9 @@ export class RedlockGrant implements Grant {
   #ttlMs: number;
   /** Nodes whose votes arrived while the lease was running. */
   #voters: ReadonlySet<number>;
-  /** Nodes that may have lost the lock and set it again: all that have not said "held" in every round. */
+  /** Nodes that have missed a renewal, and so may have lost and restored the lock. */
   readonly #unsure = new Set<number>();
-  /** When the leases on the nodes end by themselves, if every renewal that went out has reached them. Monotonic. */
+  /** When the leases on the nodes expire, if every renewal has reached them. Monotonic. */
   #takenUntilMs: number;
   #verifications = 0;
   #renewing: Promise<void> | undefined;
@@ -100,7 +100,7 @@ export class RedlockGrant implements Grant {
 
   release(): Promise<void> {
     if (this.#loss !== undefined && this.#releasing === undefined) return Promise.resolve();
-    this.#releasing ??= this.#takeVotesBack();
+    this.#releasing ??= this.#releaseVotes();
     // After the deadline the caller has nothing to wait for, and the cleanup continues in the background.
     return this.#running() ? this.#releasing : Promise.resolve();
   }
@@ -119,8 +119,8 @@ export class RedlockGrant implements Grant {
     const requestId = handedOverId(this.token);
     const askedNodes = new AskedNodes();
     const passing = transfer(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
-    // Nodes that still have our own request are free of it then. Closing waits for both.
-    const passed = passing.then(() => this.#takeVotesBack());
+    // This frees the nodes that missed the transfer. `close` waits for both steps.
+    const passed = passing.then(() => this.#releaseVotes());
     this.#releasing = releases.release(() => passed, group.clock.monotonicMs() + leaseMs);
     const { state } = await passing;
     if (state === "passed") return;
@@ -133,7 +133,7 @@ export class RedlockGrant implements Grant {
     );
   }
 
-  /** There is no minimum hold to spare. */
+  /** The same as `release`, because Redlock has no minimum holds. */
   discard(): Promise<void> {
     return this.release();
   }
@@ -213,11 +213,11 @@ export class RedlockGrant implements Grant {
   #lose(reason: LossReason): void {
     if (this.#loss !== undefined) return;
     this.#loss = reason;
-    void this.#takeVotesBack();
+    void this.#releaseVotes();
     this.#lossListener?.(reason);
   }
 
-  #takeVotesBack(): Promise<void> {
+  #releaseVotes(): Promise<void> {
     this.#parts.forget(this);
     const { name, requestId, askedNodes, contended } = this.#won;
     const untilMs = this.#takenUntilMs;

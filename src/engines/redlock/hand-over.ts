@@ -15,11 +15,11 @@ export interface Transfer {
   /** Request ids. */
   readonly from: string;
   readonly to: string;
-  /** Of the new holder, or of the one that hands over. */
+  /** The token of the successor, or of the holder that starts the transfer. */
   readonly token: bigint;
   readonly leaseMs: number;
   readonly client: string;
-  /** Every node that is asked is added: the second request may have the lock there. */
+  /** Collects every node that receives the command, because it may have transferred the lock. */
   readonly askedNodes: AskedNodes;
 }
 
@@ -31,14 +31,14 @@ export interface TransferResult {
   readonly state: "passed" | "refused" | "evicted" | "split" | "silent";
   /** The instant before anything was sent. */
   readonly from: Instant;
-  /** The nodes on which the lock has passed on, by index; late ones are still added. */
+  /** The indices of the nodes that have transferred the lock. Late responses are still added. */
   readonly nodes: ReadonlySet<number>;
 }
 
 const MIN_ROUNDS = 3;
 const HANDED_OVER = "handed-over.";
 
-/** The request that has the lock while it is on its way. */
+/** The request id of a lock in transit. */
 export function handedOverId(token: bigint): string {
   return HANDED_OVER + token;
 }

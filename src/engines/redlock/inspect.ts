@@ -6,7 +6,7 @@ import { isHandedOverId } from "./hand-over.ts";
 import type { Announcement } from "./wait.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
-import { askQuorum } from "./quorum.ts";
+import { sendToQuorum } from "./quorum.ts";
 import { globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
 import { holderLeftMs, type Settings, undecidedMs } from "./settings.ts";
 
@@ -52,7 +52,7 @@ export async function inspectMany(group: NodeGroup, lockNames: readonly string[]
   const backoff = new Backoff(group.clock, 2, 100);
   let firstIds: readonly (string | undefined)[] | undefined;
   for (;;) {
-    const replies = await askQuorum(group, async (node) => ({
+    const replies = await sendToQuorum(group, async (node) => ({
       reply: await node.eval(INSPECT, keys, []),
       isVoter: node.hasVote,
     }));
@@ -167,7 +167,7 @@ export async function* names(group: NodeGroup, prefix: string): AsyncIterable<st
     return cursor === "0";
   };
   for (let isFinished = false; !isFinished;) {
-    isFinished = (await askQuorum(group, nextPage)).every(Boolean);
+    isFinished = (await sendToQuorum(group, nextPage)).every(Boolean);
     yield* found.splice(0);
   }
 }

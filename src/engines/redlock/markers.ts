@@ -5,7 +5,7 @@
 import type { Client } from "../../core/contract/client.ts";
 import { type Marker, type Markers, MAX_MARKER_TTL_MS } from "../../core/contract/markers.ts";
 import type { NodeGroup } from "./node-group.ts";
-import { askQuorum } from "./quorum.ts";
+import { sendToQuorum } from "./quorum.ts";
 import { MARKER_PREFIX, MERGE_MARKERS, VOTE_KEY } from "./scripts.ts";
 
 interface Version {
@@ -57,7 +57,7 @@ export class RedlockMarkers implements Markers {
 
   /** Offers a version to the nodes and resolves to their previous versions. */
   #merge(name: string, { record, ttlMs }: Version): Promise<Version[]> {
-    return askQuorum(this.#group(), async (node) => {
+    return sendToQuorum(this.#group(), async (node) => {
       const reply = await node.evalAsVoter(MERGE_MARKERS, [VOTE_KEY, MARKER_PREFIX + name], [record, String(ttlMs)]);
       return { record: String(reply[3]), ttlMs: Number(reply[4]) };
     });

@@ -1,15 +1,15 @@
 /**
  * Which servers are the nodes of a deployment. Each node keeps this list, and votes only for clients that know the list as it
- * stands on the node. A server that takes the position of another one is first written into the lists of a majority of the
- * others: from then on no majority with the former server can come about. See docs/design/redlock.md.
+ * is stored on the node. A server that takes the position of another one is first written into the lists of a majority of the
+ * others: from then on, no majority can include the former server. See docs/design/redlock.md.
  */
 import { createHash } from "node:crypto";
 
 /** The server at one position of the list. */
 export interface Member {
-  /** Grows with each server that takes this position. */
+  /** Increases with each server that takes this position. */
   readonly generation: number;
-  /** Drawn for the server when it was first seen without data, or restarted; stands on the server itself as well. */
+  /** Random, and renewed after each restart. The server stores it too. */
   readonly id: string;
   /** `host:port`, as the client that wrote the list calls the server. */
   readonly address: string;
@@ -35,7 +35,7 @@ export function textOf({ deployment, members }: MemberList): string {
   return JSON.stringify([deployment, ...rows]);
 }
 
-/** Undefined for the empty text of a node that has no list. */
+/** Returns undefined for the empty string of a node that has no list. */
 export function listOf(text: string): MemberList | undefined {
   if (text === "") return undefined;
   const [deployment, ...rows] = JSON.parse(text) as [string, ...Row[]];

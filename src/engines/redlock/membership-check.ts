@@ -10,7 +10,7 @@ export interface MembershipProblem {
   readonly message: string;
 }
 
-/** Says which two addresses lead to the same server; undefined when none do. */
+/** Returns a message if two addresses lead to the same server. */
 export function duplicateServer(views: readonly NodeView[]): string | undefined {
   const byRun = new Map<string, string>();
   for (const { connected, address, run } of views) {

@@ -20,7 +20,7 @@ export interface NodeConnectionOptions {
   /** The connection is dropped if it is silent for this long with a command outstanding. */
   readonly responseTimeoutMs: number;
   readonly connectTimeoutMs: number;
-  /** Whether to reconnect without being asked. */
+  /** Whether to reconnect automatically. */
   readonly isNeeded: () => boolean;
   /** Never to appear in an error. */
   readonly secrets: readonly string[];
@@ -38,7 +38,7 @@ interface Asked {
   waiting: ReturnType<Timeouts["add"]> | undefined;
 }
 
-/** A failure older than this says nothing about the node now. */
+/** Older failures are ignored. */
 const RECENT_MS = 1_500;
 const LOGIN_REJECTED = /^(WRONGPASS|NOAUTH|ERR (invalid password|Client sent AUTH|AUTH ))/i;
 const REFUSED = /^(FORMAT|ERR (invalid DB|DB index))/i;
@@ -46,7 +46,7 @@ const REFUSED = /^(FORMAT|ERR (invalid DB|DB index))/i;
 export class NodeConnection {
   readonly #options: NodeConnectionOptions;
   readonly #link: Link;
-  #heardAtMs = -Infinity;
+  #respondedAtMs = -Infinity;
   /** When the latest of the answered commands was sent. */
   #answeredUpToMs = -Infinity;
   /** Attempts to connect since the last success. */
@@ -88,9 +88,9 @@ export class NodeConnection {
     );
   }
 
-  /** When the node answered last, on our monotonic clock. */
-  get heardAtMs(): number {
-    return this.#heardAtMs;
+  /** The monotonic time of the node's latest response. */
+  get respondedAtMs(): number {
+    return this.#respondedAtMs;
   }
 
   /** Why there is no connection. */
@@ -122,7 +122,7 @@ export class NodeConnection {
     await this.#link.open();
   }
 
-  /** Gives the present connection up; another is opened. */
+  /** Drops the current connection and opens another. */
   reopen(why: Error): void {
     this.#link.drop(this.#link.current, why);
   }
@@ -159,7 +159,7 @@ export class NodeConnection {
         const refusal = refusalOf(translated);
         // The next connection logs in again and may reach the new primary.
         if (temporaryConditionOf(refusal) !== undefined) this.#link.drop(connection, translated);
-        else if (refusal !== undefined) this.#denial = { error: refusal, atMs: this.#heardAtMs };
+        else if (refusal !== undefined) this.#denial = { error: refusal, atMs: this.#respondedAtMs };
         throw translated;
       },
     );
@@ -169,25 +169,25 @@ export class NodeConnection {
     const { prepare, changed } = this.#options;
     await prepare(connection);
     this.#attempts = 0;
-    this.#heardAtMs = this.#options.clock.monotonicMs();
+    this.#respondedAtMs = this.#options.clock.monotonicMs();
     // The link makes the connection available only after this method returns.
     this.#link.whenOpen(changed);
   }
 
   #answered(asked: Asked): void {
     if (asked.waiting !== undefined) this.#options.inFlight.remove(asked.waiting);
-    this.#heardAtMs = this.#options.clock.monotonicMs();
+    this.#respondedAtMs = this.#options.clock.monotonicMs();
     this.#answeredUpToMs = Math.max(this.#answeredUpToMs, asked.sentMs);
   }
 
   /**
-   * A command has waited long for its reply. A node with much to do answers others meanwhile, and this one in its turn: replies come
-   * in order. So the connection is given up only when nothing at all was heard, or when a later command was answered.
+   * Handles a command whose reply is overdue. Replies arrive in order and a busy node keeps sending them, so the connection is
+   * dropped only if it has been silent, or if a later command has received its reply.
    */
   #overdue(asked: Asked): void {
     if (asked.connection !== this.#link.current) return;
     const { clock, inFlight, responseTimeoutMs } = this.#options;
-    const quietMs = clock.monotonicMs() - Math.max(this.#heardAtMs, asked.sentMs);
+    const quietMs = clock.monotonicMs() - Math.max(this.#respondedAtMs, asked.sentMs);
     if (quietMs < responseTimeoutMs && this.#answeredUpToMs <= asked.sentMs) {
       asked.waiting = inFlight.add(Math.ceil(responseTimeoutMs - quietMs), () => this.#overdue(asked));
     } else {

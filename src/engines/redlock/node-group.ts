@@ -1,4 +1,4 @@
-/** The servers of a deployment as one client sees them: connected, with a vote or without, their clocks in step or not. */
+/** The nodes of a deployment as one client sees them: their connections, votes and clocks. */
 import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
@@ -21,7 +21,7 @@ const STRAGGLER_MS = 200;
 
 export interface Outage {
   readonly message: string;
-  /** True: it ends by itself, after a wait. */
+  /** Whether the outage ends automatically when a quarantine does. */
   readonly passes: boolean;
 }
 
@@ -57,7 +57,7 @@ export class NodeGroup {
     };
     this.nodes = servers.map((server, index) => new RedlockNode(index, server, parts));
     const votesChanged = (hasNewVoter: boolean): void => {
-      this.#tellChange();
+      this.#notifyChange();
       if (hasNewVoter) voterAdded();
     };
     const isInStep = (node: RedlockNode): boolean => this.isInStep(node);
@@ -144,7 +144,7 @@ export class NodeGroup {
     return this.nodes.filter((node) => node.hasVote).length >= this.settings.quorum;
   }
 
-  /** Resolves when servers came, went, or got their votes, or after `ms`. */
+  /** Resolves when a node connects, disconnects or is admitted, or after `ms`. */
   change(ms: number): Promise<void> {
     if (this.#closed) return Promise.resolve();
     return new Promise((resolve) => {
@@ -214,7 +214,7 @@ export class NodeGroup {
     this.#closed = true;
     this.#admission.close();
     this.#watch?.cancel();
-    this.#tellChange();
+    this.#notifyChange();
   }
 
   async close(): Promise<void> {
@@ -269,10 +269,10 @@ export class NodeGroup {
   #nodeChanged(): void {
     if (this.#closed) return;
     void this.#admission.check().then(() => this.#warnOfServers());
-    this.#tellChange();
+    this.#notifyChange();
   }
 
-  #tellChange(): void {
+  #notifyChange(): void {
     for (const changed of this.#onChange) changed();
   }
 
@@ -317,7 +317,7 @@ export class NodeGroup {
     if (this.#closed || !this.isActive) return;
     const now = this.clock.monotonicMs();
     for (const node of this.nodes) {
-      if (this.settings.clockGuard && now - node.heardAtMs >= WATCH_MS / 2) node.readClock().catch(() => {});
+      if (this.settings.clockGuard && now - node.respondedAtMs >= WATCH_MS / 2) node.readClock().catch(() => {});
     }
     this.#admitNodes();
     this.#warnOfServers();

@@ -74,7 +74,7 @@ export class RedlockNode {
       isNeeded: parts.isActive,
       secrets,
       open: () => database.open(),
-      prepare: (connection) => database.verify(connection, address, clock).then(() => this.#introduce(connection)),
+      prepare: (connection) => database.verify(connection, address, clock).then(() => this.#checkServer(connection)),
       changed: () => {
         if (this.connected) for (const call of this.#onReconnect.splice(0)) this.call(call);
         changed();
@@ -101,7 +101,7 @@ export class RedlockNode {
     return this.connected ? this.#voteKey : undefined;
   }
 
-  /** Whether this server may vote, as far as we know. */
+  /** Whether the server may vote, according to its cached record. */
   get hasVote(): boolean {
     return this.voteKey !== undefined;
   }
@@ -137,15 +137,15 @@ export class RedlockNode {
     return this.#connection.isConnecting;
   }
 
-  /** Whether the node has answered anything lately. */
+  /** Whether the node has responded within `nodeTimeoutMs`. */
   get isAnswering(): boolean {
     const { clock, settings } = this.#parts;
-    return this.connected && clock.monotonicMs() - this.heardAtMs < settings.nodeTimeoutMs;
+    return this.connected && clock.monotonicMs() - this.respondedAtMs < settings.nodeTimeoutMs;
   }
 
-  /** When the node answered last, on our monotonic clock. */
-  get heardAtMs(): number {
-    return this.#connection.heardAtMs;
+  /** The monotonic time of the node's latest response. */
+  get respondedAtMs(): number {
+    return this.#connection.respondedAtMs;
   }
 
   /** One attempt to connect. Rejects with the reason, which for a server that is set up wrongly is a `ConfigError`. */
@@ -206,12 +206,12 @@ export class RedlockNode {
     throw new Error(this.connected ? "it is not allowed to vote yet" : this.lastError);
   }
 
-  /** Runs a plain command. Keys in it are the caller's to write. */
+  /** Runs a plain command. The caller must apply the key prefix. */
   command(command: Command): Promise<unknown> {
     return this.#connection.send(command, (reply) => reply);
   }
 
-  /** So that a jump of the clock is seen while nothing else is asked. */
+  /** Reveals a clock jump while no other command is sent. */
   async readClock(): Promise<void> {
     if (!this.connected) return;
     await this.#connection.send(["time"], (reply, sentMs) => {
@@ -253,7 +253,7 @@ export class RedlockNode {
   }
 
   /** Reads and validates the server's state on a new connection. */
-  async #introduce(connection: Connection): Promise<void> {
+  async #checkServer(connection: Connection): Promise<void> {
     const sentMs = this.#parts.clock.monotonicMs();
     const [info, time, record] = await Promise.all([
       connection.send(["info"]),
@@ -288,7 +288,7 @@ export class RedlockNode {
     return ["hmget", this.source.written(NODE_KEY), ...RECORD_FIELDS];
   }
 
-  #sampleClock(sentMs: number, seconds: unknown, micros: unknown, receivedMs = this.heardAtMs): void {
+  #sampleClock(sentMs: number, seconds: unknown, micros: unknown, receivedMs = this.respondedAtMs): void {
     this.#parts.guard.sample(this.index, sentMs, receivedMs, Number(seconds) * 1_000 + Number(micros) / 1_000);
   }
 }

@@ -8,7 +8,7 @@ import type { RedlockNode } from "./node.ts";
  * Runs `ask`, which must be idempotent, on every node and resolves to the responses. It is repeated while stale connections are
  * being replaced. Rejects with `EngineUnavailableError` if fewer than a majority respond.
  */
-export async function askQuorum<T>(group: NodeGroup, ask: (node: RedlockNode) => Promise<T>): Promise<T[]> {
+export async function sendToQuorum<T>(group: NodeGroup, ask: (node: RedlockNode) => Promise<T>): Promise<T[]> {
   const { nodes, settings, clock } = group;
   const backoff = new Backoff(clock, 20, 500);
   let failedAtMs: number | undefined;

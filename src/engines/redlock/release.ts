@@ -1,4 +1,4 @@
-/** Takes the votes back that the nodes have for one request. */
+/** Releases the votes of one request. */
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -10,7 +10,7 @@ export interface Release {
   readonly name: string;
   readonly requestId: string;
   readonly askedNodes: AskedNodes;
-  /** When the leases on the nodes end by themselves, on our monotonic clock. */
+  /** When the leases on the nodes expire. Monotonic. */
   readonly untilMs: number;
   /** The release mode; see vote.lua. A "drop" is sent with the next vote, so that no other request gets in between. */
   readonly mode: "drop" | "wake" | "next";
@@ -23,7 +23,7 @@ export interface Release {
 export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release: Release): Promise<void> {
   const { name, requestId, askedNodes, untilMs, mode } = release;
   const { nodes, quorum } = group.settings;
-  const question = { key: lockKey(name), args: [`${requestId}|`, mode], askedNodes };
+  const releaseCall = { key: lockKey(name), args: [`${requestId}|`, mode], askedNodes };
   const unconfirmed = new Set(askedNodes.release());
   let freeVoters = 0;
   return new Promise((resolve) => {
@@ -42,17 +42,17 @@ export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release
           if (unconfirmed.size === 0) released();
           else failed(error);
         };
-        for (const node of unconfirmed) releaseOn(node, question, mode === "drop", (error) => answered(node, error));
+        for (const node of unconfirmed) releaseOn(node, releaseCall, mode === "drop", (error) => answered(node, error));
       });
     void releases.release(releaseAll, untilMs).then(() => {
       resolve();
       // A frozen node executes a buffered vote when it resumes, and its lease starts only then.
-      for (const node of unconfirmed) node.callWhenConnected(question.key, question.args);
+      for (const node of unconfirmed) node.callWhenConnected(releaseCall.key, releaseCall.args);
     });
   });
 }
 
-interface Question {
+interface ReleaseCall {
   readonly key: string;
   readonly args: readonly string[];
   readonly askedNodes: AskedNodes;
@@ -60,18 +60,18 @@ interface Question {
 
 function releaseOn(
   node: RedlockNode,
-  question: Question,
+  releaseCall: ReleaseCall,
   withNext: boolean,
   answered: (error?: unknown) => void,
 ): void {
-  const { key, args, askedNodes } = question;
+  const { key, args, askedNodes } = releaseCall;
   const call: VoteCall = {
     key,
     args,
     done: () => {
-      // Answers come in order. Only a vote that had to be sent again, because the node had forgotten the script, comes behind.
+      // A vote that was resent after NOSCRIPT may run after this release, which is then repeated.
       if (askedNodes.isAnswered(node)) answered();
-      else askedNodes.whenAnswered(node, () => releaseOn(node, question, false, answered));
+      else askedNodes.whenAnswered(node, () => releaseOn(node, releaseCall, false, answered));
     },
     failed: answered,
   };

@@ -1,4 +1,4 @@
-/** Renewals of one turn travel together: one command to each node, however many locks are renewed. */
+/** Batches the renewals of one event loop turn into one command per node. */
 import { Batcher } from "../../runtime/batcher.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
@@ -12,7 +12,7 @@ export interface Renewal {
   readonly leaseMs: number;
   readonly token: bigint;
   readonly client: string;
-  /** Every node that is asked is added: it may have set the lock again. */
+  /** Collects every node that receives the renewal, because it may have restored the lock. */
   readonly askedNodes: AskedNodes;
 }
 

@@ -1,4 +1,4 @@
-/** How one request gets its lock: by an attempt, between which it waits with a claim. */
+/** The life of one request: it attempts to acquire the lock, and waits with a claim between attempts. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, Engine, RequestSpec } from "../../core/contract/engine.ts";
@@ -67,9 +67,9 @@ export class Acquisition {
   #splitBackoff: Backoff | undefined;
   #silentBackoff: Backoff | undefined;
   #silentTries = 0;
-  /** Since when attempts have failed for want of votes. */
+  /** Since when attempts have failed because nodes may not vote. */
   #withoutVotesSinceMs: number | undefined;
-  /** Others want the lock as well. */
+  /** Other requests compete for the lock. */
   #contended = false;
   #splitTries = 0;
   #slowTries = 0;
@@ -149,7 +149,7 @@ export class Acquisition {
     return this.#orAborted(new Promise((resolve) => (request.onTurn = resolve)));
   }
 
-  /** Waits until the lock may be free: for a wake-up, until the leases in the way end, or for a keep-alive period. */
+  /** Waits until the lock may be free: for a wake-up, the expiry of the current lease, or one keep-alive period. */
   async #listen(queue: LocalQueue, { pendingTtlMs }: LocalRequest): Promise<void> {
     const { wakeups, limiter, group } = this.#parts;
     await this.#orAborted(wakeups.open());
@@ -159,8 +159,8 @@ export class Acquisition {
     const keepAliveMs = periodMs * (0.8 + 0.2 * group.clock.random());
     await this.#orAborted(queue.waitUntilFree(isSubscribed ? this.#claim : undefined, keepAliveMs));
     // A random delay keeps the woken processes from voting simultaneously and splitting the votes.
-    if (queue.processesTold > 1) {
-      const spreadMs = queue.processesTold * Math.max(1, limiter.averageMs);
+    if (queue.wokenProcesses > 1) {
+      const spreadMs = queue.wokenProcesses * Math.max(1, limiter.averageMs);
       await this.#pause(Math.min(spreadMs, MAX_SPLIT_PAUSE_MS) * group.clock.random());
     }
   }
@@ -259,7 +259,7 @@ export class Acquisition {
     obstacle.holder = holder ? (JSON.parse(holder) as Client) : undefined;
   }
 
-  /** Waits for a better moment, or throws when there is no point in another try. */
+  /** Waits before the next attempt, or throws if a retry is pointless. */
   async #afterSilence({ why, outdated }: Failure & { state: "silent" }, queue?: LocalQueue): Promise<void> {
     const { group } = this.#parts;
     const configError = await this.#orAborted(group.configError());
@@ -302,7 +302,7 @@ export class Acquisition {
     return this.#orAborted(sleep(this.#parts.group.clock, ms));
   }
 
-  /** Passes `work` on, or rejects with the signal's reason as soon as it aborts. */
+  /** Settles like `work`, or rejects with the signal's reason as soon as it aborts. */
   #orAborted<T>(work: Promise<T>): Promise<T> {
     const signal = this.#signal;
     if (signal === undefined) return work;

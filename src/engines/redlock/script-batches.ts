@@ -5,7 +5,7 @@
 import { setImmediate } from "../../runtime/clock.ts";
 import { RedisReplyError } from "../../clients/redis/errors.ts";
 
-/** Enough to be worth a run, few enough that the node works on one while we make the next, and serves others in between. */
+/** Small enough that the node runs one batch while the client prepares the next, and serves other clients in between. */
 const MAX_BATCH_SIZE = 16;
 
 /** One vote or release: see vote.lua. */
@@ -29,7 +29,7 @@ function endTurn(): void {
 export class VoteBatches {
   readonly #send: (calls: readonly VoteCall[]) => Promise<readonly string[]>;
   #calls: VoteCall[] = [];
-  #underWay = 0;
+  #inFlight = 0;
   #endsWithTurn = false;
 
   /** `send` resolves to the answers, in order. */
@@ -42,7 +42,7 @@ export class VoteBatches {
     this.#calls.push(call);
     if (this.#calls.length >= MAX_BATCH_SIZE) this.flush();
     else if (this.#endsWithTurn) return;
-    else if (this.#underWay === 0 && !withNext) this.flush();
+    else if (this.#inFlight === 0 && !withNext) this.flush();
     else {
       this.#endsWithTurn = true;
       if (ending.push(this.#endTurn) === 1) setImmediate(endTurn);
@@ -63,14 +63,14 @@ export class VoteBatches {
   };
 
   #run(calls: readonly VoteCall[]): void {
-    this.#underWay++;
+    this.#inFlight++;
     this.#send(calls).then(
       (answers) => {
-        this.#underWay--;
+        this.#inFlight--;
         for (let n = 0; n < calls.length; n++) calls[n]?.done(answers[n] ?? "");
       },
       (error: unknown) => {
-        this.#underWay--;
+        this.#inFlight--;
         // An error on one name must not fail the others. Repeating a call is safe.
         if (calls.length > 1 && error instanceof RedisReplyError) for (const each of calls) this.#run([each]);
         else for (const { failed } of calls) failed(error);

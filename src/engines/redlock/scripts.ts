@@ -50,7 +50,7 @@ export const FORMAT = 2;
 export const PREFIX = "holdfast:redlock:";
 export const MARKER_PREFIX: string = `${PREFIX}marker:`;
 /**
- * The record of the node: its format, who it is (id, former_id, run, replaced), whether it has voted (locks), its deployment (members, ttl, key:
+ * The record of the node: its format, its identity (id, former_id, run, replaced), whether it has voted (locks), its deployment (members, ttl, key:
  * see members.ts), and bounds for the counters of names (high, floor: see vote.lua; floor_at, which only earlier releases read).
  */
 export const NODE_KEY: string = `${PREFIX}node`;
@@ -88,7 +88,7 @@ export function voteWaitKeys(subject: string): [string, string] {
   return [`${PREFIX}vote-wait:${subject}`, `${PREFIX}vote-wait-begun:${subject}`];
 }
 
-/** `text` as a pattern of SCAN that matches nothing else. */
+/** Escapes `text` for a SCAN pattern. */
 export function globOf(text: string): string {
   return text.replace(/[\\*?[\]]/g, "\\$&");
 }

@@ -82,7 +82,7 @@ export function checkTtl(ttlMs: number, { maxTtlMs }: Settings): void {
   throw new ConfigError(`ttlMs must not exceed this Redlock deployment's maxTtlMs (${maxTtlMs}); received ${ttlMs}`);
 }
 
-/** The smallest number of nodes of which two choices always share one. Right for even numbers too. */
+/** The size of a majority, also for an even number of nodes. */
 export function quorumOf(nodes: number): number {
   return Math.floor(nodes / 2) + 1;
 }

@@ -1,6 +1,6 @@
 /**
  * The arithmetic of one attempt, pure. A request has won with token t when a quorum of nodes has *accepted exactly* t: by
- * answering t to its question, or by raising their counter from below to t. Each counter takes each value at most once and
+ * responding to its vote with t, or by raising their counter from below to t. Each counter takes each value at most once and
  * two quorums share a node, so a token is never given twice, and a later attempt always ends with a higher one.
  */
 
@@ -16,9 +16,9 @@ const NONE: readonly number[] = [];
 export class VoteCount {
   readonly #nodes: number;
   readonly #quorum: number;
-  /** The counter at which each voter stands, by node. */
+  /** The counter of each voter, by node. */
   readonly #counters: (number | undefined)[] = [];
-  /** Voters that can accept the token no more, by node. */
+  /** Voters that can no longer accept the token, by node. */
   readonly #refused: boolean[] = [];
   /** Nodes that will not vote in this attempt, by node. */
   readonly #out: boolean[] = [];
@@ -55,14 +55,14 @@ export class VoteCount {
     for (const each of this.#counters) if (each !== undefined && each > this.#token) this.#token = each;
   }
 
-  /** `node` will not vote: it is busy, silent, or has no right to. */
+  /** `node` will not vote: it is busy, unresponsive or quarantined. */
   withheld(node: number): void {
     if (this.#counters[node] !== undefined || this.#out[node] === true) return;
     this.#out[node] = true;
     this.#outs++;
   }
 
-  /** Voters that stand below the token and have not been asked to accept it: ask each once. */
+  /** The voters whose counters must be raised to the token. Each is returned once. */
   toRaise(): readonly number[] {
     const token = this.#token;
     if (token === undefined) return NONE;
@@ -82,7 +82,7 @@ export class VoteCount {
     this.#counters[node] = this.#token;
   }
 
-  /** `node` did not raise its counter, or did not say so. */
+  /** `node` did not confirm that it raised its counter. */
   refused(node: number): void {
     this.#refused[node] = true;
   }

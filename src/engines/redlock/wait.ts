@@ -1,5 +1,5 @@
 /**
- * The requests of this process that wait for one name, in the order in which they came. Only the first one competes with other
+ * The requests of this process that wait for one name, in arrival order. Only the first one competes with other
  * processes, so a process never splits the votes with itself.
  */
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
@@ -54,7 +54,7 @@ export class LocalQueue {
   readonly #requests: LocalRequest[] = [];
   /** The nodes that have reported a release or a reservation during the current wait. */
   readonly #releasedOn = new Set<number>();
-  #processesTold = 0;
+  #wokenProcesses = 0;
   #wake: (() => void) | undefined;
   #alarm: Alarm | undefined;
   #wakeAtMs = Infinity;
@@ -79,13 +79,13 @@ export class LocalQueue {
   }
 
   /** How many processes the last release woke. */
-  get processesTold(): number {
-    return this.#processesTold;
+  get wokenProcesses(): number {
+    return this.#wokenProcesses;
   }
 
   join(request: LocalRequest): void {
     this.#requests.push(request);
-    if (this.#outage !== undefined) this.#tellOutage(request);
+    if (this.#outage !== undefined) this.#reportOutage(request);
     if (this.#isAnnounced && this.#requests.length <= MAX_SHOWN) void this.#announce();
   }
 
@@ -93,10 +93,10 @@ export class LocalQueue {
   setOutage(reason: string | undefined): void {
     if (reason === this.#outage) return;
     this.#outage = reason;
-    for (const request of this.#requests) this.#tellOutage(request);
+    for (const request of this.#requests) this.#reportOutage(request);
   }
 
-  #tellOutage({ obstacle }: LocalRequest): void {
+  #reportOutage({ obstacle }: LocalRequest): void {
     if (obstacle === undefined) return;
     obstacle.isOutage = this.#outage !== undefined;
     obstacle.reason = this.#outage;
@@ -123,7 +123,7 @@ export class LocalQueue {
     this.#isClaimSent = false;
     this.#wakeAtMs = Infinity;
     this.#releasedOn.clear();
-    this.#processesTold = 0;
+    this.#wokenProcesses = 0;
     void this.#announce();
     return new Promise((resolve) => {
       this.#wake = resolve;
@@ -131,14 +131,14 @@ export class LocalQueue {
     });
   }
 
-  /** Tells the nodes that `request` waits no more. Closing waits for their answers. */
+  /** Removes `request` from the announcement. `close` waits for the responses. */
   #withdraw({ pendingTtlMs }: LocalRequest): void {
     const { releases, group } = this.#parts;
     const told = this.#announce();
     void releases.release(() => told, group.clock.monotonicMs() + pendingTtlMs);
   }
 
-  /** Changes made before the announcement is sent share it. It is paced like an attempt, so that renewals do not queue behind a burst. */
+  /** Changes made before the announcement is sent share it. It is limited like an attempt, so that renewals do not queue behind a burst. */
   #announce(): Promise<void> {
     const { limiter } = this.#parts;
     this.#nextAnnouncement ??= Promise.resolve(limiter.begin()).then(() => {
@@ -177,9 +177,9 @@ export class LocalQueue {
     await Promise.allSettled(group.nodes.filter((node) => node.hasVote).map(announceOn));
   }
 
-  /** A node says that the name was released there. Wakes the first request once a majority has said so, or a moment later. */
+  /** Records a node's wake-up. The first request is woken by a majority of them, or `GATHER_MS` after the first. */
   released(node: number, processes: number): void {
-    this.#processesTold = processes;
+    this.#wokenProcesses = processes;
     this.#releasedOn.add(node);
     const { group } = this.#parts;
     if (this.#releasedOn.size >= group.settings.quorum) this.wake();

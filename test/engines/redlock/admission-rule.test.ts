@@ -36,11 +36,11 @@ function next(views: readonly NodeView[], options: RedlockSettings = {}, connect
   return nextStep(views, { settings, bootstrap: connecting && settings.bootstrap, sawVotes });
 }
 
-test("nothing is to be done while all servers that are there may vote", () => {
+test("no step is needed while all connected servers may vote", () => {
   assert.deepEqual(next([voter("a"), voter("b"), away("c")]), { kind: "none" });
 });
 
-test("a server that came back, with or without data, gets a new id, then a place in the lists, then, after a wait, its vote", () => {
+test("a restarted server receives a new id, then a place in the lists, and its vote after the quarantine", () => {
   for (const before of [server("c"), restarted(voter("c"))]) {
     assert.deepEqual(next([voter("a"), voter("b"), before]), { kind: "identify", nodes: [2] });
   }
@@ -67,7 +67,7 @@ test("a server whose data is durable keeps its vote after a restart, unless anot
   assert.deepEqual(next(replaced, { durableNodes: true }), { kind: "none" });
 });
 
-test("a new deployment starts after a wait; at once only for whoever connects and says that nobody can hold a lock", () => {
+test("a new deployment starts after a quarantine, or immediately with bootstrap", () => {
   const views = ["a", "b", "c"].map((id) => server(id, { id }));
   const members = textOf(LIST);
   const late = { kind: "start", members, waitMs: quarantineMs(settingsOf(3, {})) };
@@ -78,12 +78,12 @@ test("a new deployment starts after a wait; at once only for whoever connects an
   assert.deepEqual(next(used, { bootstrap: true }, true), late, "a client that is still there has seen it at work");
 });
 
-test("a client that has seen the deployment at work says so on servers that were emptied", () => {
+test("a client that has seen the deployment in use marks emptied servers as used", () => {
   const views = ["a", "b", "c"].map((id) => server(id, { id }));
   assert.deepEqual(next(views, {}, false, true), { kind: "identify", nodes: [0, 1, 2] });
 });
 
-test("a majority that was restarted at once, with data or without, starts again by itself after the wait", () => {
+test("a majority that was restarted at once, with data or without, recovers automatically after the quarantine", () => {
   const kept = ["a", "b", "c"].map((id) =>
     server(id, { id: `${id}2`, formerId: id, members: textOf(LIST), locksMayExist: true }),
   );
@@ -96,7 +96,7 @@ test("a majority that was restarted at once, with data or without, starts again 
   }
 });
 
-test("a node is replaced while fewer than a majority may vote: those that may get the new list before the wait", () => {
+test("a node is replaced while fewer than a majority may vote: the voters receive the new list before the quarantine", () => {
   const replaces = ["c:1"];
   const views = [voter("a"), server("b", { id: "b2", formerId: "b" }), server("d", { id: "d" })];
   const list = withMember(withMember(LIST, 1, "b2", "b:1"), 2, "d", "d:1");
@@ -106,7 +106,7 @@ test("a node is replaced while fewer than a majority may vote: those that may ge
   assert.ok(step.kind === "start" && step.members === textOf(list) && step.waitMs > 60_000);
 });
 
-test("most nodes are not replaced at once, unless nobody can hold a lock", () => {
+test("replacing a majority at once requires bootstrap", () => {
   const replaces = ["b:1", "c:1"];
   const views = [voter("a"), server("d", { id: "d" }), server("e", { id: "e" })];
   const step = next(views, { replaces });
@@ -114,7 +114,7 @@ test("most nodes are not replaced at once, unless nobody can hold a lock", () =>
   assert.equal(next(views, { replaces, bootstrap: true }, true).kind, "write-list");
 });
 
-test("without all of its servers a deployment does not start: the one that is away may know more", () => {
+test("a deployment starts only with all servers, because a missing one may have newer data", () => {
   for (const views of [
     [server("a", { id: "a" }), server("b", { id: "b" }), away("c")],
     [voter("a"), server("b", { id: "b2" }), away("c")],
@@ -124,7 +124,7 @@ test("without all of its servers a deployment does not start: the one that is aw
   }
 });
 
-test("a server at another address is no node, until the client says which one it replaces", () => {
+test("a server at an unknown address requires the replaces option", () => {
   const views = [voter("a"), voter("b"), server("d")];
   assert.deepEqual(next(views), { kind: "none" });
   const problem = membershipProblem(views, settingsOf(3, {}));
@@ -140,7 +140,7 @@ test("a server at another address is no node, until the client says which one it
   assert.deepEqual(next([voter("a", list), voter("b", list), voter("d", list)], replacing), { kind: "none" });
 });
 
-test("a client with the former list goes on with the nodes that are left, and is told", () => {
+test("a client with the former list continues with the remaining nodes and warns", () => {
   const list = withMember(LIST, 2, "d", "d:1");
   const returned = [voter("a", list), voter("b", list), voter("c")];
   assert.deepEqual(next(returned), { kind: "write-list", nodes: [2], members: textOf(list) });
@@ -153,14 +153,14 @@ test("a client with the former list goes on with the nodes that are left, and is
   }
 });
 
-test("two servers written in at the same time: the lists become equal, whatever the order", () => {
+test("concurrent replacements lead to the same list in any order", () => {
   const [left, right] = [withMember(LIST, 1, "x", "x:1"), withMember(LIST, 2, "y", "y:1")];
   const step = next([voter("a", left), voter("c", right), away("b")]);
   assert.equal(step.kind, "write-list");
   assert.match(step.kind === "write-list" ? step.members : "", /x:1.*y:1/);
 });
 
-test("clients that disagree about the number of nodes or the longest lease do nothing, and say why", () => {
+test("clients that disagree about the number of nodes or the longest lease change nothing and report the reason", () => {
   const views = [voter("a"), voter("b"), voter("c"), away("d"), away("e")];
   assert.equal(next(views).kind, "stuck");
   assert.match(membershipProblem(views, settingsOf(5, {}))?.message ?? "", /has 3 nodes .* is configured with 5/);

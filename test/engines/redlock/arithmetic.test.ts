@@ -56,7 +56,7 @@ test("an attempt with equal counters is won by the quorum's last vote", () => {
   assert.deepEqual(votes.toRaise(), []);
 });
 
-test("lower counters have to be raised, each is asked once, and a late vote with the token counts as well", () => {
+test("lower counters are raised once each, and a late vote with the token counts as well", () => {
   const votes = new VoteCount(5, 3);
   votes.voted(0, 7);
   votes.voted(1, 9);
@@ -104,7 +104,7 @@ test("an attempt ends as soon as a quorum is out of reach: also with an even num
   }
 });
 
-test("whatever comes in whatever order: won only with a quorum at exactly the token, lost only when none can be", () => {
+test("in any order of responses, an attempt is won only with a quorum at the token, and lost only if that is impossible", () => {
   const event = fc.record({
     node: fc.nat(4),
     kind: fc.constantFrom("vote", "out", "accept", "refuse"),

@@ -30,7 +30,7 @@ test("clocks in step are trusted, whatever time they show", () => {
   assert.deepEqual(trusted(), [0, 1, 2]);
 });
 
-test("a clock nobody has read is not trusted", () => {
+test("a clock that was never read is not trusted", () => {
   const { watch, trusted } = guarded([0, 0, 0]);
   watch(1_000, [0, 1]);
   assert.deepEqual(trusted(), [0, 1]);
@@ -57,7 +57,7 @@ for (const [name, stepMs] of [
   });
 }
 
-test("a clock that jumps forth and back between two samples that we saw is noticed for what we saw", () => {
+test("a jump that was sampled is remembered after the clock returns", () => {
   const { watch, clocks, trusted } = guarded([0, 0, 0]);
   watch(5_000);
   clocks[0] = 1_000;
@@ -94,13 +94,13 @@ test("a client that has just started sees a clock that is off from the others", 
   assert.equal(guard.skewMs(2), 60_000);
 });
 
-test("of two clocks that disagree neither is believed", () => {
+test("neither of two clocks that disagree is trusted", () => {
   const { watch, trusted } = guarded([0, 60_000, 0]);
   watch(1_000, [0, 1]);
   assert.deepEqual(trusted(), []);
 });
 
-test("when all clocks move at once, none is believed: we may have been suspended, or all may have been set", () => {
+test("when all clocks move at once, none is trusted: the client may have been suspended, or all may have jumped", () => {
   const { watch, clocks, trusted } = guarded([0, 0, 0]);
   watch(5_000);
   clocks.fill(10_000);
@@ -121,7 +121,7 @@ test("a slow reply is not taken for a jump, and does not hide one for long", () 
   assert.deepEqual(trusted(), [0, 2]);
 });
 
-test("replies of others that were read late put nobody in the wrong", () => {
+test("replies that are read late cause no quarantine", () => {
   const { guard, watch, trusted } = guarded([0, 0, 0]);
   watch(2_000);
   // A busy client: the nodes' clocks agree, but two replies lay unread for most of a second.
@@ -130,7 +130,7 @@ test("replies of others that were read late put nobody in the wrong", () => {
   assert.deepEqual(trusted(), [0, 1, 2]);
 });
 
-test("a jump by more than replies are late is noticed for all that", () => {
+test("a jump that exceeds the delay of the replies is detected", () => {
   const { guard, trusted } = guarded([0, 0, 0]);
   for (const node of [0, 1]) guard.sample(node, 0, 800, 400);
   // A client that has just started: it has nothing to compare with but the other nodes.

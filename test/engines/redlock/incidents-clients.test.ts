@@ -28,7 +28,7 @@ test("incident 81: thousands of requests at once are all served, and the locks t
   await Promise.all(held.map((lock) => lock.release()));
 });
 
-test("incident 82: a node with a wrong password is reported at once; without a majority that lets us in nothing works", async (t) => {
+test("incident 82: a node with a wrong password is reported at once; a majority of such nodes is an error", async (t) => {
   const password = "right-one";
   const servers = await Promise.all([startRedis({ open: true }), startRedis({ password }), startRedis({ password })]);
   t.after(() => Promise.all(servers.map((server) => server.stop())));

@@ -21,7 +21,7 @@ describe("scripts", () => {
     await Promise.all(deployment.servers.map((server) => server.command("SCRIPT", "FLUSH")));
   };
 
-  test("incident 50: nodes that have forgotten the scripts are sent them again, while holding and waiting", async () => {
+  test("incident 50: flushed scripts are sent again, while holding and waiting", async () => {
     const [left, right] = await Promise.all([deployment.connect(), deployment.connect()]);
     const lock = await left.acquire("flushed");
     const waiting = right.acquire("flushed");
@@ -37,7 +37,7 @@ describe("scripts", () => {
     await next.release();
   });
 
-  test("incident 21: names that were used, waited for or left leave no key on any node; tokens still grow", async () => {
+  test("incident 21: names that were used, waited for or left leave no key on any node; tokens still increase", async () => {
     const rememberMs = 1_000;
     const [left, right] = await Promise.all([deployment.connect({ rememberMs }), deployment.connect({ rememberMs })]);
     const sizes = (): Promise<unknown[]> =>
@@ -76,7 +76,7 @@ describe("scripts", () => {
 });
 
 describe("nodes", { concurrency: true }, () => {
-  test("incident 57: tokens grow though every node that knew the last one has been emptied, one after the other", async (t) => {
+  test("incident 57: tokens increase although every node that stored the last one is emptied in turn", async (t) => {
     const deployment = await startDeployment(3, { settings: BRIEF });
     t.after(() => deployment.stop());
     const { servers } = deployment;
@@ -105,7 +105,7 @@ describe("nodes", { concurrency: true }, () => {
     assert.ok(third > second, `${third} after ${second}`);
   });
 
-  test("incident 47: many clients find fresh nodes at once: one deployment, and everybody is served", async (t) => {
+  test("incident 47: many clients find fresh nodes at once: one deployment, and every request is granted", async (t) => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => startRedis()));
     const urls = servers.map(({ url }) => url);
     const open = (): Promise<LockManager> => connect(redlock({ urls, ...SETTINGS, ...BRIEF }), { ttlMs: 2_000 });

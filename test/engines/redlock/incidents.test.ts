@@ -37,7 +37,7 @@ describe("five nodes", () => {
     };
   };
 
-  test("incident 2: after a long wait the lock has its whole lease before it", async () => {
+  test("incident 2: after a long wait the lock has its full lease", async () => {
     const [left, right] = await Promise.all([deployment.connect(), deployment.connect()]);
     const first = await left.acquire("long wait");
     const waiting = right.acquire("long wait", { ttlMs: 60_000 });
@@ -56,7 +56,7 @@ describe("five nodes", () => {
     await lock.release();
   });
 
-  test("incident 4: all servers frozen: the loss is signalled at the deadline, not when they answer", async () => {
+  test("incident 4: all servers frozen: the loss is signalled at the deadline, not when they respond", async () => {
     const locks = await deployment.connect();
     const lock = await locks.acquire("frozen", { ttlMs: 1_000 });
     const lost = aborted(lock.signal);
@@ -66,7 +66,7 @@ describe("five nodes", () => {
     assert.equal(lock.isHeld(), false);
   });
 
-  test("incident 7: the scoped form rejects after a loss that its body did not look at", async () => {
+  test("incident 7: the scoped form rejects after a loss that its callback ignored", async () => {
     const locks = await deployment.connect();
     const body = async (): Promise<string> => {
       const thaw = freeze(0, 1, 2, 3, 4);

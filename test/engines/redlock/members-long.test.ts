@@ -70,7 +70,7 @@ describe("a node is replaced", () => {
     return locks;
   }
 
-  test("incident 78: a client with another list of nodes is refused, and told which ones are right", async () => {
+  test("incident 78: a client with another list of nodes is rejected with the correct list", async () => {
     const error = await rejectsWith("CONFIG", open([A, B, D]));
     assert.match(
       error.message,

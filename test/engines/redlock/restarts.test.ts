@@ -33,7 +33,7 @@ async function startNodes(t: TestContext, durable: boolean, maxTtlMs = SETTINGS.
 }
 
 describe("restarts", { concurrency: true }, () => {
-  test("incident 79: with `bootstrap` left on, nodes that were emptied let nobody in beside a holder", async (t) => {
+  test("incident 79: with `bootstrap` left on, emptied nodes admit no second holder", async (t) => {
     const { servers, open } = await startNodes(t, false);
     const bootstrap = true;
     const [first, second] = [await open({ bootstrap }), await open({ bootstrap })];
@@ -51,7 +51,7 @@ describe("restarts", { concurrency: true }, () => {
     await Promise.all(others);
   });
 
-  test("incident 80: a rolling restart that loses nothing stops the locks for a while, and nobody has to intervene", async (t) => {
+  test("incident 80: a rolling restart that loses nothing causes an outage that ends automatically", async (t) => {
     const { servers, open } = await startNodes(t, true);
     const locks = await open();
     const before = await locks.acquire("rolling");
@@ -86,7 +86,7 @@ describe("restarts", { concurrency: true }, () => {
     await lock.release();
   });
 
-  test("all nodes come back empty while clients hold and wait: the holder is told, the waiter is served", async (t) => {
+  test("all nodes come back empty while clients hold and wait: the holder is notified and the waiter is granted the lock", async (t) => {
     const { servers, open } = await startNodes(t, false);
     const [left, right] = [await open(), await open()];
     const held = await left.acquire("forgotten");
@@ -103,7 +103,7 @@ describe("restarts", { concurrency: true }, () => {
     await again.release();
   });
 
-  test("a time-out says that the deployment has just started, and when it grants locks", async (t) => {
+  test("a timeout reports that the deployment has just started, and when it will grant locks", async (t) => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => startRedis()));
     t.after(() => Promise.all(servers.map((server) => server.stop())));
     const locks = await connect(redlock({ urls: servers.map(({ url }) => url), nodeTimeoutMs: 3_000 }));

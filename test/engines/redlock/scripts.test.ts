@@ -139,14 +139,14 @@ test("acquire: a late vote changes neither the lease nor the counter of its own 
   assert.equal(await server.command("GET", lockKey("a")), record);
 });
 
-test("acquire: the other's lease ends by itself, on the node's clock", async () => {
+test("acquire: a lease expires on the node's clock", async () => {
   await acquire("x.1", { leaseMs: 60_000 });
   assert.equal((await acquire("y.1"))[0], "busy");
   await server.setClockOffset(60_001);
   assert.deepEqual(await acquire("y.1"), ["vote", 2]);
 });
 
-test("acquire: no vote for whoever does not know the node's process and list; with the guard off there is", async () => {
+test("acquire: a vote requires the vote key, unless the restart guard is off", async () => {
   assert.deepEqual(await acquire("x.1", { key: "key-2" }), ["no-vote"]);
   await server.command("DEL", NODE_KEY, VOTE_KEY);
   assert.deepEqual(await acquire("x.1"), ["no-vote"]);
@@ -164,7 +164,7 @@ test("acquire: a node whose clock is 30 minutes fast starts a new name at the pr
   assert.deepEqual(await acquire("x.1", { proposal, rememberMs: 3_600_000 }), ["vote", proposal]);
 });
 
-test("acquire: microseconds of today keep every digit", async () => {
+test("acquire: a counter in microseconds keeps every digit", async () => {
   const later = 4 * 365 * 86_400_000;
   const proposal = (Date.now() + later) * 1_000 + 1;
   await server.setClockOffset(later);
@@ -225,7 +225,7 @@ test("votes and releases of one run are carried out in order", async () => {
   assert.equal((await acquire("x.1"))[0], "busy");
 });
 
-test("announce: tells what is in the way, and which processes wait", async () => {
+test("announce: returns the remaining lease and stores the waiting processes", async () => {
   const announce = async (channel: string, lastingMs: string): Promise<unknown[]> =>
     (await run(ANNOUNCE, [lockKey("a"), waitKey("a")], [channel, lastingMs, "{}", 2])).slice(3);
   assert.deepEqual(await announce("y", "60000"), [0]);
@@ -254,7 +254,7 @@ test("evict: by token, and the victim learns why", async () => {
   assert.deepEqual(await renew("x.1", 5), ["ok", "evicted"]);
 });
 
-test("evict: whoever was evicted before the last one, and has not heard of it, learns it as well", async () => {
+test("evict: every evicted request learns the reason, not only the latest", async () => {
   const evict = async (token: number): Promise<unknown> =>
     (await run(EVICT, [lockKey("a"), waitKey("a"), NODE_KEY], [token, REMEMBER, "wakeup:", "a"]))[0];
   for (let turn = 0; turn < 5; turn++) {
@@ -265,7 +265,7 @@ test("evict: whoever was evicted before the last one, and has not heard of it, l
   assert.deepEqual(await renew("x", 50), ["ok", "joined"], "no request id is a part of another");
 });
 
-test("inspect: the record and who waits", async () => {
+test("inspect: returns the record and the waiters", async () => {
   await acquire("x.1", { proposal: 5 });
   await run(ANNOUNCE, [lockKey("a"), waitKey("a")], ["y", "60000", '{"waiting":[]}', 9]);
   const [record, , channel, announcement] = (await run(INSPECT, [NODE_KEY, lockKey("a"), waitKey("a")], []))[3];
@@ -274,7 +274,7 @@ test("inspect: the record and who waits", async () => {
   assert.match(announcement, /^\d+\|\{"waiting":\[\]\}$/);
 });
 
-test("identify: once for each process; after a restart with data the node has no vote, and knows who it was", async () => {
+test("identify: once for each process; after a restart with data the node has no vote, and keeps its former id", async () => {
   const identify = async (runId: string, id: string): Promise<unknown> => {
     await run(IDENTIFY, [NODE_KEY], [runId, id, "0", ""]);
     return await server.command("HMGET", NODE_KEY, "id", "former_id", "key");
@@ -284,14 +284,14 @@ test("identify: once for each process; after a restart with data the node has no
   assert.deepEqual(await identify("run-3", "id-3"), ["id-3", "id-1", null]);
 });
 
-test("admit: new names start above the floor; only the node that the client looked at gets its vote", async () => {
+test("admit: new names start above the floor; only a node that is unchanged since it was read is admitted", async () => {
   assert.equal((await run(ADMIT, [NODE_KEY], ["id-2", "list", "run-1", TTL, "list", "key-2", "9"]))[0], 0);
   assert.equal((await run(ADMIT, [NODE_KEY], ["id-1", "older", "run-1", TTL, "list", "key-2", "9"]))[0], 0);
   assert.equal(await admit("id-2", "key-2", 9_000_000), 1);
   assert.deepEqual(await acquire("x.1", { key: "key-2" }), ["vote", 9_000_001]);
 });
 
-test("delete-names: a server that was restarted with data forgets its names; one with a vote keeps them", async () => {
+test("delete-names: a server that was restarted with data loses its names; one with a vote keeps them", async () => {
   const names = Array.from({ length: 50 }, (_, n) => `name ${n}`);
   await Promise.all(names.map((name) => acquire("x.1", { name })));
   const forget = async (runId: string): Promise<unknown> => {
@@ -304,7 +304,7 @@ test("delete-names: a server that was restarted with data forgets its names; one
   assert.equal(await forget("run-2"), 0);
 });
 
-test("admit: a server that is no member any more forgets who it was", async () => {
+test("admit: a server that is no longer a member loses its id", async () => {
   assert.equal((await run(ADMIT, [NODE_KEY], ["id-1", "list", "run-1", TTL, "newer", "", "0"]))[0], 1);
   assert.deepEqual(await server.command("HMGET", NODE_KEY, "id", "run", "key", "replaced"), [
     null,
@@ -329,7 +329,7 @@ test("incident 21: a name that was forgotten starts above its last counter", asy
   assert.ok(Number((await acquire("y.1", { name: "c", rememberMs }))[1]) > Number(counter));
 });
 
-test("start-wait: the first begins the wait, whoever comes later finds it running, or over", async () => {
+test("start-wait: the first client starts the quarantine, and later ones read the remaining time", async () => {
   const startWait = async (): Promise<number> =>
     Number((await run(START_WAIT, voteWaitKeys("id-2"), ["60000", "600000"]))[3]);
   assert.equal(await startWait(), 60_000);
@@ -340,7 +340,7 @@ test("start-wait: the first begins the wait, whoever comes later finds it runnin
   assert.equal(await startWait(), 0);
 });
 
-test("incident 131: pass-on, from the holder to the next; a copy that comes late does not make the lease shorter", async () => {
+test("incident 131: a late copy of a transfer does not shorten the lease", async () => {
   const renew = async (id: string) =>
     (await run(RENEW, [NODE_KEY, lockKey("a")], [KEY, REMEMBER, id, 60_000, "7", CLIENT]))[3];
   const transfer = async (from: string, to: string) =>
@@ -356,7 +356,7 @@ test("incident 131: pass-on, from the holder to the next; a copy that comes late
   assert.equal(await server.command("GET", lockKey("a")), renewed);
 });
 
-test("a server that was replaced after the client had looked gets no new id; a client that knows it may give it one", async () => {
+test("a server that was replaced after the client read it receives no new id, except from a client that has seen the replacement", async () => {
   const list = String(await server.command("HGET", NODE_KEY, "members"));
   await run(ADMIT, [NODE_KEY], ["id-1", list, "run of id-1", TTL, "newer list", "", 0]);
   const idAfter = async (replacedRun: string): Promise<unknown> => {

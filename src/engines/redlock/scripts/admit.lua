@@ -1,11 +1,11 @@
--- Gives a node a list of members, and its vote under this list. The counter of every
+-- Stores a member list on a node and lets it vote under that list. The counter of every
 -- name goes up to the floor.
 --
 -- KEYS[1] record of the node
--- ARGV[1] id of the node, ARGV[2] its present list: nothing happens when they have changed, and the client has to look again
+-- ARGV[1] id of the node, ARGV[2] its present list: if either has changed, nothing happens and the client must read them again
 -- ARGV[3] run id as learned on this connection   ARGV[4] longest lease of the deployment, ms   ARGV[5] the new list
--- ARGV[6] what clients have to show for a vote; "": the server is no member any more
--- ARGV[7] floor: no counter that the other nodes have given out is above it; "0": counters stay as they are
+-- ARGV[6] the vote key; "" if the server is no longer a member
+-- ARGV[7] floor: an upper bound of the other nodes' counters; "0": counters stay as they are
 --
 -- Returns {1 or 0, s, µs}: whether it was done.
 local time = redis.call("TIME")

@@ -2,14 +2,14 @@
 -- this process announced before.
 --
 -- KEYS[1] record of the name (see vote.lua)   KEYS[2] processes that wait for the name   KEYS[3] their claims
--- ARGV[1] wake-up channel of this process   ARGV[2] how long the announcement counts, ms; "0": nobody waits any more
--- ARGV[3] who waits, JSON   ARGV[4] at most so many processes
+-- ARGV[1] wake-up channel of this process   ARGV[2] the lifetime of the announcement, ms; "0" deletes it
+-- ARGV[3] the waiting requests, JSON   ARGV[4] the maximum number of processes
 -- Optionally a claim: ARGV[5] its id and "|"   ARGV[6] "0|ticket|vote key|lease + rememberMs|lease|client"
 --
 -- Stores channel = "expiry|JSON" in KEYS[2], and ARGV[5] = "expiry|" and ARGV[6] in KEYS[3]. The leading 0 makes the scripts of
 -- earlier releases reserve the name for the claim instead of granting it a full lease.
 --
--- Returns {"ok", s, µs, ms left of the lease that is in the way}; 0 ms if the name is free.
+-- Returns {"ok", s, µs, ms left of the current lease}; 0 ms if the name is free.
 local time = redis.call("TIME")
 local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 
@@ -40,6 +40,6 @@ if not holder then return { "ok", time[1], time[2], 0 } end
 local s, us, lease = string.match(rest, "^|(%d+)|(%d+)|(%d+)|")
 local left = (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease
 if left <= 0 then return { "ok", time[1], time[2], 0 } end
--- So that the release looks who waits.
+-- Makes the release serve the waiters.
 if ARGV[2] ~= "0" and waiting == "0" then redis.call("SET", KEYS[1], holder .. "1" .. rest, "KEEPTTL") end
 return { "ok", time[1], time[2], left }

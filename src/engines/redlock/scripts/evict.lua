@@ -1,4 +1,4 @@
--- Ends the lock that has a token, by hand. Its request is remembered, so that its next renewal learns why the lock is gone.
+-- Evicts the lock with a given token. The request id is recorded, so that its next renewal learns the reason.
 --
 -- KEYS[1] record of the name (see vote.lua)   KEYS[2] processes that wait for the name   KEYS[3] record of the node
 -- ARGV[1] token   ARGV[2] rememberMs   ARGV[3] prefix of wake-up channels   ARGV[4] name

@@ -2,9 +2,9 @@
 --
 -- KEYS[1] record of the node
 -- ARGV[1] run id as learned on this connection   ARGV[2] the id, unless this process has one already
--- ARGV[3] "1": somebody may hold locks of this deployment
+-- ARGV[3] "1": locks of this deployment may be held
 -- ARGV[4] run id of the process that was replaced, as the client has seen it: nothing happens when that has changed, or a server that has
--- just been replaced would take the position back, again and again
+-- just been replaced would repeatedly reclaim its position
 --
 -- Returns {"ok", s, µs}.
 local time = redis.call("TIME")

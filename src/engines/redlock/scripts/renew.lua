@@ -9,7 +9,7 @@
 --   "held"    renewed
 --   "joined"  was missing, set again: counts from the next round on
 --   "missing" is missing
---   "evicted" was taken away by hand
+--   "evicted" was evicted
 --   "lost"    another request has it
 local time = redis.call("TIME")
 local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)

@@ -1,4 +1,4 @@
--- Begins the wait after which a server gets its vote, unless somebody has begun it before, and tells what is left of it.
+-- Starts the quarantine of a server, unless another client has started it, and returns the remaining time.
 --
 -- KEYS[1] the running wait   KEYS[2] the mark that it was begun
 -- ARGV[1] the whole wait, ms   ARGV[2] how long the mark stays, ms

@@ -1,5 +1,5 @@
--- Passes the lock on from one request to another, on one node. Repeated, it has the same effect, with a new lease unless that would be
--- shorter: a copy that comes late must not undo a renewal.
+-- Transfers the lock from one request to another on one node. A repetition has the same effect, with a new lease unless that would be
+-- shorter: a late copy must not undo a renewal.
 --
 -- KEYS[1] record of the name (see vote.lua)   KEYS[2] record of the node
 -- ARGV[1] vote key, as for vote.lua   ARGV[2] rememberMs   ARGV[3] the request that has the lock   ARGV[4] the one that gets it
