@@ -160,7 +160,8 @@ class Assembly {
         break;
       case "renewing":
         operation.ttlsMs = [...(operation.ttlsMs ?? []), event.ttlMs];
-        operation.untilMs = Math.min(operation.untilMs, atMs + event.ttlMs);
+        // The holder's deadline comes 1% earlier, on a clock that may be 1% fast.
+        operation.untilMs = Math.min(operation.untilMs, atMs + 0.98 * event.ttlMs);
         break;
       case "reserving":
         operation.reservedForMs = event.forMs;

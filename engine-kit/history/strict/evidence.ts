@@ -1,5 +1,5 @@
 /** What a history proves about the store and the machine. Every strict check reports only what this evidence cannot explain. */
-import { groupBy, type Absence, type History, type Operation, type Span } from "../operation.ts";
+import { groupBy, holdEndMs, type Absence, type History, type Operation, type Span } from "../operation.ts";
 import { Timeline } from "../timeline.ts";
 
 export interface StrictOptions {
@@ -7,6 +7,8 @@ export interface StrictOptions {
   readonly leaseMs: number;
   /** How long after its lease an abandoned request may remain in the store. Default: 0. */
   readonly expiryLagMs?: number | undefined;
+  /** How long a waiter stays in the queue after its process was killed. Default: two leases. */
+  readonly waiterLeaseMs?: number | undefined;
   /** How long a handoff, or a withdrawal in the background, may take. Stalls do not count. */
   readonly promptMs: number;
   /** Whether the engine serves the requests of one process in order. Default: false. */
@@ -79,6 +81,9 @@ export class Evidence {
     const confirmedMs = this.#confirmedAtMs(operation);
     if (confirmedMs !== undefined)
       return Math.max(confirmedMs + reservedForMs, grantedAtMs === undefined ? 0 : grantedAtMs + minHoldMs);
+    const { waiterLeaseMs, promptMs, expiryLagMs = 0 } = this.options;
+    if (waiterLeaseMs !== undefined && this.#diedInQueue(operation))
+      return endMs + promptMs + waiterLeaseMs + expiryLagMs;
     // A command that a fault or a pause delayed may still have started a lease when that ended.
     const delays = [
       ...this.faults.allOverlapping(operation.requestedAtMs, endMs + this.options.promptMs),
@@ -88,6 +93,23 @@ export class Evidence {
     const leaseMs = Math.max(this.longestLeaseMs(operation), minHoldMs, reservedForMs);
     // The store may grant an abandoned waiter just before its lease expires, which starts another lease.
     return lastCommandMs + (grantedAtMs === undefined ? 2 : 1) * leaseMs + (this.options.expiryLagMs ?? 0);
+  }
+
+  /** Whether another request held the lock around the time of the kill, so that this one cannot have begun a holder's lease. */
+  #diedInQueue(waiter: Operation): boolean {
+    const { process, name, mode, requestedAtMs, grantedAtMs, refused, killedAtMs, minHoldMs = 0 } = waiter;
+    if (killedAtMs === undefined || (grantedAtMs ?? refused) !== undefined || minHoldMs > 0) return false;
+    const toMs = this.#afterRunning(killedAtMs);
+    if (this.faults.overlapping(requestedAtMs, toMs) !== undefined || this.wasPaused(process, requestedAtMs, toMs))
+      return false;
+    return this.history.operations.some(
+      (holder) =>
+        holder.name === name &&
+        [holder.mode, mode].includes("exclusive") &&
+        (holder.grantedAtMs ?? Infinity) < killedAtMs &&
+        holder.eviction === undefined &&
+        holdEndMs(holder) > toMs,
+    );
   }
 
   /** When the store had removed the request, or undefined if it may have been left to expire. */
