@@ -1,54 +1,111 @@
 /**
- * `npm run simulate -- --world lease --seeds 5000 --from 1`: runs seeds of a simulated world, or of all, in turn. A seed that
- * breaks a promise is printed with the shortest program that breaks it in the same way, and a time line.
+ * `npm run simulate -- --world redlock --seeds 5000 --from 1` runs seeds of one simulated world, or of all. It lists the failing
+ * seeds, and prints the shortest program and a timeline for the first violation of each check. See docs/simulation.md.
  */
+import { existsSync } from "node:fs";
+import module from "node:module";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
-import { play, programOf, report, type SettingKind } from "../test/simulation/play.ts";
-import { WORLDS } from "../test/simulation/worlds/index.ts";
+import { buildRelease } from "./releases.ts";
 
 const { values } = parseArgs({
   options: {
     world: { type: "string" },
     seeds: { type: "string", default: "1000" },
     from: { type: "string", default: "1" },
+    seconds: { type: "string" },
+    release: { type: "string" },
+    leases: { type: "string" },
+    workloads: { type: "string" },
+    conditions: { type: "string" },
+    check: { type: "string" },
+    examples: { type: "string", default: "1" },
   },
 });
-const from = Number(values.from);
-const seeds = Number(values.seeds);
-const chosen = WORLDS.filter(({ name }) => values.world === undefined || values.world === name);
-if (chosen.length === 0) {
-  console.error(`there are these worlds: ${WORLDS.map(({ name }) => name).join(", ")}`);
+
+function fail(message: string): never {
+  console.error(message);
   process.exit(2);
 }
-// Worlds restart their servers on purpose; the engines warn of it.
-process.removeAllListeners("warning");
 
-/** Returns how many seeds are broken. */
-async function explore(kind: SettingKind): Promise<number> {
-  const startedAt = performance.now();
-  let grants = 0;
-  let events = 0;
-  let broken = 0;
-  for (let seed = from; seed < from + seeds; seed++) {
-    const outcome = await play(programOf(seed, kind), kind);
-    grants += outcome.grants;
-    events += outcome.events;
-    if (outcome.complaints.length > 0) {
-      broken++;
-      console.log(`${await report(outcome, kind)}\n`);
-    }
-    if (process.stderr.isTTY)
-      process.stderr.write(`\r${kind.name}: ${seed - from + 1} of ${seeds} seeds, ${broken} broken`);
-  }
-  const minutes = (performance.now() - startedAt) / 60_000;
-  if (process.stderr.isTTY) process.stderr.write("\r");
-  const rate = Math.round(seeds / minutes).toLocaleString("en");
-  console.log(
-    `${kind.name}: ${seeds} seeds, ${grants} grants, ${events} events, ${broken} broken, ${rate} seeds a minute`,
-  );
-  return broken;
+function integer(flag: "seeds" | "from" | "seconds" | "examples"): number {
+  const text = values[flag];
+  if (text === undefined) return Infinity;
+  return /^\d+$/.test(text) ? Number(text) : fail(`--${flag} must be a whole number; received ${text}`);
 }
 
-let broken = 0;
-for (const kind of chosen) broken += await explore(kind);
-process.exitCode = broken > 0 ? 1 : 0;
+function choices(flag: "world" | "leases" | "workloads" | "conditions", known: string[]): string[] | undefined {
+  const given = values[flag]?.split(",").filter((name) => name !== "");
+  const unknown = given?.find((name) => !known.includes(name));
+  return unknown === undefined ? given : fail(`--${flag} accepts ${known.join(", ")}; received ${unknown}`);
+}
+
+/** Loads every module of src/ from a release instead. The simulation and the checker stay those of this checkout. */
+async function useRelease(commit: string): Promise<void> {
+  if (module.registerHooks === undefined) fail("--release requires Node.js 22.15 or later");
+  const own = new URL("../src/", import.meta.url).href;
+  const released = pathToFileURL(join(await buildRelease(commit), "src/")).href;
+  module.registerHooks({
+    resolve(specifier, context, next) {
+      const resolved = next(specifier, context);
+      if (!resolved.url.startsWith(own)) return resolved;
+      const url = released + resolved.url.slice(own.length);
+      return existsSync(new URL(url))
+        ? { ...resolved, url }
+        : fail(`${commit} has no src/${url.slice(released.length)}`);
+    },
+  });
+}
+
+const [from, seeds, seconds, examples] = ["from", "seeds", "seconds", "examples"].map(integer);
+const worlds = ["lease", "redis", "redlock", "zookeeper"];
+const chosen = choices("world", worlds) ?? worlds;
+if (values.release !== undefined) await useRelease(values.release);
+const { CONDITIONS } = await import("../test/simulation/conditions.ts");
+const { programOf } = await import("../test/simulation/generate.ts");
+const { play, report } = await import("../test/simulation/play.ts");
+const { WORKLOADS } = await import("../test/simulation/workloads.ts");
+const focus = {
+  leases: choices("leases", ["short", "default"])?.[0],
+  workloads: choices("workloads", Object.keys(WORKLOADS)),
+  conditions: choices("conditions", Object.keys(CONDITIONS)),
+};
+// The engines warn about the faults that the worlds inject.
+process.removeAllListeners("warning");
+
+/** Returns the number of failing seeds. */
+async function explore(name: string): Promise<number> {
+  const kind = (await import(`../test/simulation/worlds/${name}.ts`))[`${name}World`]();
+  const endMs = performance.now() + 1_000 * seconds;
+  const failures = new Map<string, number>();
+  const total = { seeds: 0, grants: 0, failed: 0, cpuMs: 0 };
+  for (let seed = from; seed < from + seeds && performance.now() < endMs; seed++) {
+    const before = process.cpuUsage();
+    const outcome = await play(programOf(seed, kind, focus), kind);
+    const { user, system } = process.cpuUsage(before);
+    const checks = new Set(outcome.complaints.map(({ check }) => check));
+    total.seeds++;
+    total.grants += outcome.grants;
+    total.failed += Number(checks.size > 0);
+    total.cpuMs += (user + system) / 1_000;
+    for (const check of checks) {
+      const count = (failures.get(check) ?? 0) + 1;
+      failures.set(check, count);
+      if ((values.check ?? check) !== check) continue;
+      if (count <= examples) console.log(`\n${await report(outcome, kind, check)}\n`);
+      else console.log(`${name}, seed ${seed}: ${outcome.complaints.find((each) => each.check === check).text}`);
+    }
+  }
+  const byCheck = [...failures].map(([check, count]) => `${check} ${count}`).join(", ");
+  const rate = (total.seeds / (total.cpuMs / 1_000)).toFixed(1);
+  const failed = `${total.failed} failed${byCheck && ` (${byCheck})`}`;
+  console.log(
+    `${name}: ${total.seeds} seeds from ${from}, ${total.grants} grants, ${failed}, ${rate} seeds per CPU second`,
+  );
+  return total.failed;
+}
+
+let failed = 0;
+for (const name of chosen) failed += await explore(name);
+process.exitCode = failed > 0 ? 1 : 0;

@@ -39,13 +39,21 @@ export class SimulatedStore implements LeaseStore {
   readonly #server: SimulatedServer;
   readonly #weather: Weather;
   readonly #inner: LeaseStore;
+  readonly #timeoutMs: number;
 
   /** `inner` is this client's connection on the server's side, with the server's clock. */
-  constructor(client: SimulatedProcess, server: SimulatedServer, weather: Weather, inner: LeaseStore) {
+  constructor(
+    client: SimulatedProcess,
+    server: SimulatedServer,
+    weather: Weather,
+    inner: LeaseStore,
+    timeoutMs: number = COMMAND_TIMEOUT_MS,
+  ) {
     this.#client = client;
     this.#server = server;
     this.#weather = weather;
     this.#inner = inner;
+    this.#timeoutMs = timeoutMs;
   }
 
   get traits(): Traits {
@@ -112,7 +120,7 @@ export class SimulatedStore implements LeaseStore {
 
   #call<T>(verb: () => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const timeout = this.#client.after(COMMAND_TIMEOUT_MS, () => reject(new EngineUnavailableError("no answer")));
+      const timeout = this.#client.after(this.#timeoutMs, () => reject(new EngineUnavailableError("no answer")));
       const deliver = (answers: boolean): void => {
         this.#world.after(this.#latencyMs(), () =>
           this.#server.process.deliver(() => {

@@ -9,15 +9,20 @@ interface Event {
   readonly atMs: number;
   readonly order: number;
   readonly run: () => void;
+  readonly isPassive: boolean;
 }
 
 const START_WALL_MS = 1_750_000_000_000;
 /** Time advances before any timer fires. Otherwise a wait for the remainder of a rounding error would never end. */
-const SHORTEST_TIMER_MS = 0.001;
+const MIN_TIMER_MS = 0.001;
+/** Bounds the wait for `setImmediate` callbacks, which may belong to another world in this process. */
+const MAX_TURNS = 8;
 
 export class World {
   nowMs = 0;
   events = 0;
+  /** The process to which the current event was delivered. */
+  running: SimulatedProcess | undefined;
   #seed: number;
   #order = 0;
   readonly #heap: Event[] = [];
@@ -45,9 +50,12 @@ export class World {
     return least + this.random() * (most - least);
   }
 
-  /** Runs `run` in `delayMs` of this world's time. */
-  after(delayMs: number, run: () => void): void {
-    const event = { atMs: this.nowMs + Math.max(0, delayMs), order: this.#order++, run };
+  /**
+   * Runs `run` in `delayMs` of this world's time. A passive event starts no asynchronous work unless it delivers to a process,
+   * which saves a turn of the event loop.
+   */
+  after(delayMs: number, run: () => void, isPassive: boolean = false): void {
+    const event = { atMs: this.nowMs + Math.max(0, delayMs), order: this.#order++, run, isPassive };
     const heap = this.#heap;
     let index = heap.length;
     for (; index > 0; index = (index - 1) >> 1) {
@@ -64,8 +72,13 @@ export class World {
       this.#pop();
       this.nowMs = next.atMs;
       this.events++;
+      this.running = undefined;
       next.run();
-      await turn();
+      if (next.isPassive && this.running === undefined) continue;
+      // Otherwise a `setImmediate` callback would run only after the next event, which may be seconds of virtual time later.
+      let turns = 0;
+      do await turn();
+      while (++turns < MAX_TURNS && process.getActiveResourcesInfo?.().includes("Immediate"));
       observe();
     }
     this.nowMs = Math.max(this.nowMs, untilMs);
@@ -118,6 +131,11 @@ export class SimulatedProcess implements Clock {
     return this.world.nowMs < this.#pausedUntilMs;
   }
 
+  /** The world's time at which the latest pause ends. */
+  get pausedUntilMs(): number {
+    return this.#pausedUntilMs;
+  }
+
   /** Its running time on its own clock, excluding pauses. */
   get runMs(): number {
     const leftMs = Math.max(0, this.#pausedUntilMs - this.world.nowMs);
@@ -144,8 +162,12 @@ export class SimulatedProcess implements Clock {
   /** Runs `work` now or when the process resumes. A killed process never runs it. */
   deliver(work: () => void): void {
     if (this.#dead) return;
-    if (this.paused) this.world.after(this.#pausedUntilMs - this.world.nowMs, () => this.deliver(work));
-    else work();
+    if (this.paused) {
+      this.world.after(this.#pausedUntilMs - this.world.nowMs, () => this.deliver(work), true);
+      return;
+    }
+    this.world.running = this;
+    work();
   }
 
   monotonicMs(): number {
@@ -158,8 +180,8 @@ export class SimulatedProcess implements Clock {
 
   after(delayMs: number, run: () => void): Timer {
     let cancelled = false;
-    const afterMs = Math.max(delayMs / this.#rate, SHORTEST_TIMER_MS);
-    this.world.after(afterMs, () => this.deliver(() => cancelled || run()));
+    const afterMs = Math.max(delayMs / this.#rate, MIN_TIMER_MS);
+    this.world.after(afterMs, () => cancelled || this.deliver(() => cancelled || run()), true);
     return {
       cancel: () => {
         cancelled = true;

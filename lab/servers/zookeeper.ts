@@ -7,6 +7,7 @@ import { FrameReader } from "../../src/clients/zookeeper/frames.ts";
 import { type ClientSocket, type OpenSocket, ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { JuteReader } from "../../src/clients/zookeeper/jute.ts";
 import { OpCode, Xid } from "../../src/clients/zookeeper/protocol.ts";
+import { Network } from "../../test/simulation/network.ts";
 import { SimulatedZooKeeper } from "../../test/simulation/zookeeper/server.ts";
 import { SimulatedSocket } from "../../test/simulation/zookeeper/socket.ts";
 import { zookeeperLock } from "../naive/zookeeper-lock.ts";
@@ -34,6 +35,7 @@ export function zookeeperServers(
   { naive, sessionMs }: ZooKeeperSettings,
 ): Servers {
   const server = new SimulatedZooKeeper(recording.world, 0);
+  const network = new Network(recording.world, CALM);
   /** Sessions, and whose they are. */
   const owners = new Map<bigint, string>();
   const path = lock === "holdfast" ? lockPath(ROOT, "lock") : naive === "queue" ? "/queue" : "/lock";
@@ -48,7 +50,7 @@ export function zookeeperServers(
   return {
     async lockFor(process) {
       const openSocket: OpenSocket = (_host, _tls, onOpen) =>
-        recorded(new SimulatedSocket(process, server, CALM, onOpen), process, recording, owners);
+        recorded(new SimulatedSocket(network, process).connect(server.leader, onOpen), process, recording, owners);
       const shared = { clock: process, sessionTimeoutMs: sessionMs, syncLimitMs: 0, connectWithinMs: 3 * sessionMs };
       if (lock === "holdfast") {
         const settings = { servers: ADDRESS, root: ROOT, fair: true, acl: undefined, auth: [], tls: undefined };

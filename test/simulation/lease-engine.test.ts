@@ -1,66 +1,66 @@
-/**
- * The recipes, the core and the lease engine over a simulated network: late, lost and doubled messages, lost wake-ups, paused
- * and killed clients, a frozen server, clocks that drift. `npm run simulate` goes on for as long as you like.
- */
+/** The recipes, the core and the lease engine over a simulated network, and an injected bug for each check. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { play, programOf, report, type SettingKind } from "./play.ts";
+import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
+import type { Focus } from "./generate.ts";
 import * as plants from "./plants.ts";
-import { keepPromises } from "./promises.ts";
+import { play, report } from "./play.ts";
+import { FAIR_WEATHER } from "./program.ts";
 import { leaseWorld } from "./worlds/lease.ts";
 
-const SEEDS = 50;
+const SEEDS = 60;
+const SHORT: Focus = { leases: "short" };
 
-test(`${SEEDS} seeds keep every promise`, () => keepPromises(leaseWorld(), SEEDS));
-
-test("the same seed gives the same world", async () => {
-  const kind = leaseWorld();
-  const first = await play(programOf(7, kind), kind);
-  assert.deepEqual(await play(programOf(7, kind), kind), first);
-  assert.notEqual((await play(programOf(8, kind), kind)).events, first.events);
-});
-
-/** What the first seeds complain of, up to the first complaint that begins with `promise`. */
-async function found(kind: SettingKind, promise: RegExp, seeds = 40): Promise<string[]> {
-  const texts: string[] = [];
-  for (let seed = 1; seed <= seeds && !texts.some((text) => promise.test(text)); seed++) {
-    const { complaints } = await play(programOf(seed, kind), kind);
-    texts.push(...complaints.map(({ text }) => text));
-  }
-  return texts;
+function only(workload: string, ...conditions: string[]): Focus {
+  return { leases: "default", workloads: [workload], conditions };
 }
 
-const PLANTED: readonly [what: string, plant: () => plants.Plant, promise: RegExp][] = [
-  ["renews what is gone", plants.renewsWhatIsGone, /^S[12]/],
-  ["promises a longer lease than it keeps", () => plants.promisesTooMuch, /^S1/],
-  ["forgets to release", plants.forgetsToRelease, /^L1/],
-  ["gives one permit too many", () => plants.givesOnePermitTooMany, /^S1/],
-  ["lets writers in as readers", () => plants.letsWritersShare, /^S1/],
-  ["releases whoever holds the name", plants.releasesWhoeverHolds, /^S4/],
-  ["lets two take a lock over", plants.takesOverTwice, /^S1/],
-  ["leaves those who gave up in the queue", () => plants.neverWithdraws, /^L[135]/],
+test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(leaseWorld(), SEEDS));
+
+test("the same seed gives the same history", () => assertDeterministic(leaseWorld()));
+
+const BUGS: readonly [what: string, plant: plants.Plant, check: RegExp, focus: Focus][] = [
+  ["renews what is gone", plants.renewsWhatIsGone(), /^S[12]/, { ...SHORT, workloads: ["lock", "evict"] }],
+  ["promises a longer lease than it keeps", plants.promisesTooMuch, /^S1/, SHORT],
+  ["forgets to release", plants.forgetsToRelease(), /^L1/, SHORT],
+  ["gives one permit too many", plants.givesOnePermitTooMany, /^S1/, SHORT],
+  ["lets writers in as readers", plants.letsWritersShare, /^S1/, SHORT],
+  ["lets two clients take a lock over", plants.takesOverTwice(), /^S1/, only("transfer")],
+  ["leaves withdrawn requests in the queue", plants.neverWithdraws, /^L[135]/, SHORT],
+  ["sends no wake-ups", plants.sendsNoWakeups, /^prompt-grant/, only("race")],
+  ["does not announce evictions", plants.sendsNoWakeups, /^eviction/, only("evict")],
+  ["keeps a killed waiter for 30 s", plants.givesWaitersTheFullLease, /^prompt-grant/, only("contend", "kill")],
+  ["confirms a release before applying it", plants.confirmsReleasesEarly, /^release/, only("visit")],
+  ["hides holders from queries", plants.hidesHolders, /^reads/, only("longHold")],
+  ["hides the leader from observers", plants.hidesHolders, /^reads/, only("election")],
+  ["fails reads", plants.failsReads, /^availability/, only("read")],
+  ["never renews", plants.neverRenews, /^retention/, only("longHold")],
+  ["ignores minimum holds", plants.ignoresMinHolds, /^min-hold/, only("minHold")],
+  ["loses job records", plants.ignoresMinHolds, /^job-once/, only("job")],
+  ["rejects candidates", plants.rejectsCandidates, /^campaign/, only("election")],
 ];
 
-for (const [what, plant, promise] of PLANTED) {
-  test(`a store that ${what} is noticed`, async () => {
-    const texts = await found(leaseWorld({ plant: plant() }), promise);
-    assert.ok(
-      texts.some((text) => promise.test(text)),
-      texts.slice(0, 20).join("\n"),
-    );
-  });
-}
+for (const [what, plant, check, focus] of BUGS)
+  test(`injected bug: a store that ${what}`, () => assertFound(leaseWorld({ plant }), check, focus));
 
-test("a seed that fails is made short, and drawn", async () => {
+test("injected bug: a store that releases another client's lock", async () => {
+  const reader = { do: "lock", kind: "read", name: 0, waitMs: null } as const;
+  const steps = [
+    { ...reader, atMs: 100, client: 0, holdMs: 50 },
+    { ...reader, atMs: 120, client: 1, holdMs: 400 },
+  ];
+  const kind = leaseWorld({ plant: plants.releasesWhoeverHolds() });
+  const { complaints } = await play({ seed: 1, weather: FAIR_WEATHER, steps }, kind);
+  assert.equal(complaints[0]?.check, "S4");
+});
+
+test("injected bug: an engine that starves one client", () =>
+  assertFound(plants.withBug(leaseWorld(), plants.starvesOneClient), /^starvation/, only("contend")));
+
+test("a failing seed is shrunk and drawn", async () => {
   const kind = leaseWorld({ plant: plants.givesOnePermitTooMany });
-  for (let seed = 1; ; seed++) {
-    const outcome = await play(programOf(seed, kind), kind);
-    if (!outcome.complaints[0]?.text.startsWith("S1")) continue;
-    const text = await report(outcome, kind);
-    const [, steps] = /\((\d+) steps\)/.exec(text) ?? [];
-    assert.ok(Number(steps) <= 8, text);
-    assert.match(text, /client-\d asks for name-\d \(one of \d permits\)/);
-    assert.match(text, /client-\d shared #\d+ .*\[=+/, "a time line");
-    return;
-  }
+  const text = await report(await assertFound(kind, /^S1/, only("lock")), kind, "S1");
+  assert.ok(Number(/\((\d+) steps\)/.exec(text)[1]) <= 8, text);
+  assert.match(text, /client-\d lock kind=\d name=\d/);
+  assert.match(text, /client-\d shared #\d+ .*\[=+/, "a timeline");
 });

@@ -1,25 +1,25 @@
-/** Sees all of a simulated world: what holders believe is compared with the rule after every event, and a history is kept. */
+/** Sees the whole world. It compares the holders with the queue rule after every event, and records the history. */
 import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 import { type HeldLock, LockLostError } from "../../src/index.ts";
 import { assemble } from "../../engine-kit/history/assemble.ts";
 import { draw } from "../../engine-kit/history/drawing.ts";
 import {
-  checkHistory,
   historyArray,
   type HistoryEvent,
   HistoryRecorder,
-  type Judged,
   type RecordedRequest,
 } from "../../engine-kit/history/index.ts";
-import type { SimulatedProcess, World } from "../../engine-kit/simulation/world.ts";
+import { SimulatedProcess, type World } from "../../engine-kit/simulation/world.ts";
 
 export interface Complaint {
+  /** The violated check, such as "S1" or "prompt-grant". */
+  readonly check: string;
   readonly text: string;
-  /** A time line in text, where there is something to draw. */
-  readonly drawing?: string | undefined;
+  /** Renders a timeline, if there is one. */
+  readonly draw?: () => string;
 }
 
-/** A lock that somebody was handed. */
+/** A lock that a client has received. */
 export interface Seen {
   readonly lock: HeldLock;
   readonly by: SimulatedProcess;
@@ -28,152 +28,103 @@ export interface Seen {
   lastDeadlineMs: number;
 }
 
-interface Finding {
-  readonly promise: Judged;
-  readonly text: string;
-  readonly atMs: number;
-  readonly ids: readonly string[];
-}
-
 export class Observer {
   readonly events: HistoryEvent[] = [];
+  readonly complaints: Complaint[] = [];
+  /** The error message of each failed request, by its id. */
+  readonly errors = new Map<string, string>();
   grants = 0;
   readonly #world: World;
+  /** All events are recorded in the world's time, whatever the clock of their process says. */
+  readonly #clock: SimulatedProcess;
   readonly #recorders = new Map<string, HistoryRecorder>();
   readonly #held = new Map<string, Set<Seen>>();
-  readonly #complaints: string[] = [];
-  readonly #findings: Finding[] = [];
+  readonly #evicted = new Set<string>();
 
   constructor(world: World) {
     this.#world = world;
+    this.#clock = new SimulatedProcess(world, "world", 0);
   }
 
-  /** Whoever tells, tells it in the time of the world, whatever its own clock says. */
   recorder(name: string): HistoryRecorder {
-    let recorder = this.#recorders.get(name);
-    if (recorder === undefined) {
-      const clock = new WorldClock(this.#world);
-      this.#recorders.set(name, (recorder = new HistoryRecorder(name, historyArray(this.events), clock)));
-    }
-    return recorder;
+    if (!this.#recorders.has(name))
+      this.#recorders.set(name, new HistoryRecorder(name, historyArray(this.events), this.#clock));
+    return this.#recorders.get(name);
   }
 
-  complain(text: string): void {
-    this.#complaints.push(`${text} at ${this.#world.nowMs.toFixed(1)} ms`);
+  complain(check: string, text: string, requests: readonly RecordedRequest[] = []): void {
+    const atMs = this.#world.nowMs;
+    const timeline = (): string => {
+      const history = assemble(this.events);
+      const operations = history.operations.filter(({ id }) => requests.some((request) => request.id === id));
+      return draw(history, { promise: check, text, operations, fromMs: atMs, toMs: atMs });
+    };
+    const complaint = { check, text: `${check}: ${text} at ${atMs.toFixed(1)} ms` };
+    this.complaints.push(requests.length === 0 ? complaint : { ...complaint, draw: timeline });
   }
 
   granted(lock: HeldLock, wish: Wish, by: SimulatedProcess, request: RecordedRequest): Seen {
     this.grants++;
-    const isHeld = lock.isHeld();
-    // Between the grant and this line a process may be stopped, but no event of the world passes.
-    if (!isHeld && !lock.signal.aborted)
-      this.#find("S1", `${by.name} was handed ${lock.name} past its deadline (S5)`, [request]);
-    if (lock.mode !== wish.mode) this.complain(`${by.name} asked for ${wish.mode}, got ${lock.mode}`);
+    // No event of the world passes between the grant and this line.
+    if (!lock.isHeld() && !lock.signal.aborted)
+      this.complain("S5", `${by.name} received ${lock.name} past its deadline`, [request]);
+    if (lock.mode !== wish.mode) this.complain("S1", `${by.name} requested ${wish.mode} and received ${lock.mode}`);
     request.granted(lock);
-    const seen: Seen = { lock, by, wish, request, lastDeadlineMs: this.#deadlineMs(lock) };
-    const held = this.#held.get(lock.name);
-    if (held === undefined) this.#held.set(lock.name, new Set([seen]));
-    else held.add(seen);
+    const seen: Seen = { lock, by, wish, request, lastDeadlineMs: this.#world.nowMs + lock.remainingMs() };
+    this.#held.set(lock.name, (this.#held.get(lock.name) ?? new Set()).add(seen));
     lock.signal.addEventListener("abort", () => {
-      // The signal of a leader's term also aborts when it is to stop.
-      const { reason } = lock.signal as { reason: unknown };
+      // The signal of a term also aborts when the leader is asked to stop.
+      const { reason } = lock.signal;
       if (reason instanceof LockLostError && reason.reason !== "handed-over") request.lost(reason.reason);
     });
     return seen;
   }
 
+  failed(requests: readonly RecordedRequest[], error: Error): void {
+    for (const { id } of requests) this.errors.set(id, error.message);
+  }
+
   releasing(seen: Seen): void {
-    this.#held.get(seen.lock.name)?.delete(seen);
+    this.#forget(seen);
     seen.request.releasing();
   }
 
-  /** After every event: those who believe that they hold a name are such as the rule lets in together, in token order. */
+  /** An eviction overrides mutual exclusion. The history checker accounts for its grace period. */
+  evicting(name: string, token: bigint): void {
+    this.#evicted.add(`${token} ${name}`);
+  }
+
+  /** The clients that believe they hold a name must be compatible under the queue rule, in token order. */
   look(): void {
     for (const [name, all] of this.#held) {
       const holders: Seen[] = [];
       for (const seen of all) {
-        if (seen.by.dead) all.delete(seen);
+        if (seen.by.dead) this.#forget(seen);
         else if (seen.lock.isHeld()) {
-          holders.push(seen);
-          this.#noteRenewal(seen);
+          if (this.#evicted.size === 0 || !this.#evicted.has(`${seen.lock.token} ${name}`)) holders.push(seen);
+          this.#recordDeadline(seen);
         }
       }
       if (holders.length < 2) continue;
       holders.sort((left, right) => (left.lock.token < right.lock.token ? -1 : 1));
-      const joined = heldPrefix(holders.map(({ wish }) => wish));
-      const odd = holders[joined];
-      if (odd === undefined) continue;
-      const who = holders.map(({ by }) => by.name).join(", ");
-      this.#find(
-        "S1",
-        `${who} hold ${name} together, against the rule`,
-        holders.map(({ request }) => request),
-      );
-      all.delete(odd);
+      const excess = holders[heldPrefix(holders.map(({ wish }) => wish))];
+      if (excess === undefined) continue;
+      const requests = holders.map(({ request }) => request);
+      this.complain("S1", `${holders.map(({ by }) => by.name).join(", ")} hold ${name} together`, requests);
+      this.#forget(excess);
     }
   }
 
-  /** All that was found, in words and pictures. `passesOnWithinMs`: see `HistoryOptions`. */
-  verdict(passesOnWithinMs: number | undefined): Complaint[] {
-    const report = checkHistory(this.events, { passesOnWithinMs, complete: true });
-    const history = assemble(this.events);
-    const found = this.#findings.map(({ promise, text, atMs, ids }): Complaint => {
-      const operations = history.operations.filter(({ id }) => ids.includes(id));
-      const violation = { promise, text, operations, fromMs: atMs, toMs: atMs };
-      return { text: `${promise}: ${text} at ${atMs.toFixed(1)} ms`, drawing: draw(history, violation) };
-    });
-    const judged = report.violations.map((each): Complaint => ({
-      text: `${each.promise}: ${each.text}`,
-      drawing: report.draw(each),
-    }));
-    return [...found, ...judged, ...this.#complaints.map((text) => ({ text }))];
+  #forget(seen: Seen): void {
+    const all = this.#held.get(seen.lock.name);
+    if (all?.delete(seen) && all.size === 0) this.#held.delete(seen.lock.name);
   }
 
-  #find(promise: Judged, text: string, requests: readonly RecordedRequest[]): void {
-    this.#findings.push({ promise, text, atMs: this.#world.nowMs, ids: requests.map(({ id }) => id) });
-  }
-
-  #noteRenewal(seen: Seen): void {
-    const deadlineMs = this.#deadlineMs(seen.lock);
-    if (deadlineMs < seen.lastDeadlineMs + 1) return;
+  #recordDeadline(seen: Seen): void {
+    const deadlineMs = this.#world.nowMs + seen.lock.remainingMs();
+    // The holder's clock drifts, so its deadline moves a little all the time.
+    if (deadlineMs >= seen.lastDeadlineMs + 1) seen.request.look(seen.lock);
+    else if (deadlineMs > seen.lastDeadlineMs - 1) return;
     seen.lastDeadlineMs = deadlineMs;
-    seen.request.look(seen.lock);
-  }
-
-  #deadlineMs(lock: HeldLock): number {
-    return this.#world.nowMs + lock.remainingMs();
-  }
-}
-
-/** The time of the world itself: no process has this clock. */
-class WorldClock {
-  readonly #world: World;
-
-  constructor(world: World) {
-    this.#world = world;
-  }
-
-  monotonicMs(): number {
-    return this.#world.nowMs;
-  }
-
-  wallMs(): number {
-    return this.#world.nowMs;
-  }
-
-  after(): never {
-    throw new Error("nobody waits by the time of the world");
-  }
-
-  stayAlive(): never {
-    throw new Error("nobody lives by the time of the world");
-  }
-
-  random(): number {
-    return this.#world.random();
-  }
-
-  randomBytes(): never {
-    throw new Error("nobody draws identities here");
   }
 }

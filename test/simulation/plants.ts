@@ -1,15 +1,33 @@
-/** Stores with a mistake in them, which the simulation has to find. */
+/** Injected bugs, which the simulation must find. */
 import type { Answer, LeaseStore } from "../../src/core/contract/lease-store.ts";
+import { ConfigError, type Engine, EngineUnavailableError } from "../../src/index.ts";
+import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
+import type { SettingKind } from "./setting.ts";
 
-export type Plant = (store: LeaseStore) => LeaseStore;
+export type Plant = (store: LeaseStore, process: SimulatedProcess) => LeaseStore;
+export type EnginePlant = (engine: Engine, process: SimulatedProcess) => Engine;
 
-/** `store` with some verbs replaced. */
-function altered(store: LeaseStore, verbs: Partial<LeaseStore>): LeaseStore {
-  const bound = (key: keyof LeaseStore): unknown => {
-    const value = verbs[key] ?? store[key];
-    return typeof value === "function" ? value.bind(store) : value;
+/** `kind` with a bug in the engine of each client. */
+export function withBug(kind: SettingKind, plant: EnginePlant): SettingKind {
+  return {
+    ...kind,
+    create: (network, setup) => {
+      const setting = kind.create(network, setup);
+      return { ...setting, engineFor: (process, index) => plant(setting.engineFor(process, index), process) };
+    },
   };
-  return new Proxy(store, { get: (_, key) => bound(key as keyof LeaseStore) });
+}
+
+function altered<T extends object>(target: T, methods: Partial<T>): T {
+  const bound = (key: keyof T): unknown => {
+    const value = methods[key] ?? target[key];
+    return typeof value === "function" ? value.bind(target) : value;
+  };
+  return new Proxy(target, { get: (_, key) => bound(key as keyof T) });
+}
+
+function sleep(process: SimulatedProcess, ms: number): Promise<void> {
+  return new Promise((resolve) => process.after(ms, resolve));
 }
 
 /** Renews what is gone already, as a watchdog that looks at the key and not at the owner. */
@@ -113,3 +131,49 @@ export function takesOverTwice(): Plant {
       },
     });
 }
+
+/** Delivers no notifications, so waiters and evicted holders learn their state only when they renew. */
+export const sendsNoWakeups: Plant = (store) =>
+  altered(store, {
+    open: (events) => store.open({ ...events, granted: () => {}, check: () => {}, checkAll: () => {} }),
+  });
+
+export const confirmsReleasesEarly: Plant = (store, process) =>
+  altered(store, {
+    release: async (...args) => void process.after(50, () => void store.release(...args).catch(() => {})),
+  });
+
+export const hidesHolders: Plant = (store) =>
+  altered(store, { inspect: async (name) => (await store.inspect(name)).filter(({ token }) => token === null) });
+
+export const neverRenews: Plant = (store) =>
+  altered(store, { renew: async (renewals) => renewals.map(() => ({ state: "busy" })) });
+
+export const ignoresMinHolds: Plant = (store) =>
+  altered(store, { request: (request) => store.request({ ...request, minHoldMs: 0 }) });
+
+export const givesWaitersTheFullLease: Plant = (store) =>
+  altered(store, { request: (request) => store.request({ ...request, pendingTtlMs: request.ttlMs }) });
+
+export const failsReads: Plant = (store) =>
+  altered(store, { inspect: () => Promise.reject(new EngineUnavailableError("injected")) });
+
+export const rejectsCandidates: Plant = (store) =>
+  altered(store, {
+    request: (request) => (request.value ? Promise.reject(new ConfigError("injected")) : store.request(request)),
+  });
+
+/** Lets the later of two requests of a process reach the store first. */
+export const reordersRequests: EnginePlant = (engine, process) =>
+  altered(engine, { request: (...args) => sleep(process, 5 * process.random()).then(() => engine.request(...args)) });
+
+export const starvesOneClient: EnginePlant = (engine, process) =>
+  altered(engine, {
+    request: (...args) => sleep(process, process.name === "client-0" ? 20_000 : 0).then(() => engine.request(...args)),
+  });
+
+export const admitsOneReaderTooMany: EnginePlant = (engine) =>
+  altered(engine, {
+    request: (spec, signal) =>
+      engine.request(spec.mode === "shared" ? { ...spec, limit: spec.limit + 1 } : spec, signal),
+  });

@@ -1,32 +1,30 @@
-/** Plays a program in a world: same program, same outcome. */
-import type { Engine } from "../../src/core/contract/engine.ts";
-import { connect, type LockManager } from "../../src/index.ts";
+/** Plays a program in a world. The same program always has the same outcome. */
+import { connect } from "../../src/index.ts";
 import type { HistoryEvent } from "../../engine-kit/history/index.ts";
-import type { Weather } from "../../engine-kit/simulation/network.ts";
 import { SimulatedProcess, World } from "../../engine-kit/simulation/world.ts";
-import { ELECTION, nameOf, SimulatedClient } from "./client.ts";
+import { check, promptMsOf } from "./checks.ts";
+import { type Fleet, SimulatedClient } from "./client.ts";
+import { CLIENTS } from "./draw.ts";
+import { type ImpactSpan, impactsOf, lastStepMs, OPERATOR_INTERVAL_MS } from "./impacts.ts";
+import { Network } from "./network.ts";
 import { type Complaint, Observer } from "./observer.ts";
-import { describeProgram, drawProgram, isFair, type Program, type Shape, type Step } from "./program.ts";
+import {
+  describeProgram,
+  FAIR_WEATHER,
+  isFair,
+  type LockStep,
+  nameOf,
+  type Program,
+  type Setup,
+  type Step,
+} from "./program.ts";
+import { DRIFT, type Setting, type SettingKind, type Shape } from "./setting.ts";
 import { shrink } from "./shrink.ts";
-
-/** The engine's side of a world. */
-export interface Setting {
-  /** A new engine for this process, not opened yet. */
-  engineFor(process: SimulatedProcess): Engine;
-  freeze(server: number, ms: number): void;
-  restart(server: number): void;
-  /** The system has closed the sockets of a dead process. */
-  killed(process: SimulatedProcess): void;
-  /** Called after every event; what it returns is against the rule. */
-  look(): readonly string[];
-}
-
-export interface SettingKind {
-  readonly name: string;
-  readonly shape: Shape;
-  /** `weather` may change while the world lives. */
-  create(world: World, weather: Weather): Setting;
-}
+import { compat } from "./steps/compat.ts";
+import { ELECTION, lead, observe } from "./steps/elections.ts";
+import { job, lock, set } from "./steps/locks.ts";
+import { evict, read } from "./steps/reads.ts";
+import { inside } from "./system.ts";
 
 export interface Outcome {
   readonly program: Program;
@@ -34,201 +32,214 @@ export interface Outcome {
   readonly grants: number;
   readonly events: number;
   readonly history: readonly HistoryEvent[];
-  /** How many terms observers of the election have seen. */
+  /** How many terms the observers of the election have seen. */
   readonly sightings: number;
 }
 
-/** Clocks run up to so much too fast or too slow; the model allows 1 % between two of them. */
-const DRIFT = 0.004;
-const SLICE_MS = 250;
-/** Once all is calm, everything has to come to its end within so many leases, and so much more. */
+const WORK = { lock, set, job, lead, observe, read, evict, compat };
+/** After the last fault, all steps must end within this many leases, plus the time for which they hold locks. */
 const PATIENCE_LEASES = 10;
 const PATIENCE_MS = 3_000;
 
-export function programOf(seed: number, { shape }: SettingKind): Program {
-  return drawProgram(new World(seed), seed, shape);
+export function play(program: Program, kind: SettingKind): Promise<Outcome> {
+  return new Stage(program, kind).play();
 }
 
-export async function play(program: Program, kind: SettingKind): Promise<Outcome> {
-  const stage = new Stage(program, kind);
-  return await stage.play();
-}
-
-/** Fails with a program made as short as it gets, and a picture. */
-export async function report(outcome: Outcome, kind: SettingKind): Promise<string> {
-  const first = promiseOf(outcome);
-  const failsAlike = async (program: Program): Promise<boolean> => promiseOf(await play(program, kind)) === first;
-  const short = await shrink(outcome.program, failsAlike);
-  const { complaints } = await play(short, kind);
-  const pictures = complaints.map(({ text, drawing }) => drawing ?? text);
-  const seed = `${kind.name}, seed ${outcome.program.seed}: ${outcome.complaints[0]?.text ?? "nothing"}`;
+/** Shrinks the program while it violates `check`, and describes the result with a timeline. */
+export async function report(outcome: Outcome, kind: SettingKind, check = outcome.complaints[0]?.check) {
+  const violationOf = ({ complaints }: Outcome) => complaints.find((each) => each.check === check);
+  const short = await shrink(outcome.program, async (program) => violationOf(await play(program, kind)) !== undefined);
+  const violation = violationOf(await play(short, kind));
   return [
-    seed,
-    `the shortest program that fails like it (${short.steps.length} steps):`,
+    `${kind.name}, seed ${outcome.program.seed}: ${violationOf(outcome)?.text}`,
+    `The shortest program with this violation (${short.steps.length} steps):`,
     describeProgram(short),
-    ...pictures,
+    violation?.draw?.() ?? violation?.text,
   ].join("\n\n");
-}
-
-/** "S1", "L5" … of the first complaint: a shorter program has to fail in the same way. */
-function promiseOf({ complaints }: Outcome): string | undefined {
-  return complaints[0]?.text.slice(0, 2);
 }
 
 class Stage {
   readonly #program: Program;
-  readonly #kind: SettingKind;
+  readonly #setup: Setup;
+  readonly #shape: Shape;
   readonly #world: World;
-  readonly #weather: Weather;
+  readonly #network: Network;
   readonly #setting: Setting;
   readonly #observer: Observer;
-  readonly #clients: SimulatedClient[] = [];
-  readonly #published = new Map<bigint, string>();
-  readonly #sighted = new Map<bigint, string | null>();
+  readonly #fleet: Fleet;
+  readonly #impacts: readonly ImpactSpan[];
 
   constructor(program: Program, kind: SettingKind) {
     this.#program = program;
-    this.#kind = kind;
+    this.#setup = program.setup ?? { leases: "short" };
+    this.#shape = kind.shapeOf(this.#setup);
     this.#world = new World(program.seed);
-    this.#weather = { ...program.weather };
-    this.#setting = kind.create(this.#world, this.#weather);
+    this.#network = new Network(this.#world, { ...FAIR_WEATHER });
+    this.#setting = kind.create(this.#network, this.#setup);
     this.#observer = new Observer(this.#world);
+    this.#impacts = impactsOf(program, this.#shape);
+    const [shape, observer, promptMs] = [this.#shape, this.#observer, promptMsOf(program, this.#shape)];
+    this.#fleet = { shape, observer, promptMs, clients: [], published: new Map(), sighted: new Map() };
   }
 
   async play(): Promise<Outcome> {
-    const { shape } = this.#kind;
-    for (let index = 0; index < shape.clients; index++) void this.#addClient(`client-${index}`);
-    for (const step of this.#program.steps) this.#world.after(step.atMs, () => this.#perform(step));
-    if (!isFair(this.#program.weather))
-      this.#disturb("bad network", "messages and wake-ups are late or lost", shape.toMs + shape.settlesMs);
-    await this.#live(shape.toMs);
-    Object.assign(this.#weather, { lost: 0, doubled: 0, lostWakeups: 0, slow: 0 } satisfies Partial<Weather>);
-    await this.#rest(PATIENCE_LEASES * shape.ttlMs + PATIENCE_MS);
-    await this.#live(this.#world.nowMs + 1.2 * shape.ttlMs + SLICE_MS);
-    await this.#lookForRemains();
-    this.#compareLeaders();
-    this.#observer.recorder("world").tell({ kind: "ended" });
-    // A set that waits for its second name holds the first one unseen: then nobody can say from outside what was free.
-    const judged = this.#program.steps.every((step) => step.do !== "set");
-    const complaints = this.#observer.verdict(judged ? shape.passesOnMs : undefined);
-    const { grants, events: history } = this.#observer;
-    return {
-      program: this.#program,
-      complaints,
-      grants,
-      events: this.#world.events,
-      history,
-      sightings: this.#sighted.size,
-    };
+    const [program, observer] = [this.#program, this.#observer];
+    await inside(this.#world, this.#setting, () => this.#run()).finally(() => this.#setting.dispose?.());
+    for (const [token, value] of this.#fleet.sighted) {
+      const published = this.#fleet.published.get(token) ?? value;
+      if (published !== value) observer.complain("reads", `term ${token} published ${published}, not ${value}`);
+    }
+    observer.recorder("world").tell({ kind: "ended" });
+    const complaints = [...observer.complaints, ...check(observer, program, this.#shape, this.#impacts)];
+    const { grants, events: history } = observer;
+    return { program, complaints, grants, events: this.#world.events, history, sightings: this.#fleet.sighted.size };
+  }
+
+  async #run(): Promise<void> {
+    const { steps, weather } = this.#program;
+    const { ttlMs, maxTtlMs, expiryLagMs = 0 } = this.#shape;
+    const world = this.#world;
+    await this.#prepare();
+    const startMs = world.nowMs;
+    Object.assign(this.#network.weather, weather);
+    for (let index = 0; index < CLIENTS; index++) this.#addClient(`client-${index}`, index, !this.#setup.compat);
+    for (const [index, span] of this.#impacts.entries()) this.#record(String(index), span);
+    for (const step of steps) world.after(step.atMs, () => this.#perform(step));
+    const calmMs = startMs + Math.max(0, ...this.#impacts.map(({ toMs }) => toMs));
+    this.#operate(calmMs);
+    await this.#live(startMs + lastStepMs(this.#program));
+    if (!isFair(weather) || this.#setup.leases === "short") {
+      Object.assign(this.#network.weather, FAIR_WEATHER);
+      this.#network.readEveryMs.clear();
+    }
+    const workMs = steps.map((step) => (step.count ?? 1) * (step.holdMs ?? 0) + (step.forMs ?? step.repeatMs ?? 0));
+    await this.#settle(Math.max(world.nowMs, calmMs) + workMs.reduce((sum, ms) => sum + ms, 0));
+    // A dead waiter may be granted just before its lease expires.
+    await this.#live(Math.max(world.nowMs, calmMs) + ttlMs + maxTtlMs + expiryLagMs);
+    this.#checkRemains();
+    await this.#settle(world.nowMs);
+  }
+
+  async #prepare(): Promise<void> {
+    const state = { isDone: false };
+    const prepared = this.#setting.prepare?.().finally(() => (state.isDone = true));
+    if (prepared === undefined) return;
+    do await this.#live(this.#world.nowMs + 100);
+    while (!state.isDone);
+    await prepared;
   }
 
   async #live(untilMs: number): Promise<void> {
     await this.#world.live(untilMs, () => {
       this.#observer.look();
-      for (const text of this.#setting.look()) this.#observer.complain(text);
+      for (const text of this.#setting.check?.() ?? []) this.#observer.complain(...text.split(": "));
     });
   }
 
-  /** Lives until nobody is busy any more, but not longer than `mostMs`. */
-  async #rest(mostMs: number): Promise<void> {
-    const untilMs = this.#world.nowMs + mostMs;
-    while (this.#clients.some(({ busy }) => busy.length > 0) && this.#world.nowMs < untilMs) {
-      await this.#live(this.#world.nowMs + SLICE_MS);
-    }
-    for (const { process, busy } of this.#clients) {
-      if (busy.length > 0) this.#observer.complain(`L5: ${process.name} is still at ${busy.join(", ")}`);
+  /** Runs until all steps have ended, which is expected by `dueMs`. */
+  async #settle(dueMs: number): Promise<void> {
+    const { clients } = this.#fleet;
+    const { ttlMs } = this.#shape;
+    const untilMs = dueMs + PATIENCE_LEASES * ttlMs + PATIENCE_MS;
+    while (clients.some(({ busy }) => busy.length > 0) && this.#world.nowMs < untilMs)
+      await this.#live(this.#world.nowMs + ttlMs / 4);
+    for (const { process, busy } of clients) {
+      if (busy.length === 0) continue;
+      this.#observer.complain("L5", `${process.name} has not finished ${busy.join(", ")}`);
+      this.#kill(process);
     }
   }
 
-  #addClient(name: string): Promise<LockManager> {
-    const process = new SimulatedProcess(this.#world, name, this.#world.between(-DRIFT, DRIFT));
-    const locks = new Promise<LockManager>((resolve) => {
-      const open = (): void => {
-        connect(this.#setting.engineFor(process)).then(resolve, () => process.after(SLICE_MS, open));
-      };
-      this.#world.after(0, () => process.deliver(open));
-    });
-    const { shape } = this.#kind;
-    const [observer, published, sighted] = [this.#observer, this.#published, this.#sighted];
-    this.#clients.push(new SimulatedClient({ process, observer, locks, ttlMs: shape.ttlMs, published, sighted }));
-    return locks;
+  #addClient(name: string, index: number, connects = false): SimulatedClient {
+    const { drift = DRIFT } = this.#shape;
+    const process = new SimulatedProcess(this.#world, name, this.#world.between(-drift, drift));
+    const { leases, lazy, skewsMs, compat } = this.#setup;
+    process.stepClock(skewsMs?.[index] ?? 0);
+    const options = { ttlMs: leases === "short" ? this.#shape.ttlMs : undefined, lazy };
+    const open = async () => await connect(this.#setting.engineFor(process, index), options);
+    const client = new SimulatedClient(process, this.#fleet, open);
+    this.#fleet.clients.push(client);
+    if (compat) client.drivers = this.#setting.driversFor(process, index);
+    if (connects) client.start("connect", () => client.locks());
+    return client;
   }
 
   #perform(step: Step): void {
-    if (step.do === "freeze") {
-      this.#setting.freeze(step.server, step.ms);
-      this.#disturb(
-        `freeze ${step.server} ${step.atMs}`,
-        `server ${step.server} is frozen`,
-        this.#world.nowMs + step.ms,
-      );
-      return;
-    }
-    if (step.do === "restart") {
-      this.#setting.restart(step.server);
-      this.#disturb(
-        `restart ${step.atMs}`,
-        `server ${step.server} is restarted`,
-        this.#world.nowMs + 2 * this.#kind.shape.ttlMs,
-      );
-      return;
-    }
-    const client = this.#clients[step.client];
-    if (client === undefined || client.process.dead) return;
-    if (step.do === "kill") {
-      this.#observer.recorder("world").tell({ kind: "killed", victim: client.process.name });
-      client.process.kill();
-      this.#setting.killed(client.process);
-    } else if (step.do === "pause") this.#pause(client.process, step.ms);
-    else client.start(step);
+    const network = this.#network;
+    const client = this.#fleet.clients[step.client];
+    const process = client?.process;
+    const server = this.#setting.servers[step.server];
+    if (step.do === "jitter") Object.assign(network.weather, { slow: step.share, slowMs: step.upToMs });
+    else if (client === undefined) this.#setting.apply(step);
+    else if (process.dead) return;
+    else if (step.do === "kill") this.#kill(process);
+    else if (step.do === "pause") this.#pause(process, step.ms);
+    else if (step.do === "busy") network.readEveryMs.set(process, step.everyMs);
+    else if (step.do === "partition") network.partition(process, server, step.ms);
+    else if (step.do === "stall") for (const link of network.linksOf(process, server)) link.stall(step.ms);
+    else if (step.do === "reset") for (const link of network.linksOf(process)) link.reset();
+    else if (step.do === "deafen") network.linksOf(process).forEach((link) => link.isSubscriber && link.drop());
+    else if (step.visitor) this.#visit(step, client);
+    else client.start(step.do, () => WORK[step.do](client, step));
+  }
+
+  #visit(step: LockStep, next: SimulatedClient): void {
+    const visitor = this.#addClient(`visitor-${this.#fleet.clients.length}`, step.client);
+    visitor.start("visit", async () => {
+      await lock(visitor, step);
+      this.#kill(visitor.process);
+      const attempt = { do: "lock", name: step.name, kind: "mutex", holdMs: 1, waitMs: 0 } as const;
+      next.start("lock", () => lock(next, attempt));
+    });
+  }
+
+  /** A quarantine begins and ends only when a client is active, so the manual has operators list the locks. */
+  #operate(untilMs: number): void {
+    const restart = this.#program.steps.find((step) => step.do === "restart");
+    if (!this.#shape.quarantineMs || restart === undefined) return;
+    const operator = this.#addClient("operator", 0);
+    const list = (): void => {
+      if (operator.busy.length === 0) operator.start("read", () => read(operator, { name: 0, via: "name" }));
+      if (this.#world.nowMs < untilMs) this.#world.after(OPERATOR_INTERVAL_MS, list);
+    };
+    this.#world.after(restart.atMs + OPERATOR_INTERVAL_MS / 2, list);
+  }
+
+  #kill(process: SimulatedProcess): void {
+    this.#observer.recorder("world").tell({ kind: "killed", victim: process.name });
+    process.kill();
+    for (const link of this.#network.linksOf(process)) link.close();
   }
 
   #pause(process: SimulatedProcess, ms: number): void {
     const recorder = this.#observer.recorder("world");
     if (!process.paused) recorder.tell({ kind: "stopped", victim: process.name });
     process.pause(ms);
-    this.#world.after(ms, () => {
-      if (!process.paused) recorder.tell({ kind: "resumed", victim: process.name });
-    });
+    this.#world.after(ms, () => process.paused || recorder.tell({ kind: "resumed", victim: process.name }));
   }
 
-  #disturb(fault: string, what: string, untilMs: number): void {
+  #record(fault: string, { fromMs, toMs, impact, what }: ImpactSpan): void {
     const recorder = this.#observer.recorder("world");
-    recorder.tell({ kind: "disturbed", fault, what, breaksExclusion: false });
-    this.#world.after(untilMs - this.#world.nowMs, () => recorder.tell({ kind: "calmed", fault }));
+    this.#world.after(fromMs, () => recorder.tell({ kind: "disturbed", fault, what, impact, breaksExclusion: false }));
+    this.#world.after(toMs, () => recorder.tell({ kind: "calmed", fault }));
   }
 
-  /** Somebody new finds every name free, and nothing in its queue. */
-  async #lookForRemains(): Promise<void> {
-    const { names, ttlMs } = this.#kind.shape;
-    let ended = Infinity;
-    const look = async (locks: LockManager): Promise<void> => {
-      for (const name of [ELECTION, ...Array.from({ length: names }, (_, index) => nameOf(index))]) {
-        const { held, pending } = await locks.query({ prefix: name });
-        if (held.length + pending.length > 0)
-          this.#observer.complain(
-            `L3: ${held.length} held and ${pending.length} pending requests stay behind in ${name}`,
-          );
-        const lock = await locks.tryAcquire(name, { ttlMs });
-        if (lock === null) this.#observer.complain(`L1: ${name} was not free in the end`);
-        await lock?.release();
+  /** A new client must find every queue empty and the shared names free. */
+  #checkRemains(): void {
+    const client = this.#addClient("last", 1);
+    const observer = this.#observer;
+    const inspect = async (): Promise<void> => {
+      const locks = await client.locks();
+      const { held, pending } = await locks.query();
+      for (const { name } of [...held, ...pending]) observer.complain("L3", `a request for ${name} was left behind`);
+      for (const name of [ELECTION, nameOf(0), nameOf(1)]) {
+        const attempt = await locks.tryAcquire(name);
+        if (attempt === null) observer.complain("L1", `${name} was not free in the end`);
+        await attempt?.release();
       }
     };
-    this.#addClient("last")
-      .then(look)
-      .catch((error: unknown) => this.#observer.complain(`the last look failed: ${String(error)}`))
-      .finally(() => (ended = this.#world.nowMs));
-    const untilMs = this.#world.nowMs + PATIENCE_LEASES * ttlMs + PATIENCE_MS;
-    while (this.#world.nowMs < Math.min(ended, untilMs)) await this.#live(this.#world.nowMs + SLICE_MS);
-    if (ended === Infinity) this.#observer.complain("L5: the last look never ended");
-  }
-
-  /** What observers of the election saw is what leaders have published. */
-  #compareLeaders(): void {
-    for (const [token, value] of this.#sighted) {
-      const published = this.#published.get(token);
-      if (published !== undefined && published !== value)
-        this.#observer.complain(`term ${token} published ${published}, observers saw ${String(value)}`);
-    }
+    client.start("the final check", () =>
+      inspect().catch((error: unknown) => observer.complain("L5", `the final check failed: ${String(error)}`)),
+    );
   }
 }

@@ -1,168 +1,116 @@
-/**
- * What happens in a simulated world, as data: who asks for what and when, who is stopped or killed. A program can be drawn
- * from a seed, made smaller step by step, and read by a person.
- */
+/** A run of the simulation as data, so that it can be generated from a seed, shrunk and printed. */
 import type { Weather } from "../../engine-kit/simulation/network.ts";
-import type { World } from "../../engine-kit/simulation/world.ts";
 
 /** A number is a semaphore's permits. */
 export type Kind = "mutex" | "read" | "write" | number;
 
-export type Step = { readonly atMs: number } & (
-  | {
-      readonly do: "lock";
-      readonly client: number;
-      readonly kind: Kind;
-      readonly name: number;
-      readonly holdMs: number;
-      /** Null: for ever. 0: `tryAcquire`. */
-      readonly waitMs: number | null;
-    }
-  | {
-      readonly do: "set";
-      readonly client: number;
-      readonly names: readonly number[];
-      readonly shared: boolean;
-      readonly holdMs: number;
-      readonly waitMs: number | null;
-    }
-  /** Stands for election for `forMs`; resigns each term after `termMs`. */
-  | { readonly do: "lead"; readonly client: number; readonly termMs: number; readonly forMs: number }
-  /** Looks who leads, for `forMs`. */
-  | { readonly do: "observe"; readonly client: number; readonly forMs: number }
-  | { readonly do: "pause"; readonly client: number; readonly ms: number }
-  | { readonly do: "kill"; readonly client: number }
-  | { readonly do: "freeze"; readonly server: number; readonly ms: number }
-  /** What it means is the world's affair: with or without its data. */
-  | { readonly do: "restart"; readonly server: number }
-);
+export interface LockStep {
+  readonly do: "lock";
+  readonly client: number;
+  readonly kind: Kind;
+  readonly name: number;
+  readonly holdMs: number;
+  /** Null waits forever; 0 is `tryAcquire`. */
+  readonly waitMs: number | null;
+  readonly ttlMs?: number;
+  readonly minHoldMs?: number;
+  /** Uses `request` with a callback instead of a handle. */
+  readonly scoped?: boolean;
+  /** Makes this many requests in one turn of the event loop. */
+  readonly count?: number;
+  /** Acquires the lock again after each release, for this long. */
+  readonly repeatMs?: number;
+  readonly renewals?: readonly { readonly afterMs: number; readonly ttlMs: number }[];
+  /** Instead of releasing, the holder transfers the lock, and competes with this client to take it over. */
+  readonly transferTo?: number;
+  /** A new process connects, performs the step and exits. `client` then tries to acquire the lock. */
+  readonly visitor?: boolean;
+}
+
+export type Work =
+  | LockStep
+  | { do: "set"; client: number; names: readonly number[]; shared: boolean; holdMs: number; waitMs: number | null }
+  /** Campaigns for `forMs`, and resigns each term after `termMs`. */
+  | { do: "lead"; client: number; termMs: number; forMs: number }
+  | { do: "observe"; client: number; forMs: number }
+  | { do: "read"; client: number; name: number; via: "name" | "list" | "leader" }
+  | { do: "evict"; client: number; name: number; graceMs: number }
+  | { do: "job"; client: number; runKey: string | undefined; holdMs: number }
+  /** A lock of `holdfast/redlock`. */
+  | { do: "compat"; client: number; name: number; legacyKeys: boolean; ttlMs: number; holdMs: number };
+
+export type Fault =
+  | { do: "pause"; client: number; ms: number }
+  | { do: "kill"; client: number }
+  /** The client reads its sockets only every `everyMs` from now on. */
+  | { do: "busy"; client: number; everyMs: number }
+  /** From now on, this share of messages takes up to `upToMs`. */
+  | { do: "jitter"; share: number; upToMs: number }
+  /** Closes the client's connections. */
+  | { do: "reset"; client: number }
+  /** The client's subscriber connections die without notice. */
+  | { do: "deafen"; client: number }
+  /** A stall delays the open connections; a partition also delays new ones. */
+  | { do: "stall" | "partition"; client: number; server: number; ms: number }
+  /** The server is frozen, is a replica, rejects the password or is at `maxclients` for `ms`. */
+  | { do: "freeze" | "demote" | "rejectLogin" | "rejectClients"; server: number; ms: number }
+  /** The server is down for `ms`. It loses its data if the shape says so. */
+  | { do: "restart"; server: number; ms?: number; maxSessionMs?: number };
+
+export type Step = { readonly atMs: number } & (Work | Fault);
+
+/** The configuration of the deployment and its clients. Each world reads the fields that apply to it. */
+export interface Setup {
+  /** Short leases and timeouts produce many expiries and races. With default ones, the tight checks apply. */
+  readonly leases: "short" | "default";
+  readonly servers?: number;
+  /** The offset of each client's wall clock. */
+  readonly skewsMs?: readonly number[];
+  readonly lazy?: boolean;
+  /** Redis: half of the clients name this database in their options, and the others call `select()`. */
+  readonly database?: number;
+  /** Redlock: the nodes keep their data in a restart. */
+  readonly persistent?: boolean;
+  readonly durableNodes?: boolean;
+  /** Redlock: half of the clients use other host names for the same nodes. */
+  readonly aliases?: boolean;
+  /** The clients use `holdfast/redlock` only. */
+  readonly compat?: boolean;
+  /** ZooKeeper: one DNS name stands for all members. */
+  readonly oneName?: boolean;
+  readonly unfair?: boolean;
+}
 
 export interface Program {
-  /** Decides everything that the program leaves open: latencies, losses, clocks. */
+  /** Determines what the program leaves open: latencies, losses and clock rates. */
   readonly seed: number;
+  /** Default: short leases. */
+  readonly setup?: Setup;
   readonly weather: Weather;
   readonly steps: readonly Step[];
 }
 
-/** What a world can do, and how big programs for it are. */
-export interface Shape {
-  readonly clients: number;
-  readonly names: number;
-  readonly servers: number;
-  readonly ttlMs: number;
-  /** Locks are held for up to so long; one in ten for up to three leases. */
-  readonly holdMs: number;
-  /** Steps begin in this span. */
-  readonly fromMs: number;
-  readonly toMs: number;
-  /** How long after a bad network has become a good one the engine may still suffer from it. */
-  readonly settlesMs: number;
-  /** How long a free lock may wait for the next holder while nothing disturbs the engine. */
-  readonly passesOnMs: number;
-  readonly shared: boolean;
-  readonly restarts: boolean;
-}
-
-const FAIR_WEATHER: Weather = { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 };
-
-/** A third of all programs run in fair weather. */
-export function drawWeather(world: World): Weather {
-  if (world.chance(1 / 3)) return FAIR_WEATHER;
-  return {
-    lost: world.between(0, 0.05),
-    doubled: world.between(0, 0.03),
-    lostWakeups: world.chance(0.3) ? 1 : world.between(0, 0.2),
-    slow: world.between(0, 0.1),
-    slowMs: 150,
-  };
-}
+export const FAIR_WEATHER: Weather = { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 };
 
 export function isFair({ lost, doubled, lostWakeups, slow }: Weather): boolean {
   return lost === 0 && doubled === 0 && lostWakeups === 0 && slow === 0;
 }
 
-/** About `size` steps of work, and faults among them. */
-export function drawProgram(world: World, seed: number, shape: Shape, size = 60): Program {
-  const weather = drawWeather(world);
-  // Without sets it is also judged how soon a free lock passes on.
-  const sets = world.chance(0.5);
-  const steps = Array.from({ length: size }, () => drawStep(world, shape)).filter((step) => sets || step.do !== "set");
-  return { seed, weather, steps: steps.sort((left, right) => left.atMs - right.atMs) };
+export function nameOf(index: number): string {
+  return `name-${index}`;
 }
 
-function drawStep(world: World, shape: Shape): Step {
-  const below = (most: number): number => Math.floor(world.random() * most);
-  const { ttlMs } = shape;
-  const atMs = Math.round(world.between(shape.fromMs, shape.toMs));
-  const client = below(shape.clients);
-  const ms = (most: number): number => Math.ceil(world.random() * most);
-  const holdMs = ms(world.chance(0.1) ? 3 * ttlMs : shape.holdMs);
-  const waitMs = world.chance(0.3) ? null : world.chance(0.2) ? 0 : ms(2 * ttlMs);
-  const dice = world.random();
-  if (dice < 0.6) {
-    const kinds: Kind[] = shape.shared ? ["mutex", "read", "write", 1 + below(4)] : ["mutex"];
-    return {
-      atMs,
-      do: "lock",
-      client,
-      kind: kinds[below(kinds.length)] ?? "mutex",
-      name: below(shape.names),
-      holdMs,
-      waitMs,
-    };
-  }
-  if (dice < 0.7) {
-    const names = Array.from({ length: 1 + below(3) }, () => below(shape.names));
-    return { atMs, do: "set", client, names, shared: shape.shared && world.chance(0.3), holdMs, waitMs };
-  }
-  if (dice < 0.78) return { atMs, do: "lead", client, termMs: holdMs, forMs: ms(1_500) };
-  if (dice < 0.8) return { atMs, do: "observe", client, forMs: ms(1_500) };
-  if (dice < 0.93) return { atMs, do: "pause", client, ms: ms(2.5 * ttlMs) };
-  if (dice < 0.95) return { atMs, do: "kill", client };
-  const server = below(shape.servers);
-  if (shape.restarts && dice < 0.97) return { atMs, do: "restart", server };
-  return { atMs, do: "freeze", server, ms: ms(1.5 * ttlMs) };
-}
-
-/** The program for a person, one line per step. */
-export function describeProgram({ seed, weather, steps }: Program): string {
-  const sky = isFair(weather) ? "fair weather" : `weather ${JSON.stringify(weather)}`;
+/** One line per step. */
+export function describeProgram({ seed, setup, weather, steps }: Program): string {
+  const network = isFair(weather) ? "reliable network" : `network ${JSON.stringify(weather)}`;
   return [
-    `seed ${seed}, ${sky}`,
+    `seed ${seed}, ${JSON.stringify(setup ?? {})}, ${network}`,
     ...steps.map((step) => `${String(step.atMs).padStart(6)} ms  ${describeStep(step)}`),
   ].join("\n");
 }
 
-function describeStep(step: Step): string {
-  if ("server" in step) {
-    return `server ${step.server} ${step.do === "freeze" ? `is frozen for ${step.ms} ms` : "is restarted"}`;
-  }
-  return `client-${step.client} ${describeDeed(step)}`;
-}
-
-function describeDeed(step: Exclude<Step, { readonly server: number }>): string {
-  switch (step.do) {
-    case "lock": {
-      const { kind, name, holdMs } = step;
-      const what = typeof kind === "number" ? `one of ${kind} permits` : kind;
-      return `asks for name-${name} (${what})${patience(step.waitMs)}, holds it for ${holdMs} ms`;
-    }
-    case "set":
-      return `asks for names ${step.names.join(", ")} (${step.shared ? "shared" : "exclusive"})${patience(step.waitMs)}, holds them for ${step.holdMs} ms`;
-    case "lead":
-      return `stands for election for ${step.forMs} ms, resigns after ${step.termMs} ms`;
-    case "observe":
-      return `looks who leads, for ${step.forMs} ms`;
-    case "pause":
-      return `is stopped for ${step.ms} ms`;
-    case "kill":
-      return "is killed";
-    default:
-      return step satisfies never;
-  }
-}
-
-function patience(waitMs: number | null): string {
-  if (waitMs === null) return "";
-  return waitMs === 0 ? " if it is free" : `, waits at most ${waitMs} ms`;
+export function describeStep({ do: verb, client, ...details }: Step & { client?: number }): string {
+  const fields = Object.entries(details).filter(([key, value]) => key !== "atMs" && (value ?? false) !== false);
+  const words = [verb, ...fields.map(([key, value]) => `${key}=${JSON.stringify(value).replaceAll('"', "")}`)];
+  return [...(client === undefined ? [] : [`client-${client}`]), ...words].join(" ");
 }

@@ -6,9 +6,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
 import type { Weather } from "../../engine-kit/simulation/network.ts";
-import { play, type SettingKind } from "./play.ts";
+import { play } from "./play.ts";
 import * as plants from "./plants.ts";
 import { describeProgram, type Kind, type Program, type Step } from "./program.ts";
+import type { SettingKind } from "./setting.ts";
 import { leaseWorld } from "./worlds/lease.ts";
 
 const RUNS = Number(process.env["HOLDFAST_RUNS"] ?? 40);
@@ -18,6 +19,7 @@ const name = fc.nat(1);
 const atMs = fc.nat(2_500);
 const holdMs = fc.oneof({ weight: 5, arbitrary: fc.integer({ min: 1, max: 60 }) }, fc.integer({ min: 1, max: 900 }));
 const waitMs = fc.oneof(fc.constant(null), fc.nat(600));
+const transferTo = fc.oneof({ weight: 6, arbitrary: fc.constant(undefined) }, client);
 const kind: fc.Arbitrary<Kind> = fc.oneof(
   fc.constantFrom<Kind>("mutex", "read", "write"),
   fc.integer({ min: 1, max: 4 }),
@@ -26,7 +28,7 @@ const kind: fc.Arbitrary<Kind> = fc.oneof(
 const step: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 8,
-    arbitrary: fc.record({ do: fc.constant("lock" as const), atMs, client, kind, name, holdMs, waitMs }),
+    arbitrary: fc.record({ do: fc.constant("lock" as const), atMs, client, kind, name, holdMs, waitMs, transferTo }),
   },
   {
     weight: 2,
@@ -71,11 +73,11 @@ function programs(size: number): fc.Arbitrary<Program> {
 function keepsPromises(world: () => SettingKind, size: number): fc.IAsyncProperty<[Program]> {
   return fc.asyncProperty(programs(size), async (each) => {
     const { complaints } = await play(each, world());
-    assert.equal(complaints[0], undefined, complaints.map(({ text, drawing }) => drawing ?? text).join("\n\n"));
+    assert.equal(complaints[0], undefined, complaints.map(({ text, draw }) => draw?.() ?? text).join("\n\n"));
   });
 }
 
-test("recipes keep their promises over a bad network", async () => {
+test("recipes keep their guarantees over an unreliable network", async () => {
   await fc.assert(keepsPromises(leaseWorld, 60), { numRuns: RUNS, reporter });
 });
 
@@ -86,7 +88,7 @@ function reporter(details: fc.RunDetails<[Program]>): void {
   assert.fail(`seed ${details.seed}, path ${details.counterexamplePath}\n${steps}\n${String(details.errorInstance)}`);
 }
 
-test("planted: a semaphore with one permit too many: a program that shows it is found, and made short", async () => {
+test("injected bug: a semaphore with one permit too many is found and shrunk", async () => {
   const property = keepsPromises(() => leaseWorld({ plant: plants.givesOnePermitTooMany }), 12);
   const details = await fc.check(property, { numRuns: 500, seed: 1 });
   assert.ok(details.failed, `${details.numRuns} programs found nothing`);

@@ -1,53 +1,28 @@
-/**
- * The zookeeper engine and its client, byte for byte, over a simulated network to a simulated server: sessions that expire,
- * local deadlines, ephemeral nodes, watches that are set again, a server that freezes and is restarted.
- */
+/** The ZooKeeper engine and its client, byte for byte, over a simulated network to a simulated ensemble. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { assemble } from "../../engine-kit/history/assemble.ts";
-import { endingOf } from "../../engine-kit/history/operation.ts";
-import { play, programOf, report } from "./play.ts";
-import type { Program } from "./program.ts";
+import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
+import { play } from "./play.ts";
+import { FAIR_WEATHER, type Program } from "./program.ts";
 import { zookeeperWorld } from "./worlds/zookeeper.ts";
 
-const SEEDS = 15;
+const SEEDS = 20;
 
-test(`${SEEDS} seeds keep every promise`, async () => {
-  const kind = zookeeperWorld();
-  let grants = 0;
-  let losses = 0;
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const outcome = await play(programOf(seed, kind), kind);
-    assert.deepEqual(outcome.complaints, [], outcome.complaints.length > 0 ? await report(outcome, kind) : "");
-    grants += outcome.grants;
-    const endings = assemble(outcome.history)
-      .operations.filter(({ grantedAtMs }) => grantedAtMs !== undefined)
-      .map(endingOf);
-    losses += endings.filter((ending) => ending === "deadline" || ending === "lost").length;
-  }
-  assert.ok(grants > SEEDS * 15, `only ${grants} grants: the simulation has hardly locked anything`);
-  assert.ok(losses > SEEDS / 5, `only ${losses} locks were lost with their session`);
+test(`${SEEDS} seeds violate nothing`, async () => {
+  const outcomes = await assertSeedsPass(zookeeperWorld(), SEEDS);
+  const losses = outcomes.flatMap(({ history }) => history.filter(({ kind }) => kind === "lost")).length;
+  assert.ok(losses > SEEDS / 5, `only ${losses} locks were lost`);
 });
 
-test("the same seed gives the same world", async () => {
-  const kind = zookeeperWorld();
-  const first = await play(programOf(7, kind), kind);
-  assert.deepEqual(await play(programOf(7, kind), kind), first);
-});
+test("the same seed gives the same history", () => assertDeterministic(zookeeperWorld()));
 
-test("planted: a server that ends sessions before their time: two hold at once", async () => {
-  const kind = zookeeperWorld({ hasty: true });
-  for (let seed = 1; seed <= 60; seed++) {
-    const { complaints } = await play(programOf(seed, kind), kind);
-    if (complaints.some(({ text }) => text.startsWith("S1"))) return;
-  }
-  assert.fail("60 seeds found nothing");
-});
+test("injected bug: a server that expires sessions early admits two holders", () =>
+  assertFound(zookeeperWorld({ hasty: true }), /^S1/, { leases: "short" }));
 
-test("an observer of an election goes on being told after its session has ended", async () => {
+test("an observer of an election is still notified after its session has expired", async () => {
   const program: Program = {
     seed: 1,
-    weather: { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 },
+    weather: FAIR_WEATHER,
     steps: [
       { atMs: 100, do: "observe", client: 0, forMs: 8_000 },
       { atMs: 200, do: "pause", client: 0, ms: 2_500 },

@@ -1,17 +1,19 @@
 -- A small Redis for the simulation: it keeps the keys of any number of servers and runs the product's own scripts on them. It
 -- knows the commands that those scripts use, with the replies that Redis gives to a script, and no others.
 --
--- Globals for the caller: command(server, micros, text), forget(server) and copy(from, to). `text` has the words of a command, with
+-- Globals for the caller: command(server, database, micros, read_only, text), forget(server) and copy(from, to). `text` has the words of a command, with
 -- SEPARATOR between them. The answer is JSON: {"reply": …} or {"error": "…"}, and "messages": what was published, in order.
+
+collectgarbage("generational")
 
 local SEPARATOR = "\31"
 local ESCAPED_NUL = "\30"
 local servers = {}
 -- While a command is carried out: its server's keys, who listens there, and the server's time, which stands still meanwhile.
-local keys, listeners, messages, now_micros, now_ms
+local keys, listeners, messages, now_micros, now_ms, is_read_only
 
 local function server_of(id)
-  servers[id] = servers[id] or { keys = {}, listeners = {}, scripts = {} }
+  servers[id] = servers[id] or { databases = {}, listeners = {}, scripts = {} }
   return servers[id]
 end
 
@@ -154,6 +156,11 @@ function redis_commands.HGETALL(key)
   return reply
 end
 
+function redis_commands.HKEYS(key)
+  local hash = value_of(key)
+  return { table.unpack(hash and hash.order or {}) }
+end
+
 function redis_commands.TIME()
   return { tostring(now_micros // 1000000), tostring(now_micros % 1000000) }
 end
@@ -162,6 +169,8 @@ function redis_commands.PUBLISH(channel, message)
   messages[#messages + 1] = { channel, message }
   return listeners[channel] or 0
 end
+
+function redis_commands.PUBSUB(_, channel) return { channel, listeners[channel] or 0 } end -- NUMSUB
 
 function redis_commands.PING() return { ok = "PONG" } end
 
@@ -177,18 +186,26 @@ function redis_commands.UNLISTEN(channel)
   return 1
 end
 
--- KEYS match "prefix*" only: what SCAN is asked for here.
-function redis_commands.SCAN(_, _, pattern)
-  local prefix, reply = string.gsub(string.sub(pattern, 1, -2), "\\(.)", "%1"), {}
+local WILDCARDS = { ["*"] = ".*", ["?"] = "." }
+
+-- Returns all matching keys in one page. The pattern may contain *, ? and escapes.
+function redis_commands.SCAN(_, _, glob)
+  local pattern, reply = string.gsub(glob, "(\\?)(%p)", function(escape, char)
+    return escape == "" and WILDCARDS[char] or "%" .. char
+  end), {}
   for key in pairs(keys) do
-    if string.sub(key, 1, #prefix) == prefix and find(key) then reply[#reply + 1] = key end
+    if string.find(key, "^" .. pattern .. "$") and find(key) then reply[#reply + 1] = key end
   end
   table.sort(reply)
   return { "0", reply }
 end
 
+local WRITES = { SET = true, DEL = true, PEXPIRE = true, HSET = true, HDEL = true }
+
 local function call(name, ...)
-  local run = redis_commands[string.upper(name)]
+  if not redis_commands[name] then name = string.upper(name) end
+  local run = redis_commands[name]
+  if is_read_only and WRITES[name] then error("READONLY You can't write against a read only replica.", 0) end
   if not run then error("ERR unknown command '" .. name .. "'", 0) end
   return run(...)
 end
@@ -255,11 +272,9 @@ end
 
 local ESCAPES = { ['"'] = '\\"', ["\\"] = "\\\\" }
 
-local function quoted(text)
-  return '"' .. string.gsub(text, '[%c"\\]', function(char)
-    return ESCAPES[char] or string.format("\\u%04x", string.byte(char))
-  end) .. '"'
-end
+for byte = 0, 31 do ESCAPES[string.char(byte)] = string.format("\\u%04x", byte) end
+
+local function quoted(text) return '"' .. string.gsub(text, '[%c"\\]', ESCAPES) .. '"' end
 
 -- As Redis turns the values of Lua into replies: numbers lose their fraction, lists end at the first nil.
 local function encode(value)
@@ -283,9 +298,10 @@ local function words_of(text)
   end
 end
 
-function command(id, micros, text)
+function command(id, database, micros, read_only, text)
   local server = server_of(id)
-  keys, listeners, messages = server.keys, server.listeners, {}
+  server.databases[database] = server.databases[database] or {}
+  keys, listeners, messages, is_read_only = server.databases[database], server.listeners, {}, read_only
   now_micros = math.floor(micros)
   now_ms = now_micros // 1000
   local done, reply = pcall(carry_out, server, words_of(text))
@@ -305,4 +321,4 @@ local function copy_of(value)
 end
 
 -- The keys alone, as a replica receives them.
-function copy(from, to) server_of(to).keys = copy_of(server_of(from).keys) end
+function copy(from, to) server_of(to).databases = copy_of(server_of(from).databases) end

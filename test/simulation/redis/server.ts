@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { LuaFactory } from "wasmoon";
 import { SimulatedProcess, type World } from "../../../engine-kit/simulation/world.ts";
+import type { Link } from "../network.ts";
 
 const SEPARATOR = "\x1f";
 /** Stands in for NUL, at which the interpreter would truncate a string. */
@@ -16,12 +17,12 @@ interface Reply {
 }
 
 interface Interpreter {
-  command(server: number, micros: number, text: string): string;
+  command(server: number, database: number, micros: number, isReadOnly: boolean, text: string): string;
   forget(server: number): void;
   copy(from: number, to: number): void;
 }
 
-/** One interpreter for all: making one takes longer than a whole world. */
+/** All servers share one interpreter, because creating one takes longer than a whole run. */
 const interpreter: Interpreter = await createInterpreter();
 let servers = 0;
 
@@ -29,14 +30,25 @@ async function createInterpreter(): Promise<Interpreter> {
   const lua = await new LuaFactory().createEngine();
   lua.global.set("sha_of", (text: string) => createHash("sha1").update(text).digest("hex"));
   await lua.doString(readFileSync(new URL("server.lua", import.meta.url), "utf8"));
+  const { lua: api, address } = lua.global;
   return {
-    command: lua.global.get("command") as Interpreter["command"],
+    // The library's wrapper creates a Lua thread for each call, which costs more than most commands.
+    command: (server, database, micros, isReadOnly, text) => {
+      api.lua_getglobal(address, "command");
+      for (const value of [server, database, micros]) api.lua_pushnumber(address, value);
+      api.lua_pushboolean(address, Number(isReadOnly));
+      api.lua_pushstring(address, text);
+      api.lua_callk(address, 5, 1, 0, null);
+      const reply = api.lua_tolstring(address, -1, null);
+      api.lua_settop(address, -2);
+      return reply;
+    },
     forget: lua.global.get("forget") as Interpreter["forget"],
     copy: lua.global.get("copy") as Interpreter["copy"],
   };
 }
 
-/** Who listens to a channel on a server. */
+/** A subscription to a channel. */
 export interface Listener {
   readonly channel: string;
   readonly receive: (message: string) => void;
@@ -44,8 +56,13 @@ export interface Listener {
 
 export class SimulatedRedis {
   readonly process: SimulatedProcess;
+  readonly links: Set<Link> = new Set();
+  /** The error with which new connections fail, if they do. */
+  refusal: string | undefined;
+  isReplica: boolean = false;
+  /** Whether it reports `appendonly yes` and `appendfsync always`. */
+  isDurable: boolean = false;
   readonly #listeners = new Set<Listener>();
-  readonly #onRestart = new Set<() => void>();
   #id = servers++;
   #run: string;
 
@@ -54,17 +71,20 @@ export class SimulatedRedis {
     this.#run = this.#newRun();
   }
 
-  /** Carries out a command, now. Throws what Redis answers with an error. */
-  command(words: readonly string[]): unknown {
+  /** Executes a command immediately. Throws an error reply. */
+  command(words: readonly string[], database: number = 0): unknown {
     const [verb = ""] = words;
     if (verb === "info") return this.#info();
-    const { reply, error, messages } = this.#evaluate(words);
+    if (verb === "config") return ["appendfsync", "always"];
+    if (verb === "client") return `id=1 db=${database}`;
+    if (verb === "ping") return "PONG";
+    const { reply, error, messages } = this.#evaluate(words, database);
     for (const [channel, message] of messages) {
       for (const listener of this.#listeners) if (listener.channel === channel) listener.receive(message);
     }
     if (error !== undefined) {
       const failure = new Error(error);
-      // Clients live with errors of their servers. A gap of the simulation must not pass for one of these.
+      // Clients tolerate error replies, which would hide a command that the simulation lacks.
       if (error.includes("ERR unknown command"))
         queueMicrotask(() => {
           throw failure;
@@ -83,51 +103,54 @@ export class SimulatedRedis {
     if (this.#listeners.delete(listener)) this.#evaluate(["unlisten", listener.channel]);
   }
 
-  /** Everything is forgotten, all connections break, and the server is another incarnation. */
-  restartEmpty(): void {
-    interpreter.forget(this.#id);
+  /** Closes all connections and takes a new run id. The data is kept. */
+  restart(): void {
     this.#run = this.#newRun();
-    this.#listeners.clear();
-    const broken = [...this.#onRestart];
-    this.#onRestart.clear();
-    for (const each of broken) each();
+    this.disconnectAll();
   }
 
-  /** What it remembers now, for a replica that receives it later. */
+  restartEmpty(): void {
+    this.restart();
+    this.deleteData();
+  }
+
+  disconnectAll(): void {
+    for (const link of this.links) link.reset();
+  }
+
+  deleteData(): void {
+    interpreter.forget(this.#id);
+  }
+
+  /** Takes a snapshot of the data, for a replica that receives it later. */
   copy(): number {
     const copy = servers++;
     interpreter.copy(this.#id, copy);
     return copy;
   }
 
-  /** It remembers what another server did when it was copied. */
+  /** Replaces the data with a snapshot. */
   load(copy: number): void {
     interpreter.copy(copy, this.#id);
     interpreter.forget(copy);
-  }
-
-  /** Called once, at the next restart. Returns what takes it away. */
-  whenRestarted(listener: () => void): () => void {
-    this.#onRestart.add(listener);
-    return () => void this.#onRestart.delete(listener);
   }
 
   get run(): string {
     return this.#run;
   }
 
-  #evaluate(words: readonly string[]): Reply {
+  #evaluate(words: readonly string[], database = 0): Reply {
     const micros = this.process.wallMs() * 1_000;
-    return JSON.parse(
-      interpreter.command(this.#id, micros, words.join(SEPARATOR).replaceAll("\0", ESCAPED_NUL)),
-    ) as Reply;
+    const text = words.join(SEPARATOR).replaceAll("\0", ESCAPED_NUL);
+    return JSON.parse(interpreter.command(this.#id, database, micros, this.isReplica, text)) as Reply;
   }
 
   #info(): string {
     const lines = [
       "redis_version:7.4.0",
       `run_id:${this.#run}`,
-      "role:master",
+      `role:${this.isReplica ? "slave" : "master"}`,
+      `aof_enabled:${Number(this.isDurable)}`,
       "maxmemory_policy:noeviction",
       "maxmemory:0",
     ];

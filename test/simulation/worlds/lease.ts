@@ -1,66 +1,56 @@
-/** The lease engine over a simulated network; the server keeps its queues by the pure rule, and is watched all the same. */
+/** The lease engine over a simulated network. The server keeps its queues by the pure rule, and a witness checks every change. */
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
-import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
-import { SimulatedServer, SimulatedStore, type Weather } from "../../../engine-kit/simulation/network.ts";
-import type { SimulatedProcess, World } from "../../../engine-kit/simulation/world.ts";
-import type { Setting, SettingKind } from "../play.ts";
+import { SimulatedServer, SimulatedStore } from "../../../engine-kit/simulation/network.ts";
+import type { Network } from "../network.ts";
+import type { Plant } from "../plants.ts";
+import { nameOf, type Setup } from "../program.ts";
+import { DRIFT, type Setting, type SettingKind, type Shape } from "../setting.ts";
 import { keptId, Witness } from "../witness.ts";
 
-export interface LeaseWorldOptions {
-  /** Changes the store of each client: to plant a mistake that must be found. */
-  readonly plant?: ((store: LeaseStore) => LeaseStore) | undefined;
+const WITNESSED = ["election", nameOf(0), nameOf(1)];
+
+/** The shape of the engines that are built on `LeaseEngine`. It lacks "order", because this world reorders messages. */
+export function leaseShape({ leases }: Setup): Shape {
+  const common = { servers: 1, features: ["shared", "minHold", "transfer", "renew"], faults: [] };
+  if (leases === "short") return { ...common, ttlMs: 300, maxTtlMs: 600, recoveryMs: 0, passesOnMs: 600 };
+  return { ...common, ttlMs: 30_000, maxTtlMs: 60_000, recoveryMs: 8_000, waiterLeaseMs: 10_000, expiryLagMs: 300 };
 }
 
-const DRIFT = 0.004;
-const NAMES = 2;
-
-/** Of the programs for engines with leases and one server. */
-export const LEASED = {
-  clients: 4,
-  names: 2,
-  servers: 1,
-  ttlMs: 300,
-  toMs: 3_000,
-  settlesMs: 0,
-  passesOnMs: 600,
-  holdMs: 60,
-  shared: true,
-  restarts: false,
-};
-
-export function leaseWorld({ plant = (store) => store }: LeaseWorldOptions = {}): SettingKind {
-  const shape = { ...LEASED, fromMs: 0 };
-  return { name: "lease", shape, create: (world, weather) => createSetting(world, weather, plant) };
+/** `plant` injects a bug into the store of each client. */
+export function leaseWorld({ plant = (store) => store }: { plant?: Plant } = {}): SettingKind {
+  return { name: "lease", shapeOf: leaseShape, create: (network, setup) => createSetting(network, setup, plant) };
 }
 
-function createSetting(world: World, weather: Weather, plant: (store: LeaseStore) => LeaseStore): Setting {
+function createSetting({ world, weather }: Network, { leases }: Setup, plant: Plant): Setting {
   const server = new SimulatedServer(world, world.between(-DRIFT, DRIFT));
   const space = new MemorySpace();
-  const connect = (process: SimulatedProcess): LeaseStore =>
-    plant(new SimulatedStore(process, server, weather, new MemoryStore(space, server.process)));
   const witness = new Witness();
-  const wrong: string[] = [];
+  const violations: string[] = [];
   server.onVerb = () => {
     const now = { monoMs: server.process.monotonicMs(), wallMs: server.process.wallMs() };
-    for (const name of ["election", ...Array.from({ length: NAMES }, (_, index) => `name-${index}`)]) {
-      const queue = space.list(name, now).map(({ asked, events, mode, limit, token, expiresAtMs }) => ({
-        // A late copy of its command may stand behind a hold that is only kept.
-        requestId: events === undefined ? keptId(token) : asked.requestId,
+    for (const name of WITNESSED) {
+      // Earlier releases call the field `asked`.
+      const queue = space.list(name, now).map(({ asked, spec, events, mode, limit, token, expiresAtMs }) => ({
+        // A late copy of a request may be queued behind its own minimum hold.
+        requestId: events === undefined ? keptId(token) : (spec ?? asked).requestId,
         mode,
         limit,
         token,
         expiresAtMs,
       }));
-      wrong.push(...witness.look(name, queue, now.monoMs));
+      violations.push(...witness.look(name, queue, now.monoMs));
     }
   };
+  const timeoutMs = leases === "short" ? undefined : 5_000;
   return {
-    engineFor: (process) => new LeaseEngine(connect(process), process),
-    freeze: (_, ms) => server.process.pause(ms),
-    restart: () => {},
-    killed: () => {},
-    look: () => wrong.splice(0),
+    servers: [server.process],
+    engineFor: (process) => {
+      const store = new SimulatedStore(process, server, weather, new MemoryStore(space, server.process), timeoutMs);
+      return new LeaseEngine(plant(store, process), process);
+    },
+    apply: ({ ms }) => server.process.pause(ms),
+    check: () => violations.splice(0),
   };
 }

@@ -1,47 +1,38 @@
-/** The redis engine with its own scripts, over a simulated network to one simulated server. */
-import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
-import { RedisStore } from "../../../src/engines/redis/store.ts";
-import { RedisClient } from "../../../src/clients/redis/index.ts";
-import type { Weather } from "../../../engine-kit/simulation/network.ts";
-import type { SimulatedProcess, World } from "../../../engine-kit/simulation/world.ts";
-import type { Setting, SettingKind } from "../play.ts";
+/** The Redis engine with its Lua scripts, over a simulated driver and network to one server that keeps its data. */
+import { redis } from "../../../src/engines/redis/index.ts";
+import { redisDeployment } from "../redis/deployment.ts";
 import { SimulatedRedis } from "../redis/server.ts";
-import { SimulatedSockets } from "../redis/source.ts";
-import type { Plant } from "../plants.ts";
-import { LEASED } from "./lease.ts";
+import { DRIFT, type SettingKind } from "../setting.ts";
+import { leaseShape } from "./lease.ts";
 
-const DRIFT = 0.004;
-const HOUR_MS = 3_600_000;
-const COMMAND_TIMEOUT_MS = 80;
+const FAULTS = ["busy", "reset", "deafen", "stall", "partition", "restart", "demote", "rejectLogin", "rejectClients"];
+const SHORT_TIMEOUTS = { commandTimeoutMs: 80, connectTimeoutMs: 80 };
 
-export function redisWorld(plant: Plant = (store) => store): SettingKind {
-  const shape = { ...LEASED, fromMs: 20 };
-  return { name: "redis", shape, create: (world, weather) => createSetting(world, weather, plant) };
-}
-
-function createSetting(world: World, weather: Weather, plant: Plant): Setting {
-  const server = new SimulatedRedis(world, "server", world.between(-DRIFT, DRIFT));
-  const sockets = new Map<SimulatedProcess, SimulatedSockets>();
+export function redisWorld(): SettingKind {
   return {
-    engineFor: (process) => {
-      const own = new SimulatedSockets(process, weather);
-      sockets.set(process, own);
-      const limits = { commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: COMMAND_TIMEOUT_MS, secrets: [] };
-      const connect = async (): Promise<RedisClient> =>
-        new RedisClient(own.source(server), { clock: process, ...limits });
-      const store = new RedisStore({
-        connect,
-        clock: process,
-        prefix: "holdfast:",
-        rememberMs: HOUR_MS,
-        minReplicas: 0,
-        replicaTimeoutMs: 1_000,
-      });
-      return new LeaseEngine(plant(store), process);
+    name: "redis",
+    drawSetup: (world) => ({ lazy: world.chance(0.2), database: world.chance(0.1) && 3, compat: world.chance(0.05) }),
+    shapeOf: (setup) => {
+      const shape = leaseShape(setup);
+      return {
+        ...shape,
+        features: [...shape.features, "order"],
+        faults: FAULTS,
+        recoveryMs: Math.max(shape.recoveryMs, 1_000),
+      };
     },
-    freeze: (_, ms) => server.process.pause(ms),
-    restart: () => {},
-    killed: (process) => sockets.get(process)?.hangUp(),
-    look: () => [],
+    create: (network, setup) => {
+      const server = new SimulatedRedis(network.world, "server", network.world.between(-DRIFT, DRIFT));
+      const deployment = redisDeployment(network, [server], setup, false);
+      const timeouts = setup.leases === "short" ? SHORT_TIMEOUTS : {};
+      const clients = new Map();
+      return {
+        ...deployment,
+        engineFor: (process, index) => {
+          if (!clients.has(process)) clients.set(process, deployment.driversFor(process, index)[0]);
+          return redis({ client: clients.get(process), clock: process, ...timeouts });
+        },
+      };
+    },
   };
 }

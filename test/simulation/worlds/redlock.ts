@@ -1,75 +1,79 @@
-/** The redlock engine with its own scripts, over a simulated network to several simulated servers, which may be restarted empty. */
-import { RedlockEngine } from "../../../src/engines/redlock/engine.ts";
-import { firstList, textOf, voteKey } from "../../../src/engines/redlock/members.ts";
-import type { Server } from "../../../src/engines/redlock/node.ts";
-import { NODE_KEY, VOTE_KEY } from "../../../src/engines/redlock/scripts.ts";
-import { type RedlockSettings, type Settings, settingsOf } from "../../../src/engines/redlock/settings.ts";
-import type { Weather } from "../../../engine-kit/simulation/network.ts";
-import type { SimulatedProcess, World } from "../../../engine-kit/simulation/world.ts";
-import type { Setting, SettingKind } from "../play.ts";
+/** The Redlock engine with its Lua scripts, over a simulated driver and network to three or five nodes. */
+import { redlock, type RedlockOptions } from "../../../src/engines/redlock/index.ts";
+import { connect } from "../../../src/index.ts";
+import { SimulatedProcess } from "../../../engine-kit/simulation/world.ts";
+import type { Network } from "../network.ts";
+import type { Setup } from "../program.ts";
+import { redisDeployment } from "../redis/deployment.ts";
 import { SimulatedRedis } from "../redis/server.ts";
-import { SimulatedSockets } from "../redis/source.ts";
+import { DRIFT, type Setting, type SettingKind, type Shape } from "../setting.ts";
 
-const DRIFT = 0.004;
-const TTL_MS = 300;
+const SHORT_SETTINGS = { maxTtlMs: 300, nodeTimeoutMs: 20, maxClockSkewMs: 50 };
+/** The clock guard takes a drift of `maxClockSkewMs` within two quarantines for a jump, which is 0.2% by default. */
+const SYNCHRONIZED_DRIFT = 0.000_05;
+const FAULTS = ["busy", "reset", "deafen", "stall", "partition", "restart", "rejectLogin", "rejectClients"];
 
-export interface RedlockWorldOptions extends RedlockSettings {
-  readonly nodes?: number | undefined;
-  /** A wrong quorum, which must be found. Default: the right one. */
-  readonly quorum?: number | undefined;
+export interface RedlockWorldOptions extends RedlockOptions {
+  /** Default: as the program says. */
+  readonly nodes?: number;
 }
 
-export function redlockWorld({ nodes = 3, quorum, ...given }: RedlockWorldOptions = {}): SettingKind {
-  const right = settingsOf(nodes, { maxTtlMs: TTL_MS, nodeTimeoutMs: 20, maxClockSkewMs: 50, ...given });
-  const settings = { ...right, quorum: quorum ?? right.quorum };
-  const shape = {
-    clients: 4,
-    names: 2,
-    servers: nodes,
-    ttlMs: TTL_MS,
-    fromMs: 20,
-    toMs: 3_000,
-    // A connection that hung while it was opened is given up after so long.
-    settlesMs: 5_000,
-    passesOnMs: 1_500,
-    holdMs: 60,
-    shared: false,
-    restarts: true,
+export function redlockWorld({ nodes, ...options }: RedlockWorldOptions = {}): SettingKind {
+  const shapeOf = ({ leases, servers = 3, persistent, durableNodes }: Setup): Shape => {
+    const common = { servers: nodes ?? servers, features: ["transfer", "renew", "order"], faults: FAULTS };
+    const losesData = !persistent && !durableNodes;
+    // A connection attempt that hangs is abandoned after 5 s.
+    if (leases === "short")
+      return { ...common, losesData, ttlMs: 300, maxTtlMs: 300, recoveryMs: 5_000, passesOnMs: 1_500 };
+    const timing = { ttlMs: 30_000, maxTtlMs: 60_000, recoveryMs: 6_000, expiryLagMs: 1_750, waiterLeaseMs: 10_000 };
+    // A silent connection is replaced after 250 ms, a claim reserves the lock for 250 ms, and a ballot waits 50 ms.
+    const quarantineMs = durableNodes ? 0 : 61_300;
+    return { ...common, ...timing, losesData, quarantineMs, timersMs: 600, drift: SYNCHRONIZED_DRIFT };
   };
-  return { name: "redlock", shape, create: (world, weather) => createSetting(world, weather, settings) };
+  return {
+    name: "redlock",
+    drawSetup: (world) => {
+      const compat = world.chance(0.1);
+      return {
+        servers: world.chance(0.2) && 5,
+        compat,
+        // The legacy keys are lost in an empty restart, as with `redlock` itself.
+        persistent: compat || world.chance(0.1),
+        durableNodes: !compat && world.chance(0.15),
+        database: world.chance(0.05) && 3,
+        aliases: world.chance(0.05),
+      };
+    },
+    shapeOf,
+    create: (network, setup) => createSetting(network, setup, shapeOf(setup), options),
+  };
 }
 
-function createSetting(world: World, weather: Weather, settings: Settings): Setting {
-  const nodes = Array.from(
-    { length: settings.nodes },
-    (_, index) => new SimulatedRedis(world, `node-${index}`, world.between(-DRIFT, DRIFT)),
-  );
-  // As `holdfast` has left them: the first use of an empty deployment is no part of this world.
-  const servers = nodes.map(({ run, process: { name } }) => ({ id: run.slice(0, 8), address: name }));
-  const members = textOf(firstList(servers));
-  for (const [index, { run }] of nodes.entries()) {
-    const key = voteKey(run, settings.maxTtlMs, members);
-    const record = { id: servers[index]?.id ?? "", run, ttl: String(settings.maxTtlMs), members, key, locks: "1" };
-    nodes[index]?.command(["hset", NODE_KEY, ...Object.entries(record).flat(), "floor", "0", "floor_at", "0"]);
-    nodes[index]?.command(["set", VOTE_KEY, key]);
-  }
-  const sockets = new Map<SimulatedProcess, SimulatedSockets>();
+function createSetting(network: Network, setup: Setup, shape: Shape, options: RedlockOptions): Setting {
+  const { world } = network;
+  const isShort = setup.leases === "short";
+  const { drift = DRIFT } = shape;
+  const nodes = Array.from({ length: shape.servers }, (_, index) => {
+    const node = new SimulatedRedis(world, `node-${index}`, world.between(-drift, drift));
+    node.isDurable = !shape.losesData;
+    return node;
+  });
+  const deployment = redisDeployment(network, nodes, setup, shape.losesData);
+  const settings = { ...(isShort ? SHORT_SETTINGS : {}), durableNodes: setup.durableNodes, ...options };
+  const clients = new Map();
+  const engineFor = (process: SimulatedProcess, index: number, bootstrap = false) => {
+    if (!clients.has(process)) clients.set(process, deployment.driversFor(process, index));
+    return redlock({ clients: clients.get(process), clock: process, ...settings, bootstrap });
+  };
   return {
-    engineFor: (process) => {
-      const own = new SimulatedSockets(process, weather);
-      sockets.set(process, own);
-      const servers = nodes.map((node): Server => ({
-        address: node.process.name,
-        source: own.source(node),
-        secrets: [],
-        release: () => {},
-      }));
-      return new RedlockEngine(settings, process, async () => servers);
+    ...deployment,
+    engineFor,
+    prepare: async () => {
+      const process = new SimulatedProcess(world, "installer", 0);
+      await new Promise((resolve) => process.after(0, resolve));
+      const locks = await connect(engineFor(process, 0, true), { ttlMs: shape.ttlMs });
+      await locks.request("first use", () => {});
+      await locks.close();
     },
-    freeze: (server, ms) => nodes[server]?.process.pause(ms),
-    // However many have no vote yet: a deployment whose nodes were all restarted starts again by itself.
-    restart: (server) => nodes[server]?.restartEmpty(),
-    killed: (process) => sockets.get(process)?.hangUp(),
-    look: () => [],
   };
 }

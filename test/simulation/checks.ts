@@ -1,0 +1,80 @@
+/** Chooses the bounds for a program and runs the history checker with them. */
+import { assemble } from "../../engine-kit/history/assemble.ts";
+import { starvation } from "../../engine-kit/history/checks/starvation.ts";
+import { draw } from "../../engine-kit/history/drawing.ts";
+import { checkHistory, type HistoryEvent, type Violation } from "../../engine-kit/history/index.ts";
+import { groupBy } from "../../engine-kit/history/operation.ts";
+import type { ImpactSpan } from "./impacts.ts";
+import { MAX_LATENCY_MS } from "./network.ts";
+import type { Complaint, Observer } from "./observer.ts";
+import { nameOf, type Program } from "./program.ts";
+import type { Shape } from "./setting.ts";
+
+/** Enough to open a subscription or create a container, queue, and confirm the lease. */
+const HANDOFF_ROUND_TRIPS = 8;
+/** A lost wake-up may delay a waiter, and the news of an eviction a holder, by one renewal interval. */
+const KEEP_ALIVE_MS = 10_000;
+const STARVATION_MS = 15_000;
+/** The checks that do not depend on timeouts being generous. */
+const WITH_SHORT_LEASES = /^(S\d|L\d|order|min-hold|job-once|campaign)$/;
+
+/** How long a handoff may take with default leases. */
+export function promptMsOf({ steps }: Program, { timersMs = 0 }: Shape): number {
+  const latencyMs = Math.max(MAX_LATENCY_MS, ...steps.map((step) => step.upToMs ?? 0));
+  const readMs = Math.max(0, ...steps.map((step) => step.everyMs ?? 0));
+  const keepAliveMs = steps.some((step) => step.do === "deafen") ? KEEP_ALIVE_MS : 0;
+  return HANDOFF_ROUND_TRIPS * (2 * latencyMs + readMs) + timersMs + keepAliveMs;
+}
+
+export function check(
+  { events, errors }: Observer,
+  program: Program,
+  shape: Shape,
+  impacts: readonly ImpactSpan[],
+): Complaint[] {
+  const { steps, setup } = program;
+  const isShort = setup?.leases !== "default";
+  const promptMs = promptMsOf(program, shape);
+  // L1 counts a lock as free when no holder is visible, which these steps make untrue.
+  const reserves = steps.some((step) => step.do === "set" || step.minHoldMs || step.renewals || step.transferTo >= 0);
+  const { violations } = checkHistory(events, {
+    complete: true,
+    passesOnWithinMs: isShort && !reserves ? shape.passesOnMs : undefined,
+    strict: {
+      leaseMs: shape.ttlMs,
+      expiryLagMs: shape.expiryLagMs,
+      waiterLeaseMs: shape.waiterLeaseMs,
+      promptMs,
+      processOrder: shape.features.includes("order"),
+      evictionNoticeMs: promptMs,
+    },
+  });
+  const found = isShort
+    ? violations.filter(({ promise }) => WITH_SHORT_LEASES.test(promise))
+    : [...violations, ...starved(events, program, shape)];
+  // Job records are documented to survive the loss of a minority only, and only while a client copies them.
+  const emptied = shape.losesData ? steps.filter((step) => step.do === "restart").length : 0;
+  const mayLoseRecords = emptied > 0 && (isShort || impacts.some(({ impact }) => impact === "outage"));
+  // An operation that `SimulatedClient.call` recorded waits for no lock.
+  const isCall = ({ operations: [first] }: Violation): boolean => first?.name.endsWith("()");
+  return found
+    .filter((violation) => !(violation.promise === "L1" && isCall(violation)))
+    .filter(({ promise }) => !(promise === "job-once" && mayLoseRecords))
+    .map((violation) => ({
+      check: violation.promise,
+      text: [violation.promise, violation.text, errors.get(violation.operations[0]?.id)].filter(Boolean).join(": "),
+      draw: () => draw(assemble(events), violation),
+    }));
+}
+
+/** Redlock takes turns among processes, not requests, so only names with one request per process at a time are checked. */
+function starved(events: readonly HistoryEvent[], { steps, setup }: Program, shape: Shape): Violation[] {
+  const names = steps.filter((step) => step.repeatMs > STARVATION_MS).map((step) => nameOf(step.name));
+  const crowded = steps.filter((step) => step.count > 1).map((step) => nameOf(step.name));
+  if (names.length === 0 || setup?.unfair) return [];
+  const history = assemble(events);
+  return [...groupBy(history.operations, ({ name }) => name)]
+    .filter(([name]) => names.includes(name) && !(shape.quarantineMs !== undefined && crowded.includes(name)))
+    .flatMap(([, operations]) => [...starvation(operations, history, { fromMs: 0, toMs: Infinity }, STARVATION_MS)])
+    .map((violation) => ({ ...violation, promise: "starvation" }));
+}

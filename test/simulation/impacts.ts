@@ -1,0 +1,103 @@
+/**
+ * What the faults of a program may cost. It is derived from the steps alone, so it stays correct while a program is shrunk.
+ * Outside the returned spans, all checks apply.
+ */
+import type { Impact } from "../../engine-kit/history/event.ts";
+import { describeStep, isFair, type Program, type Step } from "./program.ts";
+import type { Shape } from "./setting.ts";
+
+export interface ImpactSpan {
+  readonly fromMs: number;
+  readonly toMs: number;
+  readonly impact: Impact;
+  readonly what: string;
+}
+
+/** The time in which a server is of no use to at least one client. */
+interface Impairment {
+  readonly step: Step & { readonly server: number };
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** How long it takes to replace a connection that was closed. */
+const RECONNECT_MS = 2_000;
+/** How often the operator of a quarantining engine lists the locks after a restart, as the manual asks. */
+export const OPERATOR_INTERVAL_MS = 4_000;
+
+export function lastStepMs({ steps }: Program): number {
+  return Math.max(0, ...steps.map(({ atMs }) => atMs));
+}
+
+export function impactsOf(program: Program, shape: Shape): ImpactSpan[] {
+  return program.setup?.leases === "default" ? withDefaultLeases(program, shape) : withShortLeases(program, shape);
+}
+
+/** The timeouts are so short that any fault can cost a lock. */
+function withShortLeases(program: Program, { recoveryMs, ttlMs }: Shape): ImpactSpan[] {
+  const spans = program.steps.flatMap((step): ImpactSpan[] => {
+    const outage = (ms: number) => [
+      { fromMs: step.atMs, toMs: step.atMs + ms, impact: "outage", what: describeStep(step) },
+    ];
+    if (step.do === "freeze") return outage(step.ms);
+    if (step.do === "restart") return outage((step.ms ?? 0) + 2 * ttlMs + (step.ms > 0 ? RECONNECT_MS : 0));
+    if (["reset", "deafen", "jitter", "busy"].includes(step.do)) return outage(lastStepMs(program) - step.atMs + ttlMs);
+    return "server" in step ? outage(step.ms + RECONNECT_MS) : [];
+  });
+  if (isFair(program.weather)) return spans;
+  const what = "messages and wake-ups are late or lost";
+  return [{ fromMs: 0, toMs: lastStepMs(program) + recoveryMs, impact: "outage", what }, ...spans];
+}
+
+function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[] {
+  const { servers, recoveryMs, failoverMs = 0, quarantineMs = 0 } = shape;
+  const spans: ImpactSpan[] = [];
+  const add = (step: Step, fromMs: number, toMs: number, impact: Impact): void => {
+    if (toMs > fromMs) spans.push({ fromMs, toMs, impact, what: describeStep(step) });
+  };
+  // What an outage interrupts may stay in the store for a lease, and a restarted majority starts with a quarantine.
+  const outage = (step: Step, fromMs: number, toMs: number): void =>
+    add(step, fromMs, toMs + shape.maxTtlMs + quarantineMs, "outage");
+  const impairments: Impairment[] = [];
+  for (const step of steps) {
+    if (step.do === "reset") add(step, step.atMs, step.atMs + RECONNECT_MS, "delay");
+    if (!("server" in step)) continue;
+    const endMs = step.atMs + (step.ms ?? 0) + recoveryMs;
+    // `holdfast/redlock` must work whenever the application's own connections do.
+    if (step.do === "rejectClients" && setup?.compat && steps.every((each) => !breaksConnections(each))) continue;
+    if (step.do === "demote" || step.do === "rejectLogin" || step.do === "rejectClients" || step.maxSessionMs > 0)
+      outage(step, step.atMs, endMs);
+    const votelessMs = step.do === "restart" && quarantineMs > 0 ? quarantineMs + 2 * OPERATOR_INTERVAL_MS : 0;
+    // A server that is back has a held lock again only after the holder's next renewal.
+    const restoreMs = servers > 1 && failoverMs === 0 ? longestLeaseMs(steps, shape) / 3 : 0;
+    impairments.push({ step, fromMs: step.atMs, toMs: endMs + votelessMs + restoreMs });
+  }
+  for (const { step, fromMs, toMs } of impairments) {
+    const concurrent = impairments.filter((other) => other.fromMs <= fromMs && fromMs < other.toMs);
+    const endMs = Math.max(...concurrent.map((other) => other.toMs));
+    if (new Set(concurrent.map((other) => other.step.server)).size < servers / 2) {
+      add(step, fromMs, toMs, "none");
+      add(step, fromMs, Math.min(toMs, fromMs + failoverMs), "delay");
+    } else if (servers === 1 && concurrent.length === 1 && toMs - fromMs < (2 / 3) * shortestLeaseMs(steps, shape)) {
+      // The holders have at least two thirds of their leases left.
+      add(step, fromMs, toMs, "delay");
+    } else outage(step, fromMs, endMs);
+  }
+  return spans;
+}
+
+function breaksConnections(step: Step): boolean {
+  return step.do === "reset" || ("server" in step && step.do !== "rejectClients");
+}
+
+function leasesMs(steps: readonly Step[], { ttlMs }: Shape): number[] {
+  return [ttlMs, ...steps.flatMap((step) => [step, ...(step.renewals ?? [])].map((each) => each.ttlMs ?? ttlMs))];
+}
+
+function shortestLeaseMs(steps: readonly Step[], shape: Shape): number {
+  return Math.min(...leasesMs(steps, shape));
+}
+
+function longestLeaseMs(steps: readonly Step[], shape: Shape): number {
+  return Math.max(...leasesMs(steps, shape));
+}
