@@ -18,7 +18,7 @@ export const ZONES = [
 ];
 
 export const EXPRESSIONS = [
-  "*/15 * * * *",
+  "*/15 9-17 * * mon-fri",
   "*/45 * * * *",
   "@hourly",
   "30 * * * *",

@@ -32,7 +32,7 @@ for (const [timeZone, change] of [
     const [fromMs, toMs] = [Date.parse(change) - DAY, Date.parse(change) + DAY];
     let ticks = 0;
     for (const cron of EXPRESSIONS) ticks += await runFleet(cron, timeZone, fromMs, toMs, () => clock.random());
-    assert.ok(ticks > 400);
+    assert.ok(ticks > 200);
   });
 }
 

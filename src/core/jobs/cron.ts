@@ -50,11 +50,15 @@ function compile(croner: Croner, { cron, timeZone }: TickSchedule): (atMs: numbe
     if (tick) return tick.getTime();
     throw new ConfigError(`the cron expression must match a date that exists; received ${shown(cron)}`);
   };
-  const after = (ms: number): number => found(ticks.nextRun(new Date(ms)));
+  const between = (ms: number): [startMs: number, endMs: number] => {
+    const endMs = found(ticks.nextRun(new Date(Math.floor(ms / 1_000) * 1_000)));
+    return [found(ticks.previousRuns(1, new Date(endMs))[0]), endMs];
+  };
+  // The parser's time zone conversions cost more than the rest of an attempt.
+  let [startMs, endMs] = [0, 0];
   return (atMs) => {
-    let endMs = after(Math.floor(atMs / 1_000) * 1_000);
-    let startMs = found(ticks.previousRuns(1, new Date(endMs))[0]);
-    if (endMs - atMs <= earlyToleranceMs(endMs - startMs)) [startMs, endMs] = [endMs, after(endMs)];
+    if (atMs < startMs || atMs >= endMs) [startMs, endMs] = between(atMs);
+    if (endMs - atMs <= earlyToleranceMs(endMs - startMs)) [startMs, endMs] = between(endMs);
     return { key: withOffset(startMs, toLocal(startMs)), startMs, endMs };
   };
 }

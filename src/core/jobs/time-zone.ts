@@ -9,6 +9,9 @@ const MISLEADING_ABBREVIATIONS = /^(ACT|ART|AST|BST|ECT|MIT|NST|SST)$/i;
 /** IST and CST are used in several countries. EST and MST have no daylight saving time. */
 const AMBIGUOUS_ABBREVIATIONS = /^(CST|EST|IST|MST)$/i;
 
+const MAX_CACHED_ZONES = 64;
+const formats = new Map<string, Intl.DateTimeFormat>();
+
 /** Throws `ConfigError`. */
 export function checkTimeZone(timeZone: string): void {
   const requirement = `the time zone must be an IANA name such as Europe/Berlin; received ${shown(timeZone)}`;
@@ -46,7 +49,9 @@ export function hostOffsetsMs(nowMs: number): number[] {
 /** Returns a function that adds the zone's UTC offset to an instant. */
 export function localClock(timeZone: string | undefined): (ms: number) => number {
   if (timeZone === undefined) return (ms) => ms;
-  const format = new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  const format = formats.get(timeZone) ?? new Intl.DateTimeFormat("en-US", { timeZone, timeZoneName: "longOffset" });
+  if (formats.size >= MAX_CACHED_ZONES) formats.clear();
+  formats.set(timeZone, format);
   return (ms) => {
     const [, sign, hours = 0, minutes = 0] = /GMT([+-])(\d+):(\d+)/.exec(format.format(ms)) ?? [];
     return ms + (sign === "-" ? -1 : 1) * (Number(hours) * 60 + Number(minutes)) * 60_000;
