@@ -11,8 +11,8 @@ if (machine === undefined) {
   await Promise.all(machines.map((each) => once(each, "exit")));
 } else {
   const locks = await connect(url);
-  // Running this program again on the same day (UTC) prints nothing.
-  await locks.oncePer("nightly-report", "1d", async () => console.log("the report is written, once"));
+  // Running this program again before the next 03:00 prints nothing.
+  await locks.oncePer("nightly-report", { cron: "0 3 * * *" }, async () => console.log("the report is written, once"));
   await locks.close();
 }
 
