@@ -4,6 +4,7 @@ import { isInForeground } from "../platform/process-list.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
+import { exitProcess, noteSignal } from "./exit-signal.ts";
 import { ageOf, holderOf, inOrder, tableOf } from "./lock-table.ts";
 import { type Look, lookOf } from "./output.ts";
 import { signalNumber } from "./run/signals.ts";
@@ -60,13 +61,17 @@ export async function watchLocks(locks: LockManager, store: Store, prefix: strin
 }
 
 function enterScreen(refresh: () => void): void {
-  // Node restores the terminal's mode at exit.
   process.once("exit", () => process.stdout.write(LEAVE_SCREEN));
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) {
-    process.once(signal, () => process.exit(signal === "SIGINT" ? EXIT.ok : EXIT.signal + signalNumber(signal)));
+    process.once(signal, () => {
+      noteSignal(signal);
+      exitProcess(signal === "SIGINT" ? EXIT.ok : EXIT.signal + signalNumber(signal));
+    });
   }
   // Reading the terminal would suspend a background process, such as one started by timeout(1).
   if (process.stdin.isTTY && isInForeground()) {
+    // Node does not restore the terminal's mode if the process ends by a signal. After a hangup this fails harmlessly.
+    process.once("exit", () => process.stdin.on("error", () => {}).setRawMode(false));
     process.stdin.setRawMode(true).on("data", (keys: Buffer) => {
       if (QUIT_KEYS.some((key) => keys.includes(key))) process.exit(EXIT.ok);
       if (keys.includes("r")) refresh();

@@ -57,7 +57,7 @@ function primitiveFields(cause: unknown): unknown {
 }
 
 /** Escapes control characters. Names and labels come from other clients, and must not forge log lines or control a terminal. */
-function printable(text: string): string {
+export function printable(text: string): string {
   // Secrets first: an escaped one would no longer match.
   return redact(text).replaceAll(
     /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,

@@ -85,7 +85,8 @@ test("every line for cron runs", async () => {
       const [, schedule, command = ""] = /^((?:\S+ ){4}\S+) +(.*)$/.exec(line) ?? [];
       if (schedule === undefined) {
         // The path and the server are examples; the test has its own.
-        if (!/^PATH=|=redis:/.test(line)) settings += `export ${line.replaceAll("/srv/app", directory.path)}\n`;
+        const own = line.replace(/=redis:.*/, "=sqlite:./cron.db").replaceAll("/srv/app", directory.path);
+        if (!line.startsWith("PATH=")) settings += `export ${own}\n`;
         continue;
       }
       // As cron does: an unescaped % ends the command.

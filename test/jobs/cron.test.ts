@@ -73,6 +73,8 @@ test("the default time zone is the host's", async (t) => {
   const { attempt } = await start(t, "2027-01-12T04:00Z");
   process.env.TZ = "America/Los_Angeles";
   assert.equal(await attempt("2027-01-12T04:00Z", { cron: "0 20 * * *" }), "ran 2027-01-11T20:00:00-08:00");
+  process.env.TZ = "CET-1CEST,M3.5.0,M10.5.0/3";
+  await assert.rejects(attempt("2027-01-12T04:00Z", { cron: "0 20 * * *" }), /no IANA name/);
 });
 
 test("a new expression or time zone neither drops nor repeats a tick", async (t) => {

@@ -83,7 +83,7 @@ type WaitOptions = Pick<RunOptions, "waitMs" | "busyCode" | "quietWhenBusy" | "a
  * retries or names its run takes 0 to mean that the work was done, and the holder may have crashed, so that caller waits.
  */
 function readScheduled(given: Arguments): WaitOptions {
-  if (given.has("retry-failed") || given.has("run-key")) return readWait(given);
+  if (["retry-failed", "run-key", "at"].some((option) => given.has(option))) return readWait(given);
   const quietWhenBusy = !given.has("verbose");
   return {
     waitMs: given.time("wait") ?? 0,

@@ -122,7 +122,11 @@ export class JobRecords {
     const marker = await this.#markers.get(this.#name());
     if (marker === null) return null;
     const [, length, timeZone, runKey] = /^(\w+)(?:@(.+)|#(.+))?$/s.exec(labelled(marker.client).label) ?? [];
-    return { schedule: checkWindow(length === "month" ? length : Number(length), timeZone, runKey), marker };
+    try {
+      return { schedule: checkWindow(length === "month" ? length : Number(length), timeZone, runKey), marker };
+    } catch {
+      return null; // An unreadable label must not keep the job from running.
+    }
   }
 
   /** Writes only if the schedule differs from `current` or its marker needs a new lifetime. */

@@ -6,7 +6,7 @@ import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Client } from "../contract/engine.ts";
 import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
-import type { Hold } from "../locks/hold.ts";
+import { closedInstead, type Hold } from "../locks/hold.ts";
 import { labelled, withLabel } from "../locks/label.ts";
 import type { Wanted } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
@@ -304,10 +304,12 @@ export class JobRun {
 
 /** A callback that has not started has lost no lock. Its period is still due, so the caller may retry as after any outage. */
 function beforeStart(error: unknown): unknown {
-  if (!(error instanceof LockLostError && isStoreFailure(error))) return error;
+  if (!(error instanceof LockLostError && isStoreFailure(error))) return closedInstead(error);
   return new EngineUnavailableError("the job's lock expired before the job could start", { cause: error });
 }
 
 function tooOld({ key }: JobPeriod): ConfigError {
-  return new ConfigError(`the period ${key} ended too long ago to tell whether it ran. Set backfill to run it anyway.`);
+  return new ConfigError(
+    `the period ${key} ended too long ago to tell whether it ran. Set backfill (--at) to run it anyway.`,
+  );
 }

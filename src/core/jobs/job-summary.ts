@@ -1,5 +1,6 @@
 /** Reports the health of jobs. These are functions because the `LockManager` interface gains no required members. */
 import { ConfigError } from "../../runtime/errors.ts";
+import { READ_BYTES } from "../locks/backlog.ts";
 import { labelled } from "../locks/label.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
@@ -59,7 +60,8 @@ export async function describeJob(
   const requests = requestsOf(locks);
   checkName(name);
   checkObject(options, ["graceMs"]);
-  return await requests.keeper.during(summarize(requests, name, checkGrace(options)));
+  const graceMs = checkGrace(options);
+  return await requests.keeper.during(requests.backlog.run(READ_BYTES, () => summarize(requests, name, graceMs)));
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Detects and words the conditions under which a job would otherwise miss or repeat work silently. */
+import { printable } from "../../runtime/errors.ts";
 import type { JobRunning, JobWarning } from "./job.ts";
 import { isBackfill } from "./job-history.ts";
 import type { JobState } from "./job-records.ts";
@@ -17,7 +18,7 @@ export const JOB_WARNINGS = {
 } as const;
 
 function warning(kind: keyof typeof JOB_WARNINGS, name: string, text: string): JobWarning {
-  return { code: JOB_WARNINGS[kind], message: `job ${JSON.stringify(name)}: ${text}` };
+  return { code: JOB_WARNINGS[kind], message: printable(`job ${JSON.stringify(name)}: ${text}`) };
 }
 
 function isoTime(ms: number): string {

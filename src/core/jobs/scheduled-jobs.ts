@@ -3,6 +3,7 @@ import { channel } from "node:diagnostics_channel";
 import { queueMicrotask } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
+import { READ_BYTES } from "../locks/backlog.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { markersOf } from "./hold-markers.ts";
@@ -90,8 +91,10 @@ function successDueMs({ schedule, period: { startMs, endMs } }: Occurrence, dura
 }
 
 export async function jobStatus(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobStatus | null> {
-  const run = await currentRun(requests, name, schedule);
-  return run && (await requests.keeper.during(run.status()));
+  return await requests.backlog.run(READ_BYTES, async () => {
+    const run = await currentRun(requests, name, schedule);
+    return run && (await requests.keeper.during(run.status()));
+  });
 }
 
 export async function clearJob(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobPeriod | null> {

@@ -9,6 +9,9 @@ const MISLEADING_ABBREVIATIONS = /^(ACT|ART|AST|BST|ECT|MIT|NST|SST)$/i;
 /** IST and CST are used in several countries. EST and MST have no daylight saving time. */
 const AMBIGUOUS_ABBREVIATIONS = /^(CST|EST|IST|MST)$/i;
 
+/** A value of `TZ` with a nonzero offset or with daylight saving time. */
+const POSIX_RULE = /^([a-z]{3,}|<[^>]+>)[+-]?(0?[1-9]|\d+[a-z])/i;
+
 const MAX_CACHED_ZONES = 64;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
@@ -36,8 +39,10 @@ export function canonicalZone(timeZone: string): string {
 /** The IANA name of this process's time zone. Throws `ConfigError` if it has none, as with a POSIX rule in `TZ`. */
 export function hostZone(nowMs: number): string {
   const timeZone = new Intl.DateTimeFormat("en-US").resolvedOptions().timeZone as string | undefined;
-  if (timeZone !== undefined && timeZone !== "Etc/Unknown") return timeZone;
-  if (hostOffsetsMs(nowMs).every((offsetMs) => offsetMs === 0)) return "UTC";
+  // Node ignores a rule such as CET-1CEST and uses UTC, but the scheduler follows it.
+  const isIgnoredRule = POSIX_RULE.test(process.env["TZ"] ?? "") && timeZone === "UTC";
+  if (timeZone !== undefined && timeZone !== "Etc/Unknown" && !isIgnoredRule) return timeZone;
+  if (!isIgnoredRule && hostOffsetsMs(nowMs).every((offsetMs) => offsetMs === 0)) return "UTC";
   throw new ConfigError("this host's time zone has no IANA name. Set timeZone (--time-zone).");
 }
 
