@@ -13,7 +13,7 @@ for (const [name, driver] of Object.entries(DRIVERS)) {
   async function setUp() {
     const server = await driver.server();
     const sessions = () => driver.sessions(server);
-    const none = (step = () => {}) =>
+    const none = (step = async () => {}) =>
       eventually(20_000, "no session", async () => (await step(), (await sessions()).length === 0));
     await none();
     return { server, sessions, none };
@@ -29,7 +29,9 @@ for (const [name, driver] of Object.entries(DRIVERS)) {
       await store.release(request.name, request.requestId, 0n);
       // Less than the default timeout in total.
       const untilMs = clock.monotonicMs() + 5_000;
-      await none(() => clock.monotonicMs() < untilMs && clock.advance(50));
+      await none(async () => {
+        if (clock.monotonicMs() < untilMs) await clock.advance(50);
+      });
     }
     for (let step = 0; step < 10; step++) await Promise.all([clock.advance(500), pause(10)]);
     assert.deepEqual(await driver.sessions(server), [], "an idle client does not reconnect");
