@@ -34,7 +34,7 @@ export async function startPrometheus(t, config = {}) {
       interval: "1m",
       input_series: [...series].map(([name, values]) => ({
         series: `${name},instance="app"}`,
-        values: Array.from(values, (value) => value ?? "_").join(" "),
+        values: Array.from(values, (value: string | undefined) => value ?? "_").join(" "),
       })),
       promql_expr_test: checks.map(([expr, samples]) => ({
         expr,
@@ -55,7 +55,7 @@ export async function startPrometheus(t, config = {}) {
 
   return {
     /** Runs `work` before each of `count` scrapes. */
-    async scrape(count, work = () => {}) {
+    scrape: async (count, work: (minute: number) => Promise<unknown> = async () => {}) => {
       for (const last = minutes + count; minutes < last; minutes++) {
         await work(minutes);
         const text = new PrometheusSerializer().serialize((await reader.collect()).resourceMetrics);
