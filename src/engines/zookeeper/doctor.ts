@@ -7,7 +7,8 @@ import { fourLetterWord, type Host, parseConnectionString, type ZooKeeper } from
 import { engineError } from "./errors.ts";
 import { FORMAT, readFormat } from "./schema.ts";
 import { ServerCheck } from "./server-check.ts";
-import { connectClient, type SessionSettings } from "./sessions.ts";
+import type { SessionSettings } from "./options.ts";
+import { connectClient } from "./sessions.ts";
 
 const MIN_VERSION = 3.06;
 /** Loses data: ZOOKEEPER-4925. */

@@ -17,7 +17,8 @@ import type { LockSession } from "./lock-session.ts";
 import { MarkerNodes } from "./markers.ts";
 import { fairQueue, namesOf, type QueueReader, unfairQueue } from "./inspect.ts";
 import { FairRequest } from "./fair-request.ts";
-import { type SessionSettings, Sessions } from "./sessions.ts";
+import type { SessionSettings } from "./options.ts";
+import { Sessions } from "./sessions.ts";
 import { UnfairRequest } from "./unfair-request.ts";
 import { watchQueue } from "./wakeups.ts";
 

@@ -8,6 +8,7 @@ import type { Acl, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { Containers } from "./containers.ts";
 import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { engineError, hasCode, isSessionOver, maybeApplied } from "./errors.ts";
+import type { CreationOrder } from "./creation-order.ts";
 import { Generations } from "./generations.ts";
 import type { RootState } from "./root.ts";
 import { SessionQueue } from "./session-queue.ts";
@@ -18,6 +19,8 @@ export interface LockSessionOptions {
   readonly root: string;
   readonly acl: Acl | undefined;
   readonly rootState: RootState;
+  /** Shared by all sessions, because a burst can fill one and continue in the next. */
+  readonly creations: CreationOrder;
 }
 
 /** A session with a smaller budget for ephemeral paths accepts no new requests. It far exceeds any single path. */
@@ -38,6 +41,7 @@ export class LockSession {
   readonly root: string;
   readonly acl: Acl | undefined;
   readonly rootState: RootState;
+  readonly creations: CreationOrder;
   readonly containers: Containers;
   readonly generations: Generations = new Generations();
   readonly #queues = new Map<string, SessionQueue>();
@@ -49,7 +53,7 @@ export class LockSession {
   #users = 0;
   #retired = false;
 
-  constructor(zk: ZooKeeper, { clock, alarms, root, acl, rootState }: LockSessionOptions) {
+  constructor(zk: ZooKeeper, { clock, alarms, root, acl, rootState, creations }: LockSessionOptions) {
     this.zk = zk;
     this.clock = clock;
     this.alarms = alarms;
@@ -57,6 +61,7 @@ export class LockSession {
     this.acl = acl;
     this.containers = new Containers(zk, clock, acl);
     this.rootState = rootState;
+    this.creations = creations;
     zk.onState((state) => {
       if (state === "connected") for (const remove of this.#removals.splice(0)) void this.deleteWithRetry(remove);
       if (!this.over) return;

@@ -3,6 +3,7 @@ import { hostText } from "../../clients/zookeeper/hosts.ts";
 import {
   type Acl,
   type AuthOptions,
+  type OpenSocket,
   parseConnectionString,
   type SaslOptions,
   type TlsOptions,
@@ -21,8 +22,25 @@ import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { engineError } from "./errors.ts";
-import type { SessionSettings } from "./sessions.ts";
 import { LOGIN_OPTIONS, parseZooKeeperUrl, readLogin } from "./url.ts";
+
+export interface SessionSettings {
+  readonly clock: Clock;
+  /** `host:port,host:port`. */
+  readonly servers: string;
+  readonly root: string;
+  readonly fair: boolean;
+  readonly acl: Acl | undefined;
+  readonly sessionTimeoutMs: number;
+  /** Undefined: read from the servers. */
+  readonly syncLimitMs: number | undefined;
+  readonly connectWithinMs: number;
+  readonly auth: readonly AuthOptions[];
+  readonly sasl?: SaslOptions | undefined;
+  readonly tls: TlsOptions | undefined;
+  /** For tests. Default: Node's sockets. */
+  readonly openSocket?: OpenSocket | undefined;
+}
 
 const HOUR_MS = 3_600_000;
 

@@ -1,5 +1,5 @@
 /** The nodes of one request: created at the end of a queue, found again after a lost reply, and finally deleted. */
-import { ProtocolError } from "../../clients/zookeeper/index.ts";
+import { ProtocolError, ZooKeeperError } from "../../clients/zookeeper/index.ts";
 import type { RequestSpec } from "../../core/contract/engine.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { follows, type OnlyChild } from "./containers.ts";
@@ -14,6 +14,9 @@ export interface OwnNode extends OnlyChild, OwnPlace {
   readonly path: string;
   readonly request: QueuedRequest;
 }
+
+/** Makes the request continue in the next session. It never reaches a caller. */
+const SESSION_FULL = new ZooKeeperError("SESSION_FULL", "the session accepts no more requests");
 
 export class OwnNodes {
   readonly #session: LockSession;
@@ -35,7 +38,7 @@ export class OwnNodes {
   create(container: string, check: () => void): Promise<OwnNode> {
     const queue = this.#session.enterQueue(container);
     this.#queues = this.#queues.concat(queue);
-    return queue.creations.run(() => this.#createWithRetry(queue, check));
+    return this.#session.creations.run(container, () => this.#createWithRetry(queue, check));
   }
 
   async #createWithRetry(queue: SessionQueue, check: () => void): Promise<OwnNode> {
@@ -43,6 +46,7 @@ export class OwnNodes {
     const { container } = queue;
     for (;;) {
       check();
+      if (this.#session.full) throw SESSION_FULL;
       try {
         return await containers.createIn(container, () => this.#create(queue, containers.enter(container)));
       } catch (error) {

@@ -10,7 +10,7 @@ import {
   type WordOptions,
   type ZooKeeper,
 } from "../../clients/zookeeper/index.ts";
-import type { SessionSettings } from "./sessions.ts";
+import type { SessionSettings } from "./options.ts";
 
 const READ_TIMEOUT_MS = 5_000;
 /** The smallest share of the session timeout that must remain for the lease. */

@@ -4,7 +4,6 @@
  */
 import { heldPrefix, watched } from "../../core/contract/queue.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
-import { CreationOrder } from "./creation-order.ts";
 import { indexOf, insertionPoint, parseName, type Place, type QueuedRequest } from "./node-name.ts";
 import { NodeWatcher, type WatchContext } from "./node-watcher.ts";
 import { QueueView } from "./queue-view.ts";
@@ -33,7 +32,6 @@ const NAMES_PER_READ = 16;
 export class SessionQueue {
   readonly view: QueueView;
   readonly container: string;
-  readonly creations: CreationOrder = new CreationOrder();
   /** The requests and grants that use it. */
   users: number = 0;
   readonly #context: WatchContext;

@@ -1,39 +1,15 @@
 /** The sessions of one lock manager: the current one, opened on demand, and full ones that still hold locks. */
 import { unlessAborted } from "../../runtime/abort.ts";
 import type { Alarms } from "../../runtime/alarms.ts";
-import type { Clock } from "../../runtime/clock.ts";
 import { ClosedError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
-import {
-  type Acl,
-  type AuthOptions,
-  type OpenSocket,
-  type SaslOptions,
-  type TlsOptions,
-  ZooKeeper,
-} from "../../clients/zookeeper/index.ts";
+import { ZooKeeper } from "../../clients/zookeeper/index.ts";
+import { CreationOrder } from "./creation-order.ts";
 import { engineError } from "./errors.ts";
 import { LockSession } from "./lock-session.ts";
+import type { SessionSettings } from "./options.ts";
 import { RootState } from "./root.ts";
 import { ServerCheck } from "./server-check.ts";
-
-export interface SessionSettings {
-  readonly clock: Clock;
-  /** `host:port,host:port`. */
-  readonly servers: string;
-  readonly root: string;
-  readonly fair: boolean;
-  readonly acl: Acl | undefined;
-  readonly sessionTimeoutMs: number;
-  /** Undefined: read from the servers. */
-  readonly syncLimitMs: number | undefined;
-  readonly connectWithinMs: number;
-  readonly auth: readonly AuthOptions[];
-  readonly sasl?: SaslOptions | undefined;
-  readonly tls: TlsOptions | undefined;
-  /** For tests. Default: Node's sockets. */
-  readonly openSocket?: OpenSocket | undefined;
-}
 
 export function connectClient(settings: SessionSettings, signal?: AbortSignal): Promise<ZooKeeper> {
   const { clock, servers, sessionTimeoutMs, connectWithinMs: connectTimeoutMs, auth, sasl, tls, openSocket } = settings;
@@ -45,6 +21,7 @@ export class Sessions {
   readonly #alarms: Alarms;
   readonly #closing = new AbortController();
   readonly #open = new Set<LockSession>();
+  readonly #creations = new CreationOrder();
   readonly #serverCheck: ServerCheck;
   #latest: LockSession | undefined;
   #opening: Promise<void> | undefined;
@@ -116,7 +93,7 @@ export class Sessions {
     // A follower that is merely behind must not be mistaken for a restored backup.
     if (previous !== undefined) await zk.sync();
     await rootState.refresh(previous);
-    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, rootState });
+    return new LockSession(zk, { clock, alarms: this.#alarms, root, acl, rootState, creations: this.#creations });
   }
 
   #use(session: LockSession): void {

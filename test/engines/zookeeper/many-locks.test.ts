@@ -112,3 +112,13 @@ test("incident 90: idle names are deleted as fast as new ones are created", asyn
   }
   await Promise.all([zk, locks, ...others].map((each) => each.close()));
 });
+
+test("a burst for one name keeps its order across full sessions", async (t) => {
+  const server = await start(t, { java: ["-Dzookeeper.forceSync=no"] });
+  const locks = await connect(zookeeper({ auth, servers: server.address }));
+  t.after(() => locks.close());
+  const order = [];
+  const served = Array.from({ length: 800 }, (_, index) => locks.request("é".repeat(250), () => order.push(index)));
+  await Promise.all(served);
+  assert.deepEqual(order, [...served.keys()]);
+});
