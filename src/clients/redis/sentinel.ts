@@ -51,8 +51,8 @@ export class Sentinel {
   readonly #commands: Link;
   readonly #announcements: Link;
   #invalidations = 0;
-  /** The subscriber connection that has not answered its PING. */
-  #pinged: Connection | undefined;
+  /** The unanswered PING of the subscriber connection. */
+  #ping: { readonly connection: Connection; readonly sentAtMs: number } | undefined;
 
   constructor(open: () => Connection, masterName: string, settings: SourceSettings, listener: SentinelListener) {
     this.#masterName = masterName;
@@ -128,9 +128,13 @@ export class Sentinel {
   #keepSubscribed(): void {
     const subscriber = this.#announcements.current;
     if (subscriber === undefined) return this.#announcements.wake();
-    if (subscriber === this.#pinged) return this.#announcements.drop(subscriber, new Error("no reply to PING"));
-    this.#pinged = subscriber;
-    const answered = (): void => void (this.#pinged = undefined);
+    const nowMs = this.#settings.clock.monotonicMs();
+    if (subscriber === this.#ping?.connection) {
+      if (nowMs - this.#ping.sentAtMs > SUSPECT_AFTER_MS) this.#announcements.drop(subscriber, new Error("no reply"));
+      return;
+    }
+    this.#ping = { connection: subscriber, sentAtMs: nowMs };
+    const answered = (): void => void (this.#ping = undefined);
     subscriber.send(["ping"]).then(answered, answered);
   }
 
