@@ -114,7 +114,7 @@ export class RedisClient {
     });
   }
 
-  /** From now on, a connection for commands is used only after `check` has resolved for it. */
+  /** From now on, a connection is used only after `check` has resolved for it. */
   checkNewConnections(check: (connection: NewConnection) => Promise<void>): void {
     this.#check = check;
   }
@@ -203,7 +203,7 @@ export class RedisClient {
    * for another connection. The subscription then keeps trying.
    */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
-    const subscription = new Subscription(this.#source, this.#options, channel, subscriber);
+    const subscription = new Subscription(this.#source, this.#options, channel, subscriber, this.#checkConnection);
     this.#subscriptions.add(subscription);
     try {
       await this.#connecting(() => subscription.open());

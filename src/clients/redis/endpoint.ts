@@ -67,6 +67,7 @@ export class Endpoint {
   /** The server has replied as a replica, and no master has been found since. */
   #isDemoted = false;
   #isOnUserClient = false;
+  #wasOpen = false;
   /** The last attempt failed for a reason that waiting does not resolve. */
   #wasRefused = false;
   #closed = false;
@@ -84,8 +85,9 @@ export class Endpoint {
       },
       prepare: async (connection) => {
         await options.check(connection);
-        // Only now is it certain that the address leads to the new master.
-        if (this.#isDemoted) options.abandoned();
+        // The address may lead to a new master now, while other connections are still on the former one.
+        if (this.#wasOpen) options.abandoned();
+        this.#wasOpen = true;
         this.#isDemoted = this.#wasRefused = false;
       },
       failed: (error) => this.#openFailed(translate(error, options.secrets)),

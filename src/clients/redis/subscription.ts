@@ -18,7 +18,13 @@ export class Subscription {
   /** The connection whose PING is unanswered. */
   #pinged: Connection | undefined;
 
-  constructor(source: Source, settings: SourceSettings, channel: string, subscriber: Subscriber) {
+  constructor(
+    source: Source,
+    settings: SourceSettings,
+    channel: string,
+    subscriber: Subscriber,
+    check?: (connection: Connection) => Promise<void>,
+  ) {
     this.#settings = settings;
     this.#link = new Link({
       clock: settings.clock,
@@ -26,6 +32,7 @@ export class Subscription {
       open: () => source.openSubscriber(),
       isNeeded: subscriber.isNeeded ?? (() => true),
       prepare: async (connection) => {
+        await check?.(connection);
         await connection.subscribe(channel, (text) => subscriber.message(text));
         subscriber.subscribed();
       },

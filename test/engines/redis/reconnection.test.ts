@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { freePort } from "../../../servers/free-port.ts";
+import { startReplicatedRedis } from "../../../servers/redis-topologies.ts";
 import { temporaryConditionOf } from "../../../src/runtime/temporary-condition.ts";
 import { LIBRARIES } from "../../redis/clients.ts";
 import { startRelay } from "./relay.ts";
@@ -89,6 +90,45 @@ test("no operation accepts the answer of a replica", async (t) => {
   for (const [n, operation] of operations.entries())
     await assert.rejects(operation(stores[n]), isReadOnly, String(operation));
 });
+
+test("a subscriber on a replica receives no grant that went to another waiter", async (t) => {
+  const group = await startReplicatedRedis(1);
+  t.after(() => group.stop());
+  const [store, skipped] = [await storeOn(t, group.master.url), await storeOn(t, group.master.url)];
+  await store.request(requestFor("name", "holder"));
+  await skipped.request(requestFor("name", "skipped"));
+  await store.request(requestFor("name", "next"));
+  await skipped.close();
+  await eventually(
+    "it has unsubscribed",
+    async () => (await group.master.command("PUBSUB", "CHANNELS", "holdfast:*")).length === 1,
+  );
+  const messages = [];
+  const listener = new Redis(group.replicas[0].adminUrl).on("error", () => {});
+  t.after(() => listener.disconnect());
+  await listener.on("pmessage", (_pattern, _channel, message) => messages.push(message)).psubscribe("holdfast:*");
+  await store.release("name", "holder");
+  await group.master.command("PUBLISH", "holdfast:end", "end");
+  await eventually("the replica has caught up", async () => messages.includes("end"));
+  assert.equal((await store.inspect("name"))[0].client.clientId, "next");
+  assert.deepEqual(
+    messages.filter((message) => message.endsWith("skipped")),
+    [],
+  );
+});
+
+test(
+  "the subscription follows the commands to a new master",
+  incident(async (t) => {
+    const [former, promoted] = [await server(t), await server(t)];
+    const relay = await startRelay(t, former.port);
+    const locks = await locksOn(t, relay.url);
+    relay.target = promoted.port;
+    await former.command("CLIENT", "KILL", "TYPE", "normal", "USER", "holdfast");
+    await locks.acquire("name");
+    await eventually("it has moved", async () => (await promoted.command("PUBSUB", "CHANNELS")).length === 1);
+  }),
+);
 
 test("a late or repeated command never shortens a lease", async (t) => {
   const store = await storeOn(t, (await server(t)).url);

@@ -22,6 +22,7 @@ test(
     const group = await sentinelGroup(t);
     for (const sentinel of group.sentinels) {
       await sentinel.command("ACL", "SETUSER", "deaf", "on", ">secret", "+@all", "-subscribe");
+      await sentinel.command("ACL", "SETUSER", "least", "on", ">secret", "+sentinel|get-master-addr-by-name");
     }
     const managers = new Map();
     for (const query of ["client=ioredis", "client=redis", "sentinelUser=deaf&sentinelPassword=secret"]) {
@@ -30,6 +31,7 @@ test(
     for (const { name, sentinel } of LIBRARIES)
       managers.set(name, await locksOver(t, await sentinel([group.port], "main")));
     const idle = await locksOn(t, group.url);
+    await (await locksOn(t, `${group.url}?sentinelUser=least&sentinelPassword=secret`)).acquire("least privileges");
 
     const granted = [];
     let isOver = false;

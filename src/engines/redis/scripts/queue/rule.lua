@@ -76,12 +76,13 @@ local function grantWaiting()
     local first = findPending(queue.firstPosition, NEVER)
     queue.firstPosition = first.position
     if not mayHold(first.limit) then break end
-    local message = string.format('g%.0f ', max(queue.lastToken + 1, now))
     local request = first
-    while request and not (mayHold(request.limit) and wake(request, message .. request.id)) do
+    while queue.waiting > 1 and request and not (mayHold(request.limit) and isSubscribed(request)) do
       request = findPending(request.position + 1, first.position + 32)
     end
-    grant(request or first)
+    request = request or first
+    grant(request)
+    wake(request, string.format('g%.0f ', request.token) .. request.id)
     granted = true
   end
   if granted then wakeFirstWaiter() end

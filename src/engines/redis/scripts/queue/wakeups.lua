@@ -6,16 +6,21 @@
 -- For the caller's own process; they travel with the answer.
 local callerWakeups = {}
 
--- Returns false if the request's process is no longer subscribed. A Cluster node cannot tell, because it knows only its
--- own subscribers. A channel that ends with '~' belongs to a process that polls.
 local function wake(request, message)
   local channel = string.match(request.client, '^%S+')
   if channel == callerChannel then
     callerWakeups[#callerWakeups + 1] = message
-    return true
+  else
+    redis.pcall('PUBLISH', channel, message) -- never fails the script: its writes would stay half done
   end
-  local received = redis.pcall('PUBLISH', channel, message) -- never fails the script: its writes would stay half done
-  return received ~= 0 or IN_CLUSTER or string.sub(channel, -1) == '~'
+end
+
+-- Whether the request's process is still subscribed. A Cluster node cannot tell, because it knows only its own subscribers.
+-- A channel that ends with '~' belongs to a process that polls. The probe is empty, because a subscriber on a replica receives
+-- it without being counted.
+local function isSubscribed(request)
+  local channel = string.match(request.client, '^%S+')
+  return IN_CLUSTER or channel == callerChannel or string.sub(channel, -1) == '~' or redis.pcall('PUBLISH', channel, '') ~= 0
 end
 
 -- The answers, followed by the wake-ups for the caller's process. A single entry is returned without the list.
