@@ -95,6 +95,17 @@ void describe("fallback", { concurrency: 3 }, () => {
     await assertBusy(new Redlock(onlyEval(clients), ONCE).acquire(["a"], LONG));
   });
 
+  void test("a reservation that fails refuses the lock", async (t) => {
+    const [client] = await (await onRedis(t, 1)).open();
+    const failing = (...args) =>
+      String(args[2]).startsWith("holdfast:")
+        ? Promise.reject(new Error("ERR upstream failure"))
+        : client.eval(...args);
+    const error = await rejection(new Redlock([{ eval: failing }], ONCE).acquire(["a"], LONG));
+    assert.equal(error.cause.message, "ERR upstream failure");
+    assert.equal(await client.exists("a"), 0);
+  });
+
   void test("locks work with node clocks 400 ms apart", async (t) => {
     const { servers, open } = await onRedis(t, 3, { clock: true });
     await Promise.all(servers.map((server, n) => server.setClockOffset(400 * n)));

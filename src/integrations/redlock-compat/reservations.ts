@@ -12,6 +12,7 @@ import { loadScripts, type Scripts } from "../../engines/redis/scripts.ts";
 import { CHANNEL_PREFIX, lockKey, waitKey } from "../../engines/redlock/scripts.ts";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import { resourceLocked } from "./errors.ts";
 import { type Client, digest, type Key, lockNameOf } from "./input.ts";
 import { emptyStats, evaluate, type LegacyKeysOptions } from "./legacy-keys.ts";
@@ -136,12 +137,24 @@ function toOutcome(reply: unknown): Outcome {
   return text === "reserved" ? text : "ok";
 }
 
-/** Where the script cannot run at all, as under an ACL, on an old server or in a mock, this account has no Holdfast locks. */
+/** The scripts call TIME before they write, which Redis 4 refuses. Mocks lack the Lua libraries of Redis. */
+const CANNOT_RUN_ENGINE =
+  /unknown redis command called from|after non deterministic commands|global (variable )?'(struct|cjson)'/i;
+
+/**
+ * Fails closed, unless the server can have no Holdfast locks. A denied permission proves that only for this account, and is
+ * tolerated because `redlock` works with such an account.
+ */
 function judgeError(error: unknown): Outcome {
   const [code, message] = [replyCode(error), messageOf(error)];
   if (code === "WRONGTYPE" || message.includes("HOLDFAST_UNKNOWN_FORMAT")) return "locked";
-  if (code === "NOPERM" || code === "ERR" || (code === undefined && /\blua\b/i.test(message))) return "ok";
-  return error instanceof Error ? error : new Error(message);
+  if (CANNOT_RUN_ENGINE.test(message)) return "ok";
+  if (code !== "NOPERM") return error instanceof Error ? error : new Error(message);
+  warnOnce(
+    "HOLDFAST_REDLOCK_FALLBACK",
+    "holdfast/redlock may not use the holdfast:* keys, so its locks do not exclude processes that use legacyKeys: false with another account. Grant the permissions in docs/engines/redis.md.",
+  );
+  return "ok";
 }
 
 function isConnected(client: Client): boolean {
