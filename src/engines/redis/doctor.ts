@@ -1,7 +1,7 @@
 /** The checks of `holdfast doctor` for Redis. They write no key. */
 import { isUnavailableCommand, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
 import { readPersistence } from "../../clients/redis/persistence.ts";
-import { missingRights } from "../../clients/redis/rights.ts";
+import { missingPermissions } from "../../clients/redis/permissions.ts";
 import {
   clockDifference,
   examine,
@@ -14,7 +14,7 @@ import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnost
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
 import { checkServer, judgeMaster, notReported } from "./server-check.ts";
-import type { RedisStoreOptions } from "./settings.ts";
+import type { RedisStoreOptions } from "./options.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
 export function diagnose(options: RedisStoreOptions): Promise<readonly Finding[]> {
@@ -39,7 +39,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
         : found.map((each) => ({ ...each, found: `master ${address}: ${each.found}` }));
     }
     yield* findings;
-    yield await judgeRights(redis, options, isSharded);
+    yield await judgePermissions(redis, options, isSharded);
     yield await judgeChannel(redis, options);
     yield await clockDifference(clock, () => readClock(redis)).catch(unknownIfDenied("clock"));
     yield await measure(clock, () => redis.command(["ping"])).then(judgeRoundTrips, unknownIfDenied("round trip"));
@@ -71,13 +71,13 @@ function judgeReplicas(info: ServerInfo, minReplicas: number): Finding {
   return unsafe("replicas", `${found}, so a failover can lose a granted lock`, "add minReplicas=1 to the URL");
 }
 
-async function judgeRights(
+async function judgePermissions(
   redis: RedisClient,
   { prefix, minReplicas }: RedisStoreOptions,
   isSharded: boolean,
 ): Promise<Finding> {
   const key = redis.keyPrefix + keyOf(prefix, "doctor");
-  const missing = await missingRights(
+  const missing = await missingPermissions(
     (command) => redis.serverCommand(command),
     [
       ["exists", key],

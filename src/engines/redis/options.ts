@@ -5,12 +5,12 @@ import {
   fromUrl,
   overClient,
   parseRedisUrl,
+  type RedisClient,
 } from "../../clients/redis/index.ts";
 import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { DEFAULT_PREFIX } from "./keys.ts";
-import type { RedisStoreOptions } from "./settings.ts";
 
 export interface RedisOptions {
   /**
@@ -34,6 +34,17 @@ export interface RedisOptions {
   connectTimeoutMs?: number | undefined;
   /** The source of time and randomness. Default: the system clock. */
   clock?: Clock | undefined;
+}
+
+/** The resolved options of the store. */
+export interface RedisStoreOptions {
+  /** Creates a client that is not connected yet. */
+  readonly connect: () => Promise<RedisClient>;
+  readonly clock: Clock;
+  readonly prefix: string;
+  readonly rememberMs: number;
+  readonly minReplicas: number;
+  readonly replicaTimeoutMs: number;
 }
 
 const HOUR_MS = 3_600_000;

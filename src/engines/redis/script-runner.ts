@@ -12,7 +12,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { readAnswers } from "./replies.ts";
-import type { RedisStoreOptions } from "./settings.ts";
+import type { RedisStoreOptions } from "./options.ts";
 
 /** The part of a script run that concerns one name. */
 export interface Item {

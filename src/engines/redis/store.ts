@@ -14,7 +14,7 @@ import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
 import { checkConnection, checkServer, judgeMaster, requireMaster } from "./server-check.ts";
-import type { RedisStoreOptions } from "./settings.ts";
+import type { RedisStoreOptions } from "./options.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
 interface Opened {

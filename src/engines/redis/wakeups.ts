@@ -10,7 +10,7 @@ import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { passOnWakeup } from "./replies.ts";
-import type { RedisStoreOptions } from "./settings.ts";
+import type { RedisStoreOptions } from "./options.ts";
 
 const CHANNEL_BYTES = 9;
 const POLL_INTERVAL_MS = 200;

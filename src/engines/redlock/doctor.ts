@@ -14,7 +14,7 @@ import { newRequestId } from "../../core/contract/name.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
 import { readPersistence } from "../../clients/redis/persistence.ts";
-import { missingRights } from "../../clients/redis/rights.ts";
+import { missingPermissions } from "../../clients/redis/permissions.ts";
 import { nextStep } from "./admission-rule.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";
@@ -175,7 +175,7 @@ async function checkPersistence(nodes: readonly RedlockNode[], { durableNodes }:
 async function checkRights(nodes: readonly RedlockNode[]): Promise<Finding> {
   for (const node of nodes) {
     const key = node.source.keyPrefix + LOCK_PREFIX;
-    const missing = await missingRights(
+    const missing = await missingPermissions(
       (command) => node.command(command),
       [
         ["get", key],

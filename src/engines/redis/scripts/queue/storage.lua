@@ -26,7 +26,7 @@
 local call, min, max = redis.call, math.min, math.max
 local NEVER = 9007199254740991
 -- An election's published value is too long to repeat to every waiter.
-local LONGEST_HOLDER = 400
+local MAX_HOLDER_BYTES = 400
 local STOLEN, EVICTED = -1, -2
 -- A hash with an empty field 'queue', in the form of DUMP that every version of Redis reads. The last 8 bytes are the checksum.
 local NEW_HASH = '\4\1\5queue\0\6\0\147O\129$\149\18\207\200'
@@ -97,7 +97,7 @@ local function countRequest(request)
     queue.heldEnd = min(queue.heldEnd, request.ends)
     if string.byte(request.client) == 32 then queue.keptHolds = queue.keptHolds + 1 end
     queue.holderId = request.id
-    queue.holder = #request.client < LONGEST_HOLDER and request.client or ''
+    queue.holder = #request.client < MAX_HOLDER_BYTES and request.client or ''
     if request.limit < queue.limit then
       queue.limit, queue.limitHolders = request.limit, 1
     elseif request.limit == queue.limit then

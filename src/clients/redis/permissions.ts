@@ -2,13 +2,13 @@
 import { readFileSync } from "node:fs";
 import type { Command } from "./connection.ts";
 
-const SOURCE = readFileSync(new URL("./missing-rights.lua", import.meta.url), "utf8");
+const SOURCE = readFileSync(new URL("./missing-permissions.lua", import.meta.url), "utf8");
 
 /**
  * The names of those `commands` that the user may not run, separated by spaces; undefined where the server cannot tell (before Redis 7).
  * Runs none of them. Keys in them are the caller's to write. One round trip.
  */
-export async function missingRights(
+export async function missingPermissions(
   send: (command: Command) => Promise<unknown>,
   commands: readonly Command[],
 ): Promise<string | undefined> {
