@@ -33,7 +33,7 @@ test("a good server, with the documented privileges: exit code 0, and no key is 
   await expectFaults(url("app"), { clock: ["unsafe", /[56]\d{4} ms behind.*NTP/] });
 });
 
-test("each fault of a badly set master is named, and a replica is refused", async (t) => {
+test("each fault of a misconfigured master is named, and a replica is refused", async (t) => {
   const settings = ["maxmemory 100mb", "maxmemory-policy allkeys-lru"];
   const group = await startReplicatedRedis(1, { settings, privileges: "+config|get" });
   t.after(() => group.stop());

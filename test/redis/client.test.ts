@@ -53,7 +53,7 @@ const ways: Way[] = [
 
 for (const { name, open } of ways) {
   describe(name, () => {
-    test("a command after close is refused at once", async () => {
+    test("a command after close is rejected immediately", async () => {
       const { redis, close } = await open();
       await close();
       await assert.rejects(redis.command(["ping"]), /the connection is closed/);
@@ -76,7 +76,7 @@ for (const { name, open } of ways) {
       }
     });
 
-    test("an error reply is told apart, with its code", async () => {
+    test("an error reply is recognized and has its code", async () => {
       const { redis, close } = await open();
       try {
         await assert.rejects(redis.run(createScript("return redis.call('NOSUCH')"), ["a"], [""]), RedisReplyError);
@@ -87,7 +87,7 @@ for (const { name, open } of ways) {
       }
     });
 
-    test("a frozen server: the outcome is unknown in time, afterwards it goes on", async () => {
+    test("a frozen server: a command times out with an unknown outcome, and the client recovers", async () => {
       const { redis, close } = await open(300);
       try {
         server.freeze();
@@ -114,7 +114,7 @@ for (const { name, open } of ways) {
       }
     });
 
-    test("messages arrive; after a break the subscription stands again and says so", async () => {
+    test("messages arrive; after a disconnection the subscription is restored and reported", async () => {
       const { redis, close } = await open();
       const messages: string[] = [];
       let subscribed = 0;
@@ -152,7 +152,7 @@ for (const { name, open } of ways) {
   });
 }
 
-describe("a client that the user hands over", () => {
+describe("the user's client", () => {
   for (const library of [...LIBRARIES, REDIS_4]) {
     test(`${library.name}: stays open, its options and listeners as they were`, async () => {
       const user = await library.single(server.adminUrl);
@@ -199,7 +199,7 @@ describe("a client that the user hands over", () => {
   }
 });
 
-test("a server that is not there is reported without the password", async () => {
+test("an unreachable server is reported without the password", async () => {
   for (const library of ["ioredis", "redis"]) {
     const redis = await fromUrl(`redis://user:hush%2Fhush@127.0.0.1:1?client=${library}`, OPTIONS);
     await assert.rejects(redis.connect(), (error: Error) => {

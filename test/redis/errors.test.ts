@@ -1,4 +1,4 @@
-/** Errors are told apart by their codes, however a version of Redis words them. */
+/** Errors are distinguished by their codes, however a version of Redis words them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RedisOutcomeUnknownError, RedisReplyError, translate } from "../../src/clients/redis/errors.ts";
@@ -31,7 +31,7 @@ for (const [code, answer] of ANSWERS) {
   });
 }
 
-test("errors of the client or the system are not answers", () => {
+test("errors of the client or the system are not replies", () => {
   for (const text of ["Connection is closed.", "connect ECONNREFUSED 127.0.0.1:6379", "read ECONNRESET"])
     assert.ok(translate(new Error(text), []) instanceof RedisOutcomeUnknownError);
 });

@@ -163,7 +163,7 @@ describe("replicas", () => {
 
 describe("TLS and login", () => {
   for (const library of ["ioredis", "redis"]) {
-    test(`${library}: a private authority is trusted when it is named, refused otherwise`, async () => {
+    test(`${library}: a private CA certificate is trusted only if it is configured`, async () => {
       const server = await startRedis({ tls: true, users: { app: "on >s3cret/word ~* &* +@all" } });
       const url = `rediss://app:s3cret%2Fword@127.0.0.1:${server.port}`;
       const open = async (target: string) => fromUrl(`${target}client=${library}`, OPTIONS);
@@ -188,7 +188,7 @@ describe("TLS and login", () => {
   }
 });
 
-test("a frozen master of a Sentinel group is given up by a client of our own", async () => {
+test("a frozen master of a Sentinel group is abandoned by a URL client", async () => {
   const group = await startSentinelRedis(ANY_KEY);
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const redis = await fromUrl(`redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=ioredis`, {

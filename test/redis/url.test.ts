@@ -23,7 +23,7 @@ test("login, database and parameters", () => {
   assert.deepEqual([...url.rest], [["minReplicas", "2"]]);
 });
 
-test("a password without a user, and TLS that trusts anybody", () => {
+test("a password without a user, and unverified TLS", () => {
   const url = parseRedisUrl("rediss://:secret@host?insecureTls=true");
   assert.equal(url.username, undefined);
   assert.equal(url.password, "secret");
@@ -77,7 +77,7 @@ for (const [url, complaint] of [
   });
 }
 
-test("a complaint never repeats the URL", () => {
+test("an error never quotes the URL", () => {
   for (const url of ["redis:/user:topsecret@host", "redis://u:topsecret@host:0", "redis://u:topsecret%zz@host/x"]) {
     assert.throws(
       () => parseRedisUrl(url),
@@ -86,7 +86,7 @@ test("a complaint never repeats the URL", () => {
   }
 });
 
-test("every spelling that asks for TLS gets verified TLS", () => {
+test("every spelling that requests TLS gets verified TLS", () => {
   const forms = [
     "valkeys://a",
     "valkeys+cluster://a",
@@ -105,7 +105,7 @@ test("every spelling that asks for TLS gets verified TLS", () => {
   assert.equal(parseRedisUrl(new URL("valkey://a")).tls, undefined);
 });
 
-test("ioredis parameters apply where the rest of the URL is silent", () => {
+test("ioredis parameters apply unless the rest of the URL overrides them", () => {
   const url = parseRedisUrl("redis://a/?db=2&family=6&username=u&password=p&port=7\n");
   assert.deepEqual([url.database, url.family, url.username, url.password, url.hosts[0].port], [2, 6, "u", "p", 7]);
   assert.equal(parseRedisUrl("redis://a/1?db=2").database, 1);

@@ -20,7 +20,7 @@ export interface EndpointOptions {
   readonly check: (connection: Connection) => Promise<void>;
   /** Called repeatedly while calls wait for a silent or unreachable server. */
   readonly stalled: () => void;
-  /** Called after a connection was given up. Other connections to the server are then suspect too. */
+  /** Called after a connection was dropped or replaced. Other connections to the server are then suspect too. */
   readonly abandoned: () => void;
 }
 

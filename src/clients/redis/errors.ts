@@ -1,12 +1,12 @@
-/** What can go wrong with a command. None of these ever carries the arguments of a command or a secret. */
+/** The errors of a command. They never contain its arguments or a secret. */
 import { isNativeError } from "node:util/types";
 import { withCertificateAdvice } from "../../config/tls.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 
-/** The server answered with an error: the command has had no effect. */
+/** The server replied with an error, so the command had no effect. */
 export class RedisReplyError extends Error {
   override readonly name = "RedisReplyError";
-  /** The first word of the answer: `NOSCRIPT`, `READONLY`, `NOPERM`, `OOM`, `ERR` … */
+  /** The first word of the reply: `NOSCRIPT`, `READONLY`, `NOPERM`, `OOM`, `ERR` … */
   readonly code: string;
 
   constructor(answer: string) {
@@ -18,23 +18,23 @@ export class RedisReplyError extends Error {
 
 /** Redis 6.2 puts this before an error that happens inside a script, even before its code. */
 const SCRIPT_PREFIX = /^ERR Error running script \(call to \w+\): @user_script:\d+: (?:@user_script: \d+: -?)?/;
-/** How Redis says, without a code, that a script runs a command which its user may not run. */
+/** Redis reports an ACL denial inside a script without the NOPERM code. */
 const FORBIDDEN_IN_SCRIPT = /The user executing the script can't |ACL failure in script: /;
 
-/** No answer came: the command may or may not have been carried out, or may be carried out later. */
+/** There was no reply. The command may have been executed, or may be executed later. */
 export class RedisOutcomeUnknownError extends Error {
   override readonly name = "RedisOutcomeUnknownError";
 }
 
-/** No answer came because the connection broke. The next command has a new one. */
+/** There was no reply because the connection was lost. The next command uses a new one. */
 export class RedisConnectionLostError extends RedisOutcomeUnknownError {}
 
 /** Holdfast cannot open a connection of its own, although the user's client may work. */
 export class NoSpareConnectionError extends RedisConnectionLostError {}
 
 /**
- * Sends a command once more when the connection breaks before the answer, as when the server closes one that was idle. Only for
- * commands that may come later than others sent after them, and do no more when they are carried out twice.
+ * Retries a command once if the connection is lost before the reply, as when the server closes an idle one. Only for
+ * idempotent commands that may be reordered.
  */
 export async function sendAgain<T>(send: () => Promise<T>): Promise<T> {
   try {
@@ -78,7 +78,7 @@ function codeOf(message: string): string | undefined {
 }
 
 /**
- * Any error of a client, as one of ours. The original is not kept as the cause: clients attach the command with its
+ * Converts a driver's error. The original is not kept as the cause: clients attach the command with its
  * arguments (a password, a request id) to their errors.
  */
 export function translate(error: unknown, secrets: readonly string[]): Error {
@@ -89,7 +89,7 @@ export function translate(error: unknown, secrets: readonly string[]): Error {
   return codeOf(message) === undefined ? new RedisConnectionLostError(message) : new RedisReplyError(message);
 }
 
-/** `text` without any of the secrets. */
+/** Replaces each secret in `text`. */
 export function redact(text: string, secrets: readonly string[]): string {
   let result = text;
   for (const secret of secrets) if (secret !== "") result = result.replaceAll(secret, "***");

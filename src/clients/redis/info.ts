@@ -1,4 +1,4 @@
-/** The answer to INFO: `name:value` lines. */
+/** The reply to INFO: `name:value` lines. */
 export type ServerInfo = ReadonlyMap<string, string>;
 
 export function parseInfo(text: string): ServerInfo {

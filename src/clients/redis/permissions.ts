@@ -1,4 +1,4 @@
-/** What the user of a connection may do. */
+/** The ACL permissions of a connection's user. */
 import { readFileSync } from "node:fs";
 import type { Command } from "./connection.ts";
 
@@ -6,7 +6,7 @@ const SOURCE = readFileSync(new URL("./missing-permissions.lua", import.meta.url
 
 /**
  * The names of those `commands` that the user may not run, separated by spaces; undefined where the server cannot tell (before Redis 7).
- * Runs none of them. Keys in them are the caller's to write. One round trip.
+ * Executes none of them. Their keys must include the prefix. One round trip.
  */
 export async function missingPermissions(
   send: (command: Command) => Promise<unknown>,

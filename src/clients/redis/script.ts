@@ -4,7 +4,7 @@ import type { Command } from "./connection.ts";
 
 export interface Script {
   readonly source: string;
-  /** SHA-1 of the source in hexadecimal, as EVALSHA wants it. */
+  /** SHA-1 of the source in hexadecimal, as EVALSHA requires. */
   readonly sha: string;
 }
 

@@ -39,7 +39,7 @@ export function passOnWakeup(text: string, events: StoreEvents): void {
     return;
   }
   const space = text.indexOf(" ");
-  if (!/^g\d+$/.test(text.slice(0, Math.max(space, 0)))) return; // somebody else's message
+  if (!/^g\d+$/.test(text.slice(0, Math.max(space, 0)))) return; // not a wake-up
   events.granted(text.slice(space + 1), BigInt(text.slice(1, space)));
 }
 

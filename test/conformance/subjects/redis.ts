@@ -167,7 +167,7 @@ async function scriptCalls(server: RedisServer): Promise<number> {
   return [...calls].reduce((sum, each) => sum + Number(each[1]), 0);
 }
 
-/** The store, with its hints thrown away while `deaf` says so. */
+/** The store, with its wake-ups discarded while `deaf` returns true. */
 function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>

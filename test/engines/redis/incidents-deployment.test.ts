@@ -12,7 +12,7 @@ import { ConfigError, EngineUnavailableError, connect, type LockManager } from "
 import { eventually, incident, locksOn, pending, requestFor, server, storeOn, sleep, within } from "./stage.ts";
 
 test(
-  "incident 6: no timer of ours keeps a process alive: not a renewal under way, not an open connection, not a dead server",
+  "incident 6: neither a renewal in flight, an open connection nor a dead server keeps the process alive",
   incident(async (t) => {
     const redis = await server(t);
     for (const manner of ["close", "leave open", "held", "held, server dies"]) {
@@ -32,7 +32,7 @@ test(
 );
 
 test(
-  "incident 21: after 10,000 names have been used and left, their keys go; tokens grow all the same",
+  "incident 21: the keys of 10,000 unused names expire, and tokens still increase",
   { timeout: 120_000 },
   incident(async (t) => {
     const redis = await server(t);
@@ -45,7 +45,7 @@ test(
       while (next < 10_000) await locks.request(`name-${next++}`, () => {});
     };
     await Promise.all(Array.from({ length: 64 }, use));
-    // Some with a queue, which has keys of its own; some whose holders never came back.
+    // Some names have a queue, and some have a holder that never releases.
     const holders = await Promise.all(Array.from({ length: 50 }, (_, n) => locks.acquire(`busy-${n}`)));
     const waiting = holders.map(({ name }) => locks.acquire(name));
     await eventually("they wait", async () => (await pending(locks, "busy-")) === 50);
@@ -59,7 +59,7 @@ test(
 );
 
 test(
-  "incident 57: tokens grow across expiry, forgetting, a restart with data and a clock set back within rememberMs",
+  "incident 57: tokens increase across lease expiry, key expiry, a restart with data and a clock set back within rememberMs",
   incident(async (t) => {
     const redis = await server(t, { clock: true, durable: true });
     const locks = await locksOn(t, redis);
@@ -95,7 +95,7 @@ test(
 );
 
 test(
-  "incident 57: tokens grow across a failover that lost the last increments",
+  "incident 57: tokens increase across a failover that lost the last increments",
   incident(async (t) => {
     const group = await startReplicatedRedis(1);
     t.after(() => group.stop());
@@ -122,7 +122,7 @@ test(
 );
 
 test(
-  "incident 66: with minReplicas a grant that no replica has is none, and nothing of it stays",
+  "incident 66: with minReplicas a grant that no replica has is refused and withdrawn",
   incident(async (t) => {
     const group = await startReplicatedRedis(2);
     t.after(() => group.stop());
@@ -164,7 +164,7 @@ test(
 );
 
 test(
-  "a failover after which nobody has subscribed yet: every waiter is served within a renewal period",
+  "after a failover without subscribers, every waiter is served within a renewal period",
   { timeout: 60_000 },
   incident(async (t) => {
     const group = await startReplicatedRedis(1);
@@ -220,7 +220,7 @@ test(
 );
 
 test(
-  "the least privileges of the docs are enough, and what they lack is a ConfigError",
+  "the documented permissions suffice, and a missing one is a ConfigError",
   incident(async (t) => {
     const page = readFileSync(new URL("../../../docs/engines/redis.md", import.meta.url), "utf8");
     const rules = /ACL SETUSER app ([^`]+)/.exec(page)[1].replaceAll(/\s+/g, " ");
@@ -243,7 +243,7 @@ test(
 );
 
 test(
-  "a client that is handed over but not connected, or no client at all, is a ConfigError",
+  "an unconnected or missing client is a ConfigError",
   incident(async () => {
     const closed = createClient({ url: "redis://127.0.0.1:1" });
     await assert.rejects(connect(engine({ client: closed })), ConfigError);

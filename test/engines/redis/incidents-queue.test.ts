@@ -81,7 +81,7 @@ test(
 );
 
 test(
-  "incidents 13, 51: after quick releases nothing is renewed; a hundred waiters cost next to no commands",
+  "incidents 13, 51: after quick releases nothing is renewed; a hundred waiters send few commands",
   incident(async (t) => {
     const redis = await server(t);
     const clock = new ManualClock();
@@ -106,7 +106,7 @@ test(
 );
 
 test(
-  "incident 14: maxHoldMs ends what its user has forgotten",
+  "incident 14: maxHoldMs ends a lock that is never released",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis);
@@ -118,7 +118,7 @@ test(
 );
 
 test(
-  "incidents 16, 19: a crashed holder's request ends with its own lease; another reader renews its own only",
+  "incidents 16, 19: a crashed holder's request expires with its own lease, which other readers do not renew",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis);
@@ -179,7 +179,7 @@ test(
 );
 
 test(
-  "incident 33: a repeated unlock leaves the next hold of the name alone",
+  "incident 33: a repeated release does not affect the next holder",
   incident(async (t) => {
     const redis = await server(t);
     const store = await storeOn(t, redis.url);
@@ -236,7 +236,7 @@ const HOSTILE = [
 ];
 
 test(
-  "incidents 34, 40: names are data: hostile ones are all different, all free, all listed",
+  "incidents 34, 40: names are data: names with special characters are distinct and listed",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis);
@@ -314,7 +314,7 @@ test(
 );
 
 test(
-  "twenty waiters in one stopped process: the waiter behind them is served when their leases are over",
+  "twenty waiters in one stopped process: the waiter behind them is served when their leases expire",
   { timeout: 60_000 },
   incident(async (t) => {
     const redis = await server(t);
@@ -329,14 +329,14 @@ test(
     await sleep(100);
     const released = performance.now();
     await holder.release(); // to a process that hears and does not wake
-    // Their leases of 3 s all end within 3 s of the stop; the waiter behind them asks again then, or at its next renewal.
+    // Their leases of 3 s all expire within 3 s of the stop; the waiter behind them checks then, or at its next renewal.
     const lock = await within("the waiter behind them", behind);
     t.diagnostic(`served ${Math.round(performance.now() - released)} ms after the release`);
     await lock.release();
   }),
 );
 
-/** The machine's clock, hours away. */
+/** The system clock with an offset of hours. */
 function driftedBy(driftMs: number): Clock {
   return {
     wallMs: () => systemClock.wallMs() + driftMs,

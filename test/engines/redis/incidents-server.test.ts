@@ -21,7 +21,7 @@ import {
 } from "./stage.ts";
 
 test(
-  "incidents 2, 31: a grant that comes late is never past its lease when it arrives",
+  "incidents 2, 31: a late grant is never delivered after its lease has expired",
   incident(async (t) => {
     const redis = await server(t);
     const clock = new ManualClock();
@@ -36,7 +36,7 @@ test(
 );
 
 test(
-  "incidents 3, 45: releasing a lock whose lease ran out on a frozen server resolves quietly and in time",
+  "incidents 3, 45: releasing a lock whose lease expired on a frozen server resolves quietly and in time",
   incident(async (t) => {
     const redis = await server(t);
     const clock = new ManualClock();
@@ -50,7 +50,7 @@ test(
 );
 
 test(
-  "incidents 4, 35: a frozen server: the loss is signalled at the local deadline, not when it answers",
+  "incidents 4, 35: a frozen server: the loss is signalled at the local deadline, not when it responds",
   incident(async (t) => {
     const redis = await server(t);
     const clock = new ManualClock();
@@ -67,7 +67,7 @@ test(
 );
 
 test(
-  "incidents 5, 11: a killed server: nothing unhandled, the signal at the deadline, and on again afterwards",
+  "incidents 5, 11: a killed server: no unhandled error, the signal aborts at the deadline, and the client recovers",
   incident(async (t) => {
     const redis = await server(t);
     const unhandled: unknown[] = [];
@@ -112,7 +112,7 @@ test(
 );
 
 test(
-  "incident 8: after expiry the old holder's release leaves the new holder alone",
+  "incident 8: after expiry the former holder's release does not affect the new holder",
   incident(async (t) => {
     const redis = await server(t);
     const store = await storeOn(t, redis.url);
@@ -125,12 +125,12 @@ test(
 );
 
 test(
-  "incident 15: a broken connection and a short freeze do not end renewing",
+  "incident 15: a broken connection and a short freeze do not stop renewal",
   incident(async (t) => {
     const redis = await server(t);
     const lock = await (await locksOn(t, redis)).acquire("kept", { ttlMs: 9_000 });
     const stored = () => redis.command("DUMP", "holdfast:{kept}");
-    // Only the command connection: a new subscription would renew the lock by itself.
+    // Only the command connection: a new subscription would renew the lock automatically.
     await redis.command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes");
     const before = await stored();
     redis.freeze();
@@ -142,7 +142,7 @@ test(
 );
 
 test(
-  "incident 50: scripts that the server has forgotten are sent again, while holding and waiting",
+  "incident 50: scripts that the server has flushed are sent again, while holding and waiting",
   incident(async (t) => {
     const redis = await server(t, { durable: true });
     const locks = await locksOn(t, redis);
@@ -193,7 +193,7 @@ test(
 );
 
 test(
-  "a server restarted with its data: the lock is still held, its waiter still waits, tokens grow",
+  "a server restarted with its data: the lock is still held, its waiter still waits, and tokens increase",
   incident(async (t) => {
     const redis = await server(t, { durable: true });
     const locks = await locksOn(t, redis);
@@ -215,7 +215,7 @@ test(
 );
 
 test(
-  "a server restarted empty: the holder learns that it is gone, tokens still grow",
+  "a server restarted empty: the holder is notified, and tokens still increase",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis);
@@ -229,7 +229,7 @@ test(
 );
 
 test(
-  "incident 75: a blocked event loop: what the server answered meanwhile counts",
+  "incident 75: a blocked event loop: replies that arrived meanwhile count",
   incident(async (t) => {
     const redis = await server(t);
     const clock = new ManualClock();
@@ -246,7 +246,7 @@ test(
 );
 
 test(
-  "incident 77: a server whose memory is full: held locks are renewed, released and passed on, new ones are refused",
+  "incident 77: a server whose memory is full: held locks are renewed, released and handed off, new ones are refused",
   incident(async (t) => {
     const redis = await server(t);
     const locks = await locksOn(t, redis, { rememberMs: 100 });
@@ -270,12 +270,12 @@ test(
 );
 
 test(
-  "incident 140: ioredis sends a hand-over twice, and an eviction: the lock stays taken",
+  "incident 140: ioredis resends an ownership transfer and an eviction: the lock stays reserved",
   incident(async (t) => {
     const redis = await server(t);
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
-    // Sends again what had no reply when the connection was lost.
+    // Resends the commands that had no reply when the connection was lost.
     const client = new Redis(proxy.port, { ...REDIS_LOGIN, retryStrategy: () => 10 });
     t.after(() => client.disconnect());
     const locks = await connect(createEngine({ client, commandTimeoutMs: 60_000 }));
@@ -297,7 +297,7 @@ test(
 );
 
 test(
-  "a query and an eviction whose connection breaks under them are sent again",
+  "a query and an eviction are retried after a connection reset",
   incident(async (t) => {
     const redis = await server(t);
     const proxy = await startFaultProxy(redis.port);
@@ -314,7 +314,7 @@ test(
   }),
 );
 
-/** The server carries the command out; its reply is lost, and then the connection. */
+/** The server executes the command; its reply is lost, and then the connection. */
 async function withoutReply<T>(proxy: FaultProxy, command: () => Promise<T>): Promise<T> {
   const replied = Promise.withResolvers();
   proxy.set({

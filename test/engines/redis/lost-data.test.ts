@@ -10,7 +10,7 @@ function clientsOf(t: TestContext, redis: RedisServer): Promise<LockManager[]> {
 }
 
 test(
-  "incident 76: a server comes back empty: its holder is told, waiters are served, tokens grow",
+  "incident 76: a server comes back empty: its holder is notified, waiters are served, and tokens increase",
   { timeout: 60_000 },
   incident(async (t) => {
     const redis = await server(t, { durable: true });
@@ -19,7 +19,7 @@ test(
 );
 
 test(
-  "incident 76: a server comes back with an older backup: its holder is told, waiters are served, tokens grow",
+  "incident 76: a server comes back with an older backup: its holder is notified, waiters are served, and tokens increase",
   { timeout: 60_000 },
   incident(async (t) => {
     const redis = await server(t, { durable: true });

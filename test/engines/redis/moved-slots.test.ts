@@ -27,7 +27,7 @@ test(
 );
 
 test(
-  "incident 74: redis-cli reshards forth and back while locks of the moved slots are in use",
+  "incident 74: redis-cli reshards back and forth while locks of the moved slots are in use",
   { timeout: 120_000 },
   incident(async (t) => {
     const { cluster, first, second } = await startCluster(t);
@@ -129,7 +129,7 @@ function namesInSlots(end: number, count: number): string[] {
   return names;
 }
 
-/** Several clients lock `names` all the time until `happen` has ended. Then their history is judged. */
+/** Several clients lock `names` all the time until `happen` has ended. Then their history is checked. */
 async function useDuring(
   t: TestContext,
   cluster: RedisCluster,

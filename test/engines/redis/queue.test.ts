@@ -1,4 +1,4 @@
-/** The queue in Lua against the reference in memory: random verbs on a real server whose clock is moved in step. */
+/** The queue in Lua against the reference in memory: random operations on a real server whose clock is moved in step. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { startRedis, type RedisServer } from "../../../servers/redis.ts";
@@ -51,20 +51,20 @@ for (let round = 0; round < 60; round++) {
 }
 
 for (let round = 0; round < 60; round++) {
-  test(`seed ${SEED + round}: the same, with up to 40 verbs in one turn of the event loop`, async () => {
+  test(`seed ${SEED + round}: the same, with up to 40 operations in one turn of the event loop`, async () => {
     const names = ["a", "b", "c"].map((letter) => `many-${round}-${letter}`);
     await play(names, random(SEED + round), 30, 40);
   });
 }
 
-/** A verb that is under way, and what the reference says to it. */
+/** An operation in flight, and the reference's result for it. */
 interface Played {
   readonly what: string;
   readonly ours: Promise<unknown>;
   readonly theirs: unknown;
 }
 
-/** One turn after the other; the verbs of one turn go to one store, which carries them out in order. */
+/** One turn after the other; the operations of one turn go to one store, which executes them in order. */
 async function play(names: string[], draw: (below: number) => number, turns: number, most: number): Promise<void> {
   const table = new Table(names, draw);
   await server.setClockOffset(0);
@@ -95,7 +95,7 @@ interface Holder {
   readonly theirs: bigint;
 }
 
-/** The reference, and the verbs on it and on a store alike. */
+/** The reference, and the operations that run on both it and a store. */
 class Table {
   readonly wakeups: string[] = [];
   readonly story: string[] = [];
@@ -103,7 +103,7 @@ class Table {
   readonly #draw: (below: number) => number;
   readonly #space = new MemorySpace();
   readonly #requests: LeaseRequest[] = [];
-  /** Who holds at the beginning of a turn, with our token, and who stands there. To look later would drop the expired. */
+  /** The holders and requests at the beginning of a turn. A later inspection would drop expired ones. */
   readonly #holders = new Map<string, Holder[]>();
   readonly #present = new Set<LeaseRequest>();
   #nowMs = 1_000_000;
@@ -139,7 +139,7 @@ class Table {
     await server.setClockOffset(this.#offsetMs);
   }
 
-  /** Starts one verb and does not wait for it. */
+  /** Starts one operation and does not wait for it. */
   play(store: RedisStore): Played {
     const name = this.#names[this.#draw(this.#names.length)] ?? "";
     const request = this.#requests[this.#draw(Math.max(this.#requests.length, 1))];

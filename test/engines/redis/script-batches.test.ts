@@ -19,7 +19,7 @@ const SPEC = {
 } as const;
 
 test(
-  "65 locks taken in one turn cost five runs, and so do their releases",
+  "65 locks acquired in one turn cost five runs, and so do their releases",
   incident(async (t) => {
     const running = await server(t);
     const locks = await locksOn(t, running, { clock: new ManualClock() });
@@ -35,7 +35,7 @@ test(
 );
 
 test(
-  "requests of one turn for one name stand in the order in which they were made",
+  "requests of one turn for one name are queued in the order in which they were made",
   incident(async (t) => {
     const locks = await locksOn(t, await server(t));
     const order: number[] = [];
@@ -86,7 +86,7 @@ test(
 );
 
 test(
-  "a key of somebody else fails its own request only",
+  "another application's key fails its own request only",
   incident(async (t) => {
     const running = await server(t);
     const locks = await locksOn(t, running);
@@ -103,12 +103,12 @@ test(
   }),
 );
 
-test("beside a key of somebody else every other request is answered at once", async (t) => {
+test("another application's key does not delay the other requests", async (t) => {
   const running = await server(t);
   await running.command("LPUSH", "holdfast:{theirs}", "a list");
   const store = await storeOn(t, running.url);
   try {
-    // Directly at the store, because the lease engine would ask again.
+    // Directly at the store, because the lease engine would retry.
     const names = ["first", "a", "b", "theirs", "c"];
     const outcomes = await Promise.allSettled(names.map((name) => store.request(requestFor(name, name))));
     const states = outcomes.map((outcome) => (outcome.status === "fulfilled" ? outcome.value.state : "failed"));
@@ -135,7 +135,7 @@ test(
 );
 
 test(
-  "what is asked in one turn for one name is done in that order, whatever it is",
+  "mixed operations of one turn on one name keep their order",
   incident(async (t) => {
     const locks = await locksOn(t, await server(t));
     await locks.request("warm up", () => {});
@@ -155,7 +155,7 @@ test(
 );
 
 test(
-  "requests that differ in what they publish keep their order at a name",
+  "requests with different published values keep their order",
   incident(async (t) => {
     const running = await server(t);
     const engine = redis({ url: running.url });

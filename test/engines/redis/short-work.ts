@@ -1,4 +1,4 @@
-/** A process that does a little work and should end by itself: `short-work.ts URL MANNER`. */
+/** A process that does a little work and must exit without close(): `short-work.ts URL MANNER`. */
 import { connect } from "../../../src/index.ts";
 
 const [url = "", manner] = process.argv.slice(2);

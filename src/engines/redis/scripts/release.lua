@@ -1,5 +1,5 @@
--- Takes requests out of their queues: a held lock is released, a pending request is withdrawn. Grants the lock to the next.
--- Nothing happens to a request that is not there.
+-- Releases held requests and withdraws pending ones, then grants the lock to the next waiter.
+-- An unknown request is ignored.
 --
 -- KEYS[n]  the names' keys (in a Cluster all the same)
 -- ARGV[n]  three fields separated by NUL: the request id, '1' to keep a minimum hold or '0' to end it, and the channel of the

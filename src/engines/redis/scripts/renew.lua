@@ -1,4 +1,4 @@
--- Renews requests, held or pending, and says how each stands.
+-- Renews held and pending requests, and returns the state of each.
 --
 -- KEYS[n]       the names' keys (in a Cluster all the same)
 -- ARGV[1]       the channel of the caller's process

@@ -1,4 +1,4 @@
--- Adds requests to the queues of their names, unless they are there already, and says how each stands. Renews them as well.
+-- Adds requests to the queues of their names, or renews those that are already queued. Returns the state of each.
 --
 -- KEYS[n]  the names' keys (in a Cluster all the same)
 -- ARGV[n]  one request, in a single argument because each argument costs driver and server time. NUL separates the fields:

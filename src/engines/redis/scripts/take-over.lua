@@ -1,4 +1,4 @@
--- A hold that only its minimum hold keeps becomes the hold of another request, with a new token.
+-- Transfers a lock that is reserved by its minimum hold to another request, with a new token.
 --
 -- KEYS[1]  the name's key
 -- ARGV[1]  the channel of the caller's process, a space, the description of the client

@@ -1,6 +1,6 @@
 -- The grant rule of src/core/contract/queue.ts, and the expiry of leases.
 
--- Whether a request with this limit may hold the lock beside its present holders.
+-- Whether a request with this limit may hold the lock concurrently with its current holders.
 local function mayHold(limit)
   return queue.holders == 0 or (limit > 0 and queue.limit > 0 and queue.holders < min(limit, queue.limit))
 end
@@ -11,7 +11,7 @@ local function wakeFirstWaiter()
   if first then wake(first, 'c' .. first.id) end
 end
 
--- Keeps the lock taken after its holder has been removed, until the minimum hold is over.
+-- Reserves the lock after its holder has been removed, until the minimum hold expires.
 local function keepHold(request)
   request.id = string.format('!%.0f', request.token)
   request.ends = request.since + request.minHold * 1000
@@ -20,7 +20,7 @@ local function keepHold(request)
   countRequest(request)
 end
 
--- Removes the requests whose leases have ended, and counts the others.
+-- Removes the requests whose leases have expired, and counts the others.
 local function removeExpired()
   queue.holders, queue.limit, queue.limitHolders, queue.keptHolds, queue.heldEnd = 0, NEVER, 0, 0, NEVER
   queue.waiting, queue.firstPosition, queue.otherEnd, queue.endedUntil = 0, queue.nextPosition, NEVER, 0

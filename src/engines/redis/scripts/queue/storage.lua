@@ -2,7 +2,7 @@
 --
 -- Times are microseconds of the server's clock, lengths of time milliseconds. KEY is one of these:
 --   string  'F' last token                    free; the token is remembered for REMEMBER_MS
---   string  'H' held request                  one request holds the lock, nobody waits
+--   string  'H' held request                  one holder and no waiters
 --   hash    queue         -> 'Q' numbers ..   see openQueue; behind them the client of one holder
 --           REQUEST ID    -> request          held, pending, or ended by others (kept until its lease would have ended)
 --           '#' POSITION  -> request id       the pending requests in their order; a position may be missing
@@ -14,8 +14,8 @@
 --   token     0 while pending, STOLEN or EVICTED when another client has ended it
 --   ends      when its lease ends
 --   since     when it was queued, once held: when it was granted
---   minHold   how long the lock stays taken after the grant, whatever happens
---   limit     how many may hold the lock beside it, itself included; 0: exclusive
+--   minHold   how long the lock stays reserved after the grant, even after a release
+--   limit     the maximum number of concurrent holders; 0: exclusive
 --   position  in the queue, 0 unless pending; below 0: the call of evict.lua that has ended the request
 --   client    the channel of its process, a space, and the description of the client; without the channel when only minHold
 --             keeps the hold

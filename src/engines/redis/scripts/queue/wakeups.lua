@@ -1,7 +1,7 @@
--- Wake-ups: how a process learns at once what has happened to its request. One that gets lost costs time only, because the
--- process hears the same from its next renewal.
+-- Wake-ups notify a process immediately of a change to its request. A lost one only causes a delay, because the
+-- next renewal reports the same change.
 --   'g' TOKEN ' ' REQUEST ID   the request is granted
---   'c' REQUEST ID             something has changed: renew the request to learn what
+--   'c' REQUEST ID             something has changed: renew the request to read its state
 
 -- For the caller's own process; they travel with the answer.
 local callerWakeups = {}
