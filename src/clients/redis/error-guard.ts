@@ -50,7 +50,7 @@ function install(client: ErrorEmitter): Guard {
   const readyListeners = new Set<() => void>();
   const ready = (): void => {
     lastMessage = "";
-    for (const listener of [...readyListeners]) listener();
+    for (const listener of readyListeners) listener();
   };
   client.on("error", onError);
   client.on("ready", ready);

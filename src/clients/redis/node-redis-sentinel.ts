@@ -71,7 +71,7 @@ export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel & Details, s
 }
 
 async function copyRouting(sentinel: Details, settings: SourceSettings): Promise<SentinelRouting | undefined> {
-  const master = (await sentinel._execute?.(false, (client) => client)) as NodeRedisClient | undefined;
+  const master = (await sentinel["_execute"]?.(false, (client) => client)) as NodeRedisClient | undefined;
   if (master === undefined) return undefined;
   // A duplicate would inherit the master's credentials and TLS options.
   const Client = master.constructor as new (options: object) => NodeRedisClient;
@@ -97,7 +97,7 @@ async function copyRouting(sentinel: Details, settings: SourceSettings): Promise
 /** The options are private, but since version 6 `duplicate` passes them to the constructor of its receiver. */
 function readOptions(sentinel: Details): SentinelOptions | undefined {
   const receiver: object = Object.create({
-    _self: sentinel._self,
+    _self: sentinel["_self"],
     constructor: function (options: object) {
       return options;
     },

@@ -154,7 +154,7 @@ export class SentinelGroup {
     if (winner.master === this.#master) return;
     this.#master = winner.master;
     this.#witness.drop(this.#witness.current, new Error("the master has changed"));
-    for (const listener of [...this.#switchListeners]) listener();
+    for (const listener of this.#switchListeners) listener();
   }
 
   /** A promoted replica disconnects, so a master that still has all its replicas has not been replaced. */
