@@ -5,7 +5,7 @@ import { startMariadb } from "../../servers/mariadb.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
-test("a good server before and after the first use, then one fault after the other", async (t) => {
+test("a healthy server before and after first use, and then each fault in turn", async (t) => {
   const server = await startMariadb({ settings: ["log-bin=log", "sync-binlog=1"] });
   t.after(() => server.stop());
   const url = `${server.url}?allowPublicKeyRetrieval=true`;

@@ -7,7 +7,7 @@ import { POSTGRES_PASSWORD, startPostgres } from "../../servers/postgres.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
-test("a good server before and after the first use, then one fault after the other", async (t) => {
+test("a healthy server before and after first use, and then each fault in turn", async (t) => {
   const server = await startPostgres();
   t.after(() => server.stop());
   const set = async (setting: string): Promise<void> => {

@@ -56,7 +56,7 @@ export class Requests {
       connect: (controller) => commands.openSession(controller),
       isOurs: (lock) => commands.holds(lock),
       poll: (waiters) => void this.#poll(waiters, []),
-      granted: (rows) => this.tellGranted(rows),
+      granted: (rows) => this.reportGranted(rows),
       check: (requestId) => events.check(requestId),
     });
   }
@@ -147,7 +147,7 @@ export class Requests {
   }
 
   /** Reports the grants that belong to this client. */
-  tellGranted(rows: readonly Row[], except?: string): void {
+  reportGranted(rows: readonly Row[], except?: string): void {
     for (const row of rows) {
       const requestId = text(row["request_id"]);
       const request = this.#requests.get(requestId);
@@ -203,7 +203,7 @@ export class Requests {
         priority: sample.length > 0 ? "renewal" : "keep-alive",
       });
       const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));
-      this.tellGranted(rowsOf(results, "granted"));
+      this.reportGranted(rowsOf(results, "granted"));
       const held = new Set(idsOf("held"));
       const granted = new Set(idsOf("granted"));
       const due = this.#minHolds.due(

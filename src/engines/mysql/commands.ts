@@ -19,7 +19,7 @@ import {
   together,
   transaction,
   type Values,
-  type Verb,
+  type Operation,
 } from "./statements.ts";
 
 /** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
@@ -105,8 +105,8 @@ export class Commands {
     return this.#pool.send({ build, options }, options);
   }
 
-  run(verb: Verb, values: Values, options: CommandOptions = {}): Promise<readonly Result[]> {
-    const built = packet(verb, values);
+  run(operation: Operation, values: Values, options: CommandOptions = {}): Promise<readonly Result[]> {
+    const built = packet(operation, values);
     return this.send(() => built, options);
   }
 

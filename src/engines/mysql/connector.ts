@@ -6,7 +6,7 @@ import { type ConnectionSettings, prepareConnection } from "./mysql2.ts";
 import { classify, errorCode } from "./errors.ts";
 import { checkStoredVersion } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { checkLogin, judgeBinaryLog, judgeDurability, judgeVersion } from "./server-check.ts";
+import { checkLogin, assessBinaryLog, assessDurability, assessVersion } from "./server-check.ts";
 import { Session } from "./session.ts";
 import { REQUIRE_WRITABLE } from "./statements.ts";
 
@@ -45,7 +45,7 @@ export class Connector {
   async connect(signal: AbortSignal): Promise<Session> {
     const session = await logIn(this.#options, signal);
     try {
-      this.#report([judgeBinaryLog(session.variables), judgeDurability(session.variables)], "HOLDFAST_DURABILITY");
+      this.#report([assessBinaryLog(session.variables), assessDurability(session.variables)], "HOLDFAST_DURABILITY");
       await session.query(REQUIRE_WRITABLE.sql);
       await checkStoredVersion(session);
       this.#report(await checkLogin(session, this.#options.settings()), "HOLDFAST_LOGIN_CACHE");
@@ -92,10 +92,10 @@ async function attempt(options: ResolvedOptions, settings: ConnectionSettings, s
   try {
     await session.setUp().catch((error: unknown) => {
       // An unsupported product may reject session.sql, and its name is the more useful error.
-      if (classify(error) === "refused" && session.variables.size > 0) heed([judgeVersion(session.variables)], "");
+      if (classify(error) === "refused" && session.variables.size > 0) heed([assessVersion(session.variables)], "");
       throw error;
     });
-    heed([judgeVersion(session.variables)], "");
+    heed([assessVersion(session.variables)], "");
     checkSettings(session.variables);
     return session;
   } catch (error) {

@@ -17,9 +17,9 @@ import {
   checkLogin,
   checkNamedLocks,
   checkWriting,
-  judgeBinaryLog,
-  judgeDurability,
-  judgeVersion,
+  assessBinaryLog,
+  assessDurability,
+  assessVersion,
 } from "./server-check.ts";
 import type { Session } from "./session.ts";
 import { REQUIRE_WRITABLE } from "./statements.ts";
@@ -33,11 +33,11 @@ async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
   const session = await openUncheckedSession(options);
   try {
     yield good("connection", "the server is reachable and applies Holdfast's session settings");
-    yield judgeVersion(session.variables);
+    yield assessVersion(session.variables);
     yield* await checkLogin(session, options.settings());
-    yield judgeDurability(session.variables);
-    yield await judgeSettings(session);
-    yield await configured("tables", () => judgeTables(session, migrate), toError);
+    yield assessDurability(session.variables);
+    yield await assessSettings(session);
+    yield await configured("tables", () => assessTables(session, migrate), toError);
     const other = await openUncheckedSession(options);
     const namedLocks = await checkNamedLocks(session, other).finally(() => other.end());
     yield judgeWakeups(namedLocks, session.isGalera ? "" : undefined);
@@ -56,8 +56,8 @@ const USUAL: Readonly<Record<string, string>> = {
   transaction_read_only: "OFF",
 };
 
-async function judgeSettings(session: Session): Promise<Finding> {
-  const finding = judgeBinaryLog(session.variables);
+async function assessSettings(session: Session): Promise<Finding> {
+  const finding = assessBinaryLog(session.variables);
   const rows = await session.query(
     `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('${Object.keys(USUAL).join("','")}')`,
   );
@@ -72,7 +72,7 @@ async function judgeSettings(session: Session): Promise<Finding> {
   );
 }
 
-async function judgeTables(session: Session, migrate: boolean): Promise<Finding> {
+async function assessTables(session: Session, migrate: boolean): Promise<Finding> {
   await session.query(REQUIRE_WRITABLE.sql).catch((error: unknown) => {
     throw isReadOnly(error) ? readOnlyError() : error;
   });

@@ -11,7 +11,7 @@ import type { Commands } from "./commands.ts";
 import type { Request, Requests } from "./active-requests.ts";
 import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
-import { packet, type Packet, preparedPacket, type Values, type Verb } from "./statements.ts";
+import { packet, type Packet, preparedPacket, type Values, type Operation } from "./statements.ts";
 
 /** Results of lock.sql other than a token: the request must join the queue, or cannot be granted now. */
 const TAKEN = 0n;
@@ -54,11 +54,11 @@ export class Queues {
 
   async #lock(own: Request, values: Values, waits: boolean): Promise<bigint> {
     let wasResent = false;
-    const run = async (verb: Verb): Promise<Header> => {
+    const run = async (operation: Operation): Promise<Header> => {
       let attempts = 0;
       const build = (session: Session): Packet => {
         wasResent ||= ++attempts > 1;
-        return preparedPacket(verb, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) });
+        return preparedPacket(operation, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) });
       };
       return headerOf(await this.#commands.send(build, { name: own.name, batch: "row" }));
     };
@@ -74,9 +74,9 @@ export class Queues {
 
   async #join(own: Request, request: LeaseRequest, values: Values): Promise<Answer> {
     const { requestId, name, steal } = request;
-    const send = (verb: Verb): Promise<readonly Result[]> =>
+    const send = (operation: Operation): Promise<readonly Result[]> =>
       this.#commands.send(
-        (session) => packet(verb, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+        (session) => packet(operation, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
         { name, batch: "queue" },
       );
     const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
@@ -85,7 +85,7 @@ export class Queues {
     if (queued !== undefined) return this.#requests.stateOf(requestId, queued, request);
     const results = await send("request");
     if (steal) this.#requests.checkName(name, requestId);
-    this.#requests.tellGranted(rowsOf(results, "granted"), requestId);
+    this.#requests.reportGranted(rowsOf(results, "granted"), requestId);
     const [state] = rowsOf(results, "request");
     if (state !== undefined) return this.#requests.stateOf(requestId, state, request);
     this.#requests.end(requestId, request.wait ? "held" : "unseen");
@@ -116,7 +116,7 @@ export class Queues {
     if (granted === undefined || granted.some((row) => tokenOf(row) === null)) {
       granted = rowsOf(await this.#commands.run("release", leaving, options), "granted");
     }
-    this.#requests.tellGranted(granted);
+    this.#requests.reportGranted(granted);
     this.#remember(name, granted.length > 0 ? this.#clock.monotonicMs() : "free");
     this.#requests.end(requestId, "released");
   }
@@ -125,7 +125,7 @@ export class Queues {
   async advance(name: string): Promise<void> {
     const values = { name: bytes(name), request_id: bytes(""), keep: 0, wakeup_lock: NO_WAKEUP_LOCK, ttl_us: 0 };
     const results = await this.#commands.run("release", values, { name, priority: "keep-alive", batch: "queue" });
-    this.#requests.tellGranted(rowsOf(results, "granted"));
+    this.#requests.reportGranted(rowsOf(results, "granted"));
   }
 
   /** With `requestId`, it succeeds only while that request holds the lock. */

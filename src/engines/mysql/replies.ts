@@ -4,7 +4,7 @@ import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
 import type { Values } from "./statements.ts";
 
-/** What the columns hold for readers without a limit: the largest INT UNSIGNED. */
+/** Readers without a limit store the largest INT UNSIGNED. */
 const NO_LIMIT = 4_294_967_295;
 const MICROS_PER_MS = 1_000;
 /** A published value of 4 KiB may need six times as much as JSON; the column has room for both. */
@@ -15,12 +15,12 @@ function isRows(result: Result): result is readonly Row[] {
   return Array.isArray(result);
 }
 
-/** All rows, of all statements. */
+/** The rows of all statements. */
 export function allRows(results: readonly Result[]): readonly Row[] {
   return results.filter((result) => isRows(result)).flat();
 }
 
-/** The rows that a SELECT of the files in `sql/` calls by this name: `SELECT 'granted' AS result, …`. */
+/** The rows that a statement in `sql/` tags with this name: `SELECT 'granted' AS result, …`. */
 export function rowsOf(results: readonly Result[], name: string): readonly Row[] {
   return allRows(results).filter((row) => row["result"] === name);
 }
@@ -51,12 +51,12 @@ export function headerOf(results: readonly Result[]): Header {
   return result;
 }
 
-/** Bytes of the server (it sends VARBINARY as a buffer) as text. */
+/** Decodes a VARBINARY column, which arrives as a buffer. */
 export function text(value: unknown): string {
   return value instanceof Uint8Array ? Buffer.from(value.buffer, value.byteOffset, value.byteLength).toString() : "";
 }
 
-/** The token in a row; null while pending. The driver brings numbers above 2^53 as text. */
+/** The token in a row; null while pending. The driver returns numbers above 2^53 as strings. */
 export function tokenOf(row: Row): bigint | null {
   const token = row["token"];
   return typeof token === "number" || typeof token === "string" ? BigInt(token) : null;
@@ -74,8 +74,8 @@ export function millis(microseconds: unknown): number {
   return Number(microseconds) / MICROS_PER_MS;
 }
 
-/** The first byte string behind all that begin with `prefix`: no byte of UTF-8 is 0xff. */
-export function behind(prefix: string): Buffer {
+/** The lowest byte string above all that begin with `prefix`. UTF-8 never contains 0xff. */
+export function upperBound(prefix: string): Buffer {
   if (prefix === "") return Buffer.of(0xff);
   const next = bytes(prefix);
   next[next.length - 1] = (next.at(-1) ?? 0) + 1;
@@ -99,7 +99,7 @@ export function requestValues(request: LeaseRequest): Values {
   };
 }
 
-/** One connection is one client, whose bytes need not be made for each request. */
+/** All requests of a manager have the same client, so its encoding is cached. */
 let latest: { readonly client: Client; readonly bytes: Uint8Array } | undefined;
 
 function clientBytes({ client, value }: LeaseRequest): Uint8Array {
@@ -113,7 +113,7 @@ function clientBytes({ client, value }: LeaseRequest): Uint8Array {
   return whole;
 }
 
-/** From the column `client`. */
+/** Decodes the column `client`. */
 export function clientOf(column: unknown): Client {
   const [clientId, host, pid] = JSON.parse(text(column)) as [string, string, number];
   return { clientId, host, pid };

@@ -22,7 +22,7 @@ const UNSUPPORTED: readonly (readonly [RegExp, string])[] = [
   ],
 ];
 
-export function judgeVersion(variables: Variables): Finding {
+export function assessVersion(variables: Variables): Finding {
   const announced = variables.get("handshake_version") ?? "";
   // MariaDB 10 announces itself with this prefix.
   const version = variables.get("version") ?? announced.replace(/^5\.5\.5-/, "");
@@ -35,7 +35,7 @@ export function judgeVersion(variables: Variables): Finding {
   return isSupported ? good("version", found) : broken("version", found, SUPPORTED);
 }
 
-export function judgeDurability(variables: Variables): Finding {
+export function assessDurability(variables: Variables): Finding {
   const flush = variables.get("innodb_flush_log_at_trx_commit");
   const sync = variables.get("sync_binlog");
   if (flush === undefined) return unknown("persistence", "the server does not report innodb_flush_log_at_trx_commit");
@@ -50,7 +50,7 @@ export function judgeDurability(variables: Variables): Finding {
   );
 }
 
-export function judgeBinaryLog(variables: Variables): Finding {
+export function assessBinaryLog(variables: Variables): Finding {
   if (variables.get("log_bin") !== "ON" || variables.get("binlog_format") !== "STATEMENT") {
     return good("settings", "no incompatible settings");
   }

@@ -8,16 +8,16 @@
  */
 import { readFileSync } from "node:fs";
 
-/** A plain string is the name of a wake-up lock and is checked; all other text travels as bytes. */
+/** A plain string is the name of a wake-up lock and is validated. All other text is passed as bytes. */
 export type Value = number | bigint | string | Uint8Array | null | readonly Uint8Array[];
 export type Values = Readonly<Record<string, Value>>;
 
-/** What is sent to the server at once. */
+/** The statements of one round trip. */
 export interface Packet {
   readonly sql: string;
-  /** How many results it brings. */
+  /** The number of results. */
   readonly statements: number;
-  /** The same as a prepared statement, preferred where the server or a proxy takes one. */
+  /** The equivalent prepared statement, which is preferred if the server or proxy supports it. */
   readonly prepared?: Prepared;
 }
 
@@ -26,8 +26,8 @@ export interface Prepared {
   readonly values: readonly (number | string | Uint8Array | null)[];
 }
 
-/** The files in `sql/` that are sent by themselves. */
-export type Verb =
+/** The files in `sql/` other than those that are only included. */
+export type Operation =
   | "enqueue"
   | "evict"
   | "find-blocked"
@@ -57,7 +57,7 @@ export type Verb =
   | "wait"
   | "wake";
 
-const FILES: Readonly<Record<Verb, string>> = {
+const FILES: Readonly<Record<Operation, string>> = {
   enqueue: readFileSync(new URL("./sql/enqueue.sql", import.meta.url), "utf8"),
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   "find-blocked": readFileSync(new URL("./sql/find-blocked.sql", import.meta.url), "utf8"),
@@ -89,11 +89,11 @@ const FILES: Readonly<Record<Verb, string>> = {
 };
 const GRANT = readFileSync(new URL("./sql/grant.sql", import.meta.url), "utf8");
 const STATE = readFileSync(new URL("./sql/state.sql", import.meta.url), "utf8");
-/** Microseconds since 1970 by the server's clock when the statement began; no time zone takes part. */
+/** The server's time at the start of the statement, in microseconds since 1970. It does not depend on the time zone. */
 const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 
 /**
- * True on a writable server. Otherwise the sum overflows, which is the only way to raise an error outside a stored program.
+ * True on a writable server. Otherwise the sum overflows, because SIGNAL cannot be conditional outside a stored program.
  * The server's own check exempts reads and administrative accounts. Aurora's replicas set only innodb_read_only.
  */
 const WRITABLE = "(~0 + (CONCAT(@@global.read_only) NOT IN ('0', 'OFF') OR @@global.innodb_read_only) > 0)";
@@ -107,12 +107,12 @@ interface Template {
   readonly statements: number;
 }
 
-const templates = new Map<Verb, Template>();
+const templates = new Map<Operation, Template>();
 
-function templateOf(verb: Verb): Template {
-  const known = templates.get(verb);
+function templateOf(operation: Operation): Template {
+  const known = templates.get(operation);
   if (known !== undefined) return known;
-  const sql = FILES[verb]
+  const sql = FILES[operation]
     .replace(":grant", GRANT)
     .replace(":state", STATE)
     .replace(/^\s*--.*$/gm, "")
@@ -121,7 +121,7 @@ function templateOf(verb: Verb): Template {
     .replaceAll(":now", NOW)
     .replaceAll(":writable", WRITABLE);
   const template = { parts: sql.split(/:([a-z_]+)/), statements: sql.split(";").length - 1 };
-  templates.set(verb, template);
+  templates.set(operation, template);
   return template;
 }
 
@@ -134,39 +134,39 @@ function literal(value: Value | undefined, name: string): string {
   if (typeof value === "string" && WORD.test(value)) return `'${value}'`;
   if (value instanceof Uint8Array) return hexadecimal(value);
   if (Array.isArray(value) && value.length > 0) return value.map(hexadecimal).join(",");
-  throw new TypeError(`the value of :${name} cannot be put into SQL`);
+  throw new TypeError(`the value of :${name} has no SQL literal`);
 }
 
 function hexadecimal(bytes: Uint8Array): string {
   return `X'${Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("hex")}'`;
 }
 
-/** All statements of a verb. */
-export function packet(verb: Verb, values: Values = {}): Packet {
-  const { parts, statements } = templateOf(verb);
+/** All statements of an operation. */
+export function packet(operation: Operation, values: Values = {}): Packet {
+  const { parts, statements } = templateOf(operation);
   return {
     sql: parts.map((part, index) => (index % 2 === 0 ? part : literal(values[part], part))).join(""),
     statements,
   };
 }
 
-const preparedTexts = new Map<Verb, string>();
+const preparedTexts = new Map<Operation, string>();
 
-/** The single statement of a verb, with its values beside it. */
-export function preparedPacket(verb: Verb, values: Values): Packet {
-  const { parts } = templateOf(verb);
+/** The single statement of an operation, with its values as parameters. */
+export function preparedPacket(operation: Operation, values: Values): Packet {
+  const { parts } = templateOf(operation);
   const text =
-    preparedTexts.get(verb) ??
+    preparedTexts.get(operation) ??
     parts
       .map((part, index) => (index % 2 === 0 ? part : "?"))
       .join("")
       .replace(/;$/, "");
-  preparedTexts.set(verb, text);
+  preparedTexts.set(operation, text);
   const given: (number | string | Uint8Array | null)[] = [];
   for (let index = 1; index < parts.length; index += 2) given.push(parameter(values[parts[index] ?? ""], parts[index]));
   return {
     get sql() {
-      return packet(verb, values).sql;
+      return packet(operation, values).sql;
     },
     statements: 1,
     prepared: { sql: text, values: given },

@@ -14,7 +14,7 @@ import { hasLostLocks } from "./presence.ts";
 import { Queues } from "./queues.ts";
 import { Renewals } from "./renew.ts";
 import { Requests } from "./active-requests.ts";
-import { behind, bytes, entryOf, rowsOf, text } from "./replies.ts";
+import { upperBound, bytes, entryOf, rowsOf, text } from "./replies.ts";
 import { changeSchema, prepareSchema } from "./migration.ts";
 import { checkNamedLocks, checkWriting, type ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
@@ -129,7 +129,7 @@ export class MysqlStore implements LeaseStore {
   }
 
   async *names(prefix: string): AsyncIterable<string> {
-    const until = behind(prefix);
+    const until = upperBound(prefix);
     for (let from = bytes(prefix); ;) {
       const results = await this.#guarded(({ commands }) => commands.run("names", { from, until, page: NAMES_PAGE }));
       const names = rowsOf(results, "name").map((row) => text(row["name"]));

@@ -16,17 +16,17 @@ import {
   schemaState,
 } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { type Catalog, judgeServer, readActivity, readServer, type ServerInfo } from "./server-check.ts";
-import { arrayOf, bytes, type Statement, statementsFor, usagePrefixes, type Verb } from "./statements.ts";
+import { type Catalog, assessServer, readActivity, readServer, type ServerInfo } from "./server-check.ts";
+import { arrayOf, bytes, type Statement, statementsFor, usagePrefixes, type Operation } from "./statements.ts";
 import { type ListenerSettings, probeNotifications, WakeupListener } from "./wakeups.ts";
 
 /** Bounds how long a transaction holds its row locks. */
 const MAX_BATCH_SIZE = 250;
 /** A cached plan of these queries could date from when the tables were empty, and scan them for each name. */
-const UNPREPARED: ReadonlySet<Verb> = new Set(["poll", "locked", "inspect"]);
+const UNPREPARED: ReadonlySet<Operation> = new Set(["poll", "locked", "inspect"]);
 
 interface Call {
-  readonly verb: Verb;
+  readonly operation: Operation;
   readonly values: Values;
 }
 
@@ -47,8 +47,8 @@ export interface DatabaseEvents extends Pick<ListenerSettings, "isNeeded" | "wak
 export class Database {
   readonly #options: ResolvedOptions;
   readonly #events: DatabaseEvents;
-  readonly #statements: Readonly<Record<Verb, Statement>>;
-  readonly #idleStatements: Readonly<Record<Verb, Statement>>;
+  readonly #statements: Readonly<Record<Operation, Statement>>;
+  readonly #idleStatements: Readonly<Record<Operation, Statement>>;
   readonly #pool: SqlPool<Connection, Command, unknown>;
   /** Connections with a session of their own, in which statements can be prepared. */
   readonly #direct = new WeakSet<Connection>();
@@ -79,8 +79,8 @@ export class Database {
       canShare: (first, other) =>
         typeof first === "object" &&
         typeof other === "object" &&
-        first.verb === other.verb &&
-        this.#statements[first.verb].isBatched,
+        first.operation === other.operation &&
+        this.#statements[first.operation].isBatched,
       run: (connection, commands) => this.#run(connection, commands),
       ping: (connection) => connection.runScript("SELECT 1"),
       findLocked: (connection, names) => this.#findLocked(connection, names),
@@ -108,8 +108,8 @@ export class Database {
     return this.#pool.open();
   }
 
-  send<T>(verb: Verb, values: Values, options?: SendOptions<Connection>): Promise<T> {
-    return this.#pool.send({ verb, values }, options) as Promise<T>;
+  send<T>(operation: Operation, values: Values, options?: SendOptions<Connection>): Promise<T> {
+    return this.#pool.send({ operation, values }, options) as Promise<T>;
   }
 
   /** Tells later clients that the tables are missing now. Never rejects. */
@@ -142,7 +142,7 @@ export class Database {
     const first = commands[0] as Command;
     if (typeof first === "function") return [await first(connection)];
     const { name, text, isBatched, takesChannel } = (this.#events.isIdle() ? this.#idleStatements : this.#statements)[
-      first.verb
+      first.operation
     ];
     // All transactions lock names in byte order. The sort is stable, so commands for one name keep their order.
     const calls = (commands as readonly Call[]).map(({ values }, index) => ({ key: values[0] ?? "", values, index }));
@@ -152,7 +152,7 @@ export class Database {
     );
     if (takesChannel) values.push(this.#listener?.channel ?? null);
 
-    const isPrepared = this.#direct.has(connection) && !UNPREPARED.has(first.verb);
+    const isPrepared = this.#direct.has(connection) && !UNPREPARED.has(first.operation);
     const reply = await queryJson<Reply>(connection, text, values, isPrepared ? name : undefined);
     this.#listener?.noteReply(connection);
     for (const [requestId, token] of reply.granted ?? []) this.#events.wake(requestId, token);
@@ -163,7 +163,7 @@ export class Database {
   }
 
   async #findLocked(connection: Connection, names: readonly string[]): Promise<readonly string[]> {
-    const [indexes] = await this.#run(connection, [{ verb: "locked", values: [arrayOf(names.map(bytes))] }]);
+    const [indexes] = await this.#run(connection, [{ operation: "locked", values: [arrayOf(names.map(bytes))] }]);
     return (indexes as number[]).map((index) => names[index] as string);
   }
 
@@ -196,7 +196,7 @@ export class Database {
     if (server.isReadOnly) throw this.#schema === undefined ? readOnlyError() : demotedError();
     // PGlite always runs without fsync.
     const isQuiet = this.#hasWarned || this.#options.driver.singleSession;
-    const findings = judgeServer(server).filter(({ verdict }) => verdict === "broken" || !isQuiet);
+    const findings = assessServer(server).filter(({ verdict }) => verdict === "broken" || !isQuiet);
     heed(findings, "HOLDFAST_UNSAFE_SERVER");
     this.#hasWarned ||= findings.some(({ verdict }) => verdict === "unsafe");
     checkFormat(server.catalog, this.#options);

@@ -14,10 +14,10 @@ import { startTimeout } from "../../runtime/timeouts.ts";
 import { type Connection, queryJson } from "./connection.ts";
 import { receivesNotifications } from "./database.ts";
 import { asHoldfastError, codeOf, PRIVILEGES_ADVICE } from "./errors.ts";
-import { judgeFormat, judgeTables, schemaState } from "./migration.ts";
+import { assessFormat, assessTables, schemaState } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { ROUTINE_NAMES } from "./schema.ts";
-import { type Catalog, judgeServer, readServer, type ServerInfo } from "./server-check.ts";
+import { type Catalog, assessServer, readServer, type ServerInfo } from "./server-check.ts";
 import { arrayOf } from "./statements.ts";
 
 const DETAILS = readFileSync(new URL("./queries/doctor.sql", import.meta.url), "utf8");
@@ -66,7 +66,7 @@ async function* check(connection: Connection, options: ResolvedOptions, signal: 
     "connection",
     server.isDirect || driver.singleSession ? "connected directly" : "connected through a pooler",
   );
-  const findings = [...judgeServer(server), judgeFormat(server.catalog, options)];
+  const findings = [...assessServer(server), assessFormat(server.catalog, options)];
   yield* findings;
   if (findings.some(({ verdict }) => verdict === "broken")) return;
   const details = await queryJson<Details>(connection, DETAILS, [schema, arrayOf(ROUTINE_NAMES)]).catch(
@@ -74,15 +74,15 @@ async function* check(connection: Connection, options: ResolvedOptions, signal: 
       if (codeOf(error) !== "42501") throw error;
     },
   );
-  if (details) yield* [judgeCommits(details, server), judgeReplicas(details, server), judgeTransactions(details)];
+  if (details) yield* [assessCommits(details, server), assessReplicas(details, server), assessTransactions(details)];
   else yield unknown("replicas", "this role may not read the statistics views", "run doctor as a role that may");
-  yield judgeAccess(server.catalog, details?.missingPrivileges ?? [], options);
+  yield assessAccess(server.catalog, details?.missingPrivileges ?? [], options);
   yield judgeWakeups(await receivesNotifications(connection, server, options, signal));
   yield await clockDifference(clock, async () => Number(await connection.run(NOW)));
   yield judgeRoundTrips(await measure(clock, () => connection.runScript("SELECT 1")));
 }
 
-function judgeCommits({ commit, statementTimeout }: Details, { standbyNames }: ServerInfo): Finding {
+function assessCommits({ commit, statementTimeout }: Details, { standbyNames }: ServerInfo): Finding {
   // A direct session has turned the timeout off.
   if (standbyNames && statementTimeout !== "0") {
     const found = `statement_timeout is ${statementTimeout}, which can acknowledge a grant before it is replicated`;
@@ -92,7 +92,7 @@ function judgeCommits({ commit, statementTimeout }: Details, { standbyNames }: S
   return good("settings", commit === "off" ? `${found}, but Holdfast turns it on for grants` : found);
 }
 
-function judgeReplicas({ replicas, synchronousReplicas, commit }: Details, { standbyNames }: ServerInfo): Finding {
+function assessReplicas({ replicas, synchronousReplicas, commit }: Details, { standbyNames }: ServerInfo): Finding {
   const found = `${replicas} connected, synchronous_standby_names is '${standbyNames ?? ""}'`;
   if (!standbyNames || commit === "local") {
     if (replicas === 0) return good("replicas", found);
@@ -108,7 +108,7 @@ function judgeReplicas({ replicas, synchronousReplicas, commit }: Details, { sta
 }
 
 /** Old row versions cost space and time, but do not affect safety. */
-function judgeTransactions({ oldest }: Details): Finding {
+function assessTransactions({ oldest }: Details): Finding {
   if (oldest === null || (oldest.age < LONG_TRANSACTION.age && (oldest.seconds ?? 0) < LONG_TRANSACTION.seconds)) {
     return good("vacuum", "no session delays the removal of old row versions");
   }
@@ -119,8 +119,8 @@ function judgeTransactions({ oldest }: Details): Finding {
   );
 }
 
-function judgeAccess(catalog: Catalog, missingPrivileges: readonly string[], options: ResolvedOptions): Finding {
-  const finding = judgeTables(catalog, options);
+function assessAccess(catalog: Catalog, missingPrivileges: readonly string[], options: ResolvedOptions): Finding {
+  const finding = assessTables(catalog, options);
   if (finding.verdict === "broken") return finding;
   if (schemaState(catalog) === "damaged") {
     const advice =

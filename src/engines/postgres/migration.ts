@@ -44,7 +44,7 @@ export function needsMigration(catalog: Catalog): boolean {
   return format === FORMAT && (revision < REVISION || !catalog.routines.includes(OPTIONAL_ROUTINE));
 }
 
-export function judgeFormat(catalog: Catalog, { migrate }: ResolvedOptions): Finding {
+export function assessFormat(catalog: Catalog, { migrate }: ResolvedOptions): Finding {
   const { format, oldestClient, revision } = parseFormat(catalog.comment);
   if (oldestClient > FORMAT) {
     const found = `the tables have format version ${format}, which is newer than this release supports (${FORMAT})`;
@@ -56,7 +56,7 @@ export function judgeFormat(catalog: Catalog, { migrate }: ResolvedOptions): Fin
   return good("format", `format version ${format}`, isOutdated ? upgrade : "");
 }
 
-export function judgeTables(catalog: Catalog, { schema, migrate }: ResolvedOptions): Finding {
+export function assessTables(catalog: Catalog, { schema, migrate }: ResolvedOptions): Finding {
   const [foreign] = catalog.foreignTables;
   if (foreign !== undefined) {
     return broken(
@@ -110,7 +110,7 @@ export async function recordDamage(
 
 /** Throws `ConfigError` for a newer format. */
 export function checkFormat(catalog: Catalog, options: ResolvedOptions): void {
-  heed([judgeFormat(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
+  heed([assessFormat(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
 }
 
 /** Migrates in one transaction if that is needed and allowed, and resolves to the resulting state. */
@@ -119,7 +119,7 @@ export async function migrateSchema(
   catalog: Catalog,
   options: ResolvedOptions,
 ): Promise<SchemaState> {
-  heed([judgeTables(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
+  heed([assessTables(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
   let state = schemaState(catalog);
   if (needsMigration(catalog) && options.migrate && catalog.mayMigrate) {
     const [outcome] = await Promise.allSettled([connection.runScript(PREAMBLE + schemaSql(options.schema))]);

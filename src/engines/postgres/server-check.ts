@@ -79,7 +79,7 @@ export async function readActivity(
   }
 }
 
-export function judgeServer({ version, isReadOnly, isDurable }: ServerInfo): readonly Finding[] {
+export function assessServer({ version, isReadOnly, isDurable }: ServerInfo): readonly Finding[] {
   const found = `the server is PostgreSQL ${Math.floor(version / 10_000)}.${version % 10_000}`;
   return [
     version >= MIN_VERSION ? good("version", found) : broken("version", found, "use PostgreSQL 13 or later"),

@@ -30,7 +30,7 @@ function query(name: string, file: string, isBatched: boolean = false): Statemen
   return { name: `holdfast ${name}`, text, isBatched, takesChannel: false };
 }
 
-export type Verb =
+export type Operation =
   | "request"
   | "release"
   | "renew"
@@ -44,7 +44,7 @@ export type Verb =
   | "names"
   | "poll";
 
-const STATEMENTS: Readonly<Record<Verb, Statement>> = {
+const STATEMENTS: Readonly<Record<Operation, Statement>> = {
   request: call("request_v1", "bytea text boolean integer bigint bigint bigint boolean boolean bytea", true),
   release: call("release_v1", "bytea text boolean", true),
   renew: call("renew_v2", "bytea text bigint bigint", true),
@@ -68,13 +68,13 @@ export function usagePrefixes(schema: string): readonly [call: string, query: st
 }
 
 /** `isIdle`: for a client without requests, whose statements must not count as such evidence. */
-export function statementsFor(schema: string, isIdle: boolean): Readonly<Record<Verb, Statement>> {
-  const entries = Object.entries(STATEMENTS).map(([verb, each]) => {
+export function statementsFor(schema: string, isIdle: boolean): Readonly<Record<Operation, Statement>> {
+  const entries = Object.entries(STATEMENTS).map(([operation, each]) => {
     const text = inSchema(each.text, schema);
-    if (isIdle) return [verb, { ...each, name: `${each.name} idle`, text: `${text} /* idle */` }];
-    return [verb, { ...each, text: text.startsWith("CALL") ? text : usagePrefixes(schema)[1] + text }];
+    if (isIdle) return [operation, { ...each, name: `${each.name} idle`, text: `${text} /* idle */` }];
+    return [operation, { ...each, text: text.startsWith("CALL") ? text : usagePrefixes(schema)[1] + text }];
   });
-  return Object.fromEntries(entries) as Record<Verb, Statement>;
+  return Object.fromEntries(entries) as Record<Operation, Statement>;
 }
 
 /** UTF-8 in the input format of `bytea`. */

@@ -213,12 +213,12 @@ export class PostgresStore implements LeaseStore {
     });
   }
 
-  async #add(verb: "request" | "takeOver", request: LeaseRequest, values: readonly string[]): Promise<Answer> {
+  async #add(operation: "request" | "takeOver", request: LeaseRequest, values: readonly string[]): Promise<Answer> {
     const { name, requestId } = request;
     this.#sweeper.touch();
     this.#recentReleases.flush();
     this.#active.add(request);
-    const answer = answerOf(await this.#database.send<StateReply>(verb, values, { name }), request);
+    const answer = answerOf(await this.#database.send<StateReply>(operation, values, { name }), request);
     if (answer.state === "busy") this.#active.remove(requestId);
     else this.#active.answered(requestId, answer);
     this.#database.listener?.ensure();
@@ -230,10 +230,10 @@ export class PostgresStore implements LeaseStore {
     const { clock } = this.#options;
     const { name, requestId, ttlMs, pendingTtlMs, isWaiting } = renewal;
     const values = [bytes(name), requestId, wholeMs(ttlMs), wholeMs(pendingTtlMs)];
-    const verb = this.#isFormat1 ? "renewFormat1" : "renew";
+    const operation = this.#isFormat1 ? "renewFormat1" : "renew";
     const backoff = new Backoff(clock, 2, 100);
     for (;;) {
-      const reply = await this.#database.send<StateReply>(verb, values, {
+      const reply = await this.#database.send<StateReply>(operation, values, {
         priority: isWaiting ? "keep-alive" : "renewal",
       });
       if (reply.state !== "busy" || isWaiting || clock.monotonicMs() >= retryUntilMs) return answerOf(reply, renewal);

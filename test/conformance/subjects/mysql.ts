@@ -1,4 +1,4 @@
-/** The mysql engine under test, on a private MariaDB: by URL, and through a pool that exists already. */
+/** The mysql engine under test, on a private MariaDB: by URL, and through an application's pool. */
 import { createPool } from "mysql2/promise";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { startMariadb, type MariadbServer } from "../../../servers/mariadb.ts";
@@ -28,7 +28,7 @@ export const MYSQL_TRAITS: Traits = {
   survivesClockJump: false,
 };
 
-/** How the engine is told where the server is; `port` is that of the proxy in front of it. */
+/** The engine's connection options; `port` is that of the proxy in front of it. */
 type Reach = (server: MariadbServer, port: number) => { options: MysqlOptions; end(): Promise<void> };
 
 const byUrl: Reach = (server, port) => ({
@@ -104,7 +104,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
       async loseReplies() {
         proxy?.set({ toClient: "drop" });
         return async () => {
-          // What lost a reply is of no use any more, and the engine has given it up or will.
+          // A connection that lost a reply is unusable, and the engine abandons it.
           proxy?.set({ toClient: "pass" });
         };
       },
@@ -120,7 +120,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
   };
 }
 
-/** The store, with its hints thrown away while `deaf` says so. */
+/** The store, with its events dropped while `deaf` returns true. */
 function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>

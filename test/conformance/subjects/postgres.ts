@@ -33,7 +33,7 @@ export const POSTGRES_TRAITS: Traits = {
   survivesClockJump: false,
 };
 
-/** How the engine is told where the server is; `port` is that of the proxy in front of it. */
+/** The engine's connection options; `port` is that of the proxy in front of it. */
 type Reach = (server: PostgresServer, port: number) => Promise<{ options: PostgresOptions; end(): Promise<void> }>;
 
 const byUrl: Reach = async (server, port) => ({
@@ -63,7 +63,7 @@ function throughPort(url: string, port: number): string {
 }
 
 interface Changes {
-  /** Other traits than by URL. */
+  /** The traits that differ from those of a URL. */
   readonly traits?: Partial<Traits>;
   readonly server?: PostgresServerOptions;
 }
@@ -126,7 +126,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
       async loseReplies() {
         proxy?.set({ toClient: "drop" });
         return async () => {
-          // What lost a reply is of no use any more, and the engine has given it up or will.
+          // A connection that lost a reply is unusable, and the engine abandons it.
           proxy?.set({ toClient: "pass" });
         };
       },
@@ -140,7 +140,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
   };
 }
 
-/** The store, with its hints thrown away while `deaf` says so. */
+/** The store, with its events dropped while `deaf` returns true. */
 function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>
@@ -179,7 +179,7 @@ function pgliteSubject(): Subject {
 
 export const subjects: readonly Subject[] = [postgresSubject("postgres by URL, pg", byUrl)];
 
-/** Other clients and other ways to the server, each with a file of its own in the long run. */
+/** Other drivers and poolers. Each has its own long test file. */
 export const POOL: Subject = postgresSubject("postgres through a pool, pg", byPool);
 export const POSTGRES_JS: Subject = postgresSubject("postgres through postgres.js", byPostgresJs);
 export const PGBOUNCER: Subject = postgresSubject("postgres behind PgBouncer in transaction mode", throughPgbouncer, {

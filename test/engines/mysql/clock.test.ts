@@ -1,4 +1,4 @@
-/** The server's clock: summer time, winter time, jumps. A lease is judged by UTC, whatever zone the server lives in. */
+/** The server's clock: daylight saving time and clock steps. Leases use UTC in every time zone. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ask, database, storeOn } from "./database.ts";
@@ -18,7 +18,7 @@ for (const [change, before, after, hours] of [
   ["in autumn, when the clock shows an hour twice", "2026-10-25T00:59:50Z", "2026-10-25T01:00:10Z", ["02:59", "02:00"]],
   ["in spring, when the clock leaves an hour out", "2027-03-28T00:59:50Z", "2027-03-28T01:00:10Z", ["01:59", "03:00"]],
 ] as const) {
-  test(`incident 63: ${change}, a lease lives exactly as long as it should`, async (t) => {
+  test(`incident 63: ${change}, a lease lasts exactly its TTL`, async (t) => {
     const name = change;
     const { store } = await storeOn(t, await server());
     await moveTo(before);
@@ -45,7 +45,7 @@ for (const [change, before, after, hours] of [
   });
 }
 
-test("incident 57: tokens grow over a clock that goes back, and over a name that was forgotten", async (t) => {
+test("incident 57: tokens increase across a backward clock step and a deleted name", async (t) => {
   await moveTo("2026-12-01T12:00:00Z");
   const { store } = await storeOn(t, await server());
   const first = ask("57");

@@ -1,4 +1,4 @@
-/** What is left of an engine once it is closed: nothing that still runs. */
+/** A closed engine leaves no timer, socket or retry. */
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
@@ -13,7 +13,7 @@ import { ask, database, locksOn, quietStoreOn, sessionsOf } from "./database.ts"
 
 const server = database();
 
-/** Knows how many of its timers have neither fired nor been cancelled. */
+/** Counts the timers that have neither fired nor been cancelled. */
 class CountingClock extends PausableClock {
   readonly waiting = new Set<object>();
 
@@ -33,7 +33,7 @@ class CountingClock extends PausableClock {
   }
 }
 
-/** Those that this process opens during the test. */
+/** The sockets that this process opens during the test. */
 function openedSockets(t: TestContext): Socket[] {
   const sockets: Socket[] = [];
   const note = (message: unknown): void => void sockets.push((message as { socket: Socket }).socket);
@@ -83,7 +83,7 @@ void test("sessions that were given up leave no socket behind, also while the se
   for (let turn = 0; turn < 100 && sockets.length <= 10; turn++)
     await assert.rejects(locks.query(), EngineUnavailableError);
   const open = sockets.filter((socket) => !socket.destroyed).length;
-  // A few are being tried at this moment: no more than the engine has connections.
+  // At most one per connection is in flight.
   assert.ok(sockets.length > 10 && open <= 5, `${open} of ${sockets.length} sockets are still open`);
 });
 
@@ -123,7 +123,7 @@ void test("a connection that was lost while renewals waited for it leaves none b
   t.after(() => mariadb.thaw());
   const renewing = [lock.renew()];
   for (const other of others) {
-    await nextTurn(); // what is renewed in one turn goes in one command
+    await nextTurn(); // the renewals of one turn share a command
     renewing.push(other.renew());
   }
   proxy.reset();

@@ -1,4 +1,4 @@
-/** Wrong settings and wrong servers are named clearly; right ones in every form work. */
+/** Invalid settings and unsupported servers get clear errors, and every valid form works. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
@@ -44,7 +44,7 @@ async function makeTables(name: string): Promise<void> {
   await (await server()).query("USE holdfast");
 }
 
-test("the least privileges suffice, and one less is named", async (t) => {
+test("the minimal privileges suffice, and a missing one is reported", async (t) => {
   const running = await server();
   await running.query("CREATE DATABASE least");
   await makeTables("least");
@@ -70,7 +70,7 @@ test("the least privileges suffice, and one less is named", async (t) => {
   }
 });
 
-test("no tables, and not allowed to make them", async () => {
+test("missing tables that the account may not create", async () => {
   const url = await databaseFor("poor", { "*": "SELECT, INSERT, UPDATE, DELETE" });
   const error = await refused(url);
   assert.equal(error.code, "CONFIG");
@@ -78,7 +78,7 @@ test("no tables, and not allowed to make them", async () => {
   assert.match((await refused(withoutMigration(url))).message, /tables are missing, and migrate is false/);
 });
 
-test("schemaSql prints what the engine makes, and may be repeated", async (t) => {
+test("schemaSql creates the same tables as the engine, and is idempotent", async (t) => {
   const url = await databaseFor("printed", { "*": "ALL" });
   await makeTables("printed");
   await makeTables("printed");
@@ -105,7 +105,7 @@ test("a read-only server, at the start and later", async (t) => {
   await (await waiting).release();
 });
 
-test("wrong password, no such database, nobody there", async () => {
+test("a wrong password, a missing database and an unreachable server", async () => {
   const running = await server();
   assert.match(
     (await refused(`${running.urlFor("holdfast", "top-secret")}?allowPublicKeyRetrieval=true`)).message,
@@ -171,7 +171,7 @@ test("times in fractions of a millisecond", async (t) => {
   await (await waiting).release();
 });
 
-test("a proxy that changes what our sessions set is noticed", async (t) => {
+test("a proxy that alters the session settings is detected", async (t) => {
   const running = await server();
   const proxy = await startFaultProxy(running.port, "127.0.0.1", undefined, () => (bytes) => {
     const at = bytes.indexOf("NO_CHAIN");
@@ -266,7 +266,7 @@ test("a server without room for prepared statements gets them as text", async (t
   for (let n = 0; n < 3; n++) await (await locks.tryAcquire("text")).release();
 });
 
-test("a server that may forget is noticed", async (t) => {
+test("a server with unsafe durability settings causes a warning", async (t) => {
   const running = await server();
   await running.query("SET GLOBAL innodb_flush_log_at_trx_commit = 0");
   t.after(async () => void (await running.query("SET GLOBAL innodb_flush_log_at_trx_commit = 1")));
@@ -276,7 +276,7 @@ test("a server that may forget is noticed", async (t) => {
   assert.equal(locks.traits.survivesRestart, false);
 });
 
-test("a server's own ways (quotes, transactions, limits, what it runs at connect) change nothing", async (t) => {
+test("a server's defaults (SQL mode, transactions, limits, init_connect) have no effect", async (t) => {
   if ((await server()).isMysql) return t.skip("the settings are MariaDB's");
   const odd = await startMariadb({
     settings: [

@@ -1,7 +1,7 @@
-/** What an administrator of the database sees: queries, indexes, rows that stay, connections, locks that wait. */
+/** What an administrator of the database sees: queries, indexes, leftover rows, connections and lock waits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { packet, type Values, type Verb } from "../../../src/engines/mysql/statements.ts";
+import { packet, type Values, type Operation } from "../../../src/engines/mysql/statements.ts";
 import { eventually, pause, within } from "../../../engine-kit/expect.ts";
 import { age, ask, counter, database, deadlocksOf, locksOn, quietStoreOn, sessionsOf, storeOn } from "./database.ts";
 
@@ -49,7 +49,7 @@ test("waiters for many names share few connections, also when they give up and r
   await Promise.all(waiters.map((each) => store.withdraw(each.name, each.requestId)));
 });
 
-test("incident 21: 2,000 names leave no rows, nor do requests that died", async (t) => {
+test("incident 21: 2,000 names leave no rows, nor do expired requests", async (t) => {
   const { store } = await storeOn(t, await server(), { rememberMs: 300 });
   const count = async (): Promise<number> =>
     Number((await (await server()).query("SELECT COUNT(*) AS n FROM holdfast_names"))[0]?.["n"]);
@@ -57,7 +57,7 @@ test("incident 21: 2,000 names leave no rows, nor do requests that died", async 
     ask("dead", { ttlMs: 300, pendingTtlMs: 300 }),
     ask("dead", { ttlMs: 300, pendingTtlMs: 300 }),
   ];
-  await store.request(dead); // both die: nobody ever asks again
+  await store.request(dead); // neither is ever renewed
   await store.request(deadWaiter);
   const work = async (worker: number): Promise<void> => {
     for (let index = 0; index < 250; index++) {
@@ -94,7 +94,7 @@ test("short-lived clients delete old names and dead queues, also behind a page o
   assert.deepEqual(await left(), [longHold.name]);
 });
 
-test("incident 87: however fast names are made, one round forgets all that are in no use", async (t) => {
+test("incident 87: one sweep deletes all unused names, however fast they are created", async (t) => {
   const running = await server();
   const { store, clock } = await quietStoreOn(t, running);
   const made = Array.from({ length: 5_000 }, (_, index) => `('old ${index}', 1)`);
@@ -108,7 +108,7 @@ test("incident 87: however fast names are made, one round forgets all that are i
   });
 });
 
-test("losses are forgotten", async (t) => {
+test("old losses are deleted", async (t) => {
   const { store } = await storeOn(t, await server(), { rememberMs: 200 });
   const victim = ask("ended");
   await store.request(victim);
@@ -153,13 +153,23 @@ test("every statement finds its rows by an index, also where one queue of 300 is
         .map((name) => [name, 1]),
     ),
   };
-  const verbs: Verb[] = ["lock-known", "unlock", "request", "release", "renew", "losses", "evict", "wait", "granted"];
+  const operations: Operation[] = [
+    "lock-known",
+    "unlock",
+    "request",
+    "release",
+    "renew",
+    "losses",
+    "evict",
+    "wait",
+    "granted",
+  ];
   const scans: string[] = [];
   await running.query(
     "SET @steals = 1, @last_end_us = 0, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1",
   );
-  for (const verb of [
-    ...verbs,
+  for (const operation of [
+    ...operations,
     "nowait",
     "find-blocked",
     "still-held",
@@ -170,8 +180,8 @@ test("every statement finds its rows by an index, also where one queue of 300 is
     "delete-unused",
     "delete-losses",
   ] as const) {
-    for (const sql of packet(verb, values).sql.split(";")) {
-      // What is assigned to a variable is explained as a SELECT of the same expression.
+    for (const sql of packet(operation, values).sql.split(";")) {
+      // An assignment to a variable is explained as a SELECT of the same expression.
       const explainable = sql
         .trim()
         .replace(/^SET @\w+ = /, "SELECT ")
@@ -181,14 +191,14 @@ test("every statement finds its rows by an index, also where one queue of 300 is
         const table = JSON.stringify(step["table"]);
         const derived = /^(null|"<)/.test(table);
         if (!derived && step["type"] === "ALL" && Number(step["rows"]) > 20)
-          scans.push(`${verb}: ${table} in ${explainable.slice(0, 80)}`);
+          scans.push(`${operation}: ${table} in ${explainable.slice(0, 80)}`);
       }
     }
   }
   assert.deepEqual(scans, []);
 });
 
-test("a hundred names locked and released side by side: no lock waits, no deadlocks", async (t) => {
+test("a hundred names are acquired and released concurrently without lock waits or deadlocks", async (t) => {
   const managers = await Promise.all([1, 2].map(async () => locksOn(t, await server(), {}, { ttlMs: 600_000 })));
   const before = [await counter(await server(), "Innodb_row_lock_waits"), await deadlocksOf(await server())];
   await Promise.all(
@@ -202,7 +212,7 @@ test("a hundred names locked and released side by side: no lock waits, no deadlo
   assert.deepEqual(after, before);
 });
 
-test("incident 88: a crowd that waits, renews and leaves does not deadlock", async (t) => {
+test("incident 88: many requests that wait, renew and leave do not deadlock", async (t) => {
   const running = await server();
   const managers = await Promise.all(Array.from({ length: 4 }, () => locksOn(t, running, {}, { ttlMs: 600_000 })));
   const before = await deadlocksOf(await server());
@@ -216,7 +226,7 @@ test("incident 88: a crowd that waits, renews and leaves does not deadlock", asy
       }
     }),
   );
-  await within(60_000, "everybody's turns", Promise.all(work));
+  await within(60_000, "all turns", Promise.all(work));
   assert.equal(turns, 4 * 9 * 4);
   assert.equal((await deadlocksOf(await server())) - before, 0);
 });

@@ -43,7 +43,7 @@ export interface OpenStore {
   readonly checked: string[];
 }
 
-/** A store without the engine above it: verbs at will, hints collected. */
+/** A store without the lease engine. Its events are recorded. */
 export async function storeOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}): Promise<OpenStore> {
   const store = mysqlStore({ ...PATIENT, url: server.url, ...options });
   const granted = new Map<string, bigint>();
@@ -74,7 +74,7 @@ export function ask(name: string, changes: Partial<LeaseRequest> = {}): LeaseReq
   };
 }
 
-/** Connections of the user `holdfast`, with what they are doing. */
+/** Connections of the user `holdfast`, with their current statements. */
 export async function sessionsOf(server: MariadbServer): Promise<{ id: number; doing: string }[]> {
   const rows = await server.query(
     "SELECT id AS id, COALESCE(info, '') AS doing FROM information_schema.processlist WHERE user = 'holdfast'",

@@ -1,4 +1,4 @@
-/** One process of many that use a new database at the same time: says "ready", waits for a line, takes a lock, says its token. */
+/** One process of many that use a new database concurrently. It prints "ready", waits for a line, acquires a lock and prints its token. */
 import { once } from "node:events";
 import { connect } from "../../../src/index.ts";
 

@@ -12,7 +12,7 @@ import { age, ask, counter, database, locksOn, quietStoreOn, rowLockWait, sessio
 
 const server = database();
 
-test("incident 38: a command that timed out may have locked all the same: asking again under the same id finds it", async (t) => {
+test("incident 38: a command that timed out may have been applied, and a retry with the same id finds the lock", async (t) => {
   const proxy = await startFaultProxy((await server()).port);
   t.after(() => proxy.close());
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
@@ -47,7 +47,7 @@ test("incident 38: an acquire whose replies are lost leaves nothing behind", asy
   });
 });
 
-test("incident 39: idle connections that the server closes cost nothing: the lock is a row", async (t) => {
+test("incident 39: a lock survives when the server closes its idle connections", async (t) => {
   await (await server()).query("SET GLOBAL wait_timeout = 3");
   t.after(async () => void (await (await server()).query("SET GLOBAL wait_timeout = 28800")));
   await eventually(60_000, "no session", async () => (await sessionsOf(await server())).length === 0);
@@ -105,7 +105,7 @@ test("incident 41: without named locks, a waiter finds its grant by polling", as
   await eventually(60_000, "the grant", () => granted.has(waiter.requestId));
 });
 
-test("incident 42: a connection that broke is thrown away and poisons nothing", async (t) => {
+test("incident 42: a broken connection is discarded and affects no later command", async (t) => {
   const proxy = await startFaultProxy((await server()).port);
   t.after(() => proxy.close());
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
@@ -115,7 +115,7 @@ test("incident 42: a connection that broke is thrown away and poisons nothing", 
     proxy.reset();
     await (await within(60_000, "an acquire over a cut connection", asking)).release();
   }
-  // Connections that end in the middle of the handshake or of a reply: an error of ours, and none afterwards.
+  // A connection that ends during the handshake or a reply causes one Holdfast error, and no later ones.
   proxy.set({ cutToClientAfter: 300 });
   proxy.reset();
   await rejectsWith("ENGINE_UNAVAILABLE", within(60_000, "an acquire", locks.acquire("42 middle", { waitMs: 60_000 })));
@@ -123,7 +123,7 @@ test("incident 42: a connection that broke is thrown away and poisons nothing", 
   await (await within(60_000, "an acquire after replies in pieces", locks.acquire("42 middle"))).release();
 });
 
-test("incident 43: time is read after the wait for the row: who waited for the row still gets a whole lease", async (t) => {
+test("incident 43: a request that waited for the row still gets a full lease", async (t) => {
   const { store } = await storeOn(t, await server());
   const first = ask("43");
   await store.request(first);
@@ -151,7 +151,7 @@ test("incident 44: a transaction that failed in the middle is rolled back before
   t.after(() => dba.end());
   await dba.query("START TRANSACTION");
   await dba.query("SELECT * FROM holdfast_requests WHERE name = '44' FOR UPDATE");
-  // The release locks the name, then waits in vain for the rows: the lock wait ends in the middle of its transaction.
+  // The release locks the name, and then reaches its lock timeout on the rows, in the middle of its transaction.
   const rollbacks = await counter(await server(), "Com_rollback");
   const releasing = store.release("44", first.requestId, 0n);
   await eventually(60_000, "the rollback", async () => (await counter(await server(), "Com_rollback")) > rollbacks);
@@ -163,7 +163,7 @@ test("incident 44: a transaction that failed in the middle is rolled back before
   await dba.query("SELECT * FROM holdfast_names WHERE name = '44' FOR UPDATE NOWAIT");
 });
 
-test("incident 45: releasing after another request has the lock is quiet and leaves that one alone", async (t) => {
+test("incident 45: a late release succeeds and does not affect the next holder", async (t) => {
   const { store } = await storeOn(t, await server());
   const first = ask("45", { ttlMs: 100, pendingTtlMs: 100 });
   const held = await store.request(first);
@@ -178,7 +178,7 @@ test("incident 45: releasing after another request has the lock is quiet and lea
   await store.release("45", second.requestId, entry.token);
 });
 
-test("incident 47: the first acquires of many connections, and of several processes, make the tables once and all succeed", async (t) => {
+test("incident 47: the first acquires of many connections, and of several processes, create the tables once and all succeed", async (t) => {
   const running = await server();
   for (const round of [1, 2]) {
     await running.query("DROP DATABASE IF EXISTS fresh; CREATE DATABASE fresh; GRANT ALL ON fresh.* TO holdfast@'%'");
@@ -203,7 +203,7 @@ test("incident 47: the first acquires of many connections, and of several proces
   }
 });
 
-/** A process that says that it is there, connects when told, takes a lock and says its token. */
+/** Starts a process that reports readiness, connects on request, acquires a lock and prints its token. */
 function startProgram(t: TestContext, url: string): { line(): Promise<string>; go(): void } {
   const child = spawn(process.execPath, [...process.execArgv, join(import.meta.dirname, "first-use-program.ts"), url], {
     stdio: ["pipe", "pipe", "inherit"],
@@ -216,7 +216,7 @@ function startProgram(t: TestContext, url: string): { line(): Promise<string>; g
   };
 }
 
-test("incident 55: when a lease has run out, exactly one of many takes over", async (t) => {
+test("incident 55: when a lease has expired, exactly one of many requests is granted", async (t) => {
   const stores = await Promise.all(Array.from({ length: 4 }, async () => (await storeOn(t, await server())).store));
   for (let round = 0; round < 5; round++) {
     const name = `55 ${round}`;
@@ -247,14 +247,14 @@ test("incident 61: the wake-up lock is taken before the request is queued: no re
   }
 });
 
-test("incident 62: a renewal that is not committed yet still counts against who would take over", async (t) => {
+test("incident 62: an uncommitted renewal prevents the grant of a waiter", async (t) => {
   const { store } = await storeOn(t, await server());
   const holder = ask("62", { ttlMs: 60_000, pendingTtlMs: 60_000 });
   await store.request(holder);
   const waiter = ask("62");
-  assert.equal((await store.request(waiter)).state, "pending"); // now both stand in rows
+  assert.equal((await store.request(waiter)).state, "pending"); // both are now stored in the queue
   await age(await server(), "62", 60_000);
-  // A renewal by hand, as slow as it gets.
+  // A manual renewal that stays uncommitted.
   const slow = await createConnection((await server()).url);
   t.after(() => slow.end());
   await slow.query("START TRANSACTION");
@@ -311,7 +311,7 @@ test("incident 84: a server that chains transactions (completion_type) keeps wha
   await lock.release();
 });
 
-test("an existing pool is neither used up nor closed", async (t) => {
+test("the application's pool is neither exhausted nor closed", async (t) => {
   const pool = createPool({ uri: (await server()).url, connectionLimit: 1 });
   t.after(() => pool.end());
   const busy = await pool.getConnection();

@@ -24,24 +24,24 @@ for (const [name, kind] of Object.entries({ readers: READER, semaphore: { mode: 
       renew: () => store.renew(queue),
       release: () => Promise.all(queue.map((each) => store.release(name, each.requestId, 0n))),
     };
-    for (const [verb, step] of Object.entries(steps)) {
+    for (const [operation, step] of Object.entries(steps)) {
       const before = await counter(running, "Handler_read%");
       await step();
       const rows = ((await counter(running, "Handler_read%")) - before) / queue.length;
-      t.diagnostic(`${verb}: ${rows.toFixed(1)} rows`);
-      assert.ok(rows < 80, `${verb} reads ${rows} rows`);
+      t.diagnostic(`${operation}: ${rows.toFixed(1)} rows`);
+      assert.ok(rows < 80, `${operation} reads ${rows} rows`);
     }
   });
 }
 
-test("a rate limiter reads a bounded number of rows beside 100 running minimum holds", async (t) => {
+test("a rate limiter reads a bounded number of rows despite 100 running minimum holds", async (t) => {
   const running = await server();
   const { store } = await quietStoreOn(t, running);
   const permit = (minHoldMs = 300_000) => ask("rate", { mode: "shared", limit: 101, minHoldMs });
   const use = (each) => store.request(each).then(() => store.release("rate", each.requestId, 0n));
   await Promise.all(Array.from({ length: 100 }, () => use(permit())));
   const waiter = permit();
-  for (const [verb, step] of Object.entries({
+  for (const [operation, step] of Object.entries({
     "the last permit": () => use(permit(100_000)),
     "a waiter": () => store.request(waiter),
     "a keep-alive": () => store.renew([{ ...waiter, isWaiting: true }]),
@@ -49,8 +49,8 @@ test("a rate limiter reads a bounded number of rows beside 100 running minimum h
     const before = await scannedRows(running);
     const answer = [await step()].flat()[0];
     const rows = (await scannedRows(running)) - before;
-    assert.ok(rows < 50, `${verb} reads ${rows} rows`);
-    if (answer) assert.ok(answer.recheckMs > 0 && answer.recheckMs <= 100_000, `${verb}: ${answer.recheckMs}`);
+    assert.ok(rows < 50, `${operation} reads ${rows} rows`);
+    if (answer) assert.ok(answer.recheckMs > 0 && answer.recheckMs <= 100_000, `${operation}: ${answer.recheckMs}`);
   }
   const [beside] = await store.renew([waiter, ask("another name")]);
   assert.ok(beside.recheckMs > 0 && beside.recheckMs <= 100_000);

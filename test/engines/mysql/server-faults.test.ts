@@ -1,4 +1,4 @@
-/** The server is killed, frozen, short of connections; connections are killed; transactions collide. */
+/** Killed and frozen servers, connection limits, killed connections and conflicting transactions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createConnection } from "mysql2/promise";
@@ -9,7 +9,7 @@ import { ask, database, deadlocksOf, locksOn, quietStoreOn, rowLockWait, session
 
 const server = database();
 
-test("a held lock survives a kill of the server, and goes on being renewed", async (t) => {
+test("a held lock survives a kill of the server, and is still renewed", async (t) => {
   const locks = await locksOn(t, await server(), {}, { ttlMs: 600_000 });
   const lock = await locks.acquire("survivor");
   const waiting = locks.acquire("survivor");
@@ -28,7 +28,7 @@ test("a killed holder connection frees nothing; a killed waiter connection misse
   const waiter = await locksOn(t, await server());
   const lock = await holder.acquire("killed");
   const waiting = waiter.acquire("killed");
-  await eventually(60_000, "the waiter sleeps until it is woken", async () => {
+  await eventually(60_000, "the waiter's blocked session", async () => {
     return (await sessionsOf(await server())).some((session) => session.doing.includes("GET_LOCK"));
   });
   for (const { id } of await sessionsOf(await server())) await (await server()).query(`KILL ${id}`).catch(() => {});
@@ -89,12 +89,12 @@ test("MySQL's idle timeout (error 4031) is a lost connection", () => {
   assert.deepEqual([classify(error), toError(error).code], ["broken", "ENGINE_UNAVAILABLE"]);
 });
 
-test("deadlocks and lock waits are tried again", async (t) => {
+test("deadlocks and lock timeouts are retried", async (t) => {
   const { store } = await storeOn(t, await server());
   const [first, second] = [ask("deadlock"), ask("deadlock")];
   await store.request(first);
   await store.request(second);
-  // A foreign transaction takes a row and then the name: the other way round than a release does.
+  // Another transaction locks a request and then the name, in the opposite order to a release.
   const dba = await createConnection((await server()).url);
   t.after(() => dba.end());
   const before = await deadlocksOf(await server());
@@ -103,7 +103,7 @@ test("deadlocks and lock waits are tried again", async (t) => {
     await dba.query("UPDATE holdfast_requests SET since_us = since_us + 1 WHERE name = 'deadlock'");
     const renewing = store.request(second);
     await rowLockWait(await server());
-    // Heavier in changes, so the server undoes ours.
+    // It changes more rows, so the server rolls back Holdfast's transaction.
     await dba.query("UPDATE holdfast_names SET since_us = since_us + 1").catch(() => {});
     await dba.query("COMMIT");
     assert.equal((await within(60_000, "a request in a deadlock", renewing)).state, "pending");
@@ -113,7 +113,7 @@ test("deadlocks and lock waits are tried again", async (t) => {
   await store.withdraw("deadlock", first.requestId);
 });
 
-test("a row that a stranger keeps locked: a clear error in time, and nothing stays open", async (t) => {
+test("a row that another transaction keeps locked causes an error, and leaves no transaction open", async (t) => {
   const { store } = await storeOn(t, await server());
   const impatient = await storeOn(t, await server(), { commandTimeoutMs: 1_500 });
   await store.request(ask("kept"));

@@ -1,4 +1,4 @@
-/** Short commands that stand in line together share a transaction: one commit for many names. */
+/** Short commands that are queued together share a transaction: one commit for many names. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createConnection } from "mysql2/promise";
@@ -30,7 +30,7 @@ test("the same name twice in one transaction: one holds it, the other waits", as
   );
 });
 
-test("a name that a stranger keeps locked holds up its neighbours for a moment only", async (t) => {
+test("a name that another transaction keeps locked delays the rest of its batch only briefly", async (t) => {
   const { store } = await storeOn(t, await server(), { connections: 1 });
   const stuck = ask("stuck 5");
   await store.request(stuck);
@@ -47,7 +47,7 @@ test("a name that a stranger keeps locked holds up its neighbours for a moment o
   assert.equal((await within(60_000, "the stuck one", asking[5] ?? Promise.reject(new Error("none")))).state, "held");
 });
 
-test("a connection that is killed in the middle of it: every request is served once", async (t) => {
+test("every request is served once if the connection is killed during the transaction", async (t) => {
   const { store } = await storeOn(t, await server(), { connections: 1 });
   await store.request(ask("before"));
   const sessions = await (
@@ -67,7 +67,7 @@ test("a connection that is killed in the middle of it: every request is served o
   for (const each of asks) assert.equal((await store.inspect(each.name)).length, 1);
 });
 
-test("several engines, the same names in opposite orders: no deadlock, no lock wait that ends in vain", async (t) => {
+test("engines that request the same names in opposite orders cause no deadlock or lock timeout", async (t) => {
   const stores = await Promise.all(Array.from({ length: 3 }, async () => (await storeOn(t, await server())).store));
   const before = await deadlocksOf(await server());
   let held = 0;

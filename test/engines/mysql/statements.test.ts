@@ -1,4 +1,4 @@
-/** Values cannot become SQL, whatever they are. */
+/** No value can inject SQL. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -8,14 +8,14 @@ import { packet, plainPacket, together } from "../../../src/engines/mysql/statem
 const FOLDER = join(import.meta.dirname, "../../../src/engines/mysql/sql");
 const RELEASE = { name: Buffer.from("a"), request_id: Buffer.from("b"), keep: 1, ttl_us: 0, wakeup_lock: "hf:0a.z" };
 
-test("bytes become hexadecimal literals, numbers digits, wake-up locks checked words", () => {
+test("bytes become hexadecimal literals, and wake-up locks are validated", () => {
   const { sql } = packet("release", { ...RELEASE, name: Buffer.from("a'; DROP TABLE x -- \\") });
   assert.ok(sql.includes(`X'${Buffer.from("a'; DROP TABLE x -- \\").toString("hex")}'`));
   assert.ok(!sql.includes("DROP"));
   assert.ok(sql.includes("RELEASE_LOCK('hf:0a.z')"));
 });
 
-test("what is none of these is refused", () => {
+test("any other value is refused", () => {
   const wrong = ["it's", "", "A", "a b", Number.NaN, 1.5, Infinity, undefined, [], {}] as never[];
   for (const wakeup_lock of wrong) {
     assert.throws(() => packet("release", { ...RELEASE, wakeup_lock }), TypeError, String(wakeup_lock));
@@ -37,7 +37,7 @@ test("every file has a header, names its values, and ends its statements", () =>
   }
 });
 
-test("packets know how many results they bring", () => {
+test("packets count their results", () => {
   assert.equal(packet("release", RELEASE).statements, 15);
   const both = together(plainPacket("DO 1"), packet("losses", { request_ids: [Buffer.from("a")] }));
   assert.equal(both.statements, 2);

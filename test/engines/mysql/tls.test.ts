@@ -7,7 +7,7 @@ import { database, locksOn } from "./database.ts";
 
 const server = database({ tls: true });
 
-test("every way of asking for TLS connects to a server that requires it", async (t) => {
+test("every TLS parameter connects to a server that requires it", async (t) => {
   const secure = await server();
   const { authority, authorityFile } = secure.certificate;
   const ca = encodeURIComponent(authorityFile);
@@ -32,7 +32,7 @@ test("every way of asking for TLS connects to a server that requires it", async 
   }
 });
 
-test("plain text and an unknown authority are refused", async (t) => {
+test("plain text and an unknown CA are refused", async (t) => {
   const secure = await server();
   await assert.rejects(locksOn(t, secure), { code: "CONFIG", message: /TLS/ });
   for (const query of ["tls=true", "ssl={}", "sslaccept=strict", "ssl-mode=VERIFY_CA"]) {

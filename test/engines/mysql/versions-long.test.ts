@@ -23,8 +23,8 @@ async function runNode(args, variables) {
 const CONNECTION = ["configuration", "tls", "close", "server-faults", "model"];
 const BEHAVIOR = [
   "scale",
-  "hand-off",
-  "wake-ups",
+  "handoff",
+  "wakeups",
   "incidents",
   "lost-data",
   "shared-transactions",

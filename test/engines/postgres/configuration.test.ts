@@ -1,4 +1,4 @@
-/** Servers, users and databases as they are found in the world. */
+/** Realistic configurations of servers, roles and databases. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PGlite } from "@electric-sql/pglite";
@@ -20,7 +20,7 @@ function urlOf(running: { url: string }, changes: { user?: string; search?: stri
   return url.href;
 }
 
-test("a database with serializable isolation, short time-outs and lazy commits works all the same", async (t) => {
+test("a database with serializable isolation, short timeouts and asynchronous commits works", async (t) => {
   const running = await server();
   await running.query("CREATE DATABASE odd OWNER app");
   for (const setting of [
@@ -41,7 +41,7 @@ test("a database with serializable isolation, short time-outs and lazy commits w
   await (await within(30_000, "the hand-over", waiting)).release();
 });
 
-test("a lock is on the disk when it is granted, even where commits are lazy: it survives a crash", async (t) => {
+test("a granted lock survives a crash, even with asynchronous commits", async (t) => {
   const running = await startPostgres({ settings: { synchronous_commit: "off", wal_writer_delay: "10s" } });
   t.after(() => running.stop());
   for (let round = 0; round < 2; round++) {
@@ -54,7 +54,7 @@ test("a lock is on the disk when it is granted, even where commits are lazy: it 
   }
 });
 
-test("a user without the right to create tables is told what to do, and works once they are there", async (t) => {
+test("a role that may not create tables gets advice, and works once they exist", async (t) => {
   const running = await server();
   await running.query("CREATE DATABASE strict; ");
   const url = urlOf(running, { user: "app", database: "strict" });
@@ -136,7 +136,7 @@ test("URLs: options of other libraries are ignored, wrong ones refused, secrets 
   }
 });
 
-test("a replica is refused, and a server that is not there is said to be away", async (t) => {
+test("a replica is refused, and an unreachable server is reported as unavailable", async (t) => {
   const running = await server();
   await running.query("CREATE DATABASE reading");
   await running.query("ALTER DATABASE reading SET default_transaction_read_only = on");
@@ -146,7 +146,7 @@ test("a replica is refused, and a server that is not there is said to be away", 
   t.diagnostic("refused");
 });
 
-test("a pool that is used up neither blocks locks nor is closed by them", async (t) => {
+test("an exhausted pool neither blocks locks nor is closed by them", async (t) => {
   const pool = new Pool({ connectionString: (await server()).url, max: 1 });
   t.after(() => pool.end());
   const busy = await pool.connect();
@@ -157,7 +157,7 @@ test("a pool that is used up neither blocks locks nor is closed by them", async 
   assert.equal((await pool.query("SELECT 1 AS one")).rows[0].one, 1);
 });
 
-test("at the server's connection limit, locks go on with the connections that they have", async (t) => {
+test("at the server's connection limit, the open connections serve all locks", async (t) => {
   const running = await server();
   await running.query(`CREATE ROLE few LOGIN PASSWORD '${POSTGRES_PASSWORD}' CONNECTION LIMIT 1`);
   await locksOn(t, running);
@@ -170,7 +170,7 @@ test("at the server's connection limit, locks go on with the connections that th
   await Promise.all(held.map((lock) => lock.release()));
 });
 
-test("PGlite: lock, wait, hand over, renew, and the database stays the user's", async (t) => {
+test("PGlite: lock, wait, hand over, renew, and the database stays open", async (t) => {
   const pglite = new PGlite();
   t.after(() => pglite.close());
   const [one, other] = [await connect(postgres({ pglite })), await connect(postgres({ pglite }))];

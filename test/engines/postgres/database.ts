@@ -32,7 +32,7 @@ export interface OpenStore {
   readonly checked: string[];
 }
 
-/** A store without the engine above it: verbs at will, hints collected. */
+/** A store without the lease engine. Its events are recorded. */
 export async function storeOn(
   t: TestContext,
   server: PostgresServer,

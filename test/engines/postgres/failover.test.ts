@@ -37,7 +37,7 @@ test("with a synchronous replica a held lock survives its promotion, and waiters
     await next.release();
   });
   await eventually(5_000, "three wait", async () => (await holder.query()).pending.length === 3);
-  // A request that only joins the queue is not flushed at once: one that a crash forgets joins again, at the end.
+  // A request that only joins the queue is not flushed at once. If a crash loses it, it joins again at the end.
   await lock.renew();
 
   await primary.kill();
@@ -45,16 +45,16 @@ test("with a synchronous replica a held lock survives its promotion, and waiters
   proxy.moveTo(replica.port);
   proxy.reset();
 
-  await lock.renew().catch(() => {}); // the first try may meet the old connection
+  await lock.renew().catch(() => {}); // the first attempt may meet the old connection
   await within(10_000, "a renewal on the new primary", lock.renew());
   assert.ok(lock.isHeld());
-  assert.equal(served.length, 0, "nobody else was let in");
+  assert.equal(served.length, 0, "no waiter was granted");
   await lock.release();
   await within(30_000, "the waiters", Promise.all(waiting));
   assert.deepEqual(served, [1, 2, 3]);
 });
 
-test("incident 121: while the synchronous replica is away, nobody is told of a grant that it has not got", async (t) => {
+test("incident 121: while the synchronous replica is unavailable, no unreplicated grant is reported", async (t) => {
   const primary = await startPostgres();
   t.after(() => primary.stop());
   const replicated = async (names: string): Promise<void> => {
@@ -77,7 +77,7 @@ test("incident 121: while the synchronous replica is away, nobody is told of a g
   );
   await primary.query("CHECKPOINT");
   const releasing = held.release();
-  // The answer to a release that was given up must not come after all, while this process is busy.
+  // An abandoned release must not be answered while this process is busy.
   await pause(0.8 * commandTimeoutMs);
   const busyUntilMs = performance.now() + 0.6 * commandTimeoutMs;
   while (performance.now() < busyUntilMs);

@@ -10,7 +10,7 @@ import { database, locksOn, storeOn } from "./database.ts";
 
 const server = database();
 
-/** A connection beside the engine, for a transaction that takes its time. */
+/** A separate connection, for a slow transaction. */
 async function administrator(t: { after(run: () => unknown): void }): Promise<Client> {
   const client = new Client({ connectionString: (await server()).url });
   await client.connect();
@@ -18,7 +18,7 @@ async function administrator(t: { after(run: () => unknown): void }): Promise<Cl
   return client;
 }
 
-test("incident 21: names that nobody uses any more leave no rows, nor do requests of crashed processes", async (t) => {
+test("incident 21: unused names leave no rows, nor do requests of crashed processes", async (t) => {
   const { store } = await storeOn(t, await server(), { rememberMs: 1_000 });
   const short = { ttlMs: 100, pendingTtlMs: 100 };
   const names = Array.from({ length: 2_500 }, (_, index) => `21 ${index}`);
@@ -33,7 +33,7 @@ test("incident 21: names that nobody uses any more leave no rows, nor do request
     ).query("SELECT (SELECT count(*) FROM holdfast.names) + (SELECT count(*) FROM holdfast.requests) AS rows");
     return Number(row?.["rows"]);
   };
-  // Some: on a slow machine the first ones are forgotten already.
+  // On a slow machine, the first ones have already been deleted.
   assert.ok((await rows()) > 0);
   await eventually(20_000, "all rows are gone", async () => (await rows()) === 0);
   const [before] = tokens;
@@ -41,7 +41,7 @@ test("incident 21: names that nobody uses any more leave no rows, nor do request
   assert.ok(before?.state === "held" && after.state === "held" && after.token > before.token);
 });
 
-test("incident 38: a command that timed out may have locked all the same: asking again finds it", async (t) => {
+test("incident 38: a command that timed out may have been applied, and a retry finds the lock", async (t) => {
   const proxy = await startFaultProxy((await server()).port);
   t.after(() => proxy.close());
   const url = (await server()).url.replace(/:\d+\//, `:${proxy.port}/`);
@@ -58,7 +58,7 @@ test("incident 38: a command that timed out may have locked all the same: asking
   assert.equal((await store.inspect("38")).length, 0);
 });
 
-test("incident 43: time is read after the wait for the row: who waited for it still gets a whole lease", async (t) => {
+test("incident 43: a request that waited for the row still gets a full lease", async (t) => {
   const { store } = await storeOn(t, await server());
   await store.request(leaseRequest("43", { ttlMs: 1_000, pendingTtlMs: 1_000 }));
   const dba = await administrator(t);
@@ -69,7 +69,7 @@ test("incident 43: time is read after the wait for the row: who waited for it st
   assert.equal((await asking).state, "held", "the lease that ended meanwhile counts as ended");
 });
 
-test("incident 47: the first connections of many processes make the tables once, and all succeed", async (t) => {
+test("incident 47: the first connections of many processes create the tables once, and all succeed", async (t) => {
   const running = await server();
   for (const round of [1]) {
     await running.query("DROP SCHEMA IF EXISTS holdfast CASCADE");
@@ -86,7 +86,7 @@ test("incident 47: the first connections of many processes make the tables once,
   }
 });
 
-test("incident 55: when a lease has run out, exactly one of many takes over", async (t) => {
+test("incident 55: when a lease has expired, exactly one of many requests is granted", async (t) => {
   const stores = await Promise.all(Array.from({ length: 4 }, async () => (await storeOn(t, await server())).store));
   for (let round = 0; round < 5; round++) {
     const name = `55 ${round}`;
@@ -99,7 +99,7 @@ test("incident 55: when a lease has run out, exactly one of many takes over", as
   }
 });
 
-test("incident 57: tokens grow although the tables were lost", async (t) => {
+test("incident 57: tokens increase although the tables were lost", async (t) => {
   const running = await server();
   const first = await (await locksOn(t, running)).acquire("57");
   await first.release();
@@ -109,12 +109,12 @@ test("incident 57: tokens grow although the tables were lost", async (t) => {
   await second.release();
 });
 
-test("incident 62: a renewal that is not committed yet still counts against who would take over", async (t) => {
+test("incident 62: an uncommitted renewal prevents the grant of a waiter", async (t) => {
   const { store } = await storeOn(t, await server());
   const holder = leaseRequest("62");
   await store.request(holder);
   const waiter = leaseRequest("62");
-  assert.equal((await store.request(waiter)).state, "pending"); // now both stand in rows of their own
+  assert.equal((await store.request(waiter)).state, "pending"); // both are now stored in the queue
   const dba = await administrator(t);
   await dba.query("UPDATE holdfast.requests SET lease_ends = now() WHERE request_id = $1", [holder.requestId]);
   await dba.query("BEGIN");
@@ -126,7 +126,7 @@ test("incident 62: a renewal that is not committed yet still counts against who 
   assert.equal((await store.renew([waiter]))[0]?.state, "pending", "the holder was renewed in time");
 });
 
-test("incident 63: a time zone with summer time, or of half an hour, changes no lease", async (t) => {
+test("incident 63: daylight saving time and half-hour time zones do not affect leases", async (t) => {
   const running = await server();
   await running.query("ALTER DATABASE postgres SET timezone = 'Australia/Lord_Howe'");
   t.after(() => running.query("ALTER DATABASE postgres RESET timezone"));
@@ -141,7 +141,7 @@ test("incident 63: a time zone with summer time, or of half an hour, changes no 
   assert.ok(Number(rows[0]?.left) > 1 && Number(rows[0]?.left) <= 60, `${rows[0]?.left} s are left of 60`);
 });
 
-test("incident 39: idle connections that the server ends cost nothing: the lock is a row", async (t) => {
+test("incident 39: a lock survives when the server closes its idle connections", async (t) => {
   const running = await server();
   const locks = await locksOn(t, running);
   const lock = await locks.acquire("39");

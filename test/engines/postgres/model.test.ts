@@ -1,4 +1,4 @@
-/** The rule in SQL against the rule in TypeScript. */
+/** Compares the queue rule in SQL with the one in TypeScript. */
 import { test } from "node:test";
 import { compareWithModel, repeatTakeOver } from "../store-model.ts";
 import { database, storeOn } from "./database.ts";
@@ -12,6 +12,6 @@ for (const seed of [1, 2, 3, 4, 5, 6]) {
   });
 }
 
-test("incident 131: a take-over that is sent twice makes the lease full again, and never shorter", async (t) => {
+test("incident 131: a repeated takeover renews the lease and never shortens it", async (t) => {
   await repeatTakeOver((await storeOn(t, await server())).store);
 });

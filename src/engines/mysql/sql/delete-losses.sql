@@ -1,3 +1,3 @@
--- Forgets losses that nobody will ask for any more.
+-- Deletes the losses whose leases would have expired.
 -- :page
 DELETE FROM holdfast_losses WHERE until_us < :now ORDER BY until_us LIMIT :page;

@@ -1,6 +1,6 @@
--- Looks at a page of names for some that can be forgotten. Locks nothing.
+-- Finds the names in one page that can be deleted. Takes no row locks.
 -- :after :page :remember_us
--- Results: `page`, its last name and how many it has; `unused`, names that nobody has used for long enough; `expired`, names
+-- Results: `page`, its last name and its size; `unused`, names that have been unused for long enough; `expired`, names
 -- whose requests have all expired, and whether that was long enough ago; `loss`, a row if there are losses to delete.
 SELECT 'page' AS result, MAX(page.name) AS last, COUNT(*) AS names
 FROM (SELECT name FROM holdfast_names WHERE name > :after ORDER BY name LIMIT :page) AS page;

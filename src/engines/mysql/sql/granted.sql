@@ -1,4 +1,4 @@
--- Which of these requests are granted, for waiters without a wake-up lock. It learns of grants, it never makes one.
+-- Which of these requests are granted, for waiters without a wake-up lock. It never makes a grant.
 -- :request_ids
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests
 WHERE request_id IN (:request_ids) AND token IS NOT NULL AND expires_us > :now;

@@ -4,7 +4,7 @@
 -- Result: `next`, the first remaining request, with its token if this transaction granted it. Otherwise release.sql must follow.
 START TRANSACTION;
 
--- Lock the name until the commit: nobody else changes its queue. LAST_INSERT_ID() keeps the new token.
+-- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the new token.
 UPDATE holdfast_names SET last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now)) WHERE name = :name;
 
 DELETE FROM holdfast_requests WHERE request_id = :request_id;

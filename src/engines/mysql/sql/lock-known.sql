@@ -1,4 +1,4 @@
--- Like lock.sql, for a name whose row is known to be there: without the attempt to insert one, which costs more than the rest.
+-- Like lock.sql, for a name whose row exists. It omits the attempt to insert one, which costs more than the update.
 -- :name :request_id :shared :max_holders :ttl_us :min_hold_us :wakeup_lock :client
 -- Affected rows: 1 when the name was locked; the insert id is then the token.
 --

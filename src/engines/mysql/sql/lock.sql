@@ -1,9 +1,9 @@
--- Locks a name that nobody holds and nobody waits for: one statement, one commit. Makes the name's row if need be.
+-- Locks a name without holders or waiters in one statement and one commit. Creates the name's row if necessary.
 -- :name :request_id :shared :max_holders :ttl_us :min_hold_us :wakeup_lock :client
--- Insert id: the token; 1: not locked, and no second request fits beside the holder; 0: not locked, see request.sql.
+-- Insert id: the token; 1: not locked, and the holder admits no second request; 0: not locked, see request.sql.
 --
 -- The clock is read when the statement starts, which may be before it has the row. That is safe: the client has begun to
--- count its own lease before that, and an early clock never takes a living lease for an ended one.
+-- count its own lease before that, and an early clock never treats a running lease as expired.
 -- Columns are assigned from left to right: from the second one on, `token > last_token` says that this request locked it.
 INSERT INTO holdfast_names
   (name, last_token, token, request_id, shared, max_holders, expires_us, kept_until_us, since_us, wakeup_lock, client)

@@ -1,4 +1,4 @@
--- A page of the names that somebody holds or waits for, in byte order.
+-- A page of the names that have holders or waiters, in byte order.
 -- :from :until :page
 SELECT 'name' AS result, name FROM holdfast_names
 WHERE name >= :from AND name < :until AND IF(has_queue = 0, GREATEST(expires_us, kept_until_us) > :now, EXISTS (

@@ -1,15 +1,15 @@
--- Renews requests that are still there, held or pending. A lease is never shortened.
+-- Renews the requests that still exist, held or pending. A lease is never shortened.
 -- :names :name (see state.sql) :request_ids :ttl_us (for held ones) :pending_ttl_us
--- Results: `holder`, those that hold their lock in the name's row; `request`, how the others stand in their queues. A request that is
+-- Results: `holder`, those that hold their lock in the name's row; `request`, the state of the others. A request that is
 -- in neither has lost its lock or its place in the queue.
 START TRANSACTION;
 
--- Lock the names until the commit, in their order, and renew the holders that stand in their rows.
+-- Lock the names until the commit, in their order, and renew the holders that are stored in their rows.
 UPDATE holdfast_names FORCE INDEX (PRIMARY)
 SET expires_us = IF(has_queue = 0 AND request_id IN (:request_ids) AND expires_us > :now, GREATEST(expires_us, :now + :ttl_us), expires_us)
 WHERE name IN (:names);
 
--- The time is read behind the wait for these locks.
+-- The time is read after the wait for these locks.
 SET @now = :now;
 
 UPDATE holdfast_requests FORCE INDEX (by_request_id)

@@ -1,26 +1,26 @@
--- A request joins the queue of a name; one that is there already is renewed. Grants whoever may hold the name now.
+-- A request joins the queue of a name; one that already exists is renewed. Grants the requests that now fit.
 -- :name :request_id :shared :max_holders :ttl_us :pending_ttl_us :min_hold_us :wakeup_lock :client
 -- :steal (1: ends all holders and goes first) :waits (0: leaves again unless it is granted at once)
--- Results: `request`, how it stands (none: it has left again); `granted`, whom this transaction granted.
+-- Results: `request`, its state (none if it has left again); `granted`, the requests that this transaction granted.
 START TRANSACTION;
 
--- Lock the name until the commit: nobody else changes its queue. LAST_INSERT_ID() keeps the number below the new tokens.
+-- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the number below the new tokens.
 -- Discard a checkpoint that another transaction has made obsolete.
 INSERT INTO holdfast_names (name, last_token) VALUES (:name, LAST_INSERT_ID(:now))
 ON DUPLICATE KEY UPDATE token = IF(has_queue = 1 AND token <> last_token, NULL, token),
   last_token = LAST_INSERT_ID(GREATEST(last_token + 1, :now));
 
--- The time is read behind the wait for that lock.
+-- The time is read after the wait for that lock.
 SET @now = :now;
 
--- If the holder stands in the name's row, it gets a row in the queue. Another one can only be there when somebody has deleted the name's
+-- Move a holder from the name's row to the queue. The queue can have a leftover row only after an operator has deleted the name's
 -- row; it is replaced.
 REPLACE INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
 SELECT name, 0, request_id, token, shared, max_holders, expires_us, kept_until_us, 0, since_us, wakeup_lock, client
 FROM holdfast_names WHERE name = :name AND has_queue = 0 AND GREATEST(expires_us, kept_until_us) > @now;
 
--- Steal, but not a second time when the command is repeated: end the holders, and write down for them why they lose the lock.
+-- Steal, but not a second time when the command is repeated: end the holders, and record why they lost the lock.
 SET @steals = :steal = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
 INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
 SELECT request_id, 'stolen', expires_us FROM holdfast_requests FORCE INDEX (PRIMARY)
@@ -28,7 +28,7 @@ WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET expires_us = 0, kept_until_us = 0
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 
--- Join at the end of the queue (steal: at the front). The unique request id finds a request that is there already.
+-- Join at the end of the queue (steal: at the front). The unique request id finds a request that already exists.
 -- A repeated command must not revive a request that was evicted in the meantime.
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)

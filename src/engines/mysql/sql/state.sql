@@ -1,12 +1,12 @@
--- How requests stand in their queues, part of request.sql and renew.sql. A pending one also learns in how many µs the earliest
+-- The state of requests in their queues. Part of request.sql and renew.sql. A pending one also learns in how many µs the earliest
 -- lease or minimum hold of its queue ends, and which wake-up lock to wait for: an exclusive request waits for the one just ahead, a
--- shared one for the nearest exclusive one; and who holds the name, unless the text is long: elections publish values with it.
+-- shared one for the nearest exclusive one. It also learns the holder, unless an election's value makes its details long.
 -- :names :request_ids :name (the only name, or null). Only a constant name lets the server skip running minimum holds in the index.
 -- Reads @now. A waiter at the front is overdue: the previous holder stopped between handoff.sql and release.sql.
 --
--- Thousands may wait in one queue, and all of them ask this now and then, so nothing here reads the whole queue. What is the same for
+-- Thousands of waiters may poll one queue, so nothing here reads the whole queue. The data that is common to
 -- all its requests is read once; without its LIMIT, which no list of names reaches, MariaDB would read it for each of them. The one just
--- ahead is looked for at the position below first: a search may have to pass many others. A shared request far from the front
+-- ahead is first looked up at the previous position, because a search may have to pass many rows. A shared request far from the front
 -- does not search at all, and polls instead.
 SELECT 'request' AS result, mine.request_id, mine.token,
   IF(mine.token IS NOT NULL, NULL, IF(mine.position = queue.first_position, 0,

@@ -1,6 +1,6 @@
--- Releases a name that nobody waits for: one statement, one commit.
--- :name :request_id :keep (1: a minimum hold goes on)
--- Affected rows: 1 when the holder stood in the name's row; 0: see release.sql.
+-- Releases a name without waiters in one statement and one commit.
+-- :name :request_id :keep (1: a minimum hold continues)
+-- Affected rows: 1 if the holder was stored in the name's row; 0: see release.sql.
 UPDATE holdfast_names SET
   expires_us    = 0,
   kept_until_us = IF(:keep = 1 AND kept_until_us > :now, kept_until_us, 0),

@@ -8,12 +8,12 @@ SET long_query_time = 3600;
 
 SELECT 'wait' AS result, GET_LOCK(:wakeup_lock, :seconds) AS woken;
 
--- At once for others who wait for it.
+-- Other sessions may be waiting for the same lock.
 DO RELEASE_LOCK(:wakeup_lock);
 
 SET @writable = :writable;
 
--- The transaction that woke us commits a moment later: wait for its lock on the name.
+-- The releasing transaction commits a moment later, so wait for its lock on the name.
 SELECT 'commit' AS result FROM holdfast_names WHERE name = :name LOCK IN SHARE MODE;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests

@@ -1,4 +1,4 @@
-/** Who is granted when a request leaves the queue, and what it costs. */
+/** Which requests are granted when one leaves the queue, and the cost of that. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
@@ -7,7 +7,7 @@ import { age, ask, database, quietStoreOn } from "./database.ts";
 
 const server = database();
 
-/** The state of each in the queue, in order. */
+/** The state of each request in the queue, in order. */
 async function states(store: LeaseStore, name: string): Promise<string[]> {
   return (await store.inspect(name)).map(
     (each) => `${each.client.clientId} ${each.token === null ? "waits" : "holds"}`,
@@ -18,14 +18,14 @@ function asking(name: string, clientId: string, changes: Partial<LeaseRequest> =
   return ask(name, { client: { clientId, host: "here", pid: 1 }, ...changes });
 }
 
-/** A queue of these, in this order. */
+/** Queues these requests in order. */
 async function queueOf(
   t: TestContext,
   asks: readonly LeaseRequest[],
 ): Promise<Awaited<ReturnType<typeof quietStoreOn>>> {
   const opened = await quietStoreOn(t, await server());
   for (const each of asks) await opened.store.request(each);
-  // Now the first one knows that it stands in a row.
+  // The renewal tells the first request that it has moved to the queue.
   await opened.store.renew(asks.slice(0, 1));
   return opened;
 }
@@ -34,7 +34,7 @@ async function questions(): Promise<number> {
   return Number((await (await server()).query("SHOW GLOBAL STATUS LIKE 'Questions'"))[0]?.["Value"]);
 }
 
-test("a hand-off between exclusive requests is eight statements, and two for the session's timeouts", async (t) => {
+test("a handoff between exclusive requests is eight statements, and two for the session's timeouts", async (t) => {
   const asks = ["a", "b", "c"].map((id) => asking("short", id));
   const { store, granted } = await queueOf(t, asks);
   const before = await questions();
@@ -44,7 +44,7 @@ test("a hand-off between exclusive requests is eight statements, and two for the
   assert.ok(granted.has(asks[1]?.requestId ?? ""), "the waiter of this process was told");
 });
 
-test("tokens grow over hand-offs, with a minimum hold and without", async (t) => {
+test("tokens increase across handoffs, with and without a minimum hold", async (t) => {
   const asks = ["a", "b", "c", "d", "e"].map((id, at) => asking("tokens", id, { minHoldMs: at === 2 ? 1 : 0 }));
   const { store } = await queueOf(t, asks);
   const tokens: bigint[] = [];
@@ -62,7 +62,7 @@ test("tokens grow over hand-offs, with a minimum hold and without", async (t) =>
   assert.deepEqual(await states(store, "tokens"), []);
 });
 
-test("readers behind a writer come in together", async (t) => {
+test("readers behind a writer are granted together", async (t) => {
   const shared = { mode: "shared", limit: Infinity } as const;
   const asks = [
     asking("readers", "w"),
@@ -75,7 +75,7 @@ test("readers behind a writer come in together", async (t) => {
   assert.deepEqual(await states(store, "readers"), ["r1 holds", "r2 holds", "w2 waits"]);
 });
 
-test("a waiter whose lease is over is passed over and removed", async (t) => {
+test("an expired waiter is skipped and removed", async (t) => {
   const short = { ttlMs: 60_000, pendingTtlMs: 60_000 };
   const asks = [asking("over", "a"), asking("over", "dead", short), asking("over", "c")];
   const { store } = await queueOf(t, asks);
@@ -84,7 +84,7 @@ test("a waiter whose lease is over is passed over and removed", async (t) => {
   assert.deepEqual(await states(store, "over"), ["c holds"]);
 });
 
-test("a minimum hold of the next one begins at its grant", async (t) => {
+test("the next holder's minimum hold begins at its grant", async (t) => {
   const asks = [asking("kept", "a"), asking("kept", "b", { minHoldMs: 60_000 }), asking("kept", "c")];
   const { store } = await queueOf(t, asks);
   await store.release("kept", asks[0]?.requestId ?? "", 1n);
@@ -95,18 +95,18 @@ test("a minimum hold of the next one begins at its grant", async (t) => {
   assert.deepEqual(await states(store, "kept"), ["c holds"]);
 });
 
-test("releasing what was lost takes nothing from whoever has it, and nobody is forgotten", async (t) => {
+test("releasing a lost lock affects neither its new holder nor the waiters", async (t) => {
   const short = { ttlMs: 60_000, pendingTtlMs: 60_000 };
   const asks = [asking("lost", "a", short), asking("lost", "b"), asking("lost", "c")];
   const { store } = await queueOf(t, asks);
   await age(await server(), "lost", 60_000);
-  await store.renew(asks.slice(1, 2)); // sees that a's lease is over
+  await store.renew(asks.slice(1, 2)); // finds that a's lease has expired
   assert.deepEqual(await states(store, "lost"), ["b holds", "c waits"]);
   await store.release("lost", asks[0]?.requestId ?? "", 1n);
   assert.deepEqual(await states(store, "lost"), ["b holds", "c waits"]);
 });
 
-test("the last one leaves the name as if nobody had ever waited", async (t) => {
+test("the last release returns the name to its uncontended state", async (t) => {
   const asks = [asking("last", "a"), asking("last", "b")];
   const { store } = await queueOf(t, asks);
   for (const each of asks) await store.release("last", each.requestId, 1n);

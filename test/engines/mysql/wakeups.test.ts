@@ -1,4 +1,4 @@
-/** Waiters and holders learn of changes without a renewal: these tests use bare stores, which never renew by themselves. */
+/** Waiters and holders learn of changes without a renewal: these tests use bare stores, which never renew automatically. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../../../engine-kit/expect.ts";
@@ -6,7 +6,7 @@ import { ask, database, quietStoreOn, storeOn } from "./database.ts";
 
 const server = database();
 
-/** Follows the store's hints as the lease engine does, until the request is granted. */
+/** Follows the store's events as the lease engine does, until the request is granted. */
 function grantOf({ store, granted, checked }, request) {
   return eventually(60_000, "the grant", async () => {
     if (granted.has(request.requestId)) return true;
