@@ -27,6 +27,11 @@ export class Queues {
   readonly #requests: Requests;
   /** Whether this client left each name free, or else when it granted a waiter. It only selects the first statement to try. */
   readonly #lastSeen = new Map<string, "free" | number>();
+  /**
+   * The latest waiting request of each name, until it is answered. lock.sql gives a request no position, so a later one must
+   * neither try it too nor join the queue before `locking`, the first request's attempt, has finished.
+   */
+  readonly #arrivals = new Map<string, { readonly locking: Promise<bigint> | undefined }>();
 
   constructor(clock: Clock, commands: Commands, requests: Requests) {
     this.#clock = clock;
@@ -35,21 +40,30 @@ export class Queues {
   }
 
   async request(request: LeaseRequest): Promise<Answer> {
-    const { requestId, name, ttlMs } = request;
+    const { requestId, name, ttlMs, wait } = request;
     const known = this.#requests.get(requestId);
     const own = known ?? this.#requests.add(request);
     const values = requestValues(request);
+    const earlier = this.#arrivals.get(name);
     const seen = this.#lastSeen.get(name);
     const isContended = typeof seen === "number" && this.#clock.monotonicMs() - seen < CONTENDED_FOR_MS;
-    if (known === undefined && !request.steal && !isContended) {
-      const token = await this.#lock(own, values, request.wait);
-      if (token > NO_ROOM) return this.#requests.held(requestId, token, ttlMs);
-      if (token === NO_ROOM && !request.wait) {
-        this.#requests.end(requestId, "unseen");
-        return { state: "busy" };
-      }
+    const mayBeFree = known === undefined && earlier === undefined && !request.steal && !isContended;
+    const locking = mayBeFree ? this.#lock(own, values, wait) : undefined;
+    const arrival = { locking: earlier?.locking ?? locking };
+    if (wait) this.#arrivals.set(name, arrival);
+    try {
+      if (locking !== undefined) {
+        const token = await locking;
+        if (token > NO_ROOM) return this.#requests.held(requestId, token, ttlMs);
+        if (token === NO_ROOM && !wait) {
+          this.#requests.end(requestId, "unseen");
+          return { state: "busy" };
+        }
+      } else if (arrival.locking !== undefined) await arrival.locking.catch(() => {});
+      return await this.#join(own, request, values);
+    } finally {
+      if (this.#arrivals.get(name) === arrival) this.#arrivals.delete(name);
     }
-    return await this.#join(own, request, values);
   }
 
   async #lock(own: Request, values: Values, waits: boolean): Promise<bigint> {

@@ -1,9 +1,10 @@
 /** Short commands that are queued together share a transaction: one commit for many names. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Session } from "../../../src/engines/mysql/session.ts";
 import { createConnection } from "mysql2/promise";
 import { pause, within } from "../../../engine-kit/expect.ts";
-import { ask, counter, database, deadlocksOf, storeOn } from "./database.ts";
+import { ask, counter, database, deadlocksOf, quietStoreOn, storeOn } from "./database.ts";
 
 const server = database();
 
@@ -84,4 +85,26 @@ test("engines that request the same names in opposite orders cause no deadlock o
   }
   assert.ok(held >= 25 * 12, "each name was held by somebody in each round");
   assert.equal((await deadlocksOf(await server())) - before, 0);
+});
+
+test("a request is not overtaken by a later one of the same client while it tries the uncontended statement", async (t) => {
+  const [{ store }, other] = [await quietStoreOn(t, await server()), await quietStoreOn(t, await server())];
+  const [held, first, second] = ["held", "first", "second"].map((clientId) =>
+    ask("overtaking", { client: { clientId, host: "here", pid: 1 } }),
+  );
+  await other.store.request(held);
+  const { value: run } = Object.getOwnPropertyDescriptor(Session.prototype, "run");
+  let later;
+  t.mock.method(Session.prototype, "run", async function (sent) {
+    const results = await run.call(this, sent);
+    // The first request has found the name held. It becomes free before that request joins the queue.
+    if (later === undefined) {
+      later = null;
+      await other.store.withdraw(held.name, held.requestId);
+      later = store.request(second);
+    }
+    return results;
+  });
+  assert.equal((await store.request(first)).state, "held");
+  assert.equal((await later).state, "pending");
 });
