@@ -6,6 +6,8 @@
 import type { Clock, Timer } from "./clock.ts";
 
 export interface Alarm {
+  /** Monotonic. */
+  readonly atMs: number;
   /** Harmless when it has run or was cancelled. */
   cancel(): void;
 }

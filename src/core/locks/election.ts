@@ -7,7 +7,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { ConfigError, LockLostError } from "../../runtime/errors.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { valueProblem } from "../contract/name.ts";
-import { handleFor, type HeldLock } from "./held-lock.ts";
+import type { HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
 import { currentLeader, type Leader, observeLeader, type ObserveOptions, pause } from "./leader.ts";
 import { checkName, checkObject, filled, LEASE_OPTIONS, type LeaseOptions, type Wanted } from "./options.ts";
@@ -48,6 +48,8 @@ export interface Election {
   observe(options: ObserveOptions): AsyncIterable<Leader | null>;
 }
 
+type TermCallback = (term: HeldLock) => unknown;
+
 const FIRST_RETRY_MS = 100;
 const LONGEST_RETRY_MS = 10_000;
 
@@ -77,10 +79,7 @@ export class QueueElection implements Election {
     if (!(signal instanceof AbortSignal))
       throw new TypeError("lead requires the signal option, which ends the candidacy");
     const wanted = this.#check({ signal, value });
-    while (!signal.aborted) {
-      const hold = await this.#elected(wanted, signal);
-      if (hold === null || (await this.#serve(hold, callback, signal))) return;
-    }
+    while (!signal.aborted) if (await this.#leadOnce(wanted, callback, signal)) return;
   }
 
   async leader(): Promise<Leader | null> {
@@ -91,36 +90,44 @@ export class QueueElection implements Election {
     return observeLeader(this.#requests, this.#name, options);
   }
 
-  /** Stands until elected, also through an outage of the engine. Null when `signal` aborts. */
-  async #elected(wanted: Wanted, signal: AbortSignal): Promise<Hold | null> {
-    const { clock, keeper } = this.#requests;
+  /** Campaigns, also through an outage, and serves one term. Resolves to whether `lead` is done. */
+  async #leadOnce(wanted: Wanted, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
+    const { clock, keeper, lifecycle } = this.#requests;
     const retry = new Backoff(clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
     for (;;) {
+      let term: Promise<boolean> | undefined;
       try {
-        return await this.#requests.hold(this.#name, wanted);
+        return (
+          (await this.#requests.acquire(
+            this.#name,
+            wanted,
+            (lock, hold) => (term = this.#serve(hold, lock, callback, signal)),
+          )) === true
+        );
       } catch (error) {
-        if (signal.aborted || this.#requests.isShutdown(error)) return null;
-        // A loss here: the term was over before it reached us.
+        if (term !== undefined) throw error;
+        if (signal.aborted || lifecycle.isShutdown(error)) return true;
+        // A loss means that the term ended before it was delivered.
         if (!(isRetryable(error) || error instanceof LockLostError)) throw error;
       }
-      await keeper.during(pause(clock, retry.next(), signal, this.#requests.closing));
+      await keeper.during(pause(clock, retry.next(), signal, lifecycle.closing));
     }
   }
 
-  /** One term. Resolves to whether it was the last. */
-  async #serve(hold: Hold, callback: (term: HeldLock) => unknown, signal: AbortSignal): Promise<boolean> {
+  /** Resolves to whether this was the last term. */
+  async #serve(hold: Hold, term: HeldLock, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
     const onAbort = (): void => hold.interrupt(signal.reason);
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort, { once: true });
     try {
-      await this.#requests.runInside(hold, handleFor(hold), false, callback);
+      await this.#requests.runInside(hold, term, false, callback);
       return true;
     } catch (error) {
       const lost = hold.loss !== undefined || (!hold.released && !hold.isHeld());
       if (lost) return signal.aborted;
       if (signal.aborted && isCausedBy(error, signal.reason)) return true;
       // The manager is closing and has told the leader to end.
-      if (hold.notice !== undefined && isCausedBy(error, hold.notice)) return true;
+      if (hold.signal.aborted && isCausedBy(error, hold.signal.reason)) return true;
       throw error;
     } finally {
       signal.removeEventListener("abort", onAbort);

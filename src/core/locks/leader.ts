@@ -61,7 +61,7 @@ export async function* observeLeader(
   warnUnknown(options, ["signal", "everyMs"], "observe");
   if (signal.aborted) return;
   requests.checkOpen();
-  const { clock, engine, keeper } = requests;
+  const { clock, engine, keeper, lifecycle } = requests;
   const patiently = <T>(read: () => Promise<T>): Promise<T> =>
     new Restarts(requests, { waitMs: Infinity, isPatient: true }).repeat(
       () => requests.interruptible(read(), signal),
@@ -84,11 +84,11 @@ export async function* observeLeader(
       }
       const longestMs = stopWatching === undefined ? everyMs : LOST_MESSAGE_CHECK_MS;
       const leaseMs = Math.max(SHORTEST_EVERY_MS, (leader?.remainingMs ?? Infinity) + 1);
-      await keeper.during(pause(clock, Math.min(longestMs, leaseMs), signal, change.signal, requests.closing));
-      if (!signal.aborted) requests.closing.throwIfAborted();
+      await keeper.during(pause(clock, Math.min(longestMs, leaseMs), signal, change.signal, lifecycle.closing));
+      if (!signal.aborted) lifecycle.closing.throwIfAborted();
     }
   } catch (error) {
-    if (!(signal.aborted && isCausedBy(error, signal.reason)) && !requests.isShutdown(error)) throw error;
+    if (!(signal.aborted && isCausedBy(error, signal.reason)) && !lifecycle.isShutdown(error)) throw error;
   } finally {
     stopWatching?.();
   }

@@ -1,6 +1,5 @@
 /** The lock manager that `connect` returns. */
 import type { Traits } from "../contract/engine.ts";
-import { whenAwaited } from "../../runtime/when-awaited.ts";
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
@@ -12,7 +11,6 @@ import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecate
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";
-import type { Hold } from "./hold.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
@@ -197,15 +195,14 @@ const HIGHEST_TOKEN = 2n ** 63n - 1n;
 
 class EngineLockManager implements LockManager {
   readonly #requests: Requests;
-  #closing: Promise<void> | undefined;
 
   constructor(engine: ManagedEngine, defaults: LeaseOptions) {
-    this.#requests = new Requests(engine, defaults);
+    this.#requests = new Requests(engine, defaults, () => closedForSignals(this));
     enableJobSummaries(this, this.#requests);
   }
 
   static async drain(manager: object, finishMs: number, sinceMs: number): Promise<void> {
-    if (#requests in manager) await manager.#requests.drain(finishMs, sinceMs);
+    if (#requests in manager) await manager.#requests.lifecycle.drain(finishMs, sinceMs);
   }
 
   get traits(): Required<Traits> {
@@ -299,47 +296,23 @@ class EngineLockManager implements LockManager {
   }
 
   close(options: CloseOptions | string | Event = {}): Promise<void> {
-    const { keeper, nesting } = this.#requests;
-    let own: Hold[] = [];
-    const closed = (async () => {
-      const finishMs = isListenerArgument(options) ? 0 : checkFinish(options);
-      own = nesting.exemptCaller();
-      if (this.#closing === undefined) this.#closing = keeper.during(this.#close(finishMs));
-      else void keeper.finish(finishMs);
-      await this.#closing;
-    })();
-    // A callback that awaits the shutdown cannot release its locks first. One that continues to work still needs them.
-    return own.length === 0 ? closed : whenAwaited(closed, () => keeper.exempt(own));
+    // Not async: the lifecycle must see whether the caller awaits its promise.
+    try {
+      return this.#requests.lifecycle.close(isListenerArgument(options) ? 0 : checkFinish(options));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   closeOnSignal(options: CloseOptions = {}): void {
     checkFinish(options);
     this.#requests.checkOpen();
-    this.#requests.keeper.closesOnSignal = true;
+    this.#requests.lifecycle.closesOnSignal = true;
     closeOnSignal(this, { ...options });
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #close(finishMs: number): Promise<void> {
-    const { engine, keeper, nesting } = this.#requests;
-    if (finishMs > 0) {
-      this.#requests.close();
-      await keeper.finish(finishMs);
-    }
-    // Grants that come meanwhile are given back.
-    this.#requests.shut();
-    keeper.endAll(finishMs > 0 ? "closing" : "closed");
-    // The engine waits for these releases.
-    try {
-      await engine.close();
-    } finally {
-      keeper.close();
-      nesting.close();
-      closedForSignals(this);
-    }
   }
 }
 

@@ -111,6 +111,6 @@ export async function acquireSet(requests: Requests, names: readonly string[], w
   const holds = await requests.backlog.run(SET_BYTES, () => new SetAcquisition(requests, names, wanted).run());
   const locks = holds.map((hold) => handleFor(hold));
   const runInside = (run: () => unknown): Promise<unknown> =>
-    requests.nesting.inside(holds[0] as Hold, locks[0] as HeldLock, false, run);
+    requests.nesting.inside(holds[0] as Hold, locks[0] as HeldLock, false, requests.lifecycle.beginWork(), run);
   return Object.defineProperty(new HeldLockSet(wanted.mode, locks), RUN_INSIDE, { value: runInside });
 }

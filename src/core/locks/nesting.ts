@@ -59,9 +59,15 @@ export class NestingWatch {
   }
 
   /** Runs the callback of a held lock. Settles when it and all its reentrant branches have ended. */
-  async inside<T>(hold: Hold, handle: HeldLock, reentrant: boolean, run: (lock: HeldLock) => T): Promise<Awaited<T>> {
+  async inside<T>(
+    hold: Hold,
+    handle: HeldLock,
+    reentrant: boolean,
+    endWork: () => void,
+    run: (lock: HeldLock) => T,
+  ): Promise<Awaited<T>> {
     const scope = new Scope(hold, handle, reentrant, this.#scopes.getStore());
-    scope.endWork = this.#keeper.beginWork();
+    scope.endWork = endWork;
     try {
       return await this.#scopes.run(scope, run, handle);
     } finally {

@@ -3,6 +3,7 @@
  * Ownership follows the async context, not a thread or process, which an asynchronous program shares between many tasks.
  */
 import { requestBytes } from "./backlog.ts";
+import { isDeliverable } from "./freshness.ts";
 import type { HeldLock } from "./held-lock.ts";
 import type { Scope } from "./nesting.ts";
 import type { Requests } from "./requests.ts";
@@ -35,7 +36,7 @@ export async function reenter<T>(
     if (hold.remainingMs() === 0) await hold.lossAtEnd();
     if (hold.loss !== undefined || hold.released) throw hold.notHeld();
     // The previous branch may have blocked the event loop for most of the lease.
-    if (hasToWait && !hold.isFresh())
+    if (hasToWait && !isDeliverable(requests.keeper, hold))
       await requests.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
     return await requests.runInside(hold, handle, true, run);
   } finally {

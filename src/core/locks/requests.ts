@@ -1,25 +1,21 @@
-/** How a request becomes a held lock: checks, wait, hand-over. The manager and every recipe go through here. */
+/** How a request becomes a held lock: validation, waiting and delivery. The manager and every recipe use it. */
 import { hostname } from "node:os";
-import { isCausedBy, unlessAborted } from "../../runtime/abort.ts";
+import { isCausedBy } from "../../runtime/abort.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../contract/engine.ts";
-import {
-  ClosedError,
-  EngineUnavailableError,
-  LockLostError,
-  LockTimeoutError,
-  NOT_ANSWERED,
-} from "../../runtime/errors.ts";
+import { EngineUnavailableError, LockLostError, LockTimeoutError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { slowStoreError } from "../contract/lease.ts";
 import { newRequestId } from "../contract/name.ts";
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "./channels.ts";
+import { isDeliverable } from "./freshness.ts";
 import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import { checkLabel, labelled, withLabel } from "./label.ts";
 import { closedInstead, Hold } from "./hold.ts";
 import { HoldKeeper } from "./hold-keeper.ts";
+import { Lifecycle } from "./lifecycle.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
 import { NestingWatch } from "./nesting.ts";
 import {
@@ -33,91 +29,40 @@ import {
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
 
-const CLOSING = "this lock manager is closing and grants no more locks";
+type Receiver<T> = (lock: HeldLock, hold: Hold) => T | Promise<T>;
 
 export class Requests {
   readonly engine: ManagedEngine;
+  readonly clock: Clock;
   readonly keeper: HoldKeeper;
+  readonly lifecycle: Lifecycle;
   readonly nesting: NestingWatch;
+  readonly backlog: Backlog = new Backlog();
   readonly reads: Reads;
   readonly defaults: LeaseOptions;
   readonly client: Client;
-  readonly backlog: Backlog = new Backlog();
-  readonly #closing = new AbortController();
-  #isShut = false;
-  #isDraining = false;
-  #hasDrained = false;
 
-  constructor(engine: ManagedEngine, defaults: LeaseOptions) {
+  constructor(engine: ManagedEngine, defaults: LeaseOptions, onClosed: () => void) {
     this.engine = engine;
+    this.clock = engine.clock;
     this.defaults = defaults;
     const client = { clientId: newRequestId(engine.clock), host: hostname(), pid: process.pid };
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
     this.nesting = new NestingWatch(this.keeper);
-  }
-
-  get clock(): Clock {
-    return this.engine.clock;
-  }
-
-  /** Aborts when the manager begins to close. */
-  get closing(): AbortSignal {
-    return this.#closing.signal;
-  }
-
-  /** Whether `error` only reports a graceful shutdown, at which loops such as `lead` end normally. */
-  isShutdown(error: unknown): boolean {
-    return error instanceof ClosedError && (this.#hasDrained || (this.#isShut && this.keeper.closesOnSignal));
-  }
-
-  /** From now on only callbacks that hold a lock are granted others: they may need them to finish. */
-  close(): void {
-    this.#closing.abort(this.#beginDrain());
-  }
-
-  /** Like the first phase of a graceful `close`, but the manager grants locks again afterwards. */
-  async drain(finishMs: number, sinceMs: number): Promise<void> {
-    if (this.#isShut || this.#isDraining) return;
-    this.#beginDrain();
-    const own = this.nesting.exemptCaller();
-    const finished = this.keeper.finish(finishMs, sinceMs);
-    this.keeper.exempt(own);
-    await this.keeper.during(finished);
-    this.#isDraining = this.closing.aborted;
-  }
-
-  #beginDrain(): ClosedError {
-    const reason = new ClosedError(CLOSING);
-    this.#isDraining = true;
-    this.#hasDrained = true;
-    this.engine.withdraw(reason);
-    return reason;
-  }
-
-  /** From now on nothing is granted. */
-  shut(): void {
-    this.#isShut = true;
-    this.#closing.abort(new ClosedError());
-  }
-
-  get #isOpen(): boolean {
-    return !this.#isShut && (!this.#isDraining || this.nesting.isInside);
+    this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
 
   checkOpen(): void {
-    if (this.#isOpen) return;
-    throw this.#isShut ? new ClosedError() : new ClosedError(CLOSING);
+    this.lifecycle.checkOpen();
   }
 
-  /** Stops waiting for a read when `signal` aborts, or when the manager begins to close and the caller is not running work. */
-  interruptible<T>(read: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    if (this.nesting.isInside) return unlessAborted(read, signal);
-    return unlessAborted(read, AbortSignal.any(signal === undefined ? [this.closing] : [signal, this.closing]));
+  interruptible<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    return this.lifecycle.interruptible(work, signal);
   }
 
-  /** All checks of the arguments, before an aborted signal and before any I/O. */
+  /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
   check(name: string, options: RequestOptions, defaults: LeaseOptions = this.defaults): Wanted {
     checkName(name);
     const wanted = checkOptions(options, defaults, this.engine.traits);
@@ -125,54 +70,66 @@ export class Requests {
     return wanted;
   }
 
-  /** Queues and waits, unless `attempt` has produced the grant. Resolves to null if the lock is busy and waiting is not allowed. */
-  hold(name: string, wanted: Wanted, granted?: Grant): Promise<Hold | null> {
-    if (!acquiring.hasSubscribers) return this.#hold(name, wanted, granted);
-    const { mode, limit, steal, isElection, ttlMs, waitMs } = wanted;
-    const event: AcquireEvent = {
-      name,
-      mode,
-      limit,
-      engine: this.engine.traits.engine,
-      steal,
-      isElection,
-      ttlMs,
-      waitMs,
-    };
-    return traced(
-      acquiring,
-      event,
-      () =>
-        this.#hold(name, wanted, granted).catch((error: unknown) => {
-          const isSilent = error instanceof LockTimeoutError && wanted.obstacle?.reason !== undefined;
-          if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
-          throw error;
-        }),
-      (hold) => hold && hold.event,
-    );
+  /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
+  async handle(name: string, wanted: Wanted): Promise<HeldLock> {
+    return (await this.acquire(name, wanted, (lock) => lock)) as HeldLock;
   }
 
-  async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
-    const untilMs = this.#waitEnd(wanted);
-    const request = (): Promise<Grant | null> => this.#granted(name, wanted);
-    const grant =
-      granted ??
-      (await this.keeper.during(wanted.isInSet ? request() : this.backlog.run(requestBytes(wanted), request)));
-    if (grant === null) return null;
-    const hold = this.#holdOf(grant, name, wanted, this.#isOpen);
-    if (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
-    return hold;
+  /** Resolves to null if the lock is busy. */
+  handleIfFree(name: string, wanted: Wanted): Promise<HeldLock | null> {
+    return this.acquire(name, wanted, (lock) => lock);
   }
 
-  /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
-  attempt(name: string, wanted: Wanted): Promise<Grant | null> {
-    return this.keeper.during(this.engine.request({ ...this.#specOf(name, wanted), wait: false, obstacle: undefined }));
-  }
-
-  /** Renews a lock whose lease has aged before the caller received it, and releases it on failure. */
-  async #refresh(hold: Hold, wanted: Wanted, untilMs: number): Promise<void> {
+  /** Runs `run` while `name` is held, or with null if it is busy and `ifAvailable` is set. Settles after the release. */
+  async scoped<T>(
+    name: string,
+    wanted: Wanted,
+    run: (lock: HeldLock | null) => T,
+    reentrant = false,
+  ): Promise<Awaited<T>> {
+    let delivered: Hold | undefined;
     try {
-      await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
+      const result = await this.acquire(name, wanted, (lock, hold) =>
+        this.runInside((delivered = hold), lock, reentrant, run),
+      );
+      return delivered === undefined ? await run(null) : (result as Awaited<T>);
+    } finally {
+      if (delivered !== undefined) await delivered.release();
+    }
+  }
+
+  /** Passes the lock to `receive`, and resolves to its result. Resolves to null if the lock is busy and `ifAvailable` is set. */
+  async acquire<T>(name: string, wanted: Wanted, receive: Receiver<T>): Promise<T | null> {
+    const untilMs = this.#waitEnd(wanted);
+    const hold = await this.nesting.waiting(name, this.hold(name, wanted));
+    if (hold !== null) return await this.#deliver(hold, wanted, untilMs, receive);
+    if (!wanted.ifAvailable) throw this.timeout(name, wanted);
+    return null;
+  }
+
+  /** Resolves to null if another client has taken the lock over or the transfer has expired. */
+  async takeOver({ name, token }: HandedOver, wanted: Wanted): Promise<HeldLock | null> {
+    checkHandOver(this.engine.traits);
+    // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
+    const endWork = this.lifecycle.beginWork();
+    try {
+      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, wanted), token));
+      if (grant === null) return null;
+      const hold = this.#holdOf(grant, name, wanted, !this.lifecycle.isClosed);
+      return await this.#deliver(hold, wanted, Infinity, (lock) => lock);
+    } finally {
+      endWork();
+    }
+  }
+
+  /**
+   * Calls `receive` in the same turn as the last check of the lease: another callback that was granted at the same time may block
+   * the event loop. Releases the lock if its lease cannot be refreshed.
+   */
+  async #deliver<T>(hold: Hold, wanted: Wanted, untilMs: number, receive: Receiver<T>): Promise<T> {
+    try {
+      while (!isDeliverable(this.keeper, hold))
+        await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
     } catch (error) {
       void hold.release();
       // The caller never received this lock, so it has not lost one.
@@ -180,93 +137,59 @@ export class Requests {
         ? slowStoreError(wanted.ttlMs)
         : closedInstead(error);
     }
+    return await receive(handleFor(hold), hold);
   }
 
-  /** Resolves to null if another client has taken the lock over or the transfer has expired. */
-  async takeOver({ name, token }: HandedOver, wanted: Wanted): Promise<HeldLock | null> {
-    checkHandOver(this.engine.traits);
-    // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
-    const endWork = this.keeper.beginWork();
-    try {
-      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, wanted), token));
-      if (grant === null) return null;
-      const hold = this.#holdOf(grant, name, wanted, !this.#isShut);
-      if (!hold.isFresh()) await this.#refresh(hold, wanted, Infinity);
-      return handleFor(hold);
-    } finally {
-      endWork();
-    }
+  /**
+   * Queues and waits, unless `attempt` has produced the grant. Resolves to null if the lock is busy and waiting is not allowed. The
+   * hold has not been delivered yet.
+   */
+  hold(name: string, wanted: Wanted, granted?: Grant): Promise<Hold | null> {
+    if (!acquiring.hasSubscribers) return this.#hold(name, wanted, granted);
+    const { mode, limit, steal, isElection, ttlMs, waitMs } = wanted;
+    const { engine } = this.engine.traits;
+    const event: AcquireEvent = { name, mode, limit, engine, steal, isElection, ttlMs, waitMs };
+    const failed = (error: unknown): never => {
+      const isSilent = error instanceof LockTimeoutError && wanted.obstacle?.reason !== undefined;
+      if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
+      throw error;
+    };
+    const request = (): Promise<Hold | null> => this.#hold(name, wanted, granted).catch(failed);
+    return traced(acquiring, event, request, (hold) => hold && hold.event);
+  }
+
+  async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
+    const request = (): Promise<Grant | null> => this.#request(name, wanted);
+    const grant =
+      granted ??
+      (await this.keeper.during(wanted.isInSet ? request() : this.backlog.run(requestBytes(wanted), request)));
+    return grant && this.#holdOf(grant, name, wanted, this.lifecycle.admitsCaller);
+  }
+
+  /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
+  attempt(name: string, wanted: Wanted): Promise<Grant | null> {
+    return this.keeper.during(this.engine.request({ ...this.#specOf(name, wanted), wait: false, obstacle: undefined }));
   }
 
   #specOf(name: string, wanted: Wanted): RequestSpec {
-    const wait = !wanted.ifAvailable && wanted.waitMs > 0;
     const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = wanted;
+    const wait = !wanted.ifAvailable && wanted.waitMs > 0;
     const client = withLabel(this.client, label);
-    // After `withdraw`, an engine may permanently refuse all but inner requests.
-    const isInner = this.#hasDrained || this.nesting.isInside;
+    const { isInner } = this.lifecycle;
     // Only a bounded wait has an obstacle, and its signal ends it.
     const outageMs = obstacle === undefined ? MAX_OUTAGE_MS : Infinity;
-    return {
-      name,
-      mode,
-      limit,
-      ttlMs,
-      graceMs,
-      minHoldMs,
-      maxHoldMs,
-      wait,
-      outageMs,
-      steal,
-      client,
-      isInner,
-      obstacle,
-      value,
-    };
+    // prettier-ignore
+    return { name, mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
   }
 
-  #holdOf(grant: Grant, name: string, wanted: Wanted, isOpen: boolean): Hold {
-    if (!isOpen || wanted.signal?.aborted) {
-      // Granted at the moment of an abort: released in the background, while the caller has its answer.
+  #holdOf(grant: Grant, name: string, wanted: Wanted, isAdmitted: boolean): Hold {
+    if (!isAdmitted || wanted.signal?.aborted) {
+      // Granted at the moment of an abort. The caller does not wait for the release.
       void this.keeper.during(grant.discard());
       wanted.signal?.throwIfAborted();
       this.checkOpen();
     }
-    return new Hold(this.keeper, grant, name, wanted);
-  }
-
-  /** Waits and hands over. Errors: `LockTimeoutError` and those of the engine. */
-  async handle(name: string, wanted: Wanted): Promise<HeldLock> {
-    const hold = await this.nesting.waiting(name, this.hold(name, wanted));
-    if (hold === null) throw this.timeout(name, wanted);
-    return handleFor(hold);
-  }
-
-  /** Resolves to null if the lock is busy. */
-  async handleIfFree(name: string, wanted: Wanted): Promise<HeldLock | null> {
-    const hold = await this.hold(name, wanted);
-    return hold === null ? null : handleFor(hold);
-  }
-
-  /** Runs `run` while `name` is held; resolves to what it returns, after the release. */
-  async scoped<T>(
-    name: string,
-    wanted: Wanted,
-    run: (lock: HeldLock | null) => T,
-    reentrant = false,
-  ): Promise<Awaited<T>> {
-    const untilMs = this.#waitEnd(wanted);
-    const hold = await this.nesting.waiting(name, this.hold(name, wanted));
-    if (hold === null) {
-      if (!wanted.ifAvailable) throw this.timeout(name, wanted);
-      return await run(null);
-    }
-    // Another callback that was granted in the same turn may have blocked the event loop since.
-    while (!hold.isFresh()) await this.#refresh(hold, wanted, untilMs);
-    try {
-      return await this.runInside(hold, handleFor(hold), reentrant, run);
-    } finally {
-      await hold.release();
-    }
+    return new Hold(this.keeper, this.lifecycle, grant, name, wanted);
   }
 
   /** Runs `run` under a hold. A loss takes precedence over its result, and its error becomes the loss's cause. */
@@ -276,7 +199,8 @@ export class Requests {
     reentrant: boolean,
     run: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    const inside = (): Promise<Awaited<T>> => this.nesting.inside(hold, handle, reentrant, run);
+    const inside = (): Promise<Awaited<T>> =>
+      this.nesting.inside(hold, handle, reentrant, this.lifecycle.beginWork(), run);
     let outcome: { readonly value: Awaited<T> } | { readonly error: unknown };
     try {
       const { hasSubscribers } = running;
@@ -323,7 +247,7 @@ export class Requests {
     return waitMs === Infinity || waitMs === 0 ? Infinity : this.clock.monotonicMs() + waitMs;
   }
 
-  #granted(name: string, wanted: Wanted): Promise<Grant | null> {
+  #request(name: string, wanted: Wanted): Promise<Grant | null> {
     wanted.signal?.throwIfAborted();
     this.checkOpen();
     const spec = this.#specOf(name, wanted);

@@ -4,6 +4,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import { newRequestId } from "../contract/name.ts";
+import { refresh } from "./freshness.ts";
 import { closedInstead, type Hold } from "./hold.ts";
 import type { Wanted } from "./options.ts";
 import type { Requests } from "./requests.ts";
@@ -78,7 +79,8 @@ export class SetAcquisition {
         if (conflicts === MAX_CONFLICTS || names.length - holds.length < 2) continue;
         if (!(await this.#acquireFreePrefix(each, keep))) conflicts++;
       }
-      await refreshAll(holds, signal);
+      // The first locks have aged while the set waited for the last.
+      await refresh(this.#requests.keeper, holds, signal);
     } catch (error) {
       // Not awaited: the caller gets its error in time, however slow the store is.
       for (const hold of holds) void hold.release();
@@ -128,17 +130,5 @@ export class SetAcquisition {
       for (const { result } of attempts.slice(used))
         void requests.keeper.during(result.then((grant) => grant?.discard()));
     }
-  }
-}
-
-/** The first locks have aged while the set waited for the last. All are renewed together, so none ages during the renewal. */
-async function refreshAll(holds: readonly Hold[], signal: AbortSignal): Promise<void> {
-  if (!holds.every((hold) => hold.isFresh() && hold.isHeld())) {
-    const refreshed = holds.map(async (hold) => {
-      await hold.renew({}).catch(() => {});
-      await hold.refresh(undefined);
-      if (!hold.isHeld()) throw hold.notHeld();
-    });
-    await unlessAborted(Promise.all(refreshed), signal);
   }
 }
