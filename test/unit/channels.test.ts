@@ -121,3 +121,20 @@ test("a failed acquire says whether the store was the cause", async (t) => {
     ["ENGINE_UNAVAILABLE", true],
   ]);
 });
+
+test("a lock that is left to expire is not published as lost, but an evicted one is", async (t) => {
+  const { clock, join } = createWorld();
+  const { locks } = await join({ ttlMs: 1_000, graceMs: 100 });
+  const lost = [];
+  const onLoss = ({ name }) => lost.push(name);
+  subscribe("holdfast:lost", onLoss);
+  t.after(() => unsubscribe("holdfast:lost", onLoss));
+  const held = await Promise.all(["alarm", "blocked", "evicted"].map((name) => locks.acquire(name)));
+  for (const lock of held) lock[Symbol.for("holdfast.setAutoRenew")](false);
+  await locks.evict("evicted", held[2].token);
+  await clock.settle();
+  clock.block(1_000);
+  await held[1].release();
+  await clock.advance(1);
+  assert.deepEqual([lost, held[0].signal.aborted], [["evicted"], true]);
+});

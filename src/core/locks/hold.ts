@@ -320,6 +320,9 @@ export class Hold {
 
   #publishLoss(loss: LockLostError): void {
     if (!lost.hasSubscribers || loss.reason === "handed-over") return;
+    // Without automatic renewal, the end of the lease is intended.
+    const isIntended = !this.#renewal.isEnabled && loss.reason === "expired";
+    if (isIntended && remainingMs(this.lease(), instant(this.#keeper.clock)) <= this.graceMs) return;
     this.event.loss = loss;
     lost.publish(this.event);
   }
