@@ -65,10 +65,10 @@ export class LeaseEngine implements Engine {
   }
 
   async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
-    for (let hasWaited = false; ; hasWaited = spec.wait) {
+    for (let wasQueued = false; ; wasQueued = spec.wait) {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
-      const outcome = await new PendingRequest(this.#connection, spec, hasWaited).wait(signal);
+      const outcome = await new PendingRequest(this.#connection, spec, wasQueued, signal).wait();
       if (outcome === "busy") return null;
       if (outcome !== "lapsed") return outcome;
       // Its lease expired during a pause or the server lost it, so it queues again as a new request.
@@ -109,7 +109,7 @@ export class LeaseEngine implements Engine {
 
   withdraw(reason: ClosedError): void {
     for (const request of this.#connection.requests.values()) {
-      if (request instanceof PendingRequest && !request.isInner) request.abandon(reason);
+      if (request instanceof PendingRequest && request.spec.isInner !== true) request.abandon(reason);
     }
   }
 
