@@ -3,12 +3,18 @@
  * address does, so the nodes store which other spellings have led to each listed address.
  */
 import type { MemberList } from "./members.ts";
-import type { NodeView } from "./node-view.ts";
+
+/** The part of a `NodeView` that concerns addresses. */
+interface AddressView {
+  readonly address: string;
+  readonly connected: boolean;
+  readonly record: { readonly id: string; readonly aliases: string };
+}
 
 const MAX_ALIASES = 100;
 
 /** The listed address for each alias, from the connected nodes and from this client's own addresses. */
-export function aliasesOf(views: readonly NodeView[], { members }: MemberList): Map<string, string> {
+export function aliasesOf(views: readonly AddressView[], { members }: MemberList): Map<string, string> {
   const connected = views.filter((view) => view.connected);
   const aliases = new Map(connected.flatMap(({ record }) => parse(record.aliases)));
   for (const { address, record } of connected) {
@@ -22,7 +28,10 @@ export function aliasesOf(views: readonly NodeView[], { members }: MemberList): 
 }
 
 /** The views with the addresses of the member list. An alias of a member that is present under another address is obsolete. */
-export function withListedAddresses(views: readonly NodeView[], list: MemberList | undefined): readonly NodeView[] {
+export function withListedAddresses<View extends AddressView>(
+  views: readonly View[],
+  list: MemberList | undefined,
+): readonly View[] {
   if (list === undefined) return views;
   const aliases = aliasesOf(views, list);
   return views.map((view) => {
@@ -34,7 +43,7 @@ export function withListedAddresses(views: readonly NodeView[], list: MemberList
 }
 
 /** The value to store on the node of `view`, or undefined if it has all of `aliases`. */
-export function aliasesToStore(view: NodeView, aliases: ReadonlyMap<string, string>): string | undefined {
+export function aliasesToStore(view: AddressView, aliases: ReadonlyMap<string, string>): string | undefined {
   const stored = new Map(parse(view.record.aliases));
   const isComplete = [...aliases].every(([alias, address]) => stored.get(alias) === address);
   return isComplete ? undefined : JSON.stringify([...aliases]);
