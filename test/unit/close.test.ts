@@ -213,7 +213,6 @@ test("finishMs: a callback that awaits the shutdown is not waited for, but other
   for (const shutDown of [
     (locks) => locks.close({ finishMs: 60_000 }),
     (locks) => locks.close({ finishMs: 60_000 }).finally(() => {}),
-    (locks) => drain(locks, 60_000, 0),
   ]) {
     const { clock, join } = createWorld();
     const { locks } = await join();

@@ -107,10 +107,9 @@ export class Lifecycle {
   /** Lets running work and the locks granted since `sinceMs` finish, and then grants locks again. */
   async drain(finishMs: number, sinceMs: number): Promise<void> {
     if (this.#state !== "open") return;
-    const own = this.#callbacks.exemptCaller();
-    const drained = this.#beginDrain(finishMs, sinceMs);
-    this.#stopAwaiting(own);
-    await this.#keeper.during(drained);
+    // The framework awaits this, so it is unknown whether a calling callback does. Its locks are therefore awaited.
+    this.#callbacks.exemptCaller();
+    await this.#keeper.during(this.#beginDrain(finishMs, sinceMs));
     if (this.#closed === undefined) this.#state = "open";
   }
 
