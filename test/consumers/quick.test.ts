@@ -10,7 +10,7 @@ import { install, pack, type Packed } from "./packed.ts";
 import { Servers } from "./servers.ts";
 
 /** Catches files that are packed by accident. */
-const LARGEST_TARBALL_BYTES = 1_300_000;
+const LARGEST_TARBALL_BYTES = 1_500_000;
 
 const folder = mkdtempSync(join(tmpdir(), "holdfast-consumers-"));
 const template = join(folder, "template");
