@@ -33,6 +33,8 @@ export interface TransferResult {
   readonly from: Instant;
   /** The indices of the nodes that have transferred the lock. Late responses are still added. */
   readonly nodes: ReadonlySet<number>;
+  /** Another request that would have a majority together with the nodes that did not respond. */
+  readonly rival: string | undefined;
 }
 
 const MIN_ROUNDS = 3;
@@ -66,7 +68,10 @@ function round(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
   const verdicts: string[] = [];
   const count = (verdict: string): number => verdicts.filter((each) => each === verdict).length;
   return new Promise((resolve) => {
-    const end = (state: TransferResult["state"]): void => resolve({ state, from, nodes });
+    const end = (state: TransferResult["state"]): void => {
+      const taken = verdicts.find((each) => each.startsWith("taken|") && count(each) + count("silent") >= quorum);
+      resolve({ state, from, nodes, rival: taken?.slice("taken|".length) });
+    };
     for (const node of group.nodes) {
       void ask(group, node, passing).then((verdict) => {
         verdicts.push(verdict);

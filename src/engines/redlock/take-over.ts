@@ -15,7 +15,7 @@ import { handedOverId, type Transfer, transfer } from "./hand-over.ts";
 import type { RedlockNode } from "./node.ts";
 import { releaseVotes } from "./release.ts";
 import { lockKey, NODE_KEY, UNDO_TAKE_OVER } from "./scripts.ts";
-import { nodeLeaseMs } from "./settings.ts";
+import { nodeLeaseMs, undecidedMs } from "./settings.ts";
 
 const MAX_ATTEMPTS = 16;
 
@@ -33,12 +33,14 @@ export async function takeOver(
   // The lock has not been free, so no token has been issued since.
   const token = before + 1n;
   const backoff = new Backoff(clock, 20, 1_000);
+  const idSuffix = `.successor-${token}`;
+  let blocker: { readonly id: string; readonly sinceMs: number } | undefined;
   for (let attempt = 1; ; attempt++) {
     // A late undo of the previous attempt must not affect this one.
-    const requestId = `${channel}.${newRequestId(clock)}`;
+    const requestId = `${channel}.${newRequestId(clock)}${idSuffix}`;
     const askedNodes = new AskedNodes();
     const passing = { name, from: handedOverId(before), to: requestId, token, leaseMs, client, askedNodes };
-    const { state, from, nodes: voters } = await transfer(group, passing);
+    const { state, from, nodes: voters, rival } = await transfer(group, passing);
     const lease = { from, ttlMs };
     if (state === "passed" && remainingMs(lease, instant(clock)) >= spec.graceMs + ttlMs / 3) {
       const won = { name, requestId, client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended: true };
@@ -52,6 +54,11 @@ export async function takeOver(
       return null;
     }
     for (const node of askedNodes.release()) void releases.release(() => undo(parts, node, passing), untilMs);
+    if (state === "split" && rival?.endsWith(idSuffix)) {
+      if (blocker?.id !== rival) blocker = { id: rival, sinceMs: clock.monotonicMs() };
+      // A taker that has lost restores its nodes, so one that stays has won with the unavailable nodes, or has crashed.
+      else if (from.monoMs - blocker.sinceMs >= undecidedMs(group.settings)) return null;
+    }
     if (state === "silent" || attempt === MAX_ATTEMPTS) {
       throw new EngineUnavailableError(
         `lock ${JSON.stringify(name)} could not be taken over: a majority of the nodes did not confirm in time. Retry with the same text.`,

@@ -13,9 +13,9 @@ async function inTransit(t) {
   await deployment.servers[2].kill();
   const owner = await deployment.connect();
   const text = await owner.request("job", (lock) => lock.handOver());
-  const taker = async () => {
+  const taker = async (options = {}) => {
     const { proxies, urls } = await proxiesTo(t, deployment.servers);
-    return { proxies, locks: await deployment.connect({ urls }) };
+    return { proxies, locks: await deployment.connect({ urls, ...options }) };
   };
   return { servers: deployment.servers, owner, text, taker };
 }
@@ -44,6 +44,18 @@ test("a takeover that reaches only a minority leaves the lock in transit", async
   await rejectsWith("ENGINE_UNAVAILABLE", locks.takeOver(text));
   await eventually(30_000, "the record is restored", async () => (await record(servers[0])) === before);
   assert.notEqual(await owner.takeOver(text), null);
+});
+
+test("a taker that may have won with the node that is down has claimed the lock", async (t) => {
+  const { servers, text, taker } = await inTransit(t);
+  const [first, second] = [await taker(), await taker({ nodeTimeoutMs: 200 })];
+  first.proxies[1].set({ toServer: "stall" });
+  const taking = first.locks.takeOver(text);
+  await eventually(30_000, "the first taker has one node", async () => !(await isInTransit(servers[0])));
+  assert.equal(await second.locks.takeOver(text), null);
+  await eventually(30_000, "the other node is restored", () => isInTransit(servers[1]));
+  first.proxies[1].set({ toServer: "pass" });
+  assert.notEqual(await taking, null);
 });
 
 test("an evicted holder cannot hand over, and an evicted transfer cannot be taken over", async (t) => {
