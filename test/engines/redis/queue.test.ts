@@ -119,7 +119,7 @@ class Table {
     this.#present.clear();
     for (const name of this.#names) {
       const tokens = (await store.inspect(name)).map(({ token }) => token);
-      const reference = this.#list(name).map(({ asked: request, events, token }, n) => ({
+      const reference = this.#list(name).map(({ spec: request, events, token }, n) => ({
         request: events === undefined ? undefined : request,
         ours: tokens[n] ?? 1n,
         theirs: token,
@@ -166,7 +166,7 @@ class Table {
     const reference = this.#list(name);
     assert.deepEqual(
       list.map(({ mode, limit, token, client }) => [mode, limit, token !== null, client.clientId]),
-      reference.map(({ mode, limit, token, asked: { client } }) => [mode, limit, token !== undefined, client.clientId]),
+      reference.map(({ mode, limit, token, spec: { client } }) => [mode, limit, token !== undefined, client.clientId]),
       context,
     );
     const tokens = list.flatMap(({ token }) => (token === null ? [] : [token]));

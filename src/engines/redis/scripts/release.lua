@@ -41,6 +41,7 @@ for _, n in ipairs(others) do
   local id, keepsMinHold = struct.unpack('ss', ARGV[n])
   local request = findRequest(id)
   local keepsHold = false
+  local wasFirst = request and request.token == 0 and queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER) == request
   if request and request.token >= 0 then
     removeRequest(request)
     keepsHold = request.token > 0 and keepsMinHold == '1' and request.since + request.minHold * 1000 > now
@@ -49,7 +50,7 @@ for _, n in ipairs(others) do
   bringUpToDate()
   grantWaiting()
   -- Last, so that it does not go to a waiter whose own lease has ended.
-  if keepsHold then wakeFirstWaiter() end
+  if keepsHold or wasFirst then wakeFirstWaiter() end
   saveQueue()
 end
 local answers = {}
