@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseRedisUrl } from "../../src/clients/redis/index.ts";
+import { redis } from "../../src/engines/redis/index.ts";
 import { ConfigError } from "../../src/runtime/errors.ts";
 
 test("one server", () => {
@@ -111,4 +112,9 @@ test("ioredis parameters apply unless the rest of the URL overrides them", () =>
   assert.equal(parseRedisUrl("redis://a/1?db=2").database, 1);
   assert.equal(parseRedisUrl("redis://:50%off@a").password, "50%off");
   assert.equal(parseRedisUrl("unix:///run/redis.sock?db=1").path, "/run/redis.sock");
+});
+
+test("other clients' timeout parameters are ignored, but a misspelled option is refused", () => {
+  redis({ url: "redis://a?connect_timeout=5&command_timeout=5" });
+  assert.throws(() => redis({ url: "redis://a?conectTimeoutMs=5" }), /Did you mean connectTimeoutMs/);
 });

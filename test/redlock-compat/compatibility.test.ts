@@ -203,3 +203,9 @@ test("done() ends a version 4 chain, and throws what no handler takes", async (t
   lock.unlock().done();
   assert.equal((await thrown).name, "LockError");
 });
+
+test("a copy of a lock manager's lock keeps its tokens and signal", async (t) => {
+  const lock = await (await inMemory(t)).redlock.acquire("a", LONG);
+  const { tokens, signal } = Object.fromEntries(Object.entries(lock));
+  assert.deepEqual([tokens.has("a"), signal.aborted], [true, false]);
+});

@@ -63,7 +63,8 @@ const TLS_ALIASES = { ssl: booleanOption, sslmode: stringOption(), ssl_cert_reqs
 
 /** Driver settings that do not apply, because Holdfast manages the timeouts and retries of its own connections. */
 const IGNORED =
-  `autoResendUnfulfilledCommands autoResubscribe clientInfoTag commandTimeout connectTimeout disableClientInfo
+  `autoResendUnfulfilledCommands autoResubscribe clientInfoTag commandTimeout command_timeout connectTimeout connect_timeout
+  disableClientInfo
   disconnectTimeout enableAutoPipelining enableOfflineQueue enableReadyCheck keepAlive lazyConnect maxLoadingRetryTime
   maxRetriesPerRequest name noDelay protocol readOnly showFriendlyErrorStack socketTimeout stringNumbers`.split(/\s+/);
 

@@ -219,8 +219,11 @@ export class Redlock extends EventEmitter {
     );
     const lock = new Lock(this, [resources].flat() as string[], claim.value, attempts, expiration);
     claims.set(lock, claim);
-    if (this.clients.size === 0) claim.expired = () => (lock.expiration = 0);
-    return lock;
+    if (this.clients.size > 0) return lock;
+    claim.expired = () => (lock.expiration = 0);
+    // With a lock manager these survive a spread. With clients, the own properties are those of `redlock`.
+    const own = (value: unknown): PropertyDescriptor => ({ value, enumerable: true, configurable: true });
+    return Object.defineProperties(lock, { tokens: own(lock.tokens), signal: own(lock.signal) });
   }
 
   async #extend(lock: Lock, duration: number, settings: Overrides | undefined): Promise<Lock> {
