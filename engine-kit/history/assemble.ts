@@ -109,7 +109,7 @@ class Assembly {
   /** Done last, because an eviction can precede the holder's record of its grant. */
   #matchEvictions(): void {
     if (this.#evictions.size === 0) return;
-    const latestFirst = [...this.#evictions.values()].reverse();
+    const latestFirst = [...this.#evictions.values()].toReversed();
     const first = new Map(latestFirst.map((each) => [`${each.token} ${each.name}`, each]));
     for (const operation of this.#operations.values())
       operation.eviction = first.get(`${operation.token} ${operation.name}`);

@@ -30,7 +30,7 @@ export class Timeline<T extends Span = Disturbance> {
   coveredMs(fromMs: number, toMs: number): number {
     let coveredMs = 0;
     let cursor = fromMs;
-    for (const span of [...this.allOverlapping(fromMs, toMs)].reverse()) {
+    for (const span of [...this.allOverlapping(fromMs, toMs)].toReversed()) {
       const endMs = Math.min(span.toMs, toMs);
       coveredMs += Math.max(0, endMs - Math.max(span.fromMs, cursor));
       cursor = Math.max(cursor, endMs);

@@ -18,7 +18,7 @@ const NOTICED: Readonly<Record<string, string>> = {
   "no queue: whoever asks at the right moment has it": "complaints",
 };
 
-const MOST_SEEDS = 30;
+const MAX_SEEDS = 30;
 
 void describe("the fault suite notices", { concurrency: 10 }, () => {
   void test("an engine that stalls during fault injection and then recovers", async () => {
@@ -59,7 +59,7 @@ void describe("the fault suite notices", { concurrency: 10 }, () => {
       const start = () => memoryDeployment(wrong);
       // A few seconds of faults do not touch everything: the next seed may.
       let found: Readonly<Record<string, number>> = {};
-      for (let seed = 42; seed < 42 + MOST_SEEDS && (found[broken] ?? 0) === 0; seed++) {
+      for (let seed = 42; seed < 42 + MAX_SEEDS && (found[broken] ?? 0) === 0; seed++) {
         const run = { engine: "memory", start, seed, minutes: 0.06, pace: 2.5, calmMs: 8_000 };
         const { violations, complaints } = await runFaults(run);
         found = { ...violations, complaints: complaints.length };

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryEvent } from "../../../engine-kit/history/index.ts";
 import type { Client } from "./client.ts";
-import type { Crowd } from "./crowd.ts";
+import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
 import { Dice } from "./dice.ts";
 
@@ -25,18 +25,18 @@ export class BlockedLoops {
   readonly quietPeriods = [];
   readonly hadBursts = false;
   readonly now = NAME;
-  readonly #crowd: Crowd;
+  readonly #fleet: Fleet;
   readonly #seed: number;
   readonly #ttlMs: number;
 
-  constructor(crowd: Crowd, seed: number, ttlMs: number) {
-    this.#crowd = crowd;
+  constructor(fleet: Fleet, seed: number, ttlMs: number) {
+    this.#fleet = fleet;
     this.#seed = seed;
     this.#ttlMs = ttlMs;
   }
 
   async until(endMs: number): Promise<void> {
-    await Promise.all(this.#crowd.clients.map((client, index) => this.#block(client, this.#seed * 10 + index, endMs)));
+    await Promise.all(this.#fleet.clients.map((client, index) => this.#block(client, this.#seed * 10 + index, endMs)));
   }
 
   calmed(): void {}

@@ -4,7 +4,7 @@ import type { Socket } from "node:net";
 
 const EVENTS = ["exit", "beforeExit", "SIGINT", "SIGTERM", "SIGHUP", "uncaughtException", "warning"] as const;
 
-const MOST_TIMERS = 5_000;
+const MAX_TIMERS = 5_000;
 /** Node's own mark on a timer that has fired or was cleared. */
 const OVER = "_destroyed";
 
@@ -58,7 +58,7 @@ class Census {
         const counting = (...parameters: unknown[]): CountedTimer => {
           const timer = set(...parameters);
           this.#timers.set(timer, `${name} ${String(parameters[1])} ms ${origin()}`);
-          if (this.#timers.size > MOST_TIMERS) this.#forgetOver();
+          if (this.#timers.size > MAX_TIMERS) this.#forgetOver();
           return timer;
         };
         Object.assign(place, { [name]: Object.assign(counting, set) });

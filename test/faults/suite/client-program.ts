@@ -5,14 +5,14 @@ import { systemClock } from "../../../src/runtime/clock.ts";
 import { connect, EngineUnavailableError, type LockManager } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { engineFor } from "./deployment.ts";
-import type { Birth, FromClient, ToClient } from "./messages.ts";
+import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { Worker, type Register } from "./worker.ts";
 
-const MOST_CONNECTS = 400;
+const MAX_CONNECTS = 400;
 
-const birth = JSON.parse(process.argv[2] ?? "{}") as Birth;
-const recorder = new HistoryRecorder(birth.name, historyFile(birth.historyPath));
-const trouble = (what: string): void => appendFileSync(birth.troublePath, `${birth.name}: ${what}\n`);
+const config = JSON.parse(process.argv[2] ?? "{}") as ClientConfig;
+const recorder = new HistoryRecorder(config.name, historyFile(config.historyPath));
+const trouble = (what: string): void => appendFileSync(config.troublePath, `${config.name}: ${what}\n`);
 const send = (message: FromClient): void => void process.send?.(message, undefined, undefined, () => {});
 
 process.on("unhandledRejection", (reason) => trouble(`unhandled rejection: ${stackOf(reason)}`));
@@ -51,10 +51,10 @@ process.on("message", (message: ToClient) => {
 
 async function begin(): Promise<{ readonly locks: LockManager; readonly worker: Worker }> {
   const locks = await connectPatiently();
-  const worker = new Worker(locks, systemClock, recorder, register, birth.setting);
+  const worker = new Worker(locks, systemClock, recorder, register, config.setting);
   worker.start();
   started = worker;
-  locks.closeOnSignal({ finishMs: birth.setting.ttlMs });
+  locks.closeOnSignal({ finishMs: config.setting.ttlMs });
   process.once("SIGTERM", endByItself);
   return { locks, worker };
 }
@@ -91,9 +91,9 @@ async function perform(method: string, parameters: readonly unknown[]): Promise<
 
 /** An event loop that is busy with something else. */
 function block(ms: number): void {
-  recorder.tell({ kind: "stopped", victim: birth.name });
+  recorder.tell({ kind: "stopped", victim: config.name });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
-  recorder.tell({ kind: "resumed", victim: birth.name });
+  recorder.tell({ kind: "resumed", victim: config.name });
 }
 
 /** Closes the locks and tells what is left over. Afterwards nothing keeps this process alive but the judge. */
@@ -112,9 +112,9 @@ async function close(locks: LockManager, worker: Worker): Promise<readonly strin
 async function connectPatiently(): Promise<LockManager> {
   for (let tries = 1; ; tries++) {
     try {
-      return await connect(engineFor(birth.spec));
+      return await connect(engineFor(config.spec));
     } catch (error) {
-      if (!(error instanceof EngineUnavailableError) || tries === MOST_CONNECTS) throw error;
+      if (!(error instanceof EngineUnavailableError) || tries === MAX_CONNECTS) throw error;
       await pause(100);
     }
   }

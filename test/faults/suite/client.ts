@@ -6,7 +6,7 @@ import { connect } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
 import type { Deployment } from "./deployment.ts";
-import type { Birth, FromClient, ToClient } from "./messages.ts";
+import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { Worker, type Register, type WorkerSetting } from "./worker.ts";
 
 export interface Client {
@@ -38,7 +38,7 @@ export interface Client {
   readonly terminate?: () => Promise<readonly string[]>;
 }
 
-export interface Cradle {
+export interface ClientContext {
   readonly deployment: Deployment;
   readonly directory: string;
   readonly register: Register;
@@ -49,10 +49,10 @@ export interface Cradle {
 export const troubleFile = (directory: string): string => join(directory, "trouble.txt");
 export const historyPath = (directory: string, name: string): string => join(directory, `${name}.jsonl`);
 
-export async function startClient(cradle: Cradle, name: string, setting: WorkerSetting): Promise<Client> {
-  return cradle.deployment.spec === undefined
-    ? standIn(cradle, name, setting)
-    : new ClientProcess(cradle, name, setting);
+export async function startClient(context: ClientContext, name: string, setting: WorkerSetting): Promise<Client> {
+  return context.deployment.spec === undefined
+    ? standIn(context, name, setting)
+    : new ClientProcess(context, name, setting);
 }
 
 const ENDS_WITHIN_MS = 30_000;
@@ -65,10 +65,10 @@ class ClientProcess implements Client {
   readonly #calls = new Map<number, (message: FromClient & { 0: "answer" }) => void>();
   #lastCall = 0;
 
-  constructor({ deployment, directory, register, clock }: Cradle, name: string, setting: WorkerSetting) {
+  constructor({ deployment, directory, register, clock }: ClientContext, name: string, setting: WorkerSetting) {
     if (deployment.spec === undefined) throw new Error("this engine does not leave its process");
     this.name = name;
-    const birth: Birth = {
+    const config: ClientConfig = {
       name,
       historyPath: historyPath(directory, name),
       troublePath: troubleFile(directory),
@@ -76,7 +76,7 @@ class ClientProcess implements Client {
       setting,
     };
     const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-    this.#child = fork(join(import.meta.dirname, "client-program.ts"), [JSON.stringify(birth)], {
+    this.#child = fork(join(import.meta.dirname, "client-program.ts"), [JSON.stringify(config)], {
       serialization: "advanced",
       env: { ...env, ...clock.env },
     });
@@ -179,7 +179,7 @@ class ClientProcess implements Client {
 
 /** Its timers stop as those of a stopped process do; its answers wait in the faulty store. */
 async function standIn(
-  { deployment, directory, register }: Cradle,
+  { deployment, directory, register }: ClientContext,
   name: string,
   setting: WorkerSetting,
 ): Promise<Client> {

@@ -2,7 +2,7 @@
 import type { EngineSpec } from "./deployment.ts";
 import type { WorkerSetting } from "./worker.ts";
 
-export interface Birth {
+export interface ClientConfig {
   readonly name: string;
   readonly historyPath: string;
   /** What must not happen is written there at once: a kill may follow. */

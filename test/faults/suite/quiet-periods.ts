@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Period } from "../../../engine-kit/history/checks/starvation.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
-import type { Crowd } from "./crowd.ts";
+import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
 
 const FAULTS_BETWEEN_MS = 30_000;
@@ -21,14 +21,14 @@ export class QuietPeriods {
   /** No client fault overlaps these either, not even a burst, which legitimately delays one client. */
   readonly periods: Period[] = [];
   readonly #deployment: Deployment;
-  readonly #crowd: Crowd;
+  readonly #fleet: Fleet;
   readonly #faults = new Set<Promise<void>>();
   #current: Promise<void> | undefined;
   #lastFullMs = systemClock.monotonicMs();
 
-  constructor(deployment: Deployment, crowd: Crowd) {
+  constructor(deployment: Deployment, fleet: Fleet) {
     this.#deployment = deployment;
-    this.#crowd = crowd;
+    this.#fleet = fleet;
   }
 
   /** Injects a fault, after the quiet period if one is due or in progress. */
@@ -36,7 +36,7 @@ export class QuietPeriods {
     const nowMs = systemClock.monotonicMs();
     const overdueMs = nowMs - this.#deployment.ttlMs - settleMs(this.#deployment);
     if (nowMs - this.#lastFullMs > FAULTS_BETWEEN_MS) this.#current ??= this.#keepQuiet(() => true);
-    const isOverdue = (): boolean => this.#crowd.waitingSinceMs < overdueMs;
+    const isOverdue = (): boolean => this.#fleet.waitingSinceMs < overdueMs;
     if (isOverdue()) this.#current ??= this.#keepQuiet(isOverdue);
     if (this.#current !== undefined) await this.#current;
     const running = fault();
@@ -47,7 +47,7 @@ export class QuietPeriods {
   /** Keeps the workers running until the current waiters are served. A starved waiter would be served once the others stop. */
   finish(): Promise<void> {
     const nowMs = systemClock.monotonicMs();
-    return this.#keepQuiet(() => this.#crowd.waitingSinceMs < nowMs);
+    return this.#keepQuiet(() => this.#fleet.waitingSinceMs < nowMs);
   }
 
   async #keepQuiet(isNeeded: () => boolean): Promise<void> {

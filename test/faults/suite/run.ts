@@ -14,11 +14,11 @@ import {
   readHistory,
 } from "../../../engine-kit/history/index.ts";
 import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
-import { Crowd } from "./crowd.ts";
+import { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
 import { DEPLOYMENTS } from "./deployments/index.ts";
 import { Dice } from "./dice.ts";
-import { BURST, MOST_HELD, Mischief } from "./mischief.ts";
+import { BURST, MAX_HELD, Crashes } from "./crashes.ts";
 import { historyPath, troubleFile } from "./client.ts";
 import { livenessBoundMs } from "./quiet-periods.ts";
 import { isClean, type RunResult } from "./result.ts";
@@ -45,7 +45,7 @@ export interface RunOptions {
 
 const CLIENTS = 4;
 const PROGRESS_EVERY_MS = 5_000;
-const MOST_PICTURES = 12;
+const MAX_PICTURES = 12;
 const CALM_MS = 90_000;
 
 export async function runFaults(options: RunOptions): Promise<RunResult> {
@@ -77,9 +77,9 @@ class Run {
   readonly #deployment: Deployment;
   readonly #directory: string;
   readonly #options: RunOptions;
-  readonly #judge: HistoryRecorder;
-  readonly #crowd: Crowd;
-  readonly #mischief: Mischief | BlockedLoops;
+  readonly #recorder: HistoryRecorder;
+  readonly #fleet: Fleet;
+  readonly #injector: Crashes | BlockedLoops;
   readonly #complaints: string[] = [];
   readonly #fences = new Map<string, MemoryFence>();
   readonly #applied: { readonly resource: string; readonly write: string }[] = [];
@@ -88,28 +88,28 @@ class Run {
     this.#deployment = deployment;
     this.#directory = directory;
     this.#options = options;
-    this.#judge = new HistoryRecorder("judge", historyFile(historyPath(directory, "judge")));
-    const cradle = { deployment, directory, register: this.#register, clock };
-    this.#crowd = new Crowd(cradle, this.#judge, options.seed, CLIENTS);
-    this.#mischief =
+    this.#recorder = new HistoryRecorder("judge", historyFile(historyPath(directory, "judge")));
+    const context = { deployment, directory, register: this.#register, clock };
+    this.#fleet = new Fleet(context, this.#recorder, options.seed, CLIENTS);
+    this.#injector =
       options.blockedLoops === true
-        ? new BlockedLoops(this.#crowd, options.seed, deployment.ttlMs)
-        : new Mischief(cradle, this.#crowd, this.#judge, options.seed, options.pace ?? 1);
+        ? new BlockedLoops(this.#fleet, options.seed, deployment.ttlMs)
+        : new Crashes(context, this.#fleet, this.#recorder, options.seed, options.pace ?? 1);
   }
 
   async go(): Promise<RunResult> {
     const { minutes, progress = () => {} } = this.#options;
-    await this.#crowd.start();
+    await this.#fleet.start();
     const endMs = performance.now() + minutes * 60_000;
     const talking = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
     try {
-      await this.#mischief.until(endMs);
+      await this.#injector.until(endMs);
       progress("faults are over; waiting for calm");
       await this.#calm();
       progress("calm; judging");
     } finally {
       clearInterval(talking);
-      await this.#crowd.end();
+      await this.#fleet.end();
     }
     return await this.#verdict();
   }
@@ -129,23 +129,23 @@ class Run {
 
   async #calm(): Promise<void> {
     await this.#step("the servers to serve", this.#deployment.serving());
-    this.#mischief.calmed();
-    let well = await this.#step("every request to have its answer", this.#crowd.finish());
+    this.#injector.calmed();
+    let well = await this.#step("every request to have its answer", this.#fleet.finish());
     for (const name of NAMES) {
       if (!well) return;
-      well = await this.#step(`every waiter of ${name} to be served`, this.#crowd.lineUp(name));
+      well = await this.#step(`every waiter of ${name} to be served`, this.#fleet.lineUp(name));
     }
     if (!well) return;
-    if (this.#mischief.hadBursts) await this.#step("the names of bursts to be free", this.#freeAfterBursts());
+    if (this.#injector.hadBursts) await this.#step("the names of bursts to be free", this.#freeAfterBursts());
     await this.#gone("left in the engine", () => this.#deployment.leftovers());
-    await this.#step("the clients to close", this.#crowd.close(this.#complaints));
+    await this.#step("the clients to close", this.#fleet.close(this.#complaints));
     await this.#gone("left at the servers", () => this.#deployment.remains());
   }
 
   /** Killed clients may have held them. */
   async #freeAfterBursts(): Promise<void> {
-    for (let first = 0; first < MOST_HELD; first += BURST) {
-      const missing = await this.#crowd.clients[0]?.burst(first, BURST, false);
+    for (let first = 0; first < MAX_HELD; first += BURST) {
+      const missing = await this.#fleet.clients[0]?.burst(first, BURST, false);
       if (missing !== 0) this.#complaints.push(`${missing} of ${BURST} names were not free`);
     }
   }
@@ -180,15 +180,15 @@ class Run {
   }
 
   async #verdict(): Promise<RunResult> {
-    for (const { resource, write } of this.#applied) this.#judge.tell({ kind: "applied", resource, write });
-    this.#judge.tell({ kind: "ended" });
-    this.#judge.close();
+    for (const { resource, write } of this.#applied) this.#recorder.tell({ kind: "applied", resource, write });
+    this.#recorder.tell({ kind: "ended" });
+    this.#recorder.close();
     const files = (await readdir(this.#directory)).filter((file) => file.endsWith(".jsonl"));
     const { engine, what } = this.#deployment;
     const events = readHistory(files.map((file) => join(this.#directory, file)));
     const report = checkHistory(events, {
       passesOnWithinMs: livenessBoundMs(this.#deployment),
-      fifoPeriods: this.#deployment.traits.fair ? this.#mischief.quietPeriods : [],
+      fifoPeriods: this.#deployment.traits.fair ? this.#injector.quietPeriods : [],
       complete: true,
     });
     if (this.#options.blockedLoops === true) this.#complaints.push(...needlessLosses(events));
@@ -203,21 +203,21 @@ class Run {
       deployment: what,
       seed,
       minutes,
-      faults: this.#mischief.counts,
-      quietPeriods: this.#mischief.quietPeriods.length,
+      faults: this.#injector.counts,
+      quietPeriods: this.#injector.quietPeriods.length,
       requests,
       grants,
       writes,
       violations: countByPromise(report.violations),
       excused,
-      complaints: [...this.#complaints, ...this.#mischief.complaints],
-      pictures: report.violations.slice(0, MOST_PICTURES).map(report.draw),
+      complaints: [...this.#complaints, ...this.#injector.complaints],
+      pictures: report.violations.slice(0, MAX_PICTURES).map(report.draw),
     };
   }
 
   #line(endMs: number): string {
     const left = Math.max(0, Math.round((endMs - performance.now()) / 1000));
-    const done = Object.values(this.#mischief.counts).reduce((sum, each) => sum + each, 0);
-    return `${left} s of faults left; ${done} faults, ${this.#applied.length} fenced writes; now: ${this.#mischief.now}`;
+    const done = Object.values(this.#injector.counts).reduce((sum, each) => sum + each, 0);
+    return `${left} s of faults left; ${done} faults, ${this.#applied.length} fenced writes; now: ${this.#injector.now}`;
   }
 }

@@ -17,8 +17,8 @@ const MAX_TTL_MS = 2_000;
 /** A node that was restarted or is new votes after this long; with some time for clients to notice. */
 const AWAY_MS = 2 * MAX_TTL_MS + 1_500;
 /** Clients with the old list of nodes must still know a majority of the new one. */
-const MOST_REPLACED = 2;
-const MOST_SERVERS = NODES + 6;
+const MAX_REPLACED = 2;
+const MAX_SERVERS = NODES + 6;
 
 class Nodes {
   /** Of all servers. */
@@ -158,11 +158,11 @@ function restarts(nodes: Nodes): FaultKind[] {
 }
 
 function replacements(nodes: Nodes): FaultKind[] {
-  const isCalm = (): boolean => nodes.away === 0 && nodes.started < MOST_SERVERS;
+  const isCalm = (): boolean => nodes.away === 0 && nodes.started < MAX_SERVERS;
   return [
     {
       name: "nodes replaced",
-      possible: () => isCalm() && nodes.replaced < MOST_REPLACED,
+      possible: () => isCalm() && nodes.replaced < MAX_REPLACED,
       run: (_, dice) => nodes.replace(dice.pick([...nodes.servers.keys()])),
     },
     {

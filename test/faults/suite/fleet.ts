@@ -1,21 +1,21 @@
 /** All clients of a run. Killed ones are born again under a new name. */
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
-import { startClient, type Client, type Cradle } from "./client.ts";
+import { startClient, type Client, type ClientContext } from "./client.ts";
 
 const LANES = 4;
 
-export class Crowd {
-  readonly #cradle: Cradle;
-  readonly #judge: HistoryRecorder;
+export class Fleet {
+  readonly #context: ClientContext;
+  readonly #recorder: HistoryRecorder;
   readonly #seed: number;
   readonly #size: number;
   #clients: Client[] = [];
   readonly #dead: Client[] = [];
-  #births = 0;
+  #started = 0;
 
-  constructor(cradle: Cradle, judge: HistoryRecorder, seed: number, size: number) {
-    this.#cradle = cradle;
-    this.#judge = judge;
+  constructor(context: ClientContext, recorder: HistoryRecorder, seed: number, size: number) {
+    this.#context = context;
+    this.#recorder = recorder;
     this.#seed = seed;
     this.#size = size;
   }
@@ -29,13 +29,15 @@ export class Crowd {
   }
 
   async start(): Promise<void> {
-    this.#clients = await Promise.all(Array.from({ length: this.#size }, (_, index) => this.#birth(`client-${index}`)));
+    this.#clients = await Promise.all(
+      Array.from({ length: this.#size }, (_, index) => this.#startClient(`client-${index}`)),
+    );
     await Promise.all(this.#clients.map((client) => client.ready()));
   }
 
   /** SIGKILL; another one takes its place. */
   async replace(victim: Client): Promise<void> {
-    this.#judge.tell({ kind: "killed", victim: victim.name });
+    this.#recorder.tell({ kind: "killed", victim: victim.name });
     await victim.kill();
     this.#dead.push(victim);
     await this.#succeed(victim);
@@ -57,7 +59,7 @@ export class Crowd {
 
   async #succeed(victim: Client): Promise<void> {
     const [base = "", life = "0"] = victim.name.split(".");
-    const heir = await this.#birth(`${base}.${Number(life) + 1}`);
+    const heir = await this.#startClient(`${base}.${Number(life) + 1}`);
     this.#clients = this.#clients.map((each) => (each === victim ? heir : each));
   }
 
@@ -84,9 +86,9 @@ export class Crowd {
     await Promise.all([...this.#clients, ...this.#dead].map(async (client) => await client.bury?.()));
   }
 
-  #birth(name: string): Promise<Client> {
-    const { ttlMs, traits } = this.#cradle.deployment;
-    const seed = this.#seed * 1_000 + this.#births++;
-    return startClient(this.#cradle, name, { seed, lanes: LANES, ttlMs, traits });
+  #startClient(name: string): Promise<Client> {
+    const { ttlMs, traits } = this.#context.deployment;
+    const seed = this.#seed * 1_000 + this.#started++;
+    return startClient(this.#context, name, { seed, lanes: LANES, ttlMs, traits });
   }
 }

@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import type { ClockShim } from "../../../servers/clock-shim.ts";
-import type { Client, Cradle } from "./client.ts";
-import type { Crowd } from "./crowd.ts";
+import type { Client, ClientContext } from "./client.ts";
+import type { Fleet } from "./fleet.ts";
 import type { Deployment, FaultKind } from "./deployment.ts";
 import { Dice } from "./dice.ts";
 import { QuietPeriods, settleMs } from "./quiet-periods.ts";
@@ -15,7 +15,7 @@ const CLIENT_REST_MS = [400, 3_000] as const;
 /** Names that a client asks for at once. */
 export const BURST = 300;
 /** Names that a client asks for at once and holds when it is killed. */
-export const MOST_HELD = 7 * BURST;
+export const MAX_HELD = 7 * BURST;
 const MANY_REQUESTS = "bursts of requests";
 const MANY_LOCKS = "clients killed with thousands of locks";
 
@@ -24,14 +24,14 @@ interface ClientFault {
   run(client: Client, forMs: number): Promise<void>;
 }
 
-export class Mischief {
+export class Crashes {
   readonly counts: Record<string, number> = {};
   /** What clients did wrong that were closed on the way. */
   readonly complaints: string[] = [];
   readonly #deployment: Deployment;
   readonly #clock: ClockShim;
-  readonly #crowd: Crowd;
-  readonly #judge: HistoryRecorder;
+  readonly #fleet: Fleet;
+  readonly #recorder: HistoryRecorder;
   /** One for each: what happens to clients does not depend on how long a server took. */
   readonly #serverDice: Dice;
   readonly #clientDice: Dice;
@@ -41,13 +41,19 @@ export class Mischief {
   readonly #quiet: QuietPeriods;
   #last = 0;
 
-  constructor({ deployment, clock }: Cradle, crowd: Crowd, judge: HistoryRecorder, seed: number, pace: number) {
+  constructor(
+    { deployment, clock }: ClientContext,
+    fleet: Fleet,
+    recorder: HistoryRecorder,
+    seed: number,
+    pace: number,
+  ) {
     this.#deployment = deployment;
     this.#clock = clock;
-    this.#crowd = crowd;
-    this.#judge = judge;
+    this.#fleet = fleet;
+    this.#recorder = recorder;
     this.#pace = pace;
-    this.#quiet = new QuietPeriods(deployment, crowd);
+    this.#quiet = new QuietPeriods(deployment, fleet);
     this.#serverDice = new Dice(2 * seed);
     this.#clientDice = new Dice(2 * seed + 1);
   }
@@ -73,7 +79,7 @@ export class Mischief {
 
   /** The servers serve again: from now on everybody has to be served in time. */
   calmed(): void {
-    for (const fault of this.#open) this.#judge.tell({ kind: "calmed", fault });
+    for (const fault of this.#open) this.#recorder.tell({ kind: "calmed", fault });
     this.#open.clear();
   }
 
@@ -100,11 +106,11 @@ export class Mischief {
   async #during(kind: FaultKind, happen: () => Promise<void>): Promise<void> {
     const fault = `fault ${++this.#last}`;
     const breaksExclusion = kind.breaksExclusion === true;
-    this.#judge.tell({ kind: "disturbed", fault, what: kind.name, breaksExclusion });
+    this.#recorder.tell({ kind: "disturbed", fault, what: kind.name, breaksExclusion });
     this.#open.add(fault);
     await this.#counted(kind.name, happen);
     const settled = setTimeout(() => {
-      if (this.#open.delete(fault)) this.#judge.tell({ kind: "calmed", fault });
+      if (this.#open.delete(fault)) this.#recorder.tell({ kind: "calmed", fault });
     }, settleMs(this.#deployment));
     settled.unref();
   }
@@ -113,7 +119,7 @@ export class Mischief {
     const dice = this.#clientDice;
     const { ttlMs } = this.#deployment;
     while (await this.#rested(dice, CLIENT_REST_MS, endMs)) {
-      const client = dice.pick(this.#crowd.clients);
+      const client = dice.pick(this.#fleet.clients);
       const fault = dice.pick(this.#clientFaults(client));
       const forMs = dice.chance(0.7) ? dice.between(20, 0.7 * ttlMs) : dice.between(ttlMs, 2.2 * ttlMs);
       await this.#quiet.inject(() => this.#counted(fault.name, () => fault.run(client, forMs)));
@@ -122,18 +128,18 @@ export class Mischief {
 
   #clientFaults({ block, terminate }: Client): ClientFault[] {
     const faults: ClientFault[] = [
-      { name: "clients killed", run: (client) => this.#crowd.replace(client) },
+      { name: "clients killed", run: (client) => this.#fleet.replace(client) },
       { name: "clients stopped", run: (client, forMs) => this.#stop(client, forMs) },
       {
         name: "clients closed",
-        run: async (client) => void this.complaints.push(...(await this.#crowd.retire(client))),
+        run: async (client) => void this.complaints.push(...(await this.#fleet.retire(client))),
       },
       { name: MANY_REQUESTS, run: async (client) => void (await client.burst(0, BURST, false)) },
       {
         name: MANY_LOCKS,
         run: async (client) => {
-          await client.burst(0, MOST_HELD, true);
-          await this.#crowd.replace(client);
+          await client.burst(0, MAX_HELD, true);
+          await this.#fleet.replace(client);
         },
       },
     ];
@@ -144,7 +150,7 @@ export class Mischief {
     if (terminate !== undefined) {
       faults.push({
         name: "clients terminated",
-        run: async (client) => void this.complaints.push(...(await this.#crowd.terminate(client))),
+        run: async (client) => void this.complaints.push(...(await this.#fleet.terminate(client))),
       });
     }
     // Not those that share our process: it would happen to everybody.
@@ -166,11 +172,11 @@ export class Mischief {
   }
 
   async #stop(client: Client, forMs: number): Promise<void> {
-    this.#judge.tell({ kind: "stopped", victim: client.name });
+    this.#recorder.tell({ kind: "stopped", victim: client.name });
     client.pause();
     await sleep(forMs);
     client.resume();
-    this.#judge.tell({ kind: "resumed", victim: client.name });
+    this.#recorder.tell({ kind: "resumed", victim: client.name });
   }
 
   async #counted(name: string, happen: () => Promise<void>): Promise<void> {
