@@ -9,6 +9,12 @@ export interface Faults {
   readonly toClient?: "pass" | "drop" | "stall";
   /** Added to each direction, in ms. */
   readonly delayMs?: number;
+  /** Adds up to this many milliseconds at random to each chunk. A connection stays in order. */
+  readonly jitterMs?: number;
+  /** Delivers the server's bytes only at multiples of this interval, so that several replies arrive in one read. */
+  readonly batchMs?: number;
+  /** Marks each connection whose client sends a matching chunk, for `isolate`. */
+  readonly mark?: RegExp | undefined;
   /** New connections are reset. */
   readonly refuse?: boolean;
   /** Resets each connection after this many bytes from the server, even within a packet. */
@@ -26,6 +32,11 @@ export interface FaultProxy {
   set(faults: Faults): void;
   /** New connections go to another server; those that stand stay with the former one. */
   moveTo(targetPort: number): void;
+  /**
+   * Stalls both directions of the existing connections, or of the marked ones, while new connections work. The returned
+   * function delivers what was stalled, even if its sender has closed the connection since.
+   */
+  isolate(which: "all" | "marked"): () => void;
   /** Resets every connection. */
   reset(): void;
   /** Connections there are now. */
@@ -62,6 +73,9 @@ class TcpFaultProxy implements FaultProxy {
     toServer: "pass",
     toClient: "pass",
     delayMs: 0,
+    jitterMs: 0,
+    batchMs: 0,
+    mark: undefined,
     refuse: false,
     cutToClientAfter: Infinity,
     cutToServerAfter: Infinity,
@@ -98,6 +112,17 @@ class TcpFaultProxy implements FaultProxy {
     this.#target = { ...this.#target, port: targetPort };
   }
 
+  isolate(which: "all" | "marked"): () => void {
+    const pairs = [...this.#pairs].filter((pair) => which === "all" || pair.isMarked);
+    for (const pair of pairs) pair.isIsolated = true;
+    return () => {
+      for (const pair of pairs) {
+        pair.isIsolated = false;
+        pair.letGo();
+      }
+    };
+  }
+
   reset(): void {
     for (const pair of this.#pairs) pair.reset();
   }
@@ -125,7 +150,14 @@ interface Parcel {
   readonly bytes: Buffer | undefined;
 }
 
+function delayOf(direction: Direction, { delayMs, jitterMs, batchMs }: Settings): number {
+  const batchDelayMs = direction === "toClient" && batchMs > 0 ? batchMs - (performance.now() % batchMs) : 0;
+  return delayMs + Math.random() * jitterMs + batchDelayMs;
+}
+
 class Pair {
+  isMarked = false;
+  isIsolated = false;
   readonly #sockets: Readonly<Record<Direction, { from: Socket; to: Socket }>>;
   readonly #settings: () => Settings;
   readonly #kept: Record<Direction, (Buffer | undefined)[]> = { toServer: [], toClient: [] };
@@ -160,7 +192,7 @@ class Pair {
 
   letGo(): void {
     for (const direction of ["toServer", "toClient"] as const) {
-      if (this.#settings()[direction] === "stall") continue;
+      if (this.isIsolated || this.#settings()[direction] === "stall") continue;
       for (const bytes of this.#kept[direction].splice(0)) this.#pass(direction, bytes);
       this.#sockets[direction].from.resume();
     }
@@ -172,7 +204,8 @@ class Pair {
     const { from, to } = this.#sockets[direction];
     if (settings[direction] === "drop") return;
     if (direction === "toClient" && bytes !== undefined && settings.lose(bytes)) return;
-    if (settings[direction] === "stall") {
+    if (direction === "toServer" && settings.mark?.test(bytes?.toString("latin1") ?? "") === true) this.isMarked = true;
+    if (this.isIsolated || settings[direction] === "stall") {
       from.pause();
       this.#kept[direction].push(bytes);
       return;
@@ -180,7 +213,7 @@ class Pair {
     const limit = direction === "toClient" ? settings.cutToClientAfter : settings.cutToServerAfter;
     const left = limit - this.#passed[direction];
     this.#passed[direction] += bytes?.length ?? 0;
-    if (bytes === undefined || bytes.length <= left) this.#send(direction, bytes, settings.delayMs);
+    if (bytes === undefined || bytes.length <= left) this.#send(direction, bytes, delayOf(direction, settings));
     else this.#cut(to, bytes.subarray(0, Math.max(left, 0)));
   }
 

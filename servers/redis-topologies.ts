@@ -28,7 +28,7 @@ export interface SentinelRedis extends ReplicatedRedis {
   readonly sentinels: readonly RedisServer[];
   /** The port of the server that the Sentinels take for the master now. */
   masterPort(): Promise<number>;
-  /** Promotes a replica in place of the first master, and resolves to it. */
+  /** Promotes a replica in place of the current master, and resolves to it. */
   failOver(): Promise<RedisServer>;
 }
 
@@ -76,11 +76,12 @@ export async function startSentinelRedis({
       throw new Error("no Sentinel answers");
     };
     const failOver = async () => {
+      const formerPort = await masterPort();
       await until(
         "the failover starts",
         async () => (await sentinels[0]?.command("SENTINEL", "FAILOVER", masterName)) === "OK",
       );
-      await until("a replica is promoted", async () => (await masterPort()) !== master.port);
+      await until("a replica is promoted", async () => (await masterPort()) !== formerPort);
       const port = await masterPort();
       return replicas.find((replica) => replica.port === port) ?? master;
     };
@@ -91,6 +92,8 @@ export async function startSentinelRedis({
 export interface RedisCluster {
   /** The masters; the first has the lowest slots. */
   readonly nodes: readonly RedisServer[];
+  /** The replicas. Replica `n` follows master `n % 3`. */
+  readonly replicas: readonly RedisServer[];
   /** Resolves when every node reports that the cluster is up, which takes a while after a restart. */
   serving(): Promise<void>;
   stop(): Promise<void>;
@@ -142,7 +145,7 @@ export async function startRedisCluster(
     // The short timeout speeds up the gossip above. From here on it would take a loaded machine for a failure.
     for (const { node } of all) await node.command("CONFIG", "SET", "cluster-node-timeout", nodeTimeoutMs);
     await serving();
-    return { nodes, serving };
+    return { nodes, replicas: followers.map(({ node }) => node), serving };
   });
 }
 

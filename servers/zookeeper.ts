@@ -93,7 +93,9 @@ export interface ZooKeeperServer {
   thaw(): void;
   /** SIGKILL if it runs, then starts again on the same port with its data, and waits until it serves. */
   restart(): Promise<void>;
-  /** The same without any data. */
+  /** Changes settings of `zoo.cfg`, with effect from the next restart. */
+  configure(settings: Readonly<Record<string, string | number>>): void;
+  /** The same as `restart`, without any data. */
   restartEmpty(): Promise<void>;
   /** Keeps a copy of the data as they are now. */
   backUp(directory?: string): Promise<void>;
@@ -159,7 +161,7 @@ async function findInstallation(): Promise<{ java: string; classPath: string }> 
 
 class PrivateZooKeeper implements ZooKeeperServer {
   readonly #directory: TemporaryDirectory;
-  readonly #options: ZooKeeperServerOptions;
+  #options: ZooKeeperServerOptions;
   readonly #member: Member | undefined;
   readonly #host: string;
   #process: ServerProcess | undefined;
@@ -255,6 +257,10 @@ class PrivateZooKeeper implements ZooKeeperServer {
   async restart(): Promise<void> {
     await this.kill();
     await this.start();
+  }
+
+  configure(settings: Readonly<Record<string, string | number>>): void {
+    this.#options = { ...this.#options, settings: { ...this.#options.settings, ...settings } };
   }
 
   async restartEmpty(): Promise<void> {

@@ -1,6 +1,6 @@
 /** Puts events together: one `Operation` per request, with everything that is known of it. */
 import type { Abandoned, HistoryEvent, Observed, Ran } from "./event.ts";
-import type { Absence, Disturbance, Eviction, History, Operation, Span, Write } from "./operation.ts";
+import type { Absence, Disturbance, Eviction, History, Operation, Write } from "./operation.ts";
 
 /** `events` in the order of their time, as `readHistory` returns them. Throws for an event of an unknown request. */
 export function assemble(events: readonly HistoryEvent[]): History {
@@ -20,7 +20,7 @@ class Assembly {
   /** The unfinished operations of each process. */
   readonly #alive = new Map<string, Set<Operation>>();
   readonly #dead = new Map<string, number>();
-  readonly #stalls: Span[] = [];
+  readonly #stalls: Absence[] = [];
   readonly #evictions = new Map<string, Eviction>();
   readonly #reads: Observed[] = [];
   readonly #jobRuns: Ran[] = [];
@@ -58,7 +58,7 @@ class Assembly {
         break;
       }
       case "stalled":
-        this.#stalls.push({ fromMs: event.fromMs, toMs: event.atMs });
+        this.#stalls.push({ process: event.process, fromMs: event.fromMs, toMs: event.atMs });
         break;
       case "evicting": {
         const { name, token, graceMs, atMs: startedAtMs } = event;

@@ -84,7 +84,7 @@ export interface History {
   readonly absences: readonly Absence[];
   /** When each killed process was killed. */
   readonly deaths: ReadonlyMap<string, number>;
-  readonly stalls: readonly Span[];
+  readonly stalls: readonly Absence[];
   readonly evictions: readonly Eviction[];
   readonly reads: readonly Observed[];
   readonly jobRuns: readonly Ran[];

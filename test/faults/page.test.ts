@@ -1,14 +1,14 @@
-/** docs/faults.md shows what docs/faults.json has: figures of runs, none by hand. */
+/** The results in docs/faults.md are generated from docs/faults.json. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { format, resolveConfig } from "prettier";
 import { page } from "./suite/report.ts";
-import type { RunResult } from "./suite/result.ts";
+import type { SavedResults } from "./suite/result.ts";
 
 const DOCS = join(import.meta.dirname, "../../docs");
-const results = JSON.parse(readFileSync(join(DOCS, "faults.json"), "utf8")) as RunResult[];
+const results = JSON.parse(readFileSync(join(DOCS, "faults.json"), "utf8")) as SavedResults;
 
 void test("the page of the fault suite is rendered from its runs", async () => {
   const path = join(DOCS, "faults.md");

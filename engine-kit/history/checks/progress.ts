@@ -55,7 +55,7 @@ function steps(operations: readonly Operation[], absences: readonly Absence[], e
   const away = groupBy(absences, ({ process }) => process);
   const all: Step[] = [];
   for (const operation of operations) {
-    const pendingMs = Math.min(pendingEndMs(operation), endMs);
+    const pendingMs = operation.indirect === true ? -Infinity : Math.min(pendingEndMs(operation), endMs);
     for (const [fromMs, toMs] of present(operation.requestedAtMs, pendingMs, away.get(operation.process) ?? [])) {
       all.push({ atMs: fromMs, what: "waits", operation }, { atMs: toMs, what: "gives up", operation });
     }

@@ -21,7 +21,7 @@ export function* starvation(
   for (const waiter of operations) {
     const fromMs = Math.max(waiter.requestedAtMs, period.fromMs);
     const toMs = Math.min(pendingEndMs(waiter), period.toMs, endMs);
-    if (toMs - fromMs <= withinMs) continue;
+    if (toMs - fromMs <= withinMs || waiter.indirect === true) continue;
     const pauses = absences.filter(({ process }) => process === waiter.process);
     const faults = disturbances.filter(({ impact }) => impact !== "none");
     const calm = new Timeline<Period>([...faults, ...pauses]).longestCalm(fromMs, toMs);

@@ -41,8 +41,9 @@ export class Evidence {
     this.faults = new Timeline(disturbances.filter(({ impact }) => impact !== "none"));
     this.outages = new Timeline(disturbances.filter(({ impact }) => impact === "outage"));
     this.broken = new Timeline(disturbances.filter(({ breaksExclusion }) => breaksExclusion));
-    this.#stalls = new Timeline(stalls);
     this.#absences = groupBy(absences, ({ process }) => process);
+    // A process that was paused on purpose measures a stall that did not affect the others.
+    this.#stalls = new Timeline(stalls.filter(({ process, fromMs, toMs }) => !this.wasPaused(process, fromMs, toMs)));
   }
 
   absencesOf(process: string): readonly Absence[] {

@@ -1,5 +1,5 @@
 /**
- * The one fault of a run with `blockedLoops`: event loops that are blocked for one to three leases, again and again. The clients keep their
+ * The blocked-loops scenario: event loops that are blocked for one to three leases, again and again. The clients keep their
  * locks in a thread (`holdfast/thread`), so nothing that they hold may be lost.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -8,6 +8,7 @@ import type { Client } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
 import { Dice } from "./dice.ts";
+import type { Injector } from "./injector.ts";
 
 const NAME = "event loops blocked for longer than a lease";
 const REST_MS = [200, 1_500] as const;
@@ -19,7 +20,7 @@ export function inThread(deployment: Deployment): Deployment {
   return { ...deployment, spec: { kind: "thread", options: spec } };
 }
 
-export class BlockedLoops {
+export class BlockedLoops implements Injector {
   readonly counts: Record<string, number> = { [NAME]: 0 };
   readonly complaints: readonly string[] = [];
   readonly quietPeriods = [];
@@ -36,7 +37,7 @@ export class BlockedLoops {
   }
 
   async until(endMs: number): Promise<void> {
-    await Promise.all(this.#fleet.clients.map((client, index) => this.#block(client, this.#seed * 10 + index, endMs)));
+    await Promise.all(this.#fleet.writers.map((client, index) => this.#block(client, this.#seed * 10 + index, endMs)));
   }
 
   calmed(): void {}
@@ -53,5 +54,7 @@ export class BlockedLoops {
 
 /** What was lost although nothing but event loops stood still. */
 export function needlessLosses(events: readonly HistoryEvent[]): string[] {
-  return events.flatMap((event) => (event.kind === "lost" ? [`${event.id} lost its lock: ${event.why}`] : []));
+  return events.flatMap((event) =>
+    event.kind === "lost" && event.why !== "evicted" ? [`${event.id} lost its lock: ${event.why}`] : [],
+  );
 }

@@ -1,12 +1,15 @@
-/** The program of a client process: connects, works, and does what the judge tells it over IPC. */
+/** The program of a client process: connects, works, and executes the controller's commands. */
 import { appendFileSync } from "node:fs";
 import { census } from "./census.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
-import { connect, EngineUnavailableError, type LockManager } from "../../../src/index.ts";
+import type { LockManager } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
+import type { Register } from "./actor.ts";
 import { engineFor } from "./deployment.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
-import { Worker, type Register } from "./worker.ts";
+import { errorCode, product } from "./product.ts";
+import { recordStalls } from "./stalls.ts";
+import { Worker } from "./worker.ts";
 
 const MAX_CONNECTS = 400;
 
@@ -21,6 +24,7 @@ process.on("warning", (warning) => {
   if (warning.name === "MaxListenersExceededWarning") trouble(stackOf(warning));
 });
 
+const newEngine = () => engineFor(config.spec);
 const writes = new Map<number, (taken: boolean) => void>();
 let lastWrite = 0;
 const register: Register = (resource, token, write) =>
@@ -29,10 +33,11 @@ const register: Register = (resource, token, write) =>
     send(["write", lastWrite, resource, token, write]);
   });
 
-// The clock's one timer of its own is there once somebody has waited; it stays, and keeps nobody alive.
-systemClock.stayAlive().cancel();
+// A clock creates one permanent, unreferenced timer at its first wait. A release has a clock of its own.
+for (const clock of [systemClock, product("core").systemClock]) clock.stayAlive().cancel();
 let started: Worker | undefined;
 setInterval(() => send(["waiting", started?.waitingSinceMs ?? Infinity]), 200).unref();
+recordStalls(recorder);
 census.reset();
 const ready = begin();
 
@@ -51,7 +56,7 @@ process.on("message", (message: ToClient) => {
 
 async function begin(): Promise<{ readonly locks: LockManager; readonly worker: Worker }> {
   const locks = await connectPatiently();
-  const worker = new Worker(locks, systemClock, recorder, register, config.setting);
+  const worker = new Worker({ locks, newEngine, clock: systemClock, recorder, register, setting: config.setting });
   worker.start();
   started = worker;
   locks.closeOnSignal({ finishMs: config.setting.ttlMs });
@@ -80,6 +85,10 @@ async function perform(method: string, parameters: readonly unknown[]): Promise<
       return await worker.burst(...(parameters as [number, number, boolean]));
     case "evict":
       return await worker.evict();
+    case "probe":
+      return await worker.probe(name);
+    case "retainedLocks":
+      return await worker.retainedLocks();
     case "block":
       return block(parameters[0] as number);
     case "close":
@@ -108,13 +117,13 @@ async function close(locks: LockManager, worker: Worker): Promise<readonly strin
   return census.left();
 }
 
-/** Born while a server is away: that is nobody's mistake. */
+/** A client may start while the server is unavailable, read-only or rejecting its password. */
 async function connectPatiently(): Promise<LockManager> {
   for (let tries = 1; ; tries++) {
     try {
-      return await connect(engineFor(config.spec));
+      return await product(".").connect(newEngine());
     } catch (error) {
-      if (!(error instanceof EngineUnavailableError) || tries === MAX_CONNECTS) throw error;
+      if (!["ENGINE_UNAVAILABLE", "CONFIG"].includes(errorCode(error) ?? "") || tries === MAX_CONNECTS) throw error;
       await pause(100);
     }
   }

@@ -1,13 +1,16 @@
-/** A client as the judge sees it: a process, or a stand-in beside others in this one. */
+/** The controller's view of a client: a child process, or for the memory engine an object in this process. */
 import { fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import type { ClockShim } from "../../../servers/clock-shim.ts";
-import { connect } from "../../../src/index.ts";
+import { killAtExit } from "../../../servers/exit-cleanup.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
+import type { Register, WorkerSetting } from "./actor.ts";
 import type { Deployment } from "./deployment.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
-import { Worker, type Register, type WorkerSetting } from "./worker.ts";
+import { product } from "./product.ts";
+import { Worker } from "./worker.ts";
 
 export interface Client {
   /** With its incarnation: `client-2.1`. */
@@ -24,6 +27,10 @@ export interface Client {
   burst(first: number, names: number, keeps: boolean): Promise<number>;
   /** Evicts all holders of the names that lanes use. */
   evict(): Promise<void>;
+  /** Calls `tryAcquire` and records the result. */
+  probe(name: string): Promise<void>;
+  /** Reports released locks that remain on the heap. */
+  retainedLocks(): Promise<readonly string[]>;
   /** Blocks its event loop; undefined where that would block everybody's. */
   readonly block?: (ms: number) => Promise<void>;
   pause(): void;
@@ -49,13 +56,55 @@ export interface ClientContext {
 export const troubleFile = (directory: string): string => join(directory, "trouble.txt");
 export const historyPath = (directory: string, name: string): string => join(directory, `${name}.jsonl`);
 
-export async function startClient(context: ClientContext, name: string, setting: WorkerSetting): Promise<Client> {
+export async function startClient(
+  context: ClientContext,
+  name: string,
+  setting: WorkerSetting,
+  inThread: boolean,
+): Promise<Client> {
   return context.deployment.spec === undefined
     ? standIn(context, name, setting)
-    : new ClientProcess(context, name, setting);
+    : new ClientProcess(context, name, setting, inThread);
+}
+
+/** Runs visitor-program.ts and resolves to its exit code. */
+export async function runVisitor(context: ClientContext, name: string, setting: WorkerSetting): Promise<unknown> {
+  const child = forkClient("visitor-program.ts", context, name, setting, false);
+  const timeout = setTimeout(() => child.kill("SIGKILL"), VISITOR_TIMEOUT_MS);
+  const [code] = (await once(child, "exit")) as unknown[];
+  clearTimeout(timeout);
+  return code;
+}
+
+function forkClient(
+  program: string,
+  { deployment, directory, clock }: ClientContext,
+  name: string,
+  setting: WorkerSetting,
+  inThread: boolean,
+): ChildProcess {
+  const { spec } = deployment;
+  if (spec === undefined) throw new Error("this engine cannot be shared between processes");
+  const config: ClientConfig = {
+    name,
+    historyPath: historyPath(directory, name),
+    troublePath: troubleFile(directory),
+    spec: inThread ? { kind: "thread", options: spec } : spec,
+    setting,
+  };
+  const { NODE_TEST_CONTEXT: _, ...env } = process.env;
+  const child = fork(join(import.meta.dirname, program), [JSON.stringify(config)], {
+    serialization: "advanced",
+    // Holdfast warns about most faults. The cache saves each new client from stripping and compiling the source.
+    env: { NODE_NO_WARNINGS: "1", NODE_COMPILE_CACHE: join(directory, COMPILE_CACHE), ...env, ...clock.env },
+  });
+  child.once("exit", killAtExit(child));
+  return child;
 }
 
 const ENDS_WITHIN_MS = 30_000;
+const VISITOR_TIMEOUT_MS = 120_000;
+export const COMPILE_CACHE = "compile-cache";
 
 class ClientProcess implements Client {
   readonly name: string;
@@ -65,25 +114,12 @@ class ClientProcess implements Client {
   readonly #calls = new Map<number, (message: FromClient & { 0: "answer" }) => void>();
   #lastCall = 0;
 
-  constructor({ deployment, directory, register, clock }: ClientContext, name: string, setting: WorkerSetting) {
-    if (deployment.spec === undefined) throw new Error("this engine does not leave its process");
+  constructor(context: ClientContext, name: string, setting: WorkerSetting, inThread: boolean) {
+    const { register } = context;
     this.name = name;
-    const config: ClientConfig = {
-      name,
-      historyPath: historyPath(directory, name),
-      troublePath: troubleFile(directory),
-      spec: deployment.spec,
-      setting,
-    };
-    const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-    this.#child = fork(join(import.meta.dirname, "client-program.ts"), [JSON.stringify(config)], {
-      serialization: "advanced",
-      env: { ...env, ...clock.env },
-    });
-    process.on("exit", this.#killNow);
+    this.#child = forkClient("client-program.ts", context, name, setting, inThread);
     this.#exited = new Promise((resolve) => {
       this.#child.once("exit", (code) => {
-        process.off("exit", this.#killNow);
         for (const [id, settle] of this.#calls) settle(["answer", id, undefined, `${name} is gone`]);
         resolve(code);
       });
@@ -98,8 +134,6 @@ class ClientProcess implements Client {
       }
     });
   }
-
-  readonly #killNow = (): void => void this.#child.kill("SIGKILL"); // a stopped one would never notice that we are gone
 
   readonly block = async (ms: number): Promise<void> => void (await this.#call("block", ms));
 
@@ -125,6 +159,14 @@ class ClientProcess implements Client {
 
   async evict(): Promise<void> {
     await this.#call("evict");
+  }
+
+  async probe(name: string): Promise<void> {
+    await this.#call("probe", name);
+  }
+
+  async retainedLocks(): Promise<readonly string[]> {
+    return (await this.#call("retainedLocks")) as readonly string[];
   }
 
   pause(): void {
@@ -162,6 +204,7 @@ class ClientProcess implements Client {
 
   #call(method: string, ...parameters: unknown[]): Promise<unknown> {
     return new Promise((resolve, reject) => {
+      if (!this.#child.connected) return reject(new Error(`${this.name} is gone`));
       const id = ++this.#lastCall;
       this.#calls.set(id, ([, , result, error]) => {
         this.#calls.delete(id);
@@ -191,10 +234,12 @@ async function standIn(
     write: (event) => dead || file.write(event),
     close: () => file.close(),
   });
-  const locks = await connect(deployment.open(clock));
+  const { open } = deployment;
+  const newEngine = () => open(clock);
+  const locks = await product(".").connect(newEngine());
   // What runs on after its death, until it is buried, must leave no trace in the guarded thing either.
   const registerAlive: Register = async (...write) => !dead && (await register(...write));
-  const worker = new Worker(locks, clock, recorder, registerAlive, setting);
+  const worker = new Worker({ locks, newEngine, clock, recorder, register: registerAlive, setting });
   worker.start();
   return {
     name,
@@ -207,6 +252,8 @@ async function standIn(
     leave: (lock) => worker.leave(lock),
     burst: (first, names, keeps) => worker.burst(first, names, keeps),
     evict: () => worker.evict(),
+    probe: (lock) => worker.probe(lock),
+    retainedLocks: () => worker.retainedLocks(),
     pause: () => clock.pause(),
     resume: () => clock.resume(),
     kill: async () => {

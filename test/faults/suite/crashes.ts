@@ -1,11 +1,13 @@
-/** Draws faults from the dice and lets them happen: one at a time to the servers, and beside it one at a time to a client. */
+/** The crashes scenario: one random fault of the servers at a time, and concurrently one of a client. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import type { ClockShim } from "../../../servers/clock-shim.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Client, ClientContext } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment, FaultKind } from "./deployment.ts";
 import { Dice } from "./dice.ts";
+import type { Injector } from "./injector.ts";
 import { QuietPeriods, settleMs } from "./quiet-periods.ts";
 
 /** Between two faults, at pace 1. */
@@ -24,7 +26,7 @@ interface ClientFault {
   run(client: Client, forMs: number): Promise<void>;
 }
 
-export class Crashes {
+export class Crashes implements Injector {
   readonly counts: Record<string, number> = {};
   /** What clients did wrong that were closed on the way. */
   readonly complaints: string[] = [];
@@ -119,7 +121,7 @@ export class Crashes {
     const dice = this.#clientDice;
     const { ttlMs } = this.#deployment;
     while (await this.#rested(dice, CLIENT_REST_MS, endMs)) {
-      const client = dice.pick(this.#fleet.clients);
+      const client = dice.pick(this.#fleet.writers);
       const fault = dice.pick(this.#clientFaults(client));
       const forMs = dice.chance(0.7) ? dice.between(20, 0.7 * ttlMs) : dice.between(ttlMs, 2.2 * ttlMs);
       await this.#quiet.inject(() => this.#counted(fault.name, () => fault.run(client, forMs)));
@@ -129,16 +131,16 @@ export class Crashes {
   #clientFaults({ block, terminate }: Client): ClientFault[] {
     const faults: ClientFault[] = [
       { name: "clients killed", run: (client) => this.#fleet.replace(client) },
-      { name: "clients stopped", run: (client, forMs) => this.#stop(client, forMs) },
+      { name: "clients stopped", run: (client, forMs) => this.#fleet.pause(client, forMs) },
       {
         name: "clients closed",
         run: async (client) => void this.complaints.push(...(await this.#fleet.retire(client))),
       },
-      { name: MANY_REQUESTS, run: async (client) => void (await client.burst(0, BURST, false)) },
+      { name: MANY_REQUESTS, run: async (client) => await this.#burst(client, BURST, false) },
       {
         name: MANY_LOCKS,
         run: async (client) => {
-          await client.burst(0, MAX_HELD, true);
+          await this.#burst(client, MAX_HELD, true);
           await this.#fleet.replace(client);
         },
       },
@@ -163,20 +165,19 @@ export class Crashes {
     return faults;
   }
 
+  /** A burst saturates its client and the servers, which the tight time bounds treat like a stall of the machine. */
+  async #burst(client: Client, names: number, keeps: boolean): Promise<void> {
+    const fromMs = systemClock.monotonicMs();
+    await client.burst(0, names, keeps);
+    this.#recorder.tell({ kind: "stalled", fromMs });
+  }
+
   async #setClock(forMs: number): Promise<void> {
     const dice = this.#clientDice;
     const offsetMs = dice.chance(0.5) ? dice.between(20, 5_000) : dice.between(5_000, 3_600_000);
     await this.#clock.setOffset(dice.chance(0.5) ? offsetMs : -offsetMs);
     await sleep(forMs);
     await this.#clock.setOffset(0);
-  }
-
-  async #stop(client: Client, forMs: number): Promise<void> {
-    this.#recorder.tell({ kind: "stopped", victim: client.name });
-    client.pause();
-    await sleep(forMs);
-    client.resume();
-    this.#recorder.tell({ kind: "resumed", victim: client.name });
   }
 
   async #counted(name: string, happen: () => Promise<void>): Promise<void> {

@@ -1,15 +1,15 @@
-/** Servers that run, what can go wrong with them, and how to see that nothing was left behind. */
-import { mysql, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
-import { postgres, type PostgresOptions } from "../../../src/engines/postgres/index.ts";
-import { redis, type RedisOptions } from "../../../src/engines/redis/index.ts";
-import { redlock, type RedlockOptions } from "../../../src/engines/redlock/index.ts";
-import { sqlite, type SqliteOptions } from "../../../src/engines/sqlite/index.ts";
-import { zookeeper, type ZooKeeperOptions } from "../../../src/engines/zookeeper/index.ts";
+/** Running servers, the faults and procedures that apply to them, and how to find what a run left behind. */
+import type { MysqlOptions } from "../../../src/engines/mysql/index.ts";
+import type { PostgresOptions } from "../../../src/engines/postgres/index.ts";
+import type { RedisOptions } from "../../../src/engines/redis/index.ts";
+import type { RedlockOptions } from "../../../src/engines/redlock/index.ts";
+import type { SqliteOptions } from "../../../src/engines/sqlite/index.ts";
+import type { ZooKeeperOptions } from "../../../src/engines/zookeeper/index.ts";
 import type { Clock, Engine, Traits } from "../../../src/index.ts";
-import { threaded } from "../../../src/thread/index.ts";
 import type { Dice } from "./dice.ts";
+import { product } from "./product.ts";
 
-/** An engine in words that can travel to another process. */
+/** A description of an engine that can be sent to another process. */
 export type EngineSpec =
   | { readonly kind: "sqlite"; readonly options: SqliteOptions }
   | { readonly kind: "redis"; readonly options: RedisOptions }
@@ -21,47 +21,95 @@ export type EngineSpec =
   | { readonly kind: "thread"; readonly options: EngineSpec };
 
 export function engineFor(spec: EngineSpec): Engine {
-  if (spec.kind === "sqlite") return sqlite(spec.options);
-  if (spec.kind === "redis") return redis(spec.options);
-  if (spec.kind === "redlock") return redlock(spec.options);
-  if (spec.kind === "mysql") return mysql(spec.options);
-  if (spec.kind === "postgres") return postgres(spec.options);
-  if (spec.kind === "zookeeper") return zookeeper(spec.options);
+  if (spec.kind === "sqlite") return product("engines/sqlite").sqlite(spec.options);
+  if (spec.kind === "redis") return product("engines/redis").redis(spec.options);
+  if (spec.kind === "redlock") return product("engines/redlock").redlock(spec.options);
+  if (spec.kind === "mysql") return product("engines/mysql").mysql(spec.options);
+  if (spec.kind === "postgres") return product("engines/postgres").postgres(spec.options);
+  if (spec.kind === "zookeeper") return product("engines/zookeeper").zookeeper(spec.options);
   const module = new URL("./thread-engine.ts", import.meta.url);
   module.searchParams.set("spec", JSON.stringify(spec.options));
-  return threaded(module, { maxBlockedMs: 60_000 });
+  return product("thread").threaded(module, { maxBlockedMs: 60_000 });
 }
 
-/** Something that can happen to the servers, or to the way to them. */
-export interface FaultKind {
-  /** In the plural, as a table has it: "servers frozen". */
+/** The servers of `holdfast/redlock`. */
+export interface CompatSpec {
+  readonly urls: readonly string[];
+  readonly maxTtlMs?: number;
+}
+
+/** "crashes" and "blocked-loops" use short leases and timeouts. "maintenance" uses the defaults. */
+export const SCENARIOS = ["crashes", "maintenance", "blocked-loops"] as const;
+export type Scenario = (typeof SCENARIOS)[number];
+
+export const DEFAULT_TTL_MS = 30_000;
+
+export type StartDeployment = (dice: Dice, scenario: Scenario) => Promise<Deployment>;
+
+/** What a procedure can do apart from operating the servers. */
+export interface Stage {
+  readonly dice: Dice;
+  /** Gives the clients `settleMs` to adapt, then requires every guarantee for `forMs` while the servers stay as they are. */
+  steady(forMs: number, settleMs?: number): Promise<void>;
+  pauseClient(forMs: number): Promise<void>;
+}
+
+/** An operator's procedure, or a degraded state. It leaves the servers healthy. */
+export interface Procedure {
+  /** In the plural: "switchovers". */
   readonly name: string;
-  /** It breaks an assumption under which exclusion is promised: S1 may then break, S2 and S3 may not. */
+  /** What clients may suffer outside its steady states. Default: "delay", so holders must keep their locks. */
+  readonly impact?: "delay" | "outage";
+  /** Mutual exclusion is not guaranteed until the first steady state. */
+  readonly breaksExclusion?: boolean;
+  run(stage: Stage): Promise<void>;
+}
+
+/** A state of the network in which every guarantee applies. */
+export interface Condition {
+  readonly name: string;
+  /** Returns the function that ends it. */
+  readonly begin: (dice: Dice) => () => void;
+}
+
+/** A fault of the servers or the network in the "crashes" scenario. */
+export interface FaultKind {
+  /** In the plural: "servers frozen". */
+  readonly name: string;
+  /** It violates an assumption of mutual exclusion. S1 is then excused; S2 and S3 are not. */
   readonly breaksExclusion?: boolean;
   /** Every run begins with these, so that even the shortest one kills, freezes and restarts the servers. */
   readonly essential?: boolean;
   /** Whether it may happen now. Default: always. */
   readonly possible?: () => boolean;
-  /** Lets it happen, for about `forMs`, and undoes it. */
+  /** Injects the fault for about `forMs`, and undoes it. */
   run(forMs: number, dice: Dice): Promise<void>;
 }
 
 export interface Deployment {
-  /** What a user types: "redis". */
+  /** The name that `--engine` takes. */
   readonly engine: string;
-  /** Which servers, in a few words; and which assumption the faults of this seed break. */
+  /** The servers and their settings, for reports. */
   readonly what: string;
   readonly traits: Traits;
   /** How clients in other processes connect; an engine of one process has `open` instead. */
   readonly spec?: EngineSpec;
   readonly open?: (clock: Clock) => Engine;
+  readonly compat?: CompatSpec | undefined;
+  /** The lease. On ZooKeeper, the lease of the session. */
   readonly ttlMs: number;
-  /** By how much later than its lease a dead holder's place may pass on. */
+  /** The longest lease that the engine accepts, if it has a limit. */
+  readonly maxTtlMs?: number;
+  /** Workloads whose guarantees the faults of this run void. */
+  readonly withoutWorkloads?: readonly string[];
+  /** How long after its lease a crashed holder's lock may remain. */
   readonly roundingMs: number;
   readonly faults: readonly FaultKind[];
-  /** Resolves when the servers serve as if nothing had happened. */
+  readonly procedures: readonly Procedure[];
+  readonly conditions?: readonly Condition[];
+  /** Resolves when the servers have recovered. */
   serving(): Promise<void>;
-  /** What is left in the engine, or at the servers, when nobody holds or waits: should be nothing. */
+  /** What remains in the store when no client holds or waits. It must be empty. */
   leftovers(): Promise<readonly string[]>;
   /** The same when all clients have closed. */
   remains(): Promise<readonly string[]>;

@@ -1,27 +1,41 @@
-/** All clients of a run. Killed ones are born again under a new name. */
+/** The clients of a run. One that is killed or closed is replaced under a new name. */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
-import { startClient, type Client, type ClientContext } from "./client.ts";
+import type { WorkerSetting } from "./actor.ts";
+import { runVisitor, startClient, type Client, type ClientContext } from "./client.ts";
+import { READ_ONLY_WORKLOADS } from "./workloads/index.ts";
 
-const LANES = 4;
+export interface FleetOptions {
+  readonly seed: number;
+  readonly workloads: readonly string[];
+  /** Adds a client that only reads, runs one client's engine in a thread, and makes the workloads change their names. */
+  readonly hasLongLeases: boolean;
+}
+
+const WRITERS = 4;
+const READER = "reader";
+const THREADED = "client-3";
+const LONG_LEASE_STEP_MS = 2_500;
+const RENAME_EVERY_MS = 6_000;
 
 export class Fleet {
   readonly #context: ClientContext;
   readonly #recorder: HistoryRecorder;
-  readonly #seed: number;
-  readonly #size: number;
+  readonly #options: FleetOptions;
   #clients: Client[] = [];
   readonly #dead: Client[] = [];
   #started = 0;
+  #visits = 0;
 
-  constructor(context: ClientContext, recorder: HistoryRecorder, seed: number, size: number) {
+  constructor(context: ClientContext, recorder: HistoryRecorder, options: FleetOptions) {
     this.#context = context;
     this.#recorder = recorder;
-    this.#seed = seed;
-    this.#size = size;
+    this.#options = options;
   }
 
-  get clients(): readonly Client[] {
-    return this.#clients;
+  /** The clients that acquire locks. */
+  get writers(): readonly Client[] {
+    return this.#clients.filter(({ name }) => name !== READER);
   }
 
   get waitingSinceMs(): number {
@@ -29,13 +43,21 @@ export class Fleet {
   }
 
   async start(): Promise<void> {
-    this.#clients = await Promise.all(
-      Array.from({ length: this.#size }, (_, index) => this.#startClient(`client-${index}`)),
-    );
+    const names = Array.from({ length: WRITERS }, (_, index) => `client-${index}`);
+    if (this.#options.hasLongLeases) names.push(READER);
+    this.#clients = await Promise.all(names.map((name) => this.#startClient(name)));
     await Promise.all(this.#clients.map((client) => client.ready()));
   }
 
-  /** SIGKILL; another one takes its place. */
+  async pause(client: Client, forMs: number): Promise<void> {
+    this.#recorder.tell({ kind: "stopped", victim: client.name });
+    client.pause();
+    await sleep(forMs);
+    client.resume();
+    this.#recorder.tell({ kind: "resumed", victim: client.name });
+  }
+
+  /** Kills `victim` with SIGKILL. */
   async replace(victim: Client): Promise<void> {
     this.#recorder.tell({ kind: "killed", victim: victim.name });
     await victim.kill();
@@ -43,52 +65,72 @@ export class Fleet {
     await this.#succeed(victim);
   }
 
-  /** It closes its locks in the middle of its work and has to end by itself; another one takes its place. Returns what was wrong. */
+  /** Makes `victim` close its manager in the middle of its work, after which it must exit. Returns the problems. */
   async retire(victim: Client): Promise<readonly string[]> {
     const left = await victim.close();
     await this.#succeed(victim);
     return left.map((what) => `${victim.name} closed in the middle and left ${what}`);
   }
 
-  /** SIGTERM in the middle of its work: it has to finish, close its locks and end by itself; another one takes its place. */
+  /** Sends SIGTERM, after which `victim` must finish its work, close its manager and exit. Returns the problems. */
   async terminate(victim: Client): Promise<readonly string[]> {
     const left = (await victim.terminate?.()) ?? [];
     await this.#succeed(victim);
     return left.map((what) => `${victim.name} got SIGTERM and left ${what}`);
   }
 
-  async #succeed(victim: Client): Promise<void> {
-    const [base = "", life = "0"] = victim.name.split(".");
-    const heir = await this.#startClient(`${base}.${Number(life) + 1}`);
-    this.#clients = this.#clients.map((each) => (each === victim ? heir : each));
+  /** Runs a process that locks a new name and exits, then has a client try the same name. Returns the problems. */
+  async visit(): Promise<readonly string[]> {
+    const name = `visitor:${++this.#visits}`;
+    const code = await runVisitor(this.#context, name, this.#setting(0, []));
+    // The client may be killed or closed meanwhile.
+    await this.writers[this.#visits % WRITERS]?.probe(name).catch(() => {});
+    return code === 0 ? [] : [`${name} ended with exit code ${code}`];
   }
 
   async finish(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.finish()));
   }
 
-  /** All queue for `name`, one after the other, and are served. The history says in which order they stood. */
+  /** All writers queue for `name` one after the other, and are served. The history records their order. */
   async lineUp(name: string): Promise<void> {
-    for (const [ahead, client] of this.#clients.entries()) await client.queueUp(name, ahead);
-    await Promise.all(this.#clients.map((client) => client.leave(name)));
+    for (const [ahead, client] of this.writers.entries()) await client.queueUp(name, ahead);
+    await Promise.all(this.writers.map((client) => client.leave(name)));
   }
 
   async close(complaints: string[]): Promise<void> {
-    const left = await Promise.all(this.#clients.map((client) => client.close()));
-    for (const [index, client] of this.#clients.entries())
-      complaints.push(...(left[index] ?? []).map((what) => `${client.name} closed and left ${what}`));
+    const closing = this.#clients.map(async (client) => {
+      complaints.push(...(await client.retainedLocks()).map((what) => `${client.name} keeps ${what}`));
+      complaints.push(...(await client.close()).map((what) => `${client.name} closed and left ${what}`));
+    });
+    await Promise.all(closing);
     this.#clients = [];
   }
 
-  /** Whatever has happened, nothing runs any more afterwards. */
+  /** Stops every client that still runs. */
   async end(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.kill()));
     await Promise.all([...this.#clients, ...this.#dead].map(async (client) => await client.bury?.()));
   }
 
+  async #succeed(victim: Client): Promise<void> {
+    const [base = "", life = "0"] = victim.name.split(".");
+    const successor = await this.#startClient(`${base}.${Number(life) + 1}`);
+    this.#clients = this.#clients.map((each) => (each === victim ? successor : each));
+  }
+
   #startClient(name: string): Promise<Client> {
-    const { ttlMs, traits } = this.#context.deployment;
-    const seed = this.#seed * 1_000 + this.#started++;
-    return startClient(this.#context, name, { seed, lanes: LANES, ttlMs, traits });
+    const { seed, workloads, hasLongLeases } = this.#options;
+    const own = name === READER ? workloads.filter((each) => READ_ONLY_WORKLOADS.includes(each)) : workloads;
+    const setting = this.#setting(seed * 1_000 + this.#started++, own);
+    return startClient(this.#context, name, setting, hasLongLeases && name.startsWith(THREADED));
+  }
+
+  #setting(seed: number, workloads: readonly string[]): WorkerSetting {
+    const { ttlMs, maxTtlMs = 2 * ttlMs, traits, compat } = this.#context.deployment;
+    const { hasLongLeases } = this.#options;
+    const stepMs = hasLongLeases ? LONG_LEASE_STEP_MS : ttlMs;
+    const renameEveryMs = hasLongLeases ? RENAME_EVERY_MS : undefined;
+    return { seed, workloads, ttlMs, maxTtlMs, stepMs, renameEveryMs, traits, compat };
   }
 }

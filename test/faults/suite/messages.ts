@@ -1,11 +1,11 @@
-/** What the judge and a client process say to each other. */
+/** The messages between the controller and a client process. */
 import type { EngineSpec } from "./deployment.ts";
-import type { WorkerSetting } from "./worker.ts";
+import type { WorkerSetting } from "./actor.ts";
 
 export interface ClientConfig {
   readonly name: string;
   readonly historyPath: string;
-  /** What must not happen is written there at once: a kill may follow. */
+  /** Unexpected errors are written there at once, because a kill may follow. */
   readonly troublePath: string;
   readonly spec: EngineSpec;
   readonly setting: WorkerSetting;

@@ -1,8 +1,10 @@
 /** What a run found. */
-import type { Judged } from "../../../engine-kit/history/index.ts";
+import type { Check } from "../../../engine-kit/history/index.ts";
+import type { Scenario } from "./deployment.ts";
 
 export interface RunResult {
   readonly engine: string;
+  readonly scenario: Scenario;
   readonly deployment: string;
   readonly seed: number;
   readonly minutes: number;
@@ -13,13 +15,20 @@ export interface RunResult {
   readonly requests: number;
   readonly grants: number;
   readonly writes: number;
-  readonly violations: Partial<Readonly<Record<Judged, number>>>;
+  readonly violations: Partial<Readonly<Record<Check, number>>>;
   /** S1 broken while a fault had broken an assumption, by fault. */
   readonly excused: Readonly<Record<string, number>>;
   /** What was left over, leaked, or went wrong in a way that no promise has a name for. */
   readonly complaints: readonly string[];
-  /** The violations as a person reads them. */
+  /** The first examples of each kind of violation, as timelines. */
   readonly pictures: readonly string[];
+}
+
+/** The contents of docs/faults.json. */
+export interface SavedResults {
+  readonly command: string;
+  readonly machine: string;
+  readonly runs: readonly RunResult[];
 }
 
 export const sum = (counts: Readonly<Record<string, number>>): number =>

@@ -1,4 +1,4 @@
-/** One engine, one seed: servers, clients, faults; then calm, and everything is judged. */
+/** One run: starts the servers and clients, injects faults, lets everything recover, and checks the history. */
 import { existsSync, readFileSync } from "node:fs";
 import { cp, readdir } from "node:fs/promises";
 import { join } from "node:path";
@@ -13,55 +13,69 @@ import {
   HistoryRecorder,
   readHistory,
 } from "../../../engine-kit/history/index.ts";
+import { groupBy } from "../../../engine-kit/history/operation.ts";
 import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
 import { Fleet } from "./fleet.ts";
-import type { Deployment } from "./deployment.ts";
+import type { Deployment, Scenario, StartDeployment } from "./deployment.ts";
 import { DEPLOYMENTS } from "./deployments/index.ts";
 import { Dice } from "./dice.ts";
 import { BURST, MAX_HELD, Crashes } from "./crashes.ts";
-import { historyPath, troubleFile } from "./client.ts";
+import { COMPILE_CACHE, historyPath, troubleFile } from "./client.ts";
+import type { Injector } from "./injector.ts";
+import { Maintenance } from "./maintenance.ts";
 import { livenessBoundMs } from "./quiet-periods.ts";
 import { isClean, type RunResult } from "./result.ts";
-import { NAMES } from "./worker.ts";
+import { recordDiskStalls, recordStalls } from "./stalls.ts";
+import { NAMES } from "./workloads/contention.ts";
+import { WORKLOADS } from "./workloads/index.ts";
 
 export interface RunOptions {
   readonly engine: string;
   /** Starts the servers. Default: those of `engine`. */
-  readonly start?: ((dice: Dice) => Promise<Deployment>) | undefined;
+  readonly start?: StartDeployment | undefined;
+  /** Default: "crashes". */
+  readonly scenario?: Scenario | undefined;
   readonly seed: number;
-  /** How long faults go on. */
+  /** How long faults are started. */
   readonly minutes: number;
-  /** Event loops blocked for longer than a lease, and no other fault; the engine of each client is in a thread. Default false. */
-  readonly blockedLoops?: boolean | undefined;
-  /** How fast faults follow each other; 2: twice as fast. Default 1. */
+  /** Names from `WORKLOADS`. Default: all. */
+  readonly workloads?: readonly string[] | undefined;
+  /** Selects the server faults or procedures whose name contains one of these strings. Default: all. */
+  readonly only?: readonly string[] | undefined;
+  /** How fast crashes follow each other; 2 is twice as fast. Default: 1. */
   readonly pace?: number | undefined;
-  /** When the faults are over, everybody is served within this many ms, or never. Default 90,000. */
+  /** The timeout of each step after the last fault. Default: 90,000. */
   readonly calmMs?: number | undefined;
-  /** Where the histories of a run that is not clean are kept. Default: nowhere. */
+  /** A directory for the histories of a failed run. Default: they are deleted. */
   readonly keep?: string | undefined;
   /** Called every few seconds. */
   readonly progress?: ((line: string) => void) | undefined;
 }
 
-const CLIENTS = 4;
 const PROGRESS_EVERY_MS = 5_000;
-const MAX_PICTURES = 12;
+const EXAMPLES_PER_KIND = 2;
 const CALM_MS = 90_000;
+/** Less than half of the 3.3 s between a waiter's keep-alives, and three times the longest polling interval. */
+const PROMPT_MS = 1_500;
+/** A holder that cannot be notified polls twice a second. */
+const EVICTION_NOTICE_MS = 2_500;
 
 export async function runFaults(options: RunOptions): Promise<RunResult> {
-  const start = options.start ?? DEPLOYMENTS[options.engine];
-  if (start === undefined)
-    throw new Error(`no engine ${options.engine}; there are ${Object.keys(DEPLOYMENTS).join(", ")}`);
+  const { engine, seed, scenario = "crashes", keep } = options;
+  const start = options.start ?? DEPLOYMENTS[engine];
+  if (start === undefined) throw new Error(`no engine ${engine}; there are ${Object.keys(DEPLOYMENTS).join(", ")}`);
   const directory = await temporaryDirectory("faults");
-  const alive = setInterval(() => {}, 60_000); // no timer of a lock keeps a process alive
+  const alive = setInterval(() => {}, 60_000); // Holdfast's timers do not keep a process alive.
   try {
     const clock = await createClockShim(directory.path);
-    const deployment = await start(new Dice(options.seed));
+    const deployment = await start(new Dice(seed), scenario);
     try {
-      const used = options.blockedLoops === true ? inThread(deployment) : deployment;
+      const selected = select(deployment, scenario, options.only);
+      const used = scenario === "blocked-loops" ? inThread(selected) : selected;
       const result = await new Run(used, directory.path, clock, options).go();
-      if (options.keep !== undefined && !isClean(result)) {
-        await cp(directory.path, join(options.keep, `${options.engine}-${options.seed}`), { recursive: true });
+      if (keep !== undefined && !isClean(result)) {
+        const filter = (path: string): boolean => !path.endsWith(COMPILE_CACHE);
+        await cp(directory.path, join(keep, `${engine}-${scenario}-${seed}`), { recursive: true, filter });
       }
       return result;
     } finally {
@@ -73,48 +87,70 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
   }
 }
 
+function select(deployment: Deployment, scenario: Scenario, only: readonly string[] | undefined): Deployment {
+  if (only === undefined) return deployment;
+  const isSelected = ({ name }: { name: string }): boolean => only.some((part) => name.includes(part));
+  const all = scenario === "maintenance" ? deployment.procedures : deployment.faults;
+  if (!all.some(isSelected))
+    throw new Error(`no fault matches ${only.join(", ")}; there are: ${all.map(({ name }) => name).join("; ")}`);
+  // Some deployments compute `spec` at each access, so a spread would not do.
+  return Object.create(deployment, {
+    faults: { value: deployment.faults.filter(isSelected) },
+    procedures: { value: deployment.procedures.filter(isSelected) },
+  }) as Deployment;
+}
+
 class Run {
   readonly #deployment: Deployment;
   readonly #directory: string;
   readonly #options: RunOptions;
   readonly #recorder: HistoryRecorder;
   readonly #fleet: Fleet;
-  readonly #injector: Crashes | BlockedLoops;
+  readonly #injector: Injector;
   readonly #complaints: string[] = [];
   readonly #fences = new Map<string, MemoryFence>();
   readonly #applied: { readonly resource: string; readonly write: string }[] = [];
 
   constructor(deployment: Deployment, directory: string, clock: ClockShim, options: RunOptions) {
+    const { seed, scenario = "crashes", pace = 1 } = options;
     this.#deployment = deployment;
     this.#directory = directory;
     this.#options = options;
-    this.#recorder = new HistoryRecorder("judge", historyFile(historyPath(directory, "judge")));
+    this.#recorder = new HistoryRecorder("controller", historyFile(historyPath(directory, "controller")));
     const context = { deployment, directory, register: this.#register, clock };
-    this.#fleet = new Fleet(context, this.#recorder, options.seed, CLIENTS);
-    this.#injector =
-      options.blockedLoops === true
-        ? new BlockedLoops(this.#fleet, options.seed, deployment.ttlMs)
-        : new Crashes(context, this.#fleet, this.#recorder, options.seed, options.pace ?? 1);
+    const workloads = (options.workloads ?? Object.keys(WORKLOADS)).filter(
+      (name) => deployment.withoutWorkloads?.includes(name) !== true,
+    );
+    this.#fleet = new Fleet(context, this.#recorder, { seed, workloads, hasLongLeases: scenario === "maintenance" });
+    if (scenario === "crashes") this.#injector = new Crashes(context, this.#fleet, this.#recorder, seed, pace);
+    else if (scenario === "maintenance")
+      this.#injector = new Maintenance(deployment, this.#fleet, this.#recorder, seed);
+    else this.#injector = new BlockedLoops(this.#fleet, seed, deployment.ttlMs);
   }
 
   async go(): Promise<RunResult> {
     const { minutes, progress = () => {} } = this.#options;
-    await this.#fleet.start();
-    const endMs = performance.now() + minutes * 60_000;
-    const talking = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
+    const over = new AbortController();
+    const stopStalls = recordStalls(this.#recorder);
+    const diskStalls = recordDiskStalls(this.#recorder, join(this.#directory, "disk-probe"), over.signal);
+    let reporting: NodeJS.Timeout | undefined;
     try {
+      await this.#fleet.start();
+      const endMs = performance.now() + minutes * 60_000;
+      reporting = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
       await this.#injector.until(endMs);
-      progress("faults are over; waiting for calm");
+      progress("faults are over; running the final checks");
       await this.#calm();
-      progress("calm; judging");
     } finally {
-      clearInterval(talking);
-      await this.#fleet.end();
+      clearInterval(reporting);
+      stopStalls();
+      over.abort();
+      await Promise.all([this.#fleet.end(), diskStalls]);
     }
     return await this.#verdict();
   }
 
-  /** The guarded thing. It outlives all clients and servers. */
+  /** The fenced resource. It outlives all clients and servers. */
   readonly #register = async (resource: string, token: bigint, write: string): Promise<boolean> => {
     let fence = this.#fences.get(resource);
     if (fence === undefined) this.#fences.set(resource, (fence = memoryFence({ name: resource })));
@@ -145,7 +181,7 @@ class Run {
   /** Killed clients may have held them. */
   async #freeAfterBursts(): Promise<void> {
     for (let first = 0; first < MAX_HELD; first += BURST) {
-      const missing = await this.#fleet.clients[0]?.burst(first, BURST, false);
+      const missing = await this.#fleet.writers[0]?.burst(first, BURST, false);
       if (missing !== 0) this.#complaints.push(`${missing} of ${BURST} names were not free`);
     }
   }
@@ -184,22 +220,30 @@ class Run {
     this.#recorder.tell({ kind: "ended" });
     this.#recorder.close();
     const files = (await readdir(this.#directory)).filter((file) => file.endsWith(".jsonl"));
-    const { engine, what } = this.#deployment;
+    const { engine, what, ttlMs, roundingMs, traits } = this.#deployment;
     const events = readHistory(files.map((file) => join(this.#directory, file)));
     const report = checkHistory(events, {
       passesOnWithinMs: livenessBoundMs(this.#deployment),
       fifoPeriods: this.#deployment.traits.fair ? this.#injector.quietPeriods : [],
       complete: true,
+      strict: {
+        leaseMs: ttlMs,
+        expiryLagMs: roundingMs,
+        promptMs: PROMPT_MS,
+        processOrder: traits.fair,
+        evictionNoticeMs: EVICTION_NOTICE_MS,
+      },
     });
-    if (this.#options.blockedLoops === true) this.#complaints.push(...needlessLosses(events));
+    if (this.#options.scenario === "blocked-loops") this.#complaints.push(...needlessLosses(events));
     const trouble = troubleFile(this.#directory);
     if (existsSync(trouble)) this.#complaints.push(readFileSync(trouble, "utf8").trim());
     const excused: Record<string, number> = {};
     for (const { excuse = "" } of report.excused) excused[excuse] = (excused[excuse] ?? 0) + 1;
-    const { seed, minutes } = this.#options;
+    const { seed, minutes, scenario = "crashes" } = this.#options;
     const { requests, grants, writes } = report;
     return {
       engine,
+      scenario,
       deployment: what,
       seed,
       minutes,
@@ -211,7 +255,9 @@ class Run {
       violations: countByPromise(report.violations),
       excused,
       complaints: [...this.#complaints, ...this.#injector.complaints],
-      pictures: report.violations.slice(0, MAX_PICTURES).map(report.draw),
+      pictures: [...groupBy(report.violations, ({ promise }) => promise).values()].flatMap((kind) =>
+        kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
+      ),
     };
   }
 

@@ -1,6 +1,5 @@
 /** Every engine of the suite, by the name that `--engine` takes. */
-import type { Deployment } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { StartDeployment } from "../deployment.ts";
 import { memoryDeployment } from "./memory.ts";
 import { mysqlGaleraDeployment } from "./mysql-galera.ts";
 import { mysqlDeployment } from "./mysql.ts";
@@ -12,16 +11,17 @@ import { redlockDeployment } from "./redlock.ts";
 import { sqliteDeployment } from "./sqlite.ts";
 import { zookeeperDeployment } from "./zookeeper.ts";
 
-export const DEPLOYMENTS: Readonly<Record<string, (dice: Dice) => Promise<Deployment>>> = {
-  memory: () => memoryDeployment(),
+export const DEPLOYMENTS: Readonly<Record<string, StartDeployment>> = {
+  memory: (_, scenario) => memoryDeployment({}, scenario),
   sqlite: sqliteDeployment,
   redis: redisDeployment,
   "redis-cluster": redisClusterDeployment,
-  "redis-failover": (dice) => redisFailoverDeployment(1, dice),
-  "redis-failover-unconfirmed": (dice) => redisFailoverDeployment(0, dice),
+  "redis-failover": (dice, scenario) => redisFailoverDeployment(1, dice, scenario),
+  "redis-failover-unconfirmed": (dice, scenario) => redisFailoverDeployment(0, dice, scenario),
   mysql: mysqlDeployment,
   "mysql-galera": mysqlGaleraDeployment,
   postgres: postgresDeployment,
-  redlock: redlockDeployment,
+  redlock: (dice, scenario) => redlockDeployment(5, dice, scenario),
+  "redlock-3": (dice, scenario) => redlockDeployment(3, dice, scenario),
   zookeeper: zookeeperDeployment,
 };

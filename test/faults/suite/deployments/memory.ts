@@ -6,10 +6,13 @@ import { MemorySpace } from "../../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../../src/engines/memory/store.ts";
 import { Faults, FaultyStore } from "../../../../engine-kit/faulty-store.ts";
 import type { Alteration } from "../../../conformance/subjects/memory.ts";
-import type { Deployment, FaultKind } from "../deployment.ts";
+import { DEFAULT_TTL_MS, type Deployment, type FaultKind, type Scenario } from "../deployment.ts";
 
 /** With an `alteration` it is another engine: a wrong one, that the suite has to notice. */
-export async function memoryDeployment({ store, engine }: Alteration = {}): Promise<Deployment> {
+export async function memoryDeployment(
+  { store, engine }: Alteration = {},
+  scenario: Scenario = "crashes",
+): Promise<Deployment> {
   const space = new MemorySpace();
   const faults = new Faults();
   const during = (name: string, begin: () => void, end: () => void): FaultKind => ({
@@ -29,7 +32,7 @@ export async function memoryDeployment({ store, engine }: Alteration = {}): Prom
       const made = new LeaseEngine(store?.(own) ?? own, clock);
       return engine?.(made) ?? made;
     },
-    ttlMs: 1_000,
+    ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 1_000,
     roundingMs: 0,
     faults: [
       during(
@@ -49,11 +52,23 @@ export async function memoryDeployment({ store, engine }: Alteration = {}): Prom
         () => (faults.wakeupsDropped = false),
       ),
     ],
+    procedures: [
+      {
+        name: "stores frozen",
+        async run({ dice }) {
+          faults.freeze();
+          await sleep(dice.between(100, 1_000));
+          faults.thaw();
+        },
+      },
+      { name: "connections reset", run: async () => faults.cut() },
+    ],
     serving: async () => {},
     leftovers: async () => {
       const left: string[] = [];
       const look = new MemoryStore(space, systemClock);
       for await (const name of look.names("")) {
+        if (name.includes(":")) continue;
         const requests = await look.inspect(name);
         if (requests.length > 0) left.push(`${requests.length} requests for ${JSON.stringify(name)}`);
       }

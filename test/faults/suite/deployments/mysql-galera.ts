@@ -1,22 +1,22 @@
 /** A Galera cluster of two MariaDB nodes, with clients on both. */
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startGalera } from "../../../../servers/galera.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { networkFaults } from "../network.ts";
+import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { frozen, until } from "../server-faults.ts";
+import { killSessions, mysqlPasswordRotation, OURS } from "./mysql.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
-const OURS = "SELECT id FROM information_schema.processlist WHERE user = 'holdfast'";
-
-export async function mysqlGaleraDeployment(dice: Dice): Promise<Deployment> {
+export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
   const cluster = await startGalera();
   const { nodes } = cluster;
   const proxies = await Promise.all(nodes.map((node) => startFaultProxy(node.port)));
+  const commandTimeoutMs = scenario === "maintenance" ? undefined : COMMAND_TIMEOUT_MS;
   const specs = nodes.map((node, index): EngineSpec => {
     const url = new URL(node.url);
     url.port = String(proxies[index]?.port);
-    return { kind: "mysql", options: { url: url.href, commandTimeoutMs: COMMAND_TIMEOUT_MS } };
+    return { kind: "mysql", options: { url: url.href, commandTimeoutMs } };
   });
   const first = engineFor(dice.pick(specs));
   await first.open(); // makes the tables
@@ -30,26 +30,22 @@ export async function mysqlGaleraDeployment(dice: Dice): Promise<Deployment> {
     get spec() {
       return dice.pick(specs);
     },
-    ttlMs: 3_000,
+    ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 3_000,
     roundingMs: 2_500,
     faults: [
       frozen("nodes frozen", () => dice.pick(nodes)),
-      {
-        name: "sessions killed",
-        async run() {
-          const node = dice.pick(nodes);
-          for (const { id } of await node.query(OURS)) await node.query(`KILL ${String(id)}`).catch(() => {});
-        },
-      },
+      { name: "sessions killed", run: () => killSessions(dice.pick(nodes)) },
       ...networkFaults(proxies),
     ],
+    procedures: [mysqlPasswordRotation(() => nodes), lateDelivery(proxies, 7_000)],
+    conditions: networkConditions(proxies),
     serving: () =>
       until("both nodes serve", async () => {
         const ready = await Promise.all(nodes.map((node) => node.query("SHOW STATUS LIKE 'wsrep_ready'")));
         return ready.every(([row]) => row?.["Value"] === "ON");
       }),
     leftovers: async () => {
-      const [row] = await nodes[0].query("SELECT count(*) AS n FROM holdfast_requests");
+      const [row] = await nodes[0].query("SELECT count(*) AS n FROM holdfast_requests WHERE name NOT LIKE '%:%'");
       return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
     },
     remains: async () => (await sessions()).flat().map(({ id }) => `the session ${String(id)}`),

@@ -1,14 +1,23 @@
 /** One MariaDB with settings as administrators choose them. Some seeds take its data away or bring back older data, others move its clock. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
-import { startMariadb } from "../../../../servers/mariadb.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { startMariadb, type MariadbServer } from "../../../../servers/mariadb.ts";
+import {
+  DEFAULT_TTL_MS,
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type Procedure,
+  type Scenario,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { networkFaults } from "../network.ts";
+import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
+import { passwordRotation, refusalMs, restart } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { lostTables } from "./lost-tables.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
-const OURS = "SELECT id FROM information_schema.processlist WHERE user = 'holdfast'";
+export const OURS = "SELECT id FROM information_schema.processlist WHERE user = 'holdfast'";
 
 /** Of each line one is drawn. Our sessions must not depend on any of them. */
 const SETTINGS = [
@@ -30,7 +39,8 @@ const SETTINGS = [
   ["max-statement-time=0", "max-statement-time=1"],
 ] as const;
 
-export async function mysqlDeployment(dice: Dice): Promise<Deployment> {
+export async function mysqlDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+  if (scenario === "maintenance") return await primaryAndStandby();
   const settings = SETTINGS.map((choices) => dice.pick<string>(choices));
   const server = await startMariadb({ clock: true, settings });
   const proxy = await startFaultProxy(server.port);
@@ -61,23 +71,108 @@ export async function mysqlDeployment(dice: Dice): Promise<Deployment> {
             unlock: "COMMIT; UNLOCK TABLES",
           })
         : [clockJumps("clock jumps", 2_500, () => server)]),
-      {
-        name: "sessions killed",
-        async run() {
-          for (const { id } of await server.query(OURS)) await server.query(`KILL ${String(id)}`).catch(() => {});
-        },
-      },
+      { name: "sessions killed", run: () => killSessions(server) },
       ...networkFaults([proxy]),
     ],
+    procedures: [],
     serving: () => until("MariaDB serves", async () => (await server.query("SELECT 1")).length === 1),
-    leftovers: async () => {
-      const [row] = await server.query("SELECT count(*) AS n FROM holdfast_requests");
-      return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
-    },
-    remains: async () => (await server.query(OURS)).map(({ id }) => `the session ${String(id)}`),
+    leftovers: () => leftovers(server),
+    remains: () => sessions(server),
     stop: async () => {
       await proxy.close();
       await server.stop();
     },
   };
+}
+
+/** Two servers behind one address, as with a DNS name. A demoted server stays up, read-only and detached. */
+async function primaryAndStandby(): Promise<Deployment> {
+  const start = (id: number) =>
+    startMariadb({ settings: [`server-id=${id}`, "log-bin=binlog", "binlog-format=ROW", "skip-slave-start"] });
+  const servers = await Promise.all([start(1), start(2)]);
+  let [primary, standby] = servers;
+  const demote = async (): Promise<void> => {
+    const [{ File, Position } = {}] = await primary.query("SHOW MASTER STATUS");
+    const { username, password } = new URL(primary.adminUrl);
+    await standby.query(
+      `SET GLOBAL read_only = 1; CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = ?, MASTER_USER = ?,
+       MASTER_PASSWORD = ?, MASTER_LOG_FILE = ?, MASTER_LOG_POS = ?`,
+      [primary.port, username, password, File, Number(Position)],
+    );
+  };
+  await demote();
+  const proxy = await startFaultProxy(primary.port);
+  const url = new URL(primary.url);
+  url.port = String(proxy.port);
+  const spec: EngineSpec = { kind: "mysql", options: { url: url.href } };
+  const first = engineFor(spec);
+  await first.open();
+  await first.close();
+  const catchUp = async (): Promise<void> => {
+    const [{ File, Position } = {}] = await primary.query("SHOW MASTER STATUS");
+    const [row] = await standby.query("SELECT MASTER_POS_WAIT(?, ?, 60) AS events", [File, Number(Position)]);
+    if (row?.["events"] === null || Number(row?.["events"]) < 0) throw new Error("the standby did not catch up");
+  };
+  const switchover: Procedure = {
+    name: "read-only switchovers",
+    async run({ dice }) {
+      await standby.query("START SLAVE");
+      await catchUp();
+      await primary.query("SET GLOBAL read_only = 1");
+      await Promise.all([catchUp(), sleep(refusalMs(dice))]);
+      await standby.query("STOP SLAVE");
+      [primary, standby] = [standby, primary];
+      await demote();
+      await primary.query("SET GLOBAL read_only = 0");
+      proxy.moveTo(primary.port);
+    },
+  };
+  return {
+    engine: "mysql",
+    what: "a MariaDB primary and a standby behind one address",
+    traits: first.traits,
+    spec,
+    ttlMs: DEFAULT_TTL_MS,
+    roundingMs: 0,
+    faults: [],
+    procedures: [
+      switchover,
+      restart(() => primary),
+      mysqlPasswordRotation(() => [primary]),
+      lateDelivery([proxy], 7_000),
+    ],
+    conditions: networkConditions([proxy]),
+    serving: async () => {},
+    leftovers: () => leftovers(primary),
+    remains: async () => (await Promise.all(servers.map(sessions))).flat(),
+    stop: async () => {
+      await proxy.close();
+      await Promise.all(servers.map((server) => server.stop()));
+    },
+  };
+}
+
+/** The first of `servers` must replicate to the others. */
+export function mysqlPasswordRotation(servers: () => readonly MariadbServer[]): Procedure {
+  return passwordRotation(
+    async (isAccepted) => {
+      const server = servers()[0]!;
+      const { username, password } = new URL(server.url);
+      await server.query("ALTER USER ?@'%' IDENTIFIED BY ?", [username, isAccepted ? password : "rotated"]);
+    },
+    () => Promise.all(servers().map(killSessions)),
+  );
+}
+
+export async function killSessions(server: MariadbServer): Promise<void> {
+  for (const { id } of await server.query(OURS)) await server.query(`KILL ${String(id)}`).catch(() => {});
+}
+
+async function leftovers(server: MariadbServer): Promise<string[]> {
+  const [row] = await server.query("SELECT count(*) AS n FROM holdfast_requests WHERE name NOT LIKE '%:%'");
+  return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
+}
+
+async function sessions(server: MariadbServer): Promise<string[]> {
+  return (await server.query(OURS)).map(({ id }) => `the session ${String(id)}`);
 }

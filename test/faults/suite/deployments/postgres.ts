@@ -1,9 +1,18 @@
 /** One PostgreSQL with settings drawn from a list. Some seeds take its data away or bring back older data, others move its clock. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
-import { startPostgres } from "../../../../servers/postgres.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { POSTGRES_PASSWORD, POSTGRES_USER, startPostgres, type PostgresServer } from "../../../../servers/postgres.ts";
+import {
+  DEFAULT_TTL_MS,
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type Procedure,
+  type Scenario,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { networkFaults } from "../network.ts";
+import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
+import { passwordRotation, refusalMs, restart, STEADY_MS } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { lostTables } from "./lost-tables.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
@@ -21,7 +30,8 @@ const SETTINGS = [
 
 const OURS = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'";
 
-export async function postgresDeployment(dice: Dice): Promise<Deployment> {
+export async function postgresDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+  if (scenario === "maintenance") return await primaryWithSuccessors();
   const server = await startPostgres({ clock: true });
   const settings = SETTINGS.filter(() => dice.chance(0.3));
   for (const setting of settings) await server.query(`ALTER DATABASE postgres SET ${setting}`);
@@ -53,23 +63,91 @@ export async function postgresDeployment(dice: Dice): Promise<Deployment> {
             unlock: "COMMIT",
           })
         : [clockJumps("clock jumps", 2_500, () => server)]),
-      {
-        name: "sessions ended",
-        async run() {
-          await server.query(`SELECT pg_terminate_backend(pid) FROM (${OURS}) AS ours`).catch(() => {});
-        },
-      },
+      { name: "sessions ended", run: () => endSessions(server) },
       ...networkFaults([proxy]),
     ],
+    procedures: [],
     serving: () => until("PostgreSQL serves", async () => (await server.query("SELECT 1")).length === 1),
-    leftovers: async () => {
-      const [row] = await server.query("SELECT count(*) AS n FROM holdfast.requests");
-      return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
-    },
-    remains: async () => (await server.query(OURS)).map(({ pid }) => `the session ${String(pid)}`),
+    leftovers: () => leftovers(server),
+    remains: () => sessions(server),
     stop: async () => {
       await proxy.close();
       await server.stop();
     },
   };
+}
+
+/** One address, as with a DNS name. Each switchover promotes a new replica, and the demoted server stays up for a while. */
+async function primaryWithSuccessors(): Promise<Deployment> {
+  let primary = await startPostgres();
+  const proxy = await startFaultProxy(primary.port);
+  const url = new URL(primary.url);
+  url.port = String(proxy.port);
+  const spec: EngineSpec = { kind: "postgres", options: { url: url.href } };
+  const first = engineFor(spec);
+  await first.open();
+  await first.close();
+  const switchover: Procedure = {
+    name: "read-only switchovers",
+    async run(stage) {
+      const former = primary;
+      const successor = await startPostgres({ replicaOf: former });
+      await former.query("ALTER SYSTEM SET default_transaction_read_only = on");
+      await former.query("SELECT pg_reload_conf()");
+      await until("the primary is read-only", async () => {
+        const [row] = await former.query("SHOW transaction_read_only");
+        return row?.["transaction_read_only"] === "on";
+      });
+      await endSessions(former);
+      await sleep(refusalMs(stage.dice));
+      const [{ lsn } = {}] = await former.query("SELECT pg_current_wal_flush_lsn() AS lsn");
+      await until("the replica has caught up", async () => {
+        const [row] = await successor.query(`SELECT pg_last_wal_replay_lsn() >= '${String(lsn)}' AS done`);
+        return row?.["done"] === true;
+      });
+      await successor.promote();
+      primary = successor;
+      proxy.moveTo(primary.port);
+      await stage.steady(STEADY_MS);
+      await former.stop();
+    },
+  };
+  const setAccepted = (isAccepted: boolean) =>
+    primary.query(`ALTER ROLE ${POSTGRES_USER} PASSWORD '${isAccepted ? POSTGRES_PASSWORD : "rotated"}'`);
+  return {
+    engine: "postgres",
+    what: "a PostgreSQL primary and its successors behind one address",
+    traits: first.traits,
+    spec,
+    ttlMs: DEFAULT_TTL_MS,
+    roundingMs: 0,
+    faults: [],
+    procedures: [
+      switchover,
+      restart(() => primary),
+      passwordRotation(setAccepted, () => endSessions(primary)),
+      lateDelivery([proxy], 7_000),
+    ],
+    conditions: networkConditions([proxy]),
+    serving: async () => {},
+    leftovers: () => leftovers(primary),
+    remains: () => sessions(primary),
+    stop: async () => {
+      await proxy.close();
+      await primary.stop();
+    },
+  };
+}
+
+async function endSessions(server: PostgresServer): Promise<void> {
+  await server.query(`SELECT pg_terminate_backend(pid) FROM (${OURS}) AS ours`).catch(() => {});
+}
+
+async function leftovers(server: PostgresServer): Promise<string[]> {
+  const [row] = await server.query("SELECT count(*) AS n FROM holdfast.requests WHERE name NOT LIKE '%:%'");
+  return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
+}
+
+async function sessions(server: PostgresServer): Promise<string[]> {
+  return (await server.query(OURS)).map(({ pid }) => `the session ${String(pid)}`);
 }

@@ -3,49 +3,55 @@ import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { hashSlot } from "../../../../src/clients/redis/slot.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { frozen, restarted } from "../server-faults.ts";
-import { NAMES } from "../worker.ts";
+import { NAMES } from "../workloads/contention.ts";
+import { LONG_HOLDS } from "../workloads/elections.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys } from "./redis.ts";
+import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisPasswordRotation, replicating } from "./redis.ts";
 
 /** A slot has a few keys at most. It stands on two nodes for as many pauses, and one more. */
 const PAUSES = 3;
 
-export async function redisClusterDeployment(seedDice: Dice): Promise<Deployment> {
+export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {
   const settings = redisSettings(seedDice);
-  const group = await startRedisCluster({ durable: true, nodeTimeoutMs: 1_500, settings });
-  const { nodes } = group;
+  const isPlanned = scenario === "maintenance";
+  const topology = isPlanned ? { replicas: 1, nodeTimeoutMs: 15_000 } : { nodeTimeoutMs: 1_500 };
+  const group = await startRedisCluster({ durable: true, settings, ...topology });
+  // A failover swaps an element of one list with that of the other.
+  const [nodes, replicas] = [[...group.nodes], [...group.replicas]];
+  const all = [...nodes, ...replicas];
   const hosts = nodes.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const spec: EngineSpec = {
     kind: "redis",
     options: {
       url: `redis+cluster://${REDIS_AUTH}${hosts}`,
-      commandTimeoutMs: COMMAND_TIMEOUT_MS,
-      connectTimeoutMs: 1_000,
+      ...(isPlanned ? {} : { commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: 1_000 }),
     },
   };
-  const owners = new Map<number, RedisServer>();
+  const move = async (name: string, forMs: number, dice: Dice): Promise<void> => {
+    await group.serving(); // A node that has just started refuses every command for a while.
+    const slot = hashSlot(name);
+    const from = await ownerOf(nodes, slot);
+    await moveSlot(nodes, slot, from, dice.pick(nodes.filter((node) => node !== from)), forMs / PAUSES);
+  };
+  const failOver = async (shard: number): Promise<void> => {
+    const [master, replica] = [nodes[shard]!, replicas[shard]!];
+    await replicating(async () => master, 1);
+    await replica.command("CLUSTER", "FAILOVER");
+    await replicating(async () => replica, 1);
+    [nodes[shard], replicas[shard]] = [replica, master];
+  };
   return {
     engine: "redis-cluster",
-    what: `a Cluster of three masters, appendfsync always${unusual(settings)}`,
+    what: `a Cluster of three masters${isPlanned ? " with a replica each" : ""}, appendfsync always${unusual(settings)}`,
     traits: engineFor(spec).traits,
     spec,
-    ttlMs: 2_000,
+    ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 2_000,
     roundingMs: 0,
     faults: [
-      {
-        name: "slots moved",
-        async run(forMs, dice) {
-          await group.serving(); // a node that has just started refuses every command for a while
-          const slot = hashSlot(dice.pick(NAMES));
-          const from = owners.get(slot) ?? (await ownerOf(nodes, slot));
-          const to = dice.pick(nodes.filter((node) => node !== from));
-          await moveSlot(nodes, slot, from, to, forMs / PAUSES);
-          owners.set(slot, to);
-        },
-      },
+      { name: "slots moved", run: (forMs, dice) => move(dice.pick(NAMES), forMs, dice) },
       frozen("nodes frozen", (dice) => dice.pick(nodes)),
       restarted("nodes killed and restarted", (dice) => dice.pick(nodes)),
       {
@@ -70,9 +76,14 @@ export async function redisClusterDeployment(seedDice: Dice): Promise<Deployment
         },
       },
     ],
+    procedures: [
+      { name: "planned failovers", run: ({ dice }) => failOver(dice.whole(nodes.length)) },
+      { name: "slots moved", run: ({ dice }) => move(dice.pick(LONG_HOLDS), 3_000, dice) },
+      redisPasswordRotation(all),
+    ],
     serving: () => group.serving(),
     leftovers: () => immortalKeys(nodes),
-    remains: () => connectionsTo(nodes),
+    remains: () => connectionsTo(all),
     stop: () => group.stop(),
   };
 }

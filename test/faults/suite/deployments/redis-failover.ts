@@ -2,17 +2,23 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { startSentinelRedis } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
+import { oneDown } from "../procedures.ts";
 import { until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys } from "./redis.ts";
+import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisPasswordRotation, replicating } from "./redis.ts";
 
 const DOWN_AFTER_MS = 700;
 
-export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice): Promise<Deployment> {
+export async function redisFailoverDeployment(
+  minReplicas: 0 | 1,
+  seedDice: Dice,
+  scenario: Scenario,
+): Promise<Deployment> {
   const settings = redisSettings(seedDice);
-  const group = await startSentinelRedis({ durable: true, downAfterMs: DOWN_AFTER_MS, settings });
+  const isPlanned = scenario === "maintenance";
+  const group = await startSentinelRedis({ durable: true, downAfterMs: isPlanned ? 10_000 : DOWN_AFTER_MS, settings });
   const servers = [group.master, ...group.replicas];
   const addresses = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
   const spec: EngineSpec = {
@@ -20,9 +26,7 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
     options: {
       url: `redis+sentinel://${REDIS_AUTH}${addresses}/${group.masterName}`,
       minReplicas,
-      replicaTimeoutMs: 400,
-      commandTimeoutMs: COMMAND_TIMEOUT_MS,
-      connectTimeoutMs: 1_000,
+      ...(isPlanned ? {} : { replicaTimeoutMs: 400, commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: 1_000 }),
     },
   };
   const master = async (): Promise<RedisServer> => {
@@ -31,11 +35,11 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
     if (server === undefined) throw new Error(`the Sentinels name port ${port}, which is none of ours`);
     return server;
   };
-  const inStep = (): Promise<void> =>
-    until("two replicas follow the master", async () => {
-      const info = String(await (await master()).command("INFO", "replication"));
-      return info.includes("role:master") && info.split("state=online").length - 1 === 2;
-    });
+  const inStep = (): Promise<void> => replicating(master, 2);
+  const replica = async (dice: Dice): Promise<RedisServer> => {
+    const current = await master();
+    return dice.pick(servers.filter((each) => each !== current));
+  };
   const another = (old: RedisServer): Promise<void> =>
     until("the Sentinels have chosen another master", async () => (await master()) !== old);
   const breaksExclusion = minReplicas === 0;
@@ -44,7 +48,7 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
     what: `a master, two replicas, three Sentinels; minReplicas ${minReplicas}${unusual(settings)}`,
     traits: engineFor(spec).traits,
     spec,
-    ttlMs: 2_000,
+    ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 2_000,
     roundingMs: 0,
     faults: [
       {
@@ -96,8 +100,7 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
       {
         name: "replicas frozen",
         async run(forMs, dice) {
-          const current = await master();
-          const server = dice.pick(servers.filter((each) => each !== current));
+          const server = await replica(dice);
           server.freeze();
           await sleep(forMs);
           server.thaw();
@@ -112,6 +115,28 @@ export async function redisFailoverDeployment(minReplicas: 0 | 1, seedDice: Dice
             await server.command("CLIENT", "KILL", "TYPE", type, "SKIPME", "yes");
         },
       },
+    ],
+    procedures: [
+      {
+        name: "planned failovers",
+        // Without minReplicas, the former master acknowledges writes until its clients learn of the switch.
+        impact: breaksExclusion ? "outage" : "delay",
+        breaksExclusion,
+        async run(stage) {
+          await inStep();
+          await group.failOver();
+          // The Sentinels demote the former master about ten seconds later.
+          await stage.steady(15_000);
+          await inStep();
+        },
+      },
+      oneDown("replicas down", async (dice) => {
+        await inStep();
+        return await replica(dice);
+      }),
+      // The first Sentinel runs the failovers, and a restarted one needs time to find the others.
+      oneDown("Sentinels down", (dice) => dice.pick(group.sentinels.slice(1))),
+      redisPasswordRotation(servers),
     ],
     serving: inStep,
     leftovers: async () => immortalKeys([await master()]),

@@ -1,17 +1,28 @@
 /** One Redis that keeps what it acknowledged. Some seeds take its data away or bring back older data, others move its clock. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
-import { REDIS_AUTH, startRedis, type RedisServer } from "../../../../servers/redis.ts";
-import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
+import { startReplicatedRedis } from "../../../../servers/redis-topologies.ts";
+import { REDIS_AUTH, REDIS_LOGIN, startRedis, type RedisServer } from "../../../../servers/redis.ts";
+import {
+  DEFAULT_TTL_MS,
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type FaultKind,
+  type Procedure,
+  type Scenario,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { networkFaults } from "../network.ts";
+import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
+import { passwordRotation, refusalMs, restart } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
 
 /** Shorter than a lease, so that lost replies are noticed in time. */
 export const COMMAND_TIMEOUT_MS = 900;
 
-export async function redisDeployment(dice: Dice): Promise<Deployment> {
+export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+  if (scenario === "maintenance") return await primaryAndReplica(dice);
   const settings = redisSettings(dice);
   const server = await startRedis({ durable: true, clock: true, settings });
   const proxy = await startFaultProxy(server.port);
@@ -63,6 +74,7 @@ export async function redisDeployment(dice: Dice): Promise<Deployment> {
       },
       ...networkFaults([proxy]),
     ],
+    procedures: [],
     serving: () => until("Redis serves", async () => (await server.command("PING")) === "PONG"),
     leftovers: () => immortalKeys([server]),
     remains: () => connectionsTo([server]),
@@ -73,7 +85,76 @@ export async function redisDeployment(dice: Dice): Promise<Deployment> {
   };
 }
 
-/** Keys that would stay for ever. */
+/** A primary and a replica behind one address, as with a DNS name: a switchover moves only new connections. */
+async function primaryAndReplica(dice: Dice): Promise<Deployment> {
+  const settings = redisSettings(dice);
+  const group = await startReplicatedRedis(1, { durable: true, settings });
+  const servers = [group.master, ...group.replicas];
+  let [primary, replica] = servers as [RedisServer, RedisServer];
+  const proxy = await startFaultProxy(primary.port);
+  const url = `redis://${REDIS_AUTH}${proxy.address}`;
+  const spec: EngineSpec = { kind: "redis", options: { url } };
+  const serving = (): Promise<void> => replicating(async () => primary, 1);
+  const switchover: Procedure = {
+    name: "read-only switchovers",
+    async run(stage) {
+      await serving();
+      await primary.command("FAILOVER");
+      [primary, replica] = [replica, primary];
+      await serving();
+      await sleep(refusalMs(stage.dice));
+      proxy.moveTo(primary.port);
+    },
+  };
+  const restartPrimary = async (): Promise<void> => {
+    await primary.restart();
+    await primary.promote(); // Its configuration file may still name the other server.
+  };
+  return {
+    engine: "redis",
+    what: `a primary and a replica behind one address${unusual(settings)}`,
+    traits: engineFor(spec).traits,
+    spec,
+    compat: { urls: [url] },
+    ttlMs: DEFAULT_TTL_MS,
+    roundingMs: 0,
+    faults: [],
+    procedures: [
+      switchover,
+      restart(() => ({ restart: restartPrimary })),
+      redisPasswordRotation(servers),
+      deadSubscribers([proxy]),
+      lateDelivery([proxy], 7_000),
+    ],
+    conditions: networkConditions([proxy]),
+    serving,
+    leftovers: () => immortalKeys([primary]),
+    remains: () => connectionsTo(servers),
+    stop: async () => {
+      await proxy.close();
+      await group.stop();
+    },
+  };
+}
+
+export function redisPasswordRotation(servers: readonly RedisServer[]): Procedure {
+  const { username, password } = REDIS_LOGIN;
+  const onAll = (...command: string[]) => Promise.all(servers.map((server) => server.command(...command)));
+  return passwordRotation(
+    (isAccepted) => onAll("ACL", "SETUSER", username, "resetpass", `>${isAccepted ? password : "rotated"}`),
+    () => onAll("CLIENT", "KILL", "USER", username),
+  );
+}
+
+/** Resolves when the server that `primary` returns is a primary with `count` replicas online. */
+export function replicating(primary: () => Promise<RedisServer>, count: number): Promise<void> {
+  return until("the replicas follow the primary", async () => {
+    const info = String(await (await primary()).command("INFO", "replication"));
+    return info.includes("role:master") && info.split("state=online").length - 1 === count;
+  });
+}
+
+/** Keys that never expire. */
 export async function immortalKeys(servers: readonly RedisServer[]): Promise<string[]> {
   const found: string[] = [];
   for (const server of servers) {

@@ -1,24 +1,29 @@
 /**
- * Five independent Redis servers. They crash and come back, with their data or without, one at a time or all in a row; they are cut
- * off, frozen, replaced by others, or have their clocks set.
+ * Three or five independent Redis servers. They restart with or without their data, one at a time or all in a row, and
+ * are partitioned, frozen, replaced, or have their clocks set.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy, type FaultProxy } from "../../../../servers/fault-proxy.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../../../servers/redis.ts";
-import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
+import {
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type FaultKind,
+  type Procedure,
+  type Scenario,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { networkFaults } from "../network.ts";
+import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
+import { STEADY_MS } from "../procedures.ts";
 import { clockJumps, frozen, frozenInTurn, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { connectionsTo, immortalKeys } from "./redis.ts";
+import { connectionsTo, immortalKeys, redisPasswordRotation } from "./redis.ts";
 
-const NODES = 5;
-const MAX_TTL_MS = 2_000;
-/** A node that was restarted or is new votes after this long; with some time for clients to notice. */
-const AWAY_MS = 2 * MAX_TTL_MS + 1_500;
-/** Clients with the old list of nodes must still know a majority of the new one. */
-const MAX_REPLACED = 2;
-const MAX_SERVERS = NODES + 6;
+const SHORT_LEASES = { ttlMs: 1_500, maxTtlMs: 2_000, nodeTimeoutMs: 100 };
+/** The shortest lease at which a waiter retries as rarely as by default. The default quarantine would last a minute. */
+const LONG_LEASES = { ttlMs: 10_000, maxTtlMs: 12_000, nodeTimeoutMs: undefined };
+const MAX_EXTRA_SERVERS = 6;
 
 class Nodes {
   /** Of all servers. */
@@ -31,12 +36,23 @@ class Nodes {
   readonly #awayAtMs = new Map<RedisServer, number>();
   readonly #replaces: string[] = [];
 
-  constructor(settings: readonly string[]) {
+  readonly size: number;
+  /** How many nodes may fail. */
+  readonly minority: number;
+  readonly leases: typeof SHORT_LEASES | typeof LONG_LEASES;
+  /** A restarted or new node votes after this long, including the time that clients need to notice it. */
+  readonly awayMs: number;
+
+  constructor(size: number, scenario: Scenario, settings: readonly string[]) {
+    this.size = size;
+    this.minority = (size - 1) / 2;
+    this.leases = scenario === "maintenance" ? LONG_LEASES : SHORT_LEASES;
+    this.awayMs = 1.02 * this.leases.maxTtlMs + 3_500;
     this.settings = settings;
   }
 
   async start(): Promise<void> {
-    this.servers.push(...(await Promise.all(Array.from({ length: NODES }, () => this.#newServer()))));
+    this.servers.push(...(await Promise.all(Array.from({ length: this.size }, () => this.#newServer()))));
     this.proxies.push(...(await Promise.all(this.servers.map(({ port }) => startFaultProxy(port)))));
     const first = engineFor({ kind: "redlock", options: { ...this.spec.options, bootstrap: true } });
     await first.open();
@@ -46,12 +62,13 @@ class Nodes {
   /** What clients are told that are started from now on. */
   get spec(): EngineSpec & { kind: "redlock" } {
     const urls = this.proxies.map(({ address }) => `redis://${REDIS_AUTH}${address}`);
-    const options = { urls, maxTtlMs: MAX_TTL_MS, nodeTimeoutMs: 100, replaces: [...this.#replaces] };
+    const { maxTtlMs, nodeTimeoutMs } = this.leases;
+    const options = { urls, maxTtlMs, nodeTimeoutMs, replaces: [...this.#replaces] };
     return { kind: "redlock", options };
   }
 
-  get started(): number {
-    return NODES + this.#former.length;
+  get retired(): number {
+    return this.#former.length;
   }
 
   get replaced(): number {
@@ -64,7 +81,7 @@ class Nodes {
   }
 
   #votes(server: RedisServer): boolean {
-    return performance.now() - (this.#awayAtMs.get(server) ?? -Infinity) > AWAY_MS;
+    return performance.now() - (this.#awayAtMs.get(server) ?? -Infinity) > this.awayMs;
   }
 
   voting(): RedisServer[] {
@@ -79,7 +96,7 @@ class Nodes {
 
   async allVote(): Promise<void> {
     const lastMs = Math.max(0, ...this.servers.map((server) => this.#awayAtMs.get(server) ?? 0));
-    await sleep(Math.max(0, lastMs + AWAY_MS - performance.now()));
+    await sleep(Math.max(0, lastMs + this.awayMs - performance.now()));
   }
 
   /** The documented way: a new server, and a client that is told which one leaves. The former server runs on. */
@@ -95,7 +112,7 @@ class Nodes {
     await this.whileAway(server, async () => {
       const client = engineFor(this.spec);
       await client.open();
-      await sleep(AWAY_MS / 2);
+      await sleep(this.awayMs / 2);
       await client.close();
     });
   }
@@ -129,7 +146,7 @@ function restarts(nodes: Nodes): FaultKind[] {
   const one = (name: string, restart: (server: RedisServer) => Promise<void>): FaultKind => ({
     name,
     // With a majority gone, nobody is served until all may vote again: that is a fault of its own.
-    possible: () => nodes.away < 2,
+    possible: () => nodes.away < nodes.minority,
     async run(forMs, dice) {
       const server = dice.pick(nodes.voting());
       await nodes.whileAway(server, async () => {
@@ -158,11 +175,12 @@ function restarts(nodes: Nodes): FaultKind[] {
 }
 
 function replacements(nodes: Nodes): FaultKind[] {
-  const isCalm = (): boolean => nodes.away === 0 && nodes.started < MAX_SERVERS;
+  const isCalm = (): boolean => nodes.away === 0 && nodes.retired < MAX_EXTRA_SERVERS;
   return [
     {
       name: "nodes replaced",
-      possible: () => isCalm() && nodes.replaced < MAX_REPLACED,
+      // Clients with the first list of nodes must still know a majority of the current one.
+      possible: () => isCalm() && nodes.replaced < nodes.minority,
       run: (_, dice) => nodes.replace(dice.pick([...nodes.servers.keys()])),
     },
     {
@@ -173,18 +191,77 @@ function replacements(nodes: Nodes): FaultKind[] {
   ];
 }
 
-export async function redlockDeployment(seedDice: Dice): Promise<Deployment> {
-  const nodes = new Nodes(redisSettings(seedDice));
+function procedures(nodes: Nodes): Procedure[] {
+  const { servers, proxies, minority, awayMs } = nodes;
+  const pickMinority = (dice: Dice): RedisServer[] => {
+    const first = dice.whole(servers.length);
+    return [...servers, ...servers].slice(first, first + minority);
+  };
+  return [
+    {
+      name: "minorities down, then quarantined",
+      async run(stage) {
+        const victims = pickMinority(stage.dice);
+        await Promise.all(victims.map((server) => server.kill()));
+        await stage.steady(STEADY_MS);
+        await Promise.all(victims.map((server) => server.restart()));
+        await stage.steady(awayMs, 0);
+      },
+    },
+    {
+      name: "minorities frozen",
+      async run(stage) {
+        const victims = pickMinority(stage.dice);
+        for (const server of victims) server.freeze();
+        await stage.steady(STEADY_MS);
+        for (const server of victims) server.thaw();
+      },
+    },
+    {
+      name: "spaced rolling restarts",
+      async run(stage) {
+        // A majority is enough to replace every vote that a holder started with.
+        for (const server of servers.slice(0, minority + 1)) {
+          await server.restart();
+          await stage.steady(awayMs + nodes.leases.ttlMs / 3, 500);
+        }
+      },
+    },
+    {
+      name: "hasty rolling restarts",
+      impact: "outage",
+      async run() {
+        for (const server of servers.slice(0, minority + 1)) {
+          await server.restart();
+          await sleep(1_000);
+        }
+        await sleep(awayMs);
+      },
+    },
+    // The lease is too short to outlast the rotation.
+    { ...redisPasswordRotation(servers), impact: "outage" },
+    deadSubscribers(proxies),
+    lateDelivery(proxies, 3_000),
+  ];
+}
+
+export async function redlockDeployment(size: 3 | 5, seedDice: Dice, scenario: Scenario): Promise<Deployment> {
+  const nodes = new Nodes(size, scenario, redisSettings(seedDice));
   await nodes.start();
+  const { ttlMs, maxTtlMs } = nodes.leases;
   let wrongClockAtMs = -Infinity;
   return {
-    engine: "redlock",
-    what: `five servers; their clocks jump${unusual(nodes.settings)}`,
+    engine: size === 5 ? "redlock" : "redlock-3",
+    what: `${size} nodes${unusual(nodes.settings)}`,
     traits: engineFor(nodes.spec).traits,
     get spec() {
       return nodes.spec;
     },
-    ttlMs: 1_500,
+    compat: scenario === "maintenance" ? { urls: nodes.spec.options.urls as string[], maxTtlMs } : undefined,
+    ttlMs,
+    maxTtlMs,
+    // Nodes that restart empty lose the records of jobs.
+    withoutWorkloads: scenario === "crashes" ? ["jobs"] : [],
     roundingMs: 500,
     faults: [
       frozen("nodes frozen", (dice) => dice.pick(nodes.servers)),
@@ -194,7 +271,7 @@ export async function redlockDeployment(seedDice: Dice): Promise<Deployment> {
       {
         name: "majorities frozen",
         async run(forMs) {
-          const frozenOnes = nodes.servers.slice(0, 3);
+          const frozenOnes = nodes.servers.slice(0, nodes.minority + 1);
           for (const server of frozenOnes) server.freeze();
           await sleep(forMs);
           for (const server of frozenOnes) server.thaw();
@@ -211,6 +288,8 @@ export async function redlockDeployment(seedDice: Dice): Promise<Deployment> {
       }),
       ...networkFaults(nodes.proxies),
     ],
+    procedures: scenario === "maintenance" ? procedures(nodes) : [],
+    conditions: networkConditions(nodes.proxies),
     serving: async () => {
       await until("the nodes serve", async () => {
         const answers = await Promise.all(nodes.servers.map((server) => server.command("PING")));
@@ -218,7 +297,7 @@ export async function redlockDeployment(seedDice: Dice): Promise<Deployment> {
       });
       // Nodes that were restarted or are new, or whose clock was off, vote again.
       await nodes.allVote();
-      await sleep(Math.max(0, wrongClockAtMs + AWAY_MS - performance.now()));
+      await sleep(Math.max(0, wrongClockAtMs + nodes.awayMs - performance.now()));
     },
     leftovers: async () =>
       (await immortalKeys(nodes.servers)).filter((line) => !line.includes("key holdfast:redlock:")),

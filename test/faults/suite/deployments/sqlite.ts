@@ -4,9 +4,11 @@ import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
 import { temporaryDirectory } from "../../../../servers/exit-cleanup.ts";
-import { engineFor, type Deployment, type EngineSpec } from "../deployment.ts";
+import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
+import type { Dice } from "../dice.ts";
+import { STEADY_MS } from "../procedures.ts";
 
-export async function sqliteDeployment(): Promise<Deployment> {
+export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Deployment> {
   const directory = await temporaryDirectory("faults");
   const path = join(directory.path, "locks.db");
   const spec: EngineSpec = { kind: "sqlite", options: { path } };
@@ -35,7 +37,7 @@ export async function sqliteDeployment(): Promise<Deployment> {
     what: "one file",
     traits: first.traits,
     spec,
-    ttlMs: 1_500,
+    ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 1_500,
     roundingMs: 0,
     faults: [
       { name: "write locks held by others", run: (forMs) => hold(forMs, "BEGIN IMMEDIATE") },
@@ -50,9 +52,20 @@ export async function sqliteDeployment(): Promise<Deployment> {
         },
       },
     ],
+    procedures: [
+      { name: "write locks held by others", run: ({ dice }) => hold(dice.between(500, 4_000), "BEGIN IMMEDIATE") },
+      {
+        name: "online backups",
+        async run(stage) {
+          other.exec("BEGIN; SELECT count(*) FROM sqlite_schema");
+          await stage.steady(STEADY_MS, 0);
+          other.exec("ROLLBACK");
+        },
+      },
+    ],
     serving: async () => {},
     leftovers: async () => {
-      const rows = other.prepare("SELECT count(*) AS n FROM request").get();
+      const rows = other.prepare("SELECT count(*) AS n FROM request WHERE name NOT LIKE '%:%'").get();
       return rows?.["n"] === 0 ? [] : [`${String(rows?.["n"])} rows of requests`];
     },
     remains: async () => presences().map((file) => `the presence file ${file}`),

@@ -1,23 +1,38 @@
 /** An ensemble of three ZooKeeper servers: members are killed, frozen, cut off and restarted in turn; some seeds lose all data. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startEnsemble } from "../../../../servers/zookeeper-ensemble.ts";
 import { type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../../servers/zookeeper.ts";
-import { engineFor, type Deployment, type EngineSpec, type FaultKind } from "../deployment.ts";
+import {
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type FaultKind,
+  type Procedure,
+  type Scenario,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { hoarderKilled } from "../hoarder.ts";
-import { networkFaults } from "../network.ts";
+import { networkConditions, networkFaults } from "../network.ts";
+import { oneDown, STEADY_MS } from "../procedures.ts";
 import { frozen, frozenInTurn, restarted, until } from "../server-faults.ts";
 
-const TICK_MS = 500;
-const SYNC_LIMIT = 3;
-const LAG_MS = (SYNC_LIMIT + 1) * TICK_MS;
-const LEASE_MS = 2_500;
+const SHORT_SESSIONS = { tickTimeMs: 500, syncLimit: 3, sessionTimeoutMs: 4_500 };
+/** The settings of ZooKeeper's sample configuration. */
+const DEFAULTS = { tickTimeMs: 2_000, syncLimit: 5, sessionTimeoutMs: 30_000 };
+/** Only short ticks leave room for a much lower session limit. */
+const SHORT_TICKS = { tickTimeMs: 500, syncLimit: 4, sessionTimeoutMs: 30_000 };
+const LOW_SESSION_LIMIT_MS = 10_000;
 /** 3 MB of paths, with those that wait: no server could read the end of a session with so many again. */
 const HOARD = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
 
-export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
-  const forgets = seedDice.chance(0.5);
-  const ensemble = await startEnsemble({ tickTimeMs: TICK_MS, syncLimit: SYNC_LIMIT });
+export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {
+  const isPlanned = scenario === "maintenance";
+  const forgets = !isPlanned && seedDice.chance(0.5);
+  const timing = isPlanned ? seedDice.pick([DEFAULTS, SHORT_TICKS]) : SHORT_SESSIONS;
+  const { tickTimeMs, syncLimit, sessionTimeoutMs } = timing;
+  const lagMs = (syncLimit + 1) * tickTimeMs;
+  const ensemble = await startEnsemble({ tickTimeMs, syncLimit });
   const { servers } = ensemble;
   const proxies = await Promise.all(servers.map(({ port }) => startFaultProxy(port)));
   const spec: EngineSpec = {
@@ -25,8 +40,8 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
     options: {
       auth,
       servers: proxies.map(({ address }) => address).join(","),
-      sessionTimeoutMs: LEASE_MS + LAG_MS,
-      connectTimeoutMs: 5_000,
+      sessionTimeoutMs,
+      connectTimeoutMs: isPlanned ? undefined : 5_000,
     },
   };
   const leader = (): Promise<ZooKeeperServer> => ensemble.leader();
@@ -42,11 +57,11 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
   };
   return {
     engine: "zookeeper",
-    what: `an ensemble of three${forgets ? "; it loses all data now and then" : ""}`,
+    what: `an ensemble of three, tickTime ${tickTimeMs}, syncLimit ${syncLimit}${forgets ? "; it loses all data now and then" : ""}`,
     traits: engineFor(spec).traits,
     spec,
-    ttlMs: LEASE_MS,
-    roundingMs: LAG_MS + 2 * TICK_MS,
+    ttlMs: sessionTimeoutMs - lagMs,
+    roundingMs: lagMs + 2 * tickTimeMs,
     faults: [
       ...[
         restarted("leaders killed and restarted", leader),
@@ -62,6 +77,24 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
       hoarderKilled(spec, HOARD),
       ...networkFaults(proxies),
     ],
+    procedures: [
+      oneDown("followers down", follower),
+      oneDown("leaders down", leader),
+      // A client notices a silent server within about half a lease, and followers a silent leader after syncLimit.
+      staysFrozen("followers frozen", follower, sessionTimeoutMs / 2),
+      staysFrozen("leaders frozen", leader, sessionTimeoutMs / 2 + 2_000),
+      {
+        name: "spaced rolling restarts",
+        async run(stage) {
+          for (const server of servers) {
+            await server.restart();
+            await stage.steady(4_000);
+          }
+        },
+      },
+      ...(timing === SHORT_TICKS ? [lowerSessionLimit(servers, sessionTimeoutMs)] : []),
+    ],
+    conditions: networkConditions(proxies),
     serving: () =>
       until("the ensemble serves", async () => {
         const modes = await Promise.all(servers.map((server) => server.mode()));
@@ -86,6 +119,39 @@ export async function zookeeperDeployment(seedDice: Dice): Promise<Deployment> {
     stop: async () => {
       await Promise.all(proxies.map((proxy) => proxy.close()));
       await ensemble.stop();
+    },
+  };
+}
+
+function staysFrozen(name: string, choose: (dice: Dice) => Promise<ZooKeeperServer>, settleMs: number): Procedure {
+  return {
+    name,
+    async run(stage) {
+      const server = await choose(stage.dice);
+      server.freeze();
+      // A new client may try the frozen server first, so requests can be slow for as long as it is frozen.
+      await sleep(settleMs + STEADY_MS / 2);
+      server.thaw();
+    },
+  };
+}
+
+/** Sessions renegotiate their timeout when they reconnect. A client that is then paused for longer loses its session. */
+function lowerSessionLimit(servers: readonly ZooKeeperServer[], normalMs: number): Procedure {
+  const setLimit = async (maxSessionTimeout: number): Promise<void> => {
+    for (const server of servers) {
+      server.configure({ maxSessionTimeout });
+      await server.restart();
+    }
+  };
+  return {
+    name: "session limits lowered",
+    impact: "outage",
+    async run(stage) {
+      await setLimit(LOW_SESSION_LIMIT_MS);
+      await sleep(3_000);
+      for (let turn = 0; turn < 2; turn++) await stage.pauseClient(LOW_SESSION_LIMIT_MS + 3_000);
+      await setLimit(normalMs);
     },
   };
 }

@@ -1,0 +1,17 @@
+import type { Period } from "../../../engine-kit/history/checks/starvation.ts";
+
+/** Decides which faults happen in a run, and when. */
+export interface Injector {
+  /** How often each kind of fault has happened. */
+  readonly counts: Readonly<Record<string, number>>;
+  /** What went wrong with clients that ended during the run. */
+  readonly complaints: readonly string[];
+  readonly quietPeriods: readonly Period[];
+  readonly hadBursts: boolean;
+  /** The faults in progress, for progress reports. */
+  readonly now: string;
+  /** Injects faults until `endMs`, and resolves when the last one has been undone. */
+  until(endMs: number): Promise<void>;
+  /** Called when the servers work again. */
+  calmed(): void;
+}

@@ -1,0 +1,151 @@
+/**
+ * The maintenance scenario: procedures and degraded states that the engine claims to tolerate, under long leases. A
+ * network condition, client turnover and visiting processes run concurrently with them.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { HistoryRecorder, Impact } from "../../../engine-kit/history/index.ts";
+import type { Deployment, Procedure, Stage } from "./deployment.ts";
+import { Dice } from "./dice.ts";
+import type { Fleet } from "./fleet.ts";
+import type { Injector } from "./injector.ts";
+
+/** How long clients may need to notice that the servers have changed: a backoff, and a reconnect. */
+const SETTLE_MS = 3_000;
+/** How long the checks apply in full between two procedures. A waiter's keep-alive takes 3.3 s. */
+const REST_MS = [5_000, 8_000] as const;
+const CLIENT_REST_MS = [4_000, 12_000] as const;
+const VISITOR_REST_MS = [2_000, 6_000] as const;
+
+export class Maintenance implements Injector {
+  readonly counts: Record<string, number> = {};
+  readonly complaints: string[] = [];
+  readonly quietPeriods = [];
+  readonly hadBursts = false;
+  now = "nothing";
+  readonly #deployment: Deployment;
+  readonly #fleet: Fleet;
+  readonly #recorder: HistoryRecorder;
+  readonly #seed: number;
+  /** Client faults run one at a time, so that none meets a paused or departing client. */
+  #clientFault: Promise<unknown> = Promise.resolve();
+
+  constructor(deployment: Deployment, fleet: Fleet, recorder: HistoryRecorder, seed: number) {
+    this.#deployment = deployment;
+    this.#fleet = fleet;
+    this.#recorder = recorder;
+    this.#seed = seed;
+  }
+
+  async until(endMs: number): Promise<void> {
+    const over = new AbortController();
+    const dice = (lane: number): Dice => new Dice(4 * this.#seed + lane);
+    await Promise.all([
+      this.#runProcedures(dice(0), endMs).finally(() => over.abort()),
+      this.#varyNetwork(dice(1), over.signal),
+      this.#disturbClients(dice(2), endMs, over.signal),
+      this.#sendVisitors(dice(3), over.signal),
+    ]);
+  }
+
+  calmed(): void {}
+
+  /** Runs every procedure once, in random order, before it repeats any. */
+  async #runProcedures(dice: Dice, endMs: number): Promise<void> {
+    const { procedures } = this.#deployment;
+    let deck: Procedure[] = [];
+    await sleep(SETTLE_MS);
+    do {
+      if (deck.length === 0) deck = [...procedures];
+      const [procedure] = deck.splice(dice.whole(deck.length), 1);
+      if (procedure !== undefined) await this.#run(procedure, dice);
+      await sleep(dice.between(...REST_MS));
+    } while (performance.now() < endMs);
+  }
+
+  async #run(procedure: Procedure, dice: Dice): Promise<void> {
+    const { name, impact = "delay", breaksExclusion = false } = procedure;
+    this.#count(name);
+    this.now = name;
+    let endTransition: (() => void) | undefined = this.#begin(name, impact, breaksExclusion);
+    const stage: Stage = {
+      dice,
+      steady: async (forMs, settleMs = SETTLE_MS) => {
+        await sleep(settleMs);
+        endTransition?.();
+        const end = this.#begin(`${name} (steady state)`, "none");
+        await sleep(forMs);
+        end();
+        endTransition = this.#begin(name, impact === "outage" && !breaksExclusion ? impact : "delay");
+      },
+      pauseClient: (forMs) => this.#exclusively(() => this.#fleet.pause(dice.pick(this.#fleet.writers), forMs)),
+    };
+    await procedure.run(stage);
+    await sleep(SETTLE_MS);
+    endTransition();
+    this.now = "nothing";
+  }
+
+  async #varyNetwork(dice: Dice, signal: AbortSignal): Promise<void> {
+    const { conditions = [] } = this.#deployment;
+    while (conditions.length > 0 && (await rest(dice, REST_MS, signal))) {
+      const { name, begin } = dice.pick(conditions);
+      this.#count(name);
+      const endRecord = this.#begin(name, "none");
+      const end = begin(dice);
+      await rest(dice, CLIENT_REST_MS, signal);
+      end();
+      endRecord();
+    }
+  }
+
+  async #disturbClients(dice: Dice, endMs: number, signal: AbortSignal): Promise<void> {
+    const fleet = this.#fleet;
+    while (await rest(dice, CLIENT_REST_MS, signal)) {
+      await this.#exclusively(async () => {
+        const client = dice.pick(fleet.writers);
+        const kind = dice.next();
+        if (kind < 0.5) {
+          this.#count("clients paused");
+          await fleet.pause(client, dice.between(20, 1_500));
+        } else if (kind < 0.8) {
+          this.#count("clients closed");
+          this.complaints.push(...(await fleet.retire(client)));
+        } else if (performance.now() + this.#deployment.ttlMs < endMs) {
+          // A later kill would only prolong the run until the victim's leases expire.
+          this.#count("clients killed");
+          await fleet.replace(client);
+        }
+      });
+    }
+  }
+
+  async #sendVisitors(dice: Dice, signal: AbortSignal): Promise<void> {
+    if (this.#deployment.spec === undefined) return;
+    while (await rest(dice, VISITOR_REST_MS, signal)) {
+      this.#count("processes that lock and exit");
+      this.complaints.push(...(await this.#fleet.visit()));
+    }
+  }
+
+  #exclusively(fault: () => Promise<void>): Promise<void> {
+    const done = this.#clientFault.then(fault);
+    this.#clientFault = done.catch(() => {});
+    return done;
+  }
+
+  /** Records a disturbance, and returns the function that ends it. */
+  #begin(what: string, impact: Impact, breaksExclusion = false): () => void {
+    const fault = this.#recorder.newId();
+    this.#recorder.tell({ kind: "disturbed", fault, what, impact, breaksExclusion });
+    return () => this.#recorder.tell({ kind: "calmed", fault });
+  }
+
+  #count(name: string): void {
+    this.counts[name] = (this.counts[name] ?? 0) + 1;
+  }
+}
+
+/** Resolves to false if `signal` aborts first. */
+function rest(dice: Dice, [minMs, maxMs]: readonly [number, number], signal: AbortSignal): Promise<boolean> {
+  return sleep(dice.between(minMs, maxMs), true, { signal }).catch(() => false);
+}

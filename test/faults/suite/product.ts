@@ -1,0 +1,47 @@
+/**
+ * The Holdfast under test: this checkout, or the built release in the directory that `RELEASE_VARIABLE` names. Child
+ * processes and threads inherit the choice. Entry points load on demand, which keeps short-lived clients cheap.
+ */
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import type * as Core from "../../../src/core/index.ts";
+import type * as Mysql from "../../../src/engines/mysql/index.ts";
+import type * as Postgres from "../../../src/engines/postgres/index.ts";
+import type * as Redis from "../../../src/engines/redis/index.ts";
+import type * as Redlock from "../../../src/engines/redlock/index.ts";
+import type * as Sqlite from "../../../src/engines/sqlite/index.ts";
+import type * as ZooKeeper from "../../../src/engines/zookeeper/index.ts";
+import type * as Main from "../../../src/index.ts";
+import type * as RedlockCompat from "../../../src/integrations/redlock-compat/index.ts";
+import type * as Thread from "../../../src/thread/index.ts";
+
+export const RELEASE_VARIABLE = "HOLDFAST_FAULTS_RELEASE";
+
+interface EntryPoints {
+  ".": typeof Main;
+  core: typeof Core;
+  thread: typeof Thread;
+  "integrations/redlock-compat": typeof RedlockCompat;
+  "engines/mysql": typeof Mysql;
+  "engines/postgres": typeof Postgres;
+  "engines/redis": typeof Redis;
+  "engines/redlock": typeof Redlock;
+  "engines/sqlite": typeof Sqlite;
+  "engines/zookeeper": typeof ZooKeeper;
+}
+
+const require = createRequire(import.meta.url);
+
+export function product<Directory extends keyof EntryPoints>(directory: Directory): EntryPoints[Directory] {
+  const release = process.env[RELEASE_VARIABLE];
+  const path =
+    release === undefined
+      ? join(import.meta.dirname, "../../../src", directory, "index.ts")
+      : join(release, "dist", directory, "index.js");
+  return require(path) as EntryPoints[Directory];
+}
+
+/** The code of one of Holdfast's errors, or undefined for any other value. */
+export function errorCode(error: unknown): Main.ErrorCode | undefined {
+  return error instanceof product(".").HoldfastError ? error.code : undefined;
+}

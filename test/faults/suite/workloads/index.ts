@@ -1,0 +1,26 @@
+/** Every workload, by the name that `--workload` takes. */
+import { contention } from "./contention.ts";
+import { elections, longHolds, observers, reads } from "./elections.ts";
+import { evictions, jobs, queues, rateLimits, sets, transfers } from "./recipes.ts";
+import { redlockApi } from "./redlock-api.ts";
+import { shortLivedManagers } from "./short-lived.ts";
+import type { Workload } from "./workload.ts";
+
+export const WORKLOADS: Readonly<Record<string, Workload>> = {
+  contention,
+  queues,
+  sets,
+  "rate-limits": rateLimits,
+  transfers,
+  evictions,
+  jobs,
+  "long-holds": longHolds,
+  elections,
+  reads,
+  observers,
+  "short-lived": shortLivedManagers,
+  "redlock-api": redlockApi,
+};
+
+/** The workloads of the client that never writes, and so never learns from an error that its server was demoted. */
+export const READ_ONLY_WORKLOADS: readonly string[] = ["reads", "observers"];

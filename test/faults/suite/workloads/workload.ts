@@ -1,0 +1,12 @@
+import type { Actor, WorkerSetting } from "../actor.ts";
+import type { Dice } from "../dice.ts";
+
+/** A way to use locks. A workload knows nothing about faults or checks; it only records what it does. */
+export interface Workload {
+  /** How many rounds run concurrently in each client. Default: 1. */
+  readonly lanes?: number;
+  /** Whether the deployment supports it. Default: always. */
+  readonly needs?: (setting: WorkerSetting) => boolean;
+  /** Repeated until the run ends. */
+  round(actor: Actor, dice: Dice): Promise<void>;
+}
