@@ -1,9 +1,9 @@
 /** Puts events together: one `Operation` per request, with everything that is known of it. */
-import type { Abandoned, HistoryEvent, Observed, Ran } from "./event.ts";
+import type { Abandoned, AnyEvent, Observed, Ran } from "./event.ts";
 import type { Absence, Disturbance, Eviction, History, Operation, Write } from "./operation.ts";
 
 /** `events` in the order of their time, as `readHistory` returns them. Throws for an event of an unknown request. */
-export function assemble(events: readonly HistoryEvent[]): History {
+export function assemble(events: readonly AnyEvent[]): History {
   const assembly = new Assembly();
   for (const event of events) assembly.add(event);
   return assembly.history(events[0]?.atMs ?? 0, events.at(-1)?.atMs ?? 0);
@@ -26,7 +26,7 @@ class Assembly {
   readonly #jobRuns: Ran[] = [];
   readonly #abandoned: Abandoned[] = [];
 
-  add(event: HistoryEvent): void {
+  add(event: AnyEvent): void {
     switch (event.kind) {
       case "requested":
         this.#request(event.id, event);
@@ -115,7 +115,7 @@ class Assembly {
       operation.eviction = first.get(`${operation.token} ${operation.name}`);
   }
 
-  #request(id: string, event: HistoryEvent & { kind: "requested" }): void {
+  #request(id: string, event: AnyEvent & { kind: "requested" }): void {
     const { process, name, mode, limit, atMs: requestedAtMs } = event;
     const operation: Operation = {
       id,
@@ -144,7 +144,7 @@ class Assembly {
     alive.add(operation);
   }
 
-  #live(operation: Operation, event: HistoryEvent): void {
+  #live(operation: Operation, event: AnyEvent): void {
     const { atMs } = event;
     switch (event.kind) {
       case "queued":
@@ -185,7 +185,7 @@ class Assembly {
     }
   }
 
-  #write(event: HistoryEvent & { kind: "writing" | "written" | "applied" }): void {
+  #write(event: AnyEvent & { kind: "writing" | "written" | "applied" }): void {
     if (event.kind === "writing") {
       const { write: id, resource, atMs: startedAtMs } = event;
       const operation = this.#operation(event.id);

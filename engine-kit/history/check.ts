@@ -8,7 +8,7 @@ import { type Period, starvation } from "./checks/starvation.ts";
 import { tokens } from "./checks/tokens.ts";
 import { writes } from "./checks/writes.ts";
 import { draw } from "./drawing.ts";
-import type { HistoryEvent } from "./event.ts";
+import type { AnyEvent } from "./event.ts";
 import { groupBy, type History } from "./operation.ts";
 import { strictViolations } from "./strict/check.ts";
 import type { StrictOptions } from "./strict/evidence.ts";
@@ -36,19 +36,19 @@ export interface HistoryReport<Kind extends Check = Judged> {
   readonly grants: number;
   readonly writes: number;
   /** Renders a violation as a text timeline. */
-  readonly draw: (violation: Violation<Check>) => string;
+  readonly draw: (violation: Violation<Kind>) => string;
 }
 
 /** Checks `events`, which must be in time order, as `readHistory` returns them. `strict` adds the checks of `StrictCheck`. */
 export function checkHistory(
-  events: readonly HistoryEvent[],
+  events: readonly AnyEvent[],
   options: HistoryOptions & { readonly strict: StrictOptions },
 ): HistoryReport<Check>;
-export function checkHistory(events: readonly HistoryEvent[], options?: HistoryOptions): HistoryReport;
+export function checkHistory(events: readonly AnyEvent[], options?: HistoryOptions): HistoryReport;
 export function checkHistory(
-  events: readonly HistoryEvent[],
+  events: readonly AnyEvent[],
   options: HistoryOptions & { readonly strict?: StrictOptions } = {},
-): HistoryReport<Check> {
+): HistoryReport<Check> | HistoryReport {
   const history = assemble(events);
   const strict = options.strict === undefined ? [] : strictViolations(history, options.strict);
   const found = [...judge(history, options), ...strict].sort((left, right) => left.fromMs - right.fromMs);
@@ -58,7 +58,7 @@ export function checkHistory(
     requests: history.operations.length,
     grants: history.operations.filter(({ grantedAtMs }) => grantedAtMs !== undefined).length,
     writes: history.writes.length,
-    draw: (violation) => draw(history, violation),
+    draw: (violation: Violation<Check>) => draw(history, violation),
   };
 }
 

@@ -200,14 +200,6 @@ export type HistoryEvent =
   | Queued
   | Granted
   | Held
-  | Renewing
-  | Reserving
-  | Evicting
-  | Evicted
-  | Observed
-  | Ran
-  | Abandoned
-  | Stalled
   | Lost
   | Releasing
   | Released
@@ -222,5 +214,13 @@ export type HistoryEvent =
   | Calmed
   | Ended;
 
+/**
+ * The events that only the strict checks need. They are not part of `HistoryEvent`, because a history contains them only
+ * if its own program records them.
+ */
+export type StrictEvent = Renewing | Reserving | Evicting | Evicted | Observed | Ran | Abandoned | Stalled;
+
+export type AnyEvent = HistoryEvent | StrictEvent;
+
 /** An event as its process reports it; the time and the process are added. */
-export type Untold<E> = E extends HistoryEvent ? Omit<E, keyof Told> : never;
+export type Untold<E> = E extends AnyEvent ? Omit<E, keyof Told> : never;

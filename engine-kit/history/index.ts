@@ -1,7 +1,7 @@
 /** Histories of locks: recorded by any number of processes, checked against the promises of the model. */
 export { checkHistory, countByPromise, type HistoryOptions, type HistoryReport } from "./check.ts";
 export type { StrictOptions } from "./strict/evidence.ts";
-export type { HistoryEvent, Impact } from "./event.ts";
+export type { HistoryEvent, Impact, StrictEvent } from "./event.ts";
 export {
   historyArray,
   historyFile,

@@ -2,7 +2,7 @@
 import { openSync, closeSync, readFileSync, writeSync } from "node:fs";
 import { systemClock, type Clock } from "../../src/runtime/clock.ts";
 import type { LockMode } from "../../src/index.ts";
-import type { HistoryEvent, Untold } from "./event.ts";
+import type { AnyEvent, HistoryEvent, Untold } from "./event.ts";
 
 /** The destination of one process's events. */
 export interface HistorySink {
@@ -95,8 +95,8 @@ export class HistoryRecorder {
     return (found) => this.tell({ kind: "evicted", eviction, found });
   }
 
-  tell(event: Untold<HistoryEvent>, atMs: number = this.#clock.monotonicMs()): void {
-    this.#sink.write({ atMs, process: this.process, ...event });
+  tell(event: Untold<AnyEvent>, atMs: number = this.#clock.monotonicMs()): void {
+    this.#sink.write({ atMs, process: this.process, ...event } as HistoryEvent);
   }
 
   newId(): string {

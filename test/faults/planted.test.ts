@@ -3,6 +3,7 @@
  * same scenes with Holdfast on the same servers break nothing.
  */
 import assert from "node:assert/strict";
+import { monitorEventLoopDelay } from "node:perf_hooks";
 import { after, before, describe, test } from "node:test";
 import { startMariadb, type MariadbServer } from "../../servers/mariadb.ts";
 import { startRedis, type RedisServer } from "../../servers/redis.ts";
@@ -183,14 +184,19 @@ void describe("planted faults", { concurrency: 1 }, () => {
     void test(
       `caught: ${planted.what}`,
       timingSensitive("the steps of the race must reach the server in order", async (context, scale) => {
+        const delays = monitorEventLoopDelay({ resolution: 5 });
+        delays.enable();
         const { found, drawn } = await play(
           planted,
           (owner, doors) => planted.plant(running(), owner, doors),
           true,
           scale,
         );
-        // The checker is deterministic: if it could not see the bug, every attempt would fail.
-        for (const promise of planted.caught) assumeTiming(promise in found, `the race violated ${promise}`);
+        delays.disable();
+        const missed = planted.caught.filter((promise) => !(promise in found));
+        // Only a measured delay permits another attempt. The steps of a race are at least 100 ms apart.
+        if (missed.length > 0) assumeTiming(delays.max / 1e6 < 20 * scale, "the machine ran the steps on time");
+        assert.deepEqual(missed, []);
         context.diagnostic(drawn.split("\n")[0] ?? "");
       }),
     );

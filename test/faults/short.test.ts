@@ -9,7 +9,7 @@ import { runFaults } from "./suite/run.ts";
 /** For the long form: the unconfirmed failover breaks exclusion, which is excused; Galera is slow, and has tests of its own. */
 const LONG = ["redis-failover-unconfirmed", "mysql-galera"];
 /** Further deployments of an engine, for `npm run test:all`. */
-const FURTHER = process.env["HOLDFAST_ALL"] === "1" ? [] : ["redis-cluster", "redis-failover"];
+const FURTHER = process.env["HOLDFAST_ALL"] === "1" ? [] : ["redis-cluster", "redis-failover", "redlock-3"];
 const ENGINES = Object.keys(DEPLOYMENTS).filter((engine) => ![...LONG, ...FURTHER].includes(engine));
 const FAULT_SECONDS = 4;
 /** That anything happened. A slow machine grants 30, a fast one hundreds. */

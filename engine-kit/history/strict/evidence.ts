@@ -11,6 +11,8 @@ export interface StrictOptions {
   readonly waiterLeaseMs?: number | undefined;
   /** How long a handoff, or a withdrawal in the background, may take. Stalls do not count. */
   readonly promptMs: number;
+  /** A fault may restart the lease of an abandoned request, as a new ZooKeeper leader does. Default: false. */
+  readonly faultsRestartLeases?: boolean | undefined;
   /** Whether the engine serves the requests of one process in order. Default: false. */
   readonly processOrder?: boolean | undefined;
   /** How soon a holder learns of its eviction. Default: not checked. */
@@ -93,7 +95,14 @@ export class Evidence {
     const lastCommandMs = this.#afterRunning(Math.max(endMs, ...delays.map(({ toMs }) => toMs)));
     const leaseMs = Math.max(this.longestLeaseMs(operation), minHoldMs, reservedForMs);
     // The store may grant an abandoned waiter just before its lease expires, which starts another lease.
-    return lastCommandMs + (grantedAtMs === undefined ? 2 : 1) * leaseMs + (this.options.expiryLagMs ?? 0);
+    const lingerMs = (grantedAtMs === undefined ? 2 : 1) * leaseMs + expiryLagMs;
+    let fromMs = lastCommandMs;
+    while (this.options.faultsRestartLeases === true && fromMs < Infinity) {
+      const restartsMs = [...this.faults.allOverlapping(fromMs, fromMs + lingerMs)].map(({ toMs }) => toMs);
+      if (!restartsMs.some((atMs) => atMs > fromMs)) break;
+      fromMs = Math.max(...restartsMs);
+    }
+    return fromMs + lingerMs;
   }
 
   /** Whether another request held the lock around the time of the kill, so that this one cannot have begun a holder's lease. */

@@ -85,7 +85,7 @@ export class Fleet {
     const code = await runVisitor(this.#context, name, this.#setting(0, []));
     // The client may be killed or closed meanwhile.
     await this.writers[this.#visits % WRITERS]?.probe(name).catch(() => {});
-    return code === 0 ? [] : [`${name} ended with exit code ${code}`];
+    return code === 0 ? [] : [`${name} ended with exit code ${String(code)}`];
   }
 
   async finish(): Promise<void> {

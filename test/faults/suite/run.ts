@@ -55,6 +55,7 @@ export interface RunOptions {
 const PROGRESS_EVERY_MS = 5_000;
 const EXAMPLES_PER_KIND = 2;
 const CALM_MS = 90_000;
+const MAX_WAITER_LEASE_MS = 10_000;
 /** Less than half of the 3.3 s between a waiter's keep-alives, and three times the longest polling interval. */
 const PROMPT_MS = 1_500;
 /** A holder that cannot be notified polls twice a second. */
@@ -228,6 +229,8 @@ class Run {
       complete: true,
       strict: {
         leaseMs: ttlMs,
+        waiterLeaseMs: traits.lease === "lease" && traits.fair ? Math.min(ttlMs, MAX_WAITER_LEASE_MS) : undefined,
+        faultsRestartLeases: traits.lease === "session",
         expiryLagMs: roundingMs,
         promptMs: PROMPT_MS,
         processOrder: traits.fair,

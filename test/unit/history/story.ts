@@ -1,11 +1,11 @@
 /** Histories written by hand: short sentences, times in ms. */
-import type { HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
+import type { AnyEvent, HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
 import { checkHistory, countByPromise, type HistoryOptions } from "../../../engine-kit/history/index.ts";
 
 export class Story {
   readonly events: HistoryEvent[] = [];
 
-  tell(process: string, atMs: number, event: Untold<HistoryEvent>): this {
+  tell(process: string, atMs: number, event: Untold<AnyEvent>): this {
     this.events.push({ atMs, process, ...event });
     return this;
   }

@@ -120,3 +120,11 @@ test("job-once and campaign", () => {
   assert.deepEqual(verdict(ran("1")), { "job-once": 1 });
   assert.deepEqual(verdict(new Story().tell("a", 1, { kind: "abandoned", name: "n", why: "CONFIG" })), { campaign: 1 });
 });
+
+test("a fault can restart the session of a killed holder", () => {
+  const story = new Story().holds("a", [10, 30_000]).tell("judge", 100, { kind: "killed", victim: "a" });
+  const { history } = fault(handoffAt(55_000, story), 20_000, 25_000, "delay");
+  const found = (faultsRestartLeases: boolean) =>
+    checkHistory(history, { strict: { ...strict, faultsRestartLeases } }).violations.length;
+  assert.deepEqual([found(false), found(true)], [1, 0]);
+});

@@ -153,10 +153,10 @@ async function primaryAndStandby(): Promise<Deployment> {
 }
 
 /** The first of `servers` must replicate to the others. */
-export function mysqlPasswordRotation(servers: () => readonly MariadbServer[]): Procedure {
+export function mysqlPasswordRotation(servers: () => readonly [MariadbServer, ...MariadbServer[]]): Procedure {
   return passwordRotation(
     async (isAccepted) => {
-      const server = servers()[0]!;
+      const [server] = servers();
       const { username, password } = new URL(server.url);
       await server.query("ALTER USER ?@'%' IDENTIFIED BY ?", [username, isAccepted ? password : "rotated"]);
     },

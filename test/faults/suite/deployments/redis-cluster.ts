@@ -37,7 +37,8 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
     await moveSlot(nodes, slot, from, dice.pick(nodes.filter((node) => node !== from)), forMs / PAUSES);
   };
   const failOver = async (shard: number): Promise<void> => {
-    const [master, replica] = [nodes[shard]!, replicas[shard]!];
+    const [master, replica] = [nodes[shard], replicas[shard]];
+    if (master === undefined || replica === undefined) throw new Error(`shard ${shard} has no replica`);
     await replicating(async () => master, 1);
     await replica.command("CLUSTER", "FAILOVER");
     await replicating(async () => replica, 1);

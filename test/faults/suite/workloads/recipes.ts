@@ -40,7 +40,11 @@ export const sets: Workload = {
       for (const request of requests.values()) request.refused(why);
     }
     if (set !== undefined) {
-      for (const lock of set.locks) actor.granted(lock, requests.get(lock.name)!);
+      for (const lock of set.locks) {
+        const request = requests.get(lock.name);
+        if (request === undefined) throw new Error(`the set contains ${lock.name}, which was not requested`);
+        actor.granted(lock, request);
+      }
       await actor.pause(dice.between(0, 20));
       for (const request of requests.values()) request.releasing();
       await set.release();
