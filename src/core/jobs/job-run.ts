@@ -8,7 +8,7 @@ import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
 import { closedInstead, type Hold } from "../locks/hold.ts";
 import { labelled, withLabel } from "../locks/label.ts";
-import type { Wanted } from "../locks/options.ts";
+import type { ResolvedRequest } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { isStoreFailure, Restarts } from "../locks/restarts.ts";
 import { markersOf } from "./hold-markers.ts";
@@ -87,14 +87,14 @@ export class JobRun {
     return { status: "running", ...this.#describe(holder), skipped: !isThisRun };
   }
 
-  async attempt<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+  async attempt<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { warn, backfill } = attempt;
     if (!backfill) warn(warnings.unsafeZone(this.#name, this.#occurrence));
-    const result = await this.#outlastOutages(wanted, attempt);
+    const result = await this.#outlastOutages(resolved, attempt);
     if (result.status === "running" && result.skipped) warn(warnings.skipped(this.#name, result));
     if (result.status === "ran" || this.period.startMs === null || backfill) return result;
     // The result stands even if this read fails.
-    const state = await this.#requests.interruptible(this.#records.readState(), wanted.signal).catch(() => null);
+    const state = await this.#requests.interruptible(this.#records.readState(), resolved.signal).catch(() => null);
     if (state !== null) warn(await warnings.disagreement(this.#name, this.#occurrence, state));
     if (result.status === "done") {
       // The history has the time on a host's clock, which is comparable even if the store's clock is wrong.
@@ -105,36 +105,36 @@ export class JobRun {
     return result;
   }
 
-  async #outlastOutages<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+  async #outlastOutages<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { clock } = this.#requests;
-    const untilMs = clock.monotonicMs() + wanted.waitMs;
+    const untilMs = clock.monotonicMs() + resolved.waitMs;
     const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-    const restarts = new Restarts(this.#requests, wanted);
-    for (let { waitMs } = wanted; ; waitMs = leftMs()) {
+    const restarts = new Restarts(this.#requests, resolved);
+    for (let { waitMs } = resolved; ; waitMs = leftMs()) {
       try {
-        return await this.#lockAndRun({ ...wanted, waitMs }, attempt);
+        return await this.#lockAndRun({ ...resolved, waitMs }, attempt);
       } catch (error) {
         if (this.#phase === "committed") throw error;
         if (leftMs() === 0 || !restarts.allows(error, this.#phase === "locked")) throw beforeStart(error);
       }
       this.#phase = "unlocked";
-      await this.#requests.interruptible(restarts.pause(wanted.signal, leftMs()), wanted.signal);
+      await this.#requests.interruptible(restarts.pause(resolved.signal, leftMs()), resolved.signal);
     }
   }
 
-  async #lockAndRun<T>(wanted: Wanted, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+  async #lockAndRun<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { clock, client } = this.#requests;
     const backoff = new Backoff(clock, 10, 1_000);
     for (let attempts = 1; ; attempts++) {
-      const waitMs = attempts === 1 ? wanted.waitMs : 0;
+      const waitMs = attempts === 1 ? resolved.waitMs : 0;
       // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
-      const status = await this.#requests.interruptible(this.#state(), wanted.signal);
+      const status = await this.#requests.interruptible(this.#state(), resolved.signal);
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
       let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
         this.#requests.checkOpen();
-        return await this.#requests.scoped(this.#name, { ...wanted, waitMs, value: this.#id }, (lock) => {
-          result = this.#run(lock as HeldLock, withLabel(client, wanted.label), attempt);
+        return await this.#requests.scoped(this.#name, { ...resolved, waitMs, value: this.#id }, (lock) => {
+          result = this.#run(lock as HeldLock, withLabel(client, resolved.label), attempt);
           return result;
         });
       } catch (error) {
@@ -143,7 +143,7 @@ export class JobRun {
         // A refusal does not prove that the job is running: after a split vote, every contender is refused.
         if (attempts === MAX_ATTEMPTS) throw new EngineUnavailableError(error.message, { cause: error });
       }
-      if (attempts > 1) await sleep(clock, backoff.next(), wanted.signal);
+      if (attempts > 1) await sleep(clock, backoff.next(), resolved.signal);
     }
   }
 

@@ -70,14 +70,14 @@ export async function describeJob(
  */
 export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boolean> {
   const requests = requestsOf(locks);
-  const wanted = requests.check(name, { waitMs: 0, minHoldMs: 0 });
+  const resolved = requests.check(name, { waitMs: 0, minHoldMs: 0 });
   const records = new JobRecords(markersOf(requests.engine), name);
   const forget = async (): Promise<boolean> => {
     if ((await records.readState()).schedule === null) return false;
     await records.deleteState();
     return true;
   };
-  return await requests.keeper.during(requests.scoped(name, wanted, forget));
+  return await requests.keeper.during(requests.scoped(name, resolved, forget));
 }
 
 function requestsOf(locks: ScheduledJobs): Requests {

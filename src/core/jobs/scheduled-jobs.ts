@@ -51,17 +51,17 @@ export async function oncePer<T>(
   if (typeof onWarning !== "function") throw new TypeError("onWarning must be a function");
   const { signal, ttlMs, maxHoldMs, graceMs, label } = options;
   // A minimum hold from the manager's defaults would block the next period.
-  const wanted = requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
+  const resolved = requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
   const selected = occurrenceOf(requests, options);
   const occurrence = selected instanceof Promise ? await selected : selected;
   const run = new JobRun(requests, name, occurrence);
-  wanted.signal?.throwIfAborted();
+  resolved.signal?.throwIfAborted();
   requests.checkOpen();
   // An exception in the listener must not interrupt the run between two writes.
   const warn = (warning: JobWarning | undefined): void => warning && queueMicrotask(() => onWarning(warning));
   let outcome: JobEvent["outcome"] = "failed";
   try {
-    const result = await requests.keeper.during(run.attempt(wanted, { callback, retryFailed, backfill, warn }));
+    const result = await requests.keeper.during(run.attempt(resolved, { callback, retryFailed, backfill, warn }));
     outcome = result.status === "running" && result.skipped ? "skipped" : result.status;
     return result;
   } finally {
@@ -100,8 +100,8 @@ export async function jobStatus(requests: Requests, name: string, schedule?: Giv
 export async function clearJob(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobPeriod | null> {
   const run = await currentRun(requests, name, schedule);
   if (run === null) return null;
-  const wanted = requests.check(name, { waitMs: 0, minHoldMs: 0 });
-  return await requests.keeper.during(requests.scoped(name, wanted, () => run.clear()));
+  const resolved = requests.check(name, { waitMs: 0, minHoldMs: 0 });
+  return await requests.keeper.during(requests.scoped(name, resolved, () => run.clear()));
 }
 
 async function currentRun(requests: Requests, name: string, given: GivenSchedule | undefined): Promise<JobRun | null> {

@@ -10,7 +10,7 @@ import { valueProblem } from "../contract/name.ts";
 import type { HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
 import { currentLeader, type Leader, observeLeader, type ObserveOptions, pause } from "./leader.ts";
-import { checkName, checkObject, filled, LEASE_OPTIONS, type LeaseOptions, type Wanted } from "./options.ts";
+import { checkName, checkObject, filled, LEASE_OPTIONS, type LeaseOptions, type ResolvedRequest } from "./options.ts";
 import type { Requests } from "./requests.ts";
 
 export interface CampaignOptions {
@@ -78,8 +78,8 @@ export class QueueElection implements Election {
     const { signal, value } = options ?? {};
     if (!(signal instanceof AbortSignal))
       throw new TypeError("lead requires the signal option, which ends the candidacy");
-    const wanted = this.#check({ signal, value });
-    while (!signal.aborted) if (await this.#leadOnce(wanted, callback, signal)) return;
+    const resolved = this.#check({ signal, value });
+    while (!signal.aborted) if (await this.#leadOnce(resolved, callback, signal)) return;
   }
 
   async leader(): Promise<Leader | null> {
@@ -91,7 +91,7 @@ export class QueueElection implements Election {
   }
 
   /** Campaigns, also through an outage, and serves one term. Resolves to whether `lead` is done. */
-  async #leadOnce(wanted: Wanted, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
+  async #leadOnce(resolved: ResolvedRequest, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
     const { clock, keeper, lifecycle } = this.#requests;
     const retry = new Backoff(clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
     for (;;) {
@@ -100,7 +100,7 @@ export class QueueElection implements Election {
         return (
           (await this.#requests.acquire(
             this.#name,
-            wanted,
+            resolved,
             (lock, hold) => (term = this.#serve(hold, lock, callback, signal)),
           )) === true
         );
@@ -135,7 +135,7 @@ export class QueueElection implements Election {
     }
   }
 
-  #check({ signal, value }: CampaignOptions): Wanted {
+  #check({ signal, value }: CampaignOptions): ResolvedRequest {
     if (value !== undefined) {
       if (typeof value !== "string") throw new TypeError("value must be a string");
       const problem = valueProblem(value);

@@ -16,7 +16,7 @@ import { refresh } from "./freshness.ts";
 import { textOf } from "./hand-over.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import type { Lifecycle } from "./lifecycle.ts";
-import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type Wanted } from "./options.ts";
+import { checkHandOver, checkRenewal, checkTtl, type RenewOptions, type ResolvedRequest } from "./options.ts";
 
 /** An alarm that fires this late indicates a blocked event loop. */
 const LATE_MS = 100;
@@ -65,19 +65,19 @@ export class Hold {
   #controller: AbortController | undefined;
   #event: HoldEvent | undefined;
 
-  constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, name: string, wanted: Wanted) {
+  constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, name: string, resolved: ResolvedRequest) {
     this.name = name;
-    this.mode = wanted.mode;
+    this.mode = resolved.mode;
     this.token = grant.token;
-    this.graceMs = wanted.graceMs;
-    this.isElection = wanted.isElection;
+    this.graceMs = resolved.graceMs;
+    this.isElection = resolved.isElection;
     this.grantedAtMs = keeper.clock.monotonicMs();
     this.#keeper = keeper;
     this.#lifecycle = lifecycle;
     this.#grant = grant;
     this.#renewal = new AutoRenewal(keeper, grant);
-    this.#limit = wanted.limit;
-    this.#maxHoldMs = wanted.maxHoldMs;
+    this.#limit = resolved.limit;
+    this.#maxHoldMs = resolved.maxHoldMs;
     lifecycle.add(this);
     if (held.hasSubscribers) held.publish(this.event);
     grant.onLoss((reason, detail) => this.#lose(reason === "expired" ? this.#expiry() : reason, detail));

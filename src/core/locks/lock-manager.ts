@@ -231,9 +231,9 @@ class EngineLockManager implements LockManager {
   async takeOver(text: string, options: LeaseOptions = {}): Promise<HeldLock | null> {
     const handedOver = readHandedOver(text);
     const { name, mode, limit } = handedOver;
-    const wanted = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
+    const resolved = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
     if (handedOver.token < 1n || handedOver.token > HIGHEST_TOKEN) return null;
-    return await this.#requests.takeOver(handedOver, wanted);
+    return await this.#requests.takeOver(handedOver, resolved);
   }
 
   async acquireAll(names: readonly string[], options: AcquireOptions = {}): Promise<LockSet> {

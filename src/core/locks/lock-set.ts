@@ -4,7 +4,7 @@ import type { LockMode } from "../contract/queue.ts";
 import { SET_BYTES } from "./backlog.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import type { Hold } from "./hold.ts";
-import { checkName, type RenewOptions, type Wanted } from "./options.ts";
+import { checkName, type RenewOptions, type ResolvedRequest } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { SetAcquisition } from "./set-acquisition.ts";
 
@@ -107,10 +107,14 @@ export function inByteOrder(names: readonly string[]): string[] {
 }
 
 /** Acquires all of `names`, which are sorted, or none. */
-export async function acquireSet(requests: Requests, names: readonly string[], wanted: Wanted): Promise<LockSet> {
-  const holds = await requests.backlog.run(SET_BYTES, () => new SetAcquisition(requests, names, wanted).run());
+export async function acquireSet(
+  requests: Requests,
+  names: readonly string[],
+  resolved: ResolvedRequest,
+): Promise<LockSet> {
+  const holds = await requests.backlog.run(SET_BYTES, () => new SetAcquisition(requests, names, resolved).run());
   const locks = holds.map((hold) => handleFor(hold));
   const runInside = (run: () => unknown): Promise<unknown> =>
     requests.nesting.inside(holds[0] as Hold, locks[0] as HeldLock, false, requests.lifecycle.beginWork(), run);
-  return Object.defineProperty(new HeldLockSet(wanted.mode, locks), RUN_INSIDE, { value: runInside });
+  return Object.defineProperty(new HeldLockSet(resolved.mode, locks), RUN_INSIDE, { value: runInside });
 }

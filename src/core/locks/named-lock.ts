@@ -14,7 +14,7 @@ import {
   type LeaseOptions,
   type RequestOptions,
   type TryOptions,
-  type Wanted,
+  type ResolvedRequest,
 } from "./options.ts";
 import { reenter } from "./reentrancy.ts";
 import type { Requests } from "./requests.ts";
@@ -84,12 +84,12 @@ export class RecipeLock implements NamedLock {
     second?: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
     const { options, run } = callbackOf(first, second);
-    const wanted = this.#checkRequest(options);
+    const resolved = this.#checkRequest(options);
     if (this.#recipe.reentrant) {
       const scope = this.#requests.nesting.entered(this.#name);
-      if (scope !== undefined) return await reenter(this.#requests, scope, wanted, run);
+      if (scope !== undefined) return await reenter(this.#requests, scope, resolved, run);
     }
-    return await this.#requests.scoped(this.#name, wanted, run, this.#recipe.reentrant);
+    return await this.#requests.scoped(this.#name, resolved, run, this.#recipe.reentrant);
   }
 
   async acquire(options: RecipeOptions = {}): Promise<HeldLock> {
@@ -100,7 +100,7 @@ export class RecipeLock implements NamedLock {
     return await this.#requests.handleIfFree(this.#name, this.#checkRequest(forAttempt(options)));
   }
 
-  #check(given: RequestOptions): Wanted {
+  #check(given: RequestOptions): ResolvedRequest {
     if (given.mode !== undefined) {
       throw new ConfigError("mode must not be set on a mutex, semaphore or read-write lock");
     }
@@ -108,13 +108,13 @@ export class RecipeLock implements NamedLock {
     // Default waits are not for requests that do not wait: given by hand there, they are refused.
     const waits = this.#wait !== undefined && !given.ifAvailable && !given.steal;
     const options = waits ? filled<RequestOptions>(this.#wait, given) : given;
-    const wanted = this.#requests.check(this.#name, { ...options, mode }, this.#lease);
-    return { ...wanted, limit };
+    const resolved = this.#requests.check(this.#name, { ...options, mode }, this.#lease);
+    return { ...resolved, limit };
   }
 
   /** Checks a request, not just defaults. */
-  #checkRequest(given: RequestOptions): Wanted {
-    const wanted = this.#check(given);
+  #checkRequest(given: RequestOptions): ResolvedRequest {
+    const resolved = this.#check(given);
     const inside = this.#recipe.notInsideShared ? this.#requests.nesting.holding(this.#name) : undefined;
     if (inside?.hold.mode === "shared") {
       throw new NotSupportedError(
@@ -122,6 +122,6 @@ export class RecipeLock implements NamedLock {
           "Return from the read callback, acquire the write lock, and read again.",
       );
     }
-    return wanted;
+    return resolved;
   }
 }

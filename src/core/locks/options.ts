@@ -80,7 +80,7 @@ export interface RenewOptions {
 }
 
 /** Options after the checks, with defaults filled in. */
-export interface Wanted {
+export interface ResolvedRequest {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
   readonly limit: number;
@@ -122,7 +122,7 @@ export function checkName(name: unknown): asserts name is string {
 }
 
 /** Checks options against each other and against `traits`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
-export function checkOptions(given: RequestOptions, defaults: LeaseOptions, traits: Traits): Wanted {
+export function checkOptions(given: RequestOptions, defaults: LeaseOptions, traits: Traits): ResolvedRequest {
   const { signal } = given;
   const mode: unknown = given.mode === undefined ? "exclusive" : given.mode;
   if (mode !== "exclusive" && mode !== "shared") {
@@ -236,7 +236,7 @@ function checkGraceOf(ttlMs: number, graceMs: number): void {
   throw new ConfigError(`graceMs (${graceMs}) must be at most half of ttlMs (${ttlMs}), to leave time for renewals`);
 }
 
-type Leasing = Pick<Wanted, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs" | "label">;
+type Leasing = Pick<ResolvedRequest, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs" | "label">;
 
 /** Checks lease options alone; `connect` does so with its defaults. */
 export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: Traits): Leasing {

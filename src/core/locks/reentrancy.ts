@@ -7,7 +7,7 @@ import { isDeliverable } from "./freshness.ts";
 import type { HeldLock } from "./held-lock.ts";
 import type { Scope } from "./nesting.ts";
 import type { Requests } from "./requests.ts";
-import type { Wanted } from "./options.ts";
+import type { ResolvedRequest } from "./options.ts";
 
 /**
  * Runs `run` inside the hold of `scope`, after the earlier branches. The hold is released when the
@@ -16,28 +16,30 @@ import type { Wanted } from "./options.ts";
 export async function reenter<T>(
   requests: Requests,
   scope: Scope,
-  wanted: Wanted,
+  resolved: ResolvedRequest,
   run: (lock: HeldLock | null) => T,
 ): Promise<Awaited<T>> {
   const { hold, handle } = scope;
-  wanted.signal?.throwIfAborted();
-  if (wanted.ifAvailable && scope.branches.busy) return await run(null);
-  if (wanted.waitMs === 0 && scope.branches.busy) throw requests.timeout(hold.name, wanted);
+  resolved.signal?.throwIfAborted();
+  if (resolved.ifAvailable && scope.branches.busy) return await run(null);
+  if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout(hold.name, resolved);
   const hasToWait = scope.branches.busy;
   const turn = scope.branches.turn.bind(scope.branches);
-  const untilMs = hasToWait ? requests.clock.monotonicMs() + wanted.waitMs : Infinity;
-  const end = await requests.backlog.run(requestBytes(wanted), () => requests.inTime(hold.name, wanted, turn, untilMs));
+  const untilMs = hasToWait ? requests.clock.monotonicMs() + resolved.waitMs : Infinity;
+  const end = await requests.backlog.run(requestBytes(resolved), () =>
+    requests.inTime(hold.name, resolved, turn, untilMs),
+  );
   try {
     // An earlier branch has released the lock, so this one queues like any other request.
     if (hold.wasReleasedByCaller) {
-      const waitMs = hasToWait ? Math.max(0, Math.ceil(untilMs - requests.clock.monotonicMs())) : wanted.waitMs;
-      return await requests.scoped(hold.name, { ...wanted, waitMs }, run, true);
+      const waitMs = hasToWait ? Math.max(0, Math.ceil(untilMs - requests.clock.monotonicMs())) : resolved.waitMs;
+      return await requests.scoped(hold.name, { ...resolved, waitMs }, run, true);
     }
     if (hold.remainingMs() === 0) await hold.lossAtEnd();
     if (hold.loss !== undefined || hold.released) throw hold.notHeld();
     // The previous branch may have blocked the event loop for most of the lease.
     if (hasToWait && !isDeliverable(requests.keeper, hold))
-      await requests.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
+      await requests.inTime(hold.name, resolved, (signal) => hold.refresh(signal), untilMs);
     return await requests.runInside(hold, handle, true, run);
   } finally {
     end();

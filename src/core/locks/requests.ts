@@ -24,7 +24,7 @@ import {
   checkOptions,
   type LeaseOptions,
   type RequestOptions,
-  type Wanted,
+  type ResolvedRequest,
 } from "./options.ts";
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
@@ -63,33 +63,33 @@ export class Requests {
   }
 
   /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
-  check(name: string, options: RequestOptions, defaults: LeaseOptions = this.defaults): Wanted {
+  check(name: string, options: RequestOptions, defaults: LeaseOptions = this.defaults): ResolvedRequest {
     checkName(name);
-    const wanted = checkOptions(options, defaults, this.engine.traits);
+    const resolved = checkOptions(options, defaults, this.engine.traits);
     this.checkOpen();
-    return wanted;
+    return resolved;
   }
 
   /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
-  async handle(name: string, wanted: Wanted): Promise<HeldLock> {
-    return (await this.acquire(name, wanted, (lock) => lock)) as HeldLock;
+  async handle(name: string, resolved: ResolvedRequest): Promise<HeldLock> {
+    return (await this.acquire(name, resolved, (lock) => lock)) as HeldLock;
   }
 
   /** Resolves to null if the lock is busy. */
-  handleIfFree(name: string, wanted: Wanted): Promise<HeldLock | null> {
-    return this.acquire(name, wanted, (lock) => lock);
+  handleIfFree(name: string, resolved: ResolvedRequest): Promise<HeldLock | null> {
+    return this.acquire(name, resolved, (lock) => lock);
   }
 
   /** Runs `run` while `name` is held, or with null if it is busy and `ifAvailable` is set. Settles after the release. */
   async scoped<T>(
     name: string,
-    wanted: Wanted,
+    resolved: ResolvedRequest,
     run: (lock: HeldLock | null) => T,
     reentrant = false,
   ): Promise<Awaited<T>> {
     let delivered: Hold | undefined;
     try {
-      const result = await this.acquire(name, wanted, (lock, hold) =>
+      const result = await this.acquire(name, resolved, (lock, hold) =>
         this.runInside((delivered = hold), lock, reentrant, run),
       );
       return delivered === undefined ? await run(null) : (result as Awaited<T>);
@@ -99,24 +99,24 @@ export class Requests {
   }
 
   /** Passes the lock to `receive`, and resolves to its result. Resolves to null if the lock is busy and `ifAvailable` is set. */
-  async acquire<T>(name: string, wanted: Wanted, receive: Receiver<T>): Promise<T | null> {
-    const untilMs = this.#waitEnd(wanted);
-    const hold = await this.nesting.waiting(name, this.hold(name, wanted));
-    if (hold !== null) return await this.#deliver(hold, wanted, untilMs, receive);
-    if (!wanted.ifAvailable) throw this.timeout(name, wanted);
+  async acquire<T>(name: string, resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
+    const untilMs = this.#waitEnd(resolved);
+    const hold = await this.nesting.waiting(name, this.hold(name, resolved));
+    if (hold !== null) return await this.#deliver(hold, resolved, untilMs, receive);
+    if (!resolved.ifAvailable) throw this.timeout(name, resolved);
     return null;
   }
 
   /** Resolves to null if another client has taken the lock over or the transfer has expired. */
-  async takeOver({ name, token }: HandedOver, wanted: Wanted): Promise<HeldLock | null> {
+  async takeOver({ name, token }: HandedOver, resolved: ResolvedRequest): Promise<HeldLock | null> {
     checkHandOver(this.engine.traits);
     // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
     const endWork = this.lifecycle.beginWork();
     try {
-      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, wanted), token));
+      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, resolved), token));
       if (grant === null) return null;
-      const hold = this.#holdOf(grant, name, wanted, !this.lifecycle.isClosed);
-      return await this.#deliver(hold, wanted, Infinity, (lock) => lock);
+      const hold = this.#holdOf(grant, name, resolved, !this.lifecycle.isClosed);
+      return await this.#deliver(hold, resolved, Infinity, (lock) => lock);
     } finally {
       endWork();
     }
@@ -126,15 +126,15 @@ export class Requests {
    * Calls `receive` in the same turn as the last check of the lease: another callback that was granted at the same time may block
    * the event loop. Releases the lock if its lease cannot be refreshed.
    */
-  async #deliver<T>(hold: Hold, wanted: Wanted, untilMs: number, receive: Receiver<T>): Promise<T> {
+  async #deliver<T>(hold: Hold, resolved: ResolvedRequest, untilMs: number, receive: Receiver<T>): Promise<T> {
     try {
       while (!isDeliverable(this.keeper, hold))
-        await this.inTime(hold.name, wanted, (signal) => hold.refresh(signal), untilMs);
+        await this.inTime(hold.name, resolved, (signal) => hold.refresh(signal), untilMs);
     } catch (error) {
       void hold.release();
       // The caller never received this lock, so it has not lost one.
       throw error instanceof LockLostError && error.reason === "expired"
-        ? slowStoreError(wanted.ttlMs)
+        ? slowStoreError(resolved.ttlMs)
         : closedInstead(error);
     }
     return await receive(handleFor(hold), hold);
@@ -144,36 +144,38 @@ export class Requests {
    * Queues and waits, unless `attempt` has produced the grant. Resolves to null if the lock is busy and waiting is not allowed. The
    * hold has not been delivered yet.
    */
-  hold(name: string, wanted: Wanted, granted?: Grant): Promise<Hold | null> {
-    if (!acquiring.hasSubscribers) return this.#hold(name, wanted, granted);
-    const { mode, limit, steal, isElection, ttlMs, waitMs } = wanted;
+  hold(name: string, resolved: ResolvedRequest, granted?: Grant): Promise<Hold | null> {
+    if (!acquiring.hasSubscribers) return this.#hold(name, resolved, granted);
+    const { mode, limit, steal, isElection, ttlMs, waitMs } = resolved;
     const { engine } = this.engine.traits;
     const event: AcquireEvent = { name, mode, limit, engine, steal, isElection, ttlMs, waitMs };
     const failed = (error: unknown): never => {
-      const isSilent = error instanceof LockTimeoutError && wanted.obstacle?.reason !== undefined;
+      const isSilent = error instanceof LockTimeoutError && resolved.obstacle?.reason !== undefined;
       if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
       throw error;
     };
-    const request = (): Promise<Hold | null> => this.#hold(name, wanted, granted).catch(failed);
+    const request = (): Promise<Hold | null> => this.#hold(name, resolved, granted).catch(failed);
     return traced(acquiring, event, request, (hold) => hold && hold.event);
   }
 
-  async #hold(name: string, wanted: Wanted, granted: Grant | undefined): Promise<Hold | null> {
-    const request = (): Promise<Grant | null> => this.#request(name, wanted);
+  async #hold(name: string, resolved: ResolvedRequest, granted: Grant | undefined): Promise<Hold | null> {
+    const request = (): Promise<Grant | null> => this.#request(name, resolved);
     const grant =
       granted ??
-      (await this.keeper.during(wanted.isInSet ? request() : this.backlog.run(requestBytes(wanted), request)));
-    return grant && this.#holdOf(grant, name, wanted, this.lifecycle.admitsCaller);
+      (await this.keeper.during(resolved.isInSet ? request() : this.backlog.run(requestBytes(resolved), request)));
+    return grant && this.#holdOf(grant, name, resolved, this.lifecycle.admitsCaller);
   }
 
   /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
-  attempt(name: string, wanted: Wanted): Promise<Grant | null> {
-    return this.keeper.during(this.engine.request({ ...this.#specOf(name, wanted), wait: false, obstacle: undefined }));
+  attempt(name: string, resolved: ResolvedRequest): Promise<Grant | null> {
+    return this.keeper.during(
+      this.engine.request({ ...this.#specOf(name, resolved), wait: false, obstacle: undefined }),
+    );
   }
 
-  #specOf(name: string, wanted: Wanted): RequestSpec {
-    const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = wanted;
-    const wait = !wanted.ifAvailable && wanted.waitMs > 0;
+  #specOf(name: string, resolved: ResolvedRequest): RequestSpec {
+    const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = resolved;
+    const wait = !resolved.ifAvailable && resolved.waitMs > 0;
     const client = withLabel(this.client, label);
     const { isInner } = this.lifecycle;
     // Only a bounded wait has an obstacle, and its signal ends it.
@@ -182,14 +184,14 @@ export class Requests {
     return { name, mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
   }
 
-  #holdOf(grant: Grant, name: string, wanted: Wanted, isAdmitted: boolean): Hold {
-    if (!isAdmitted || wanted.signal?.aborted) {
+  #holdOf(grant: Grant, name: string, resolved: ResolvedRequest, isAdmitted: boolean): Hold {
+    if (!isAdmitted || resolved.signal?.aborted) {
       // Granted at the moment of an abort. The caller does not wait for the release.
       void this.keeper.during(grant.discard());
-      wanted.signal?.throwIfAborted();
+      resolved.signal?.throwIfAborted();
       this.checkOpen();
     }
-    return new Hold(this.keeper, this.lifecycle, grant, name, wanted);
+    return new Hold(this.keeper, this.lifecycle, grant, name, resolved);
   }
 
   /** Runs `run` under a hold. A loss takes precedence over its result, and its error becomes the loss's cause. */
@@ -223,15 +225,15 @@ export class Requests {
    */
   async inTime<T>(
     name: string,
-    wanted: Pick<Wanted, "waitMs" | "signal" | "obstacle">,
+    resolved: Pick<ResolvedRequest, "waitMs" | "signal" | "obstacle">,
     work: (signal: AbortSignal | undefined) => Promise<T>,
-    untilMs: number = this.#waitEnd(wanted),
+    untilMs: number = this.#waitEnd(resolved),
   ): Promise<T> {
-    const { signal } = wanted;
+    const { signal } = resolved;
     signal?.throwIfAborted();
     if (untilMs === Infinity) return await work(signal);
     const controller = new AbortController();
-    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(name, wanted)));
+    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(name, resolved)));
     const onAbort = (): void => controller.abort(signal?.reason);
     signal?.addEventListener("abort", onAbort, { once: true });
     try {
@@ -243,31 +245,32 @@ export class Requests {
   }
 
   /** When a wait that starts now times out. Monotonic. */
-  #waitEnd({ waitMs }: Pick<Wanted, "waitMs">): number {
+  #waitEnd({ waitMs }: Pick<ResolvedRequest, "waitMs">): number {
     return waitMs === Infinity || waitMs === 0 ? Infinity : this.clock.monotonicMs() + waitMs;
   }
 
-  #request(name: string, wanted: Wanted): Promise<Grant | null> {
-    wanted.signal?.throwIfAborted();
+  #request(name: string, resolved: ResolvedRequest): Promise<Grant | null> {
+    resolved.signal?.throwIfAborted();
     this.checkOpen();
-    const spec = this.#specOf(name, wanted);
-    if (!spec.wait || !wanted.isPatient) return this.engine.request(spec, wanted.signal);
-    return this.inTime(spec.name, wanted, (signal) =>
-      this.engine.request(spec, signal).catch((error: unknown) => this.#retry(spec, wanted, signal, error)),
+    const spec = this.#specOf(name, resolved);
+    if (!spec.wait || !resolved.isPatient) return this.engine.request(spec, resolved.signal);
+    return this.inTime(spec.name, resolved, (signal) =>
+      this.engine.request(spec, signal).catch((error: unknown) => this.#retry(spec, resolved, signal, error)),
     );
   }
 
   /** Repeats a request that failed with `error`, if that is a temporary condition. */
   async #retry(
     spec: RequestSpec,
-    wanted: Wanted,
+    resolved: ResolvedRequest,
     signal: AbortSignal | undefined,
     error: unknown,
   ): Promise<Grant | null> {
-    const restarts = new Restarts(this, wanted);
-    const { obstacle = {} } = wanted;
+    const restarts = new Restarts(this, resolved);
+    const { obstacle = {} } = resolved;
     let failure = error;
-    while (signal?.aborted !== true && restarts.allows(failure)) {
+    for (;;) {
+      if (signal?.aborted === true || !restarts.allows(failure)) break;
       try {
         obstacle.reason = NOT_ANSWERED;
         await restarts.pause(signal);
@@ -287,7 +290,7 @@ export class Requests {
   /** Creates the timeout error, including the holder or outage that the engine reported. */
   timeout(
     name: string,
-    { waitMs, obstacle }: Pick<Wanted, "waitMs" | "obstacle">,
+    { waitMs, obstacle }: Pick<ResolvedRequest, "waitMs" | "obstacle">,
   ): LockTimeoutError | EngineUnavailableError {
     if (obstacle?.isOutage === true) {
       return new EngineUnavailableError(

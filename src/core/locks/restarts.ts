@@ -8,7 +8,7 @@ import { LockLostError } from "../../runtime/errors.ts";
 import { isRetryable, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
-import type { Wanted } from "./options.ts";
+import type { ResolvedRequest } from "./options.ts";
 
 /** How long a request without `waitMs` keeps waiting while the store is unavailable. */
 export const MAX_OUTAGE_MS = 60_000;
@@ -33,7 +33,7 @@ export class Restarts {
   #interruptedAtMs: number | undefined;
 
   /** The caller enforces a finite `waitMs`. */
-  constructor(requests: Requests, { waitMs, isPatient }: Pick<Wanted, "waitMs" | "isPatient">) {
+  constructor(requests: Requests, { waitMs, isPatient }: Pick<ResolvedRequest, "waitMs" | "isPatient">) {
     this.#requests = requests;
     this.#waitMs = waitMs;
     this.#isPatient = isPatient;

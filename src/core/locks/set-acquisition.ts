@@ -6,7 +6,7 @@ import { LockTimeoutError } from "../../runtime/errors.ts";
 import { newRequestId } from "../contract/name.ts";
 import { refresh } from "./freshness.ts";
 import { closedInstead, type Hold } from "./hold.ts";
-import type { Wanted } from "./options.ts";
+import type { ResolvedRequest } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { Restarts } from "./restarts.ts";
 import { type BatchMember, describeBatch, isOnlyProvisional, MAX_BATCH_NAMES } from "./set-batches.ts";
@@ -19,31 +19,31 @@ const MAX_PROVISIONAL_RETRIES = 12;
 export class SetAcquisition {
   readonly #requests: Requests;
   readonly #names: readonly string[];
-  readonly #wanted: Wanted;
+  readonly #resolved: ResolvedRequest;
   /** The prefix of the names that the latest pass acquired. */
   #holds: Hold[] = [];
   readonly #restarts: Restarts;
 
   /** `names` must be sorted. */
-  constructor(requests: Requests, names: readonly string[], wanted: Wanted) {
+  constructor(requests: Requests, names: readonly string[], resolved: ResolvedRequest) {
     this.#requests = requests;
     this.#names = names;
-    this.#wanted = wanted;
-    this.#restarts = new Restarts(requests, wanted);
+    this.#resolved = resolved;
+    this.#restarts = new Restarts(requests, resolved);
   }
 
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
   async run(): Promise<readonly Hold[]> {
     try {
-      await this.#requests.inTime("", this.#wanted, (signal) => this.#acquireThroughOutages(signal));
+      await this.#requests.inTime("", this.#resolved, (signal) => this.#acquireThroughOutages(signal));
       return this.#holds;
     } catch (error) {
       if (!(error instanceof LockTimeoutError && error.lockName === "")) throw closedInstead(error);
-      const { obstacle } = this.#wanted;
+      const { obstacle } = this.#resolved;
       // A request that was made during an outage does not know how long it has lasted.
       if (this.#restarts.wasInterrupted && this.#holds.length === 0 && obstacle?.reason !== undefined)
         obstacle.isOutage = true;
-      throw this.#requests.timeout(this.#names[this.#holds.length] ?? this.#names[0] ?? "", this.#wanted);
+      throw this.#requests.timeout(this.#names[this.#holds.length] ?? this.#names[0] ?? "", this.#resolved);
     }
   }
 
@@ -71,7 +71,7 @@ export class SetAcquisition {
     const { signal } = stop;
     timeout?.throwIfAborted();
     timeout?.addEventListener("abort", onAbort, { once: true });
-    const each = { ...this.#wanted, waitMs: this.#wanted.waitMs === 0 ? 0 : Infinity, signal, isInSet: true };
+    const each = { ...this.#resolved, waitMs: this.#resolved.waitMs === 0 ? 0 : Infinity, signal, isInSet: true };
     try {
       let conflicts = 0;
       for (let name = names[0]; name !== undefined; name = names[holds.length]) {
@@ -91,39 +91,39 @@ export class SetAcquisition {
     }
   }
 
-  async #acquireOne(name: string, wanted: Wanted): Promise<Hold> {
+  async #acquireOne(name: string, resolved: ResolvedRequest): Promise<Hold> {
     const { clock, engine, keeper, nesting } = this.#requests;
     const backoff = new Backoff(clock, 4, 250);
     for (let retries = 0; ; retries++) {
-      if (wanted.obstacle !== undefined) wanted.obstacle.holder = undefined;
-      const hold = await nesting.waiting(name, this.#requests.hold(name, wanted));
+      if (resolved.obstacle !== undefined) resolved.obstacle.holder = undefined;
+      const hold = await nesting.waiting(name, this.#requests.hold(name, resolved));
       if (hold !== null) return hold;
       // A set that holds nothing has obstructed no other set, so it can fail without a check.
       const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;
-      if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, name)), wanted.signal)))
-        throw this.#requests.timeout(name, wanted);
-      if (retries > 0) await keeper.during(sleep(clock, backoff.next(), wanted.signal));
+      if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, name)), resolved.signal)))
+        throw this.#requests.timeout(name, resolved);
+      if (retries > 0) await keeper.during(sleep(clock, backoff.next(), resolved.signal));
     }
   }
 
   /** Tries the next batch concurrently and keeps the names before the first busy one. Resolves to whether it kept them all. */
-  async #acquireFreePrefix(wanted: Wanted, keep: (hold: Hold) => void): Promise<boolean> {
+  async #acquireFreePrefix(resolved: ResolvedRequest, keep: (hold: Hold) => void): Promise<boolean> {
     const requests = this.#requests;
     const names = this.#names.slice(this.#holds.length, this.#holds.length + MAX_BATCH_NAMES);
     const batch: BatchMember[] =
-      wanted.waitMs === 0 ? describeBatch(names, newRequestId(requests.clock)) : names.map((name) => ({ name }));
+      resolved.waitMs === 0 ? describeBatch(names, newRequestId(requests.clock)) : names.map((name) => ({ name }));
     // A failed attempt counts as busy: the ordinary request that follows reports the error if it persists.
     const attempts = batch.map(({ name, value }) => ({
       name,
-      result: requests.attempt(name, { ...wanted, value }).catch(() => null),
+      result: requests.attempt(name, { ...resolved, value }).catch(() => null),
     }));
     let used = 0;
     try {
       for (const { name, result } of attempts) {
-        const grant = await unlessAborted(result, wanted.signal);
+        const grant = await unlessAborted(result, resolved.signal);
         if (grant === null) return false;
         used++;
-        keep((await requests.hold(name, wanted, grant)) as Hold);
+        keep((await requests.hold(name, resolved, grant)) as Hold);
       }
       return true;
     } finally {
