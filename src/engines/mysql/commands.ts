@@ -37,6 +37,8 @@ export interface CommandOptions extends SendOptions<Session> {
   readonly batch?: "row" | "queue" | undefined;
   /** After a conflict, the command resolves to no results instead of being retried. */
   readonly skipsOnConflict?: boolean | undefined;
+  /** Receives the conflict that was skipped. */
+  readonly onSkip?: ((error: unknown, session: Session) => void) | undefined;
 }
 
 interface Command {
@@ -128,8 +130,9 @@ async function run(session: Session, commands: readonly Command[]): Promise<(rea
     // An error in the middle of a packet leaves its transaction open, and the next packet would commit it.
     if (classify(error) !== "broken")
       await session.run(together(ROLLBACK, restoreTimeouts(session))).catch(() => session.destroy());
-    if (only?.options.skipsOnConflict === true && isConflict(error)) return [[]];
-    throw error;
+    if (only?.options.skipsOnConflict !== true || !isConflict(error)) throw error;
+    only.options.onSkip?.(error, session);
+    return [[]];
   }
 }
 

@@ -75,6 +75,10 @@ export function isConflict(error: unknown): boolean {
   return CONFLICTS.has(errorNumber(error));
 }
 
+export function isLockTimeout(error: unknown): boolean {
+  return errorNumber(error) === 1205;
+}
+
 /** A deadlock or a failed certification. */
 export function isLostRace(error: unknown): boolean {
   return errorNumber(error) === 1213 || errorNumber(error) === 3101;

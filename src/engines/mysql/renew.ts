@@ -7,7 +7,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import type { Result } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
-import { tableLockError } from "./errors.ts";
+import { isLockTimeout, tableLockError } from "./errors.ts";
 import type { Queues } from "./queues.ts";
 import type { Requests } from "./active-requests.ts";
 import { bytes, lockedNames, micros, rowsOf, text, tokenOf } from "./replies.ts";
@@ -66,10 +66,18 @@ export class Renewals {
     const options = { priority: isWaiting ? "keep-alive" : "renewal", skipsOnConflict: true } as const;
     const values = valuesOf(batch);
     const attempt = transaction([packet("nowait", values), body(packet("renew", values))]);
-    const results = await this.#commands.send(() => attempt, options);
+    let isTableLocked: boolean | undefined;
+    const results = await this.#commands.send(() => attempt, {
+      ...options,
+      // MySQL's NOWAIT has its own error for rows, and waits for a table. MariaDB reports both alike, so it needs a probe.
+      onSkip: (error, session) => (isTableLocked = session.isMariadb ? undefined : isLockTimeout(error)),
+    });
     if (results.length > 0) return await this.#read(batch, results, answers);
-    // Waiting could use up the lease, and the holder would never learn why.
-    if (!isWaiting && (await this.#commands.run("find-table-lock", {}, options)).length === 0) throw tableLockError();
+    if (!isWaiting) {
+      isTableLocked ??= (await this.#commands.run("find-table-lock", {}, options)).length === 0;
+      // Waiting could use up the lease, and the holder would never learn why.
+      if (isTableLocked) throw tableLockError();
+    }
     if (hasOneName(batch)) return;
     const rows = await this.#commands.run("find-blocked", values, options);
     const locked = lockedNames(rows);

@@ -79,7 +79,7 @@ export async function checkWriting(session: Session): Promise<void> {
 
 /** Reports a login that the driver cannot repeat after a restart or FLUSH PRIVILEGES has emptied the server's cache. */
 export async function checkLogin(session: Session, settings: ConnectionSettings): Promise<readonly Finding[]> {
-  if (/mariadb/i.test(session.variables.get("version") ?? "")) return [];
+  if (session.isMariadb) return [];
   const config = await resolveSettings(settings);
   // Drivers without this option always retrieve the key.
   if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return [];

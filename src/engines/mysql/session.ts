@@ -49,6 +49,10 @@ export class Session {
     return this.variables.get("wsrep_on") === "ON";
   }
 
+  get isMariadb(): boolean {
+    return /mariadb/i.test(this.variables.get("version") ?? "");
+  }
+
   onEnd(listener: () => void): void {
     if (this.#ended) listener();
     else this.#endListeners.push(listener);

@@ -49,13 +49,15 @@ test("holdfast run reports why a dump cost it the lock", async (t) => {
   const { username, password } = new URL(running.adminUrl);
   // The reader never reads, so the dump stalls while it has locked the tables.
   const script = `"$0" --no-defaults -u${username} -p${password} -S "$1" holdfast | sleep 60`;
+  // The command is stopped a sixth of the lease after the renewal, and MySQL takes 1.5 s to report a table lock.
+  const ttl = running.isMysql ? "30s" : "9s";
   const words = [
     "run",
     "backup",
     "--url",
     running.url,
     "--ttl",
-    "6s",
+    ttl,
     "--",
     "sh",
     "-c",
