@@ -1,5 +1,6 @@
 /** What `holdfast/redlock` adds to `redlock`, and its constructor forms that take a lock manager. */
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { Redis } from "ioredis";
 import { createClient } from "redis";
@@ -208,4 +209,19 @@ test("a copy of a lock manager's lock keeps its tokens and signal", async (t) =>
   const lock = await (await inMemory(t)).redlock.acquire("a", LONG);
   const { tokens, signal } = Object.fromEntries(Object.entries(lock));
   assert.deepEqual([tokens.has("a"), signal.aborted], [true, false]);
+});
+
+test("a lock that is left to expire is published as released, and an evicted one as lost", async (t) => {
+  const { locks, redlock } = await inMemory(t);
+  const events = [];
+  for (const kind of ["lost", "released"]) {
+    const record = ({ name }) => events.push(`${name} ${kind}`);
+    subscribe(`holdfast:${kind}`, record);
+    t.after(() => unsubscribe(`holdfast:${kind}`, record));
+  }
+  await redlock.acquire("left", 200);
+  await eventually(30_000, "it expires", async () => events.includes("left released"));
+  await locks.evict("evicted", (await redlock.acquire("evicted", LONG)).tokens.get("evicted"));
+  await eventually(30_000, "it is evicted", async () => events.includes("evicted lost"));
+  assert.deepEqual(events, ["left released", "evicted lost"]);
 });
