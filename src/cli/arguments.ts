@@ -19,7 +19,7 @@ export class UsageError extends Failure {
   }
 }
 
-/** An argument as a message may quote it. */
+/** Formats an argument for error messages. */
 export function quoted(word: string): string {
   return `"${redactArgument(word)}"`;
 }

@@ -1,4 +1,4 @@
-/** `holdfast completion bash|zsh|fish`: a script for the shell, made from the table of commands. */
+/** `holdfast completion bash|zsh|fish`: a completion script, generated from the command table. */
 import type { Arguments } from "./arguments.ts";
 import { bashCompletion } from "./completion-bash.ts";
 import { fishCompletion } from "./completion-fish.ts";

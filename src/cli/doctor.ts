@@ -9,7 +9,7 @@ import { printable } from "./shell-words.ts";
 import { chooseStore, engineOf } from "./store.ts";
 
 const MARKS = { good: "ok    ", unknown: "unknown", unsafe: "UNSAFE", broken: "BROKEN" } as const;
-const COLOURS = { good: "\x1b[32m", unknown: "\x1b[36m", unsafe: "\x1b[33m", broken: "\x1b[31m" } as const;
+const COLORS = { good: "\x1b[32m", unknown: "\x1b[36m", unsafe: "\x1b[33m", broken: "\x1b[31m" } as const;
 const PLAIN = "\x1b[0m";
 
 export async function doctor(given: Arguments): Promise<number> {
@@ -22,13 +22,13 @@ export async function doctor(given: Arguments): Promise<number> {
   return findings.some(({ verdict }) => verdict === "unsafe") ? EXIT.failure : EXIT.ok;
 }
 
-/** Texts may come from a client library. */
+/** The strings may come from a driver. */
 function withoutPasswords({ subject, found, verdict, advice }: Finding): Finding {
   return { subject, found: withoutSecrets(found), verdict, advice: withoutSecrets(advice) };
 }
 
 function linesOf({ subject, found, verdict, advice }: Finding): string {
-  const mark = lookOf(process.env).colour ? COLOURS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
+  const mark = lookOf(process.env).color ? COLORS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
   const todo = advice === "" ? "" : `${" ".repeat(21)}-> ${printable(advice)}\n`;
   return `${mark} ${subject.padEnd(19 - MARKS[verdict].length)} ${printable(found)}\n${todo}`;
 }

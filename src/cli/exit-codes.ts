@@ -47,7 +47,7 @@ const CODES: Record<ErrorCode, number> = {
   NOT_SUPPORTED: EXIT.usage,
 };
 
-/** The exit code for an error of ours or of the library. Anything else is a defect of ours. */
+/** The exit code for a CLI or library error. Any other error is a bug. */
 export function exitCodeOf(error: unknown): number {
   if (error instanceof Failure) return error.exitCode;
   const code = error instanceof Error && "code" in error ? String(error.code) : "";

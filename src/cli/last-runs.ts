@@ -7,13 +7,13 @@ import { isoTime } from "./lock-table.ts";
 import { makeDirectories, type Store } from "./store.ts";
 
 /** The size at which the file is rotated. One old file is kept. */
-const LARGEST_BYTES = 1_000_000;
+const MAX_FILE_BYTES = 1_000_000;
 const OLD = ".1";
 
 export interface FinishedRun {
   readonly name: string;
   readonly token: string;
-  /** Milliseconds since 1970. */
+  /** Milliseconds since the Unix epoch. */
   readonly beganMs: number;
   readonly endedMs: number;
   readonly exitCode: number;
@@ -30,7 +30,7 @@ export function recordRun(store: Store, run: FinishedRun): void {
       makeDirectories(dirname(path));
       appendFileSync(path, line, { mode: 0o600 });
     }
-    if (statSync(path).size > LARGEST_BYTES) renameSync(path, path + OLD);
+    if (statSync(path).size > MAX_FILE_BYTES) renameSync(path, path + OLD);
   } catch {
     // No home, a read-only or a full disk.
   }

@@ -66,7 +66,7 @@ export function ageOf({ sinceMs }: LockInfo, nowMs: number): string {
   return describeMs(Math.max(0, nowMs - sinceMs));
 }
 
-/** "kept": the run has ended, and --at-least or --once keeps the name taken; or it was evicted, and has time to stop. */
+/** "kept": the run has ended, and --at-least or --once reserves the name; or an evicted holder is in its grace period. */
 function stateOf({ token, isReleased }: LockInfo): "pending" | "held" | "kept" {
   if (token === null) return "pending";
   return isReleased ? "kept" : "held";

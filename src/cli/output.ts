@@ -5,7 +5,7 @@ import { printable, UNPRINTABLE } from "./shell-words.ts";
 
 const STDOUT = 1;
 
-/** Writes to standard output. It is no error when the reader has ended (`| head -1`). */
+/** Writes to standard output. It is not an error if the reader has exited (`| head -1`). */
 export async function print(text: string): Promise<void> {
   await new Promise<void>((resolve, reject) => {
     process.stdout.once("error", (error: NodeJS.ErrnoException) =>
@@ -33,14 +33,14 @@ export async function printJson(value: readonly unknown[]): Promise<void> {
 }
 
 export interface Look {
-  readonly colour: boolean;
+  readonly color: boolean;
   /** The width of the terminal. Undefined: lines are not cut. */
   readonly columns: number | undefined;
 }
 
-/** On a terminal: colour (not with NO_COLOR, see no-color.org) and lines that fit. Elsewhere neither. */
+/** On a terminal: uses color, unless NO_COLOR is set, and fits lines to the width. */
 export function lookOf(environment: Readonly<Record<string, string | undefined>>): Look {
-  if (!isatty(STDOUT)) return { colour: false, columns: undefined };
+  if (!isatty(STDOUT)) return { color: false, columns: undefined };
   const plain = (environment["NO_COLOR"] ?? "") !== "" || environment["TERM"] === "dumb";
-  return { colour: !plain, columns: process.stdout.columns > 0 ? process.stdout.columns : undefined };
+  return { color: !plain, columns: process.stdout.columns > 0 ? process.stdout.columns : undefined };
 }

@@ -30,7 +30,7 @@ import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
 /** The backoff while the store is unavailable. */
 const FIRST_RETRY_MS = 100;
-const LONGEST_RETRY_MS = 2_000;
+const MAX_RETRY_MS = 2_000;
 /** How long to try to release a lock that ends with this process anyway. */
 const RELEASE_MS = 1_000;
 const STDIN = 0;
@@ -93,7 +93,7 @@ export async function runOnce(prepared: Prepared, signals: Signals): Promise<num
 async function tryUntilStoreWorks(run: Run): Promise<number> {
   const { options, signals, launched } = run;
   const untilMs = systemClock.monotonicMs() + options.storeWaitMs;
-  const backoff = new Backoff(systemClock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
+  const backoff = new Backoff(systemClock, FIRST_RETRY_MS, MAX_RETRY_MS);
   for (let tries = 1; ; tries++) {
     try {
       return await runLocked(run);

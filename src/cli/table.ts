@@ -13,14 +13,14 @@ export type ShrinkOrder = readonly (readonly [title: string, minWidth: number])[
 export function alignedLines(
   rows: readonly Row[],
   shrinkOrder: ShrinkOrder,
-  { colour, columns = Infinity }: Look,
+  { color, columns = Infinity }: Look,
 ): string[] {
   const [header = []] = rows;
   const widths = fittedWidths(rows, shrinkOrder, columns);
   return rows.map((row, at) => {
     const fitted = [...widths].map(([title, width]) => padded(cut(row[header.indexOf(title)] ?? "", width), width));
     const text = cut(fitted.join(GAP).trimEnd(), columns);
-    return colour && at === 0 ? BOLD + text + PLAIN : text;
+    return color && at === 0 ? BOLD + text + PLAIN : text;
   });
 }
 

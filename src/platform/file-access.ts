@@ -21,17 +21,17 @@ export function newFileMode(directory: string): number {
   return (mode & SET_GROUP_ID) !== 0 && (mode & GROUP_WRITE) !== 0 ? OWNER_AND_GROUP : OWNER_ONLY;
 }
 
-/** Lets all who may use `lockFile` use `path`, a file, socket or folder that this process has made beside it. */
+/** Gives the users of `lockFile` access to `path`, a file, socket or directory that this process created next to it. */
 export function shareAs(lockFile: string, path: string): void {
   if (!hasFileModes()) return;
   const { mode, uid, gid } = statSync(lockFile);
   const made = statSync(path);
   const shared = mode & GROUP_AND_OTHERS;
-  // A folder can be entered by whoever may read it, and hands its group on.
+  // A readable directory must also be searchable, and new files inherit its group.
   const wanted = made.isDirectory()
     ? 0o700 | shared | ((shared & 0o044) >> 2) | ((shared & 0o060) === 0 ? 0 : SET_GROUP_ID)
     : OWNER_ONLY | shared;
-  // Root may use the file of another user: what it makes must not lock that user out.
+  // Files that root creates for another user's lock file must stay accessible to that user.
   if (process.getuid?.() === 0 && (made.uid !== uid || made.gid !== gid)) chownSync(path, uid, gid);
   if ((made.mode & 0o7777) !== wanted) chmodSync(path, wanted);
 }

@@ -10,7 +10,7 @@ export interface ProcessGroup {
   readonly pid: number;
   /** When the leader started, in clock ticks since boot; empty where that cannot be read. */
   readonly startedAt: string;
-  /** The PID namespace in which `pid` is meant; empty: nobody can look it up. */
+  /** The PID namespace of `pid`; empty if unknown. */
   readonly pidSpace: string;
 }
 
@@ -28,9 +28,9 @@ export function groupRuns(group: ProcessGroup): boolean {
   if (process.platform === "win32") return exists(group.pid);
   if (process.platform !== "linux") return exists(-group.pid) || exists(group.pid);
   const leader = fromProc(group.pid);
-  // The number was given away again, and it is only given away when the old group has ended.
+  // The id was reused, which happens only after the old group has exited.
   if (leader !== undefined && group.startedAt !== "" && leader.start !== group.startedAt) return false;
-  // A command in the terminal's process group leads none of its own: then it alone counts.
+  // A command in the terminal's process group is not a group leader, so only that process counts.
   if (leader !== undefined && runs(leader)) return true;
   return allProcesses().some((each) => (each.group === group.pid || each.session === group.pid) && runs(each));
 }

@@ -12,7 +12,7 @@ export interface ProcessEntry {
   readonly terminalGroup: number;
   /** The start time in a system-specific form. It distinguishes processes that had the same id. */
   readonly start: string;
-  /** R, S, D: runs or sleeps; T: stopped; Z: dead and not yet collected by its parent. */
+  /** R, S, D: runs or sleeps; T: stopped; Z: zombie. */
   readonly state: string;
 }
 
@@ -31,7 +31,7 @@ function processEntry(pid: number): ProcessEntry | undefined {
 
 /**
  * Whether Ctrl-Z has stopped it. A shell that starts a program by vfork(2) may be caught in the middle: then the child is
- * stopped, and the shell sleeps in the kernel (D) until the child goes on.
+ * stopped, and the shell sleeps in the kernel (D) until the child resumes.
  */
 export function isStopped(pid: number): boolean {
   const state = processEntry(pid)?.state;
@@ -71,7 +71,7 @@ export function fromProc(pid: number): ProcessEntry | undefined {
       start: fields[19] ?? "",
     };
   } catch {
-    return undefined; // it ended meanwhile
+    return undefined; // It has exited.
   }
 }
 

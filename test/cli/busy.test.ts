@@ -1,4 +1,4 @@
-/** Waiting, not waiting, and what is said about it. */
+/** Waiting for a busy lock, and the messages about it. */
 import assert from "node:assert/strict";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -59,7 +59,7 @@ test("--wait TIME waits at most that long", async () => {
   assert.equal((await waiting.finished).code, 3);
 });
 
-test("by default it waits for as long as it takes, and says nothing where nobody looks", async () => {
+test("by default it waits indefinitely, and silently without a terminal", async () => {
   const lock = await locks.acquire("busy");
   const waiting = run("busy", "--", "echo", "ran");
   await until(async () => (await locks.query({ name: "busy" })).pending.length === 1, "it waits");
@@ -105,13 +105,13 @@ for (const [name, line, code] of [
   ["failure", "exit 1", 1],
   ["crash", "kill -KILL $$", 137],
 ] as const) {
-  test(`incident 64: a short job's ${name} does not free what stays taken at least for a time`, async () => {
+  test(`incident 64: a short job's ${name} does not end its minimum hold`, async () => {
     assert.equal((await run(name, "--at-least", "1h", "-c", line).finished).code, code);
     await assertKeptForAnHour(name);
   });
 }
 
-test("incident 64: nor does the death of holdfast itself", async () => {
+test("incident 64: a minimum hold survives a crash of holdfast", async () => {
   const holder = run("death", "--at-least", "1h", "-c", "echo $$; sleep 60");
   await holder.commandPid();
   holder.child.kill("SIGKILL");
@@ -120,7 +120,7 @@ test("incident 64: nor does the death of holdfast itself", async () => {
   await assertKeptForAnHour("death");
 });
 
-test("--shared shares with --shared and with nobody else", async () => {
+test("--shared is compatible only with --shared", async () => {
   const both = join(directory.path, "both");
   const wait = `touch '${both}'-$$; while [ $(ls '${both}'-* | wc -l) -lt 2 ]; do sleep 0.05; done`;
   const readers = [run("shared", "-s", "-c", wait), run("shared", "--shared", "-c", wait)];
@@ -131,7 +131,7 @@ test("--shared shares with --shared and with nobody else", async () => {
   await lock.release();
 });
 
-test("waiters are served in the order in which they came", async () => {
+test("waiters are served in FIFO order", async () => {
   const order = join(directory.path, "order");
   writeFileSync(order, "");
   const lock = await locks.acquire("order");

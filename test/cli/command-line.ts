@@ -28,7 +28,7 @@ export interface RunSettings {
 const running = new Set<ChildProcess>();
 const home = mkdtempSync(join(tmpdir(), "holdfast-home-"));
 
-/** What a failed test has left. */
+/** Cleans up after a failed test. */
 after(() => {
   for (const child of running) {
     child.kill("SIGKILL");
@@ -95,7 +95,7 @@ export function start(command: string, words: readonly string[], settings: RunSe
   return new Running(child);
 }
 
-/** Ours, without what a developer's own settings would change, and with `added`. */
+/** A minimal environment that is independent of the developer's settings, plus `added`. */
 export function cleanEnvironment(added: Readonly<Record<string, string | undefined>>): NodeJS.ProcessEnv {
   // NODE_OPTIONS: Node 22 runs TypeScript only when told to.
   const names = ["PATH", "USER", "TMPDIR", "LANG", "NODE_OPTIONS", "NODE_COMPILE_CACHE"];

@@ -1,4 +1,4 @@
-/** Who belongs to COMMAND, as the system lists them. */
+/** Detection of the processes that belong to COMMAND. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -7,8 +7,8 @@ import { start, stateOf, until } from "./command-line.ts";
 
 requireFacility("linux");
 
-test("a group of which only zombies are left is gone: not everybody's parent collects them", async () => {
-  // `sleep` collects nobody. Its child leads a group of its own, and ends.
+test("a group that contains only zombies is considered gone", async () => {
+  // `sleep` does not reap its child, which leads its own group and exits.
   const parent = start("/bin/sh", ["-c", 'setsid sh -c "echo \\$\\$" & exec sleep 60']);
   const leader = await parent.commandPid();
   await until(() => stateOf(leader) === "Z", "the leader is a zombie");

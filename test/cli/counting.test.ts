@@ -1,4 +1,4 @@
-/** Many runs side by side. The full numbers: `node test/cli/long-runs.ts`. */
+/** Concurrent runs. At full scale: `node test/cli/long-runs.ts`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -15,7 +15,7 @@ test("eight processes, each several runs: every increment counts", async () => {
   await directory.remove();
 });
 
-test("holders are killed in the middle of their work, command and supervisor: nothing is lost, nobody runs beside another", async (t) => {
+test("holders are killed in the middle of their work, command and supervisor: no update is lost and no runs overlap", async (t) => {
   t.diagnostic(`seed ${SEED}`);
   const directory = await folder("counting");
   const random = new SeededRandom(SEED);

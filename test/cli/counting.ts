@@ -11,7 +11,7 @@ export interface Counting {
   readonly directory: string;
   /** The compiled or uncompiled main program. */
   readonly main: string;
-  /** Runs side by side. */
+  /** The number of concurrent processes. */
   readonly workers: number;
   /** Runs of each, one after the other. */
   readonly times: number;
@@ -52,9 +52,9 @@ interface HandOff {
 
 const VICTIMS: readonly Victim[] = ["nobody", "command", "supervisor", "both"];
 const WORK_SECONDS = "0.03";
-const LONGEST_DELAY_MS = 40;
+const MAX_DELAY_MS = 40;
 
-/** Runs it all and checks what must hold in any case: nothing lost, nothing twice, nobody beside another, growing tokens. */
+/** Runs the workload and checks for lost or repeated updates, overlaps and decreasing tokens. */
 export async function count(counting: Counting): Promise<Counted> {
   const { directory, workers } = counting;
   writeFileSync(join(directory, "count"), "0\n");
@@ -109,7 +109,7 @@ async function work({ directory, main, times, random }: Counting, tally: Tally):
     const [, pid, token] = await run.shows(/^begins (\d+) (\d+)\n/, "stdout", 300_000);
     tally.began(BigInt(token ?? 0));
     if (random !== undefined) {
-      await pause(random.below(LONGEST_DELAY_MS));
+      await pause(random.below(MAX_DELAY_MS));
       kill(run, Number(pid), victim);
       tally.killed(victim, BigInt(token ?? 0));
     }

@@ -1,4 +1,4 @@
-/** The store that nobody has named, where its directory is missing or cannot be made. */
+/** The default store, when its directory is missing or cannot be created. */
 import assert from "node:assert/strict";
 import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +13,7 @@ function run(stateHome: string) {
   return holdfast(["run", "a", "--", "true"], { env }).finished;
 }
 
-test("the directory of the default store is made, with its parents, for this user alone", async () => {
+test("the default store's directory is created with its parents and is private", async () => {
   const { path } = await folder("default-store");
   assert.equal((await run(join(path, "not", "there"))).code, 0);
   for (const made of ["not", "not/there", "not/there/holdfast"]) {
@@ -21,7 +21,7 @@ test("the directory of the default store is made, with its parents, for this use
   }
 });
 
-test("no word of what this version of Node calls an experiment", async () => {
+test("Node's experimental warning for SQLite is suppressed", async () => {
   const { path } = await folder("default-store");
   const flags = Number(process.versions.node.split(".")[0]) < 23 ? "--experimental-strip-types" : "";
   const env = { XDG_STATE_HOME: path, HOLDFAST_URL: undefined, NODE_OPTIONS: flags };
@@ -30,11 +30,11 @@ test("no word of what this version of Node calls an experiment", async () => {
   assert.doesNotMatch(stderr, /SQLite/);
 });
 
-test("a default store that cannot be made: exit 78, and what to do about it", async () => {
+test("a default store that cannot be created exits with 78 and advice", async () => {
   const { path } = await folder("default-store");
   const file = join(path, "file");
   writeFileSync(file, "");
-  // In /proc nobody can make a directory, not even root.
+  // Not even root can create a directory in /proc.
   for (const stateHome of [file, ...(process.platform === "linux" ? ["/proc/state"] : [])]) {
     const { code, stderr } = await run(stateHome);
     assert.equal(code, 78, stderr);

@@ -1,4 +1,4 @@
-/** The open files that COMMAND gets from whoever started holdfast. */
+/** The file descriptors that COMMAND inherits from the parent of holdfast. */
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -26,7 +26,7 @@ async function bash(line: string): Promise<Finished> {
   return await start("bash", ["-c", line], { cwd: directory.path }).finished;
 }
 
-test("COMMAND keeps the open files of its parent, under their numbers, and gets none of ours", async () => {
+test("COMMAND keeps the open files of its parent, under their numbers, and none of holdfast's", async () => {
   const list = "cat <&3; echo written >/dev/fd/12; ls /proc/self/fd";
   const plain = await bash(`exec 3<in 5>/dev/null 12>out; sh -c '${list}'`);
   const ours = await bash(`exec 3<in 5>/dev/null 12>out; ${SELF} run x -- sh -c '${list}'`);
@@ -35,7 +35,7 @@ test("COMMAND keeps the open files of its parent, under their numbers, and gets 
   assert.equal(readFileSync(join(directory.path, "out"), "utf8"), "written\n");
 });
 
-test("also where it has so many that most shells could not name another", async () => {
+test("descriptors are also inherited when all single-digit numbers are in use", async () => {
   const many = [3, 4, 5, 6, 7, 8, 9, 10].map((each) => `${each}<in`).join(" ");
   const { stdout, stderr } = await bash(`exec ${many}; ${SELF} run x -- cat /dev/fd/10`);
   assert.deepEqual([stdout, stderr], ["from the file\n", ""]);
@@ -47,7 +47,7 @@ test("systemd's sockets and watchdog belong to COMMAND: LISTEN_PID and WATCHDOG_
   const { stdout, stderr } = await bash(ours);
   const [, listens = "", watched = "", command = ""] = /^(\d+) (\d+) 1 (\d+)\nfrom the file\n$/.exec(stdout) ?? [];
   assert.deepEqual([listens, watched, stderr], [command, command, ""]);
-  // Meant for somebody else: left as it is.
+  // A value for another process is unchanged.
   const other = await bash(`LISTEN_PID=1 ${SELF} run x -- sh -c 'echo $LISTEN_PID'`);
   assert.equal(other.stdout, "1\n");
 });

@@ -90,7 +90,7 @@ test("--url comes before --url-file before HOLDFAST_URL; a relative XDG_STATE_HO
   assert.throws(() => chosen(["--url-file", file], {}), /must contain one URL/);
 });
 
-test("a --url with a secret is not to be read in ps while COMMAND runs", async () => {
+test("a --url with a secret is hidden from ps while COMMAND runs", async () => {
   requireFacility("linux");
   const path = join(directory.path, "ps.db");
   mkdirSync(directory.path, { recursive: true });

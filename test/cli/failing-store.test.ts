@@ -1,4 +1,4 @@
-/** Stores that cannot be used: not yet there, on a full disk, or out of reach for want of files, processes or a home. */
+/** Unusable stores: not yet started, on a full disk, at a resource limit or without a home directory. */
 import assert from "node:assert/strict";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -91,7 +91,7 @@ test("no home directory, or no more open files: one line that says so, 78", asyn
   assert.equal(files.code, 78);
 });
 
-test("the lock file is deleted while COMMAND runs: nobody else would see the lock, so COMMAND is stopped", async () => {
+test("the lock file is deleted while COMMAND runs: other clients would not see the lock, so COMMAND is stopped", async () => {
   const directory = await folder("deleted");
   const env = { HOLDFAST_URL: `sqlite:${join(directory.path, "locks.db")}` };
   const running = holdfast(["run", "x", "-c", "echo $$; exec sleep 60"], { env });

@@ -1,4 +1,4 @@
-/** Every example of the guide to the command line is run, and says what the guide says that it says. */
+/** Every example of the guide to the command line is run, and its output is compared with the guide. */
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

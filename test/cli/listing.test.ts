@@ -86,7 +86,7 @@ test("--json: one array, tokens as strings, times in ISO 8601; held ones first, 
   for (const each of waiting) await (await each).release();
 });
 
-test("ls lists what begins with PREFIX, as a table without colour or cut-off where nobody looks", async () => {
+test("ls lists what begins with PREFIX, without color or truncation if the output is not a terminal", async () => {
   const long = `team:${"x".repeat(200)}`;
   const held = await Promise.all([locks.acquire(long), locks.acquire("team:b"), locks.acquire("other")]);
   const { stdout } = await ask("ls", "team:");
@@ -125,7 +125,7 @@ test("a semaphore is shown by its permits, not as shared", async () => {
   await permit.release();
 });
 
-test("a run is shown by COMMAND's process id, not that of holdfast; HOLDFAST_LABEL stands in place of the host", async () => {
+test("a run is shown by COMMAND's process id, not that of holdfast; HOLDFAST_LABEL replaces the host", async () => {
   for (const [label, shown] of [
     [undefined, hostname()],
     ["orders", "orders"],
@@ -159,7 +159,7 @@ test("show tells how the last run of a free name ended", async () => {
   assert.equal(elsewhere.stdout, "nightly is free\n");
 });
 
-test("ls --watch shows the locks as they come and go, and gives the screen back at q", async () => {
+test("ls --watch follows changes, and restores the screen after q", async () => {
   const terminal = new Terminal({ HOLDFAST_URL: url, TERM: "xterm" });
   terminal.line(`${HOLDFAST} ls live --watch; echo "code $?"`);
   await terminal.shows(/ 0 held, 0 pending/);
@@ -178,7 +178,7 @@ test("ls --watch shows the locks as they come and go, and gives the screen back 
   assert.deepEqual([piped.code, piped.stdout], [64, ""]);
 });
 
-test("on a terminal long names are cut, so that the token stays in sight, and the colour ends with its line", async () => {
+test("on a terminal long names are truncated, so that the token stays visible, and the color ends with its line", async () => {
   const held = [
     await locks.acquire(`long ${"x".repeat(200)}`),
     await locks.acquire(`long ${"\u7530\u{1f600}".repeat(60)}`),
@@ -207,7 +207,7 @@ test("a name cannot write to the terminal", async () => {
   await lock.release();
 });
 
-test("a reader that has gone is no error", async () => {
+test("a closed output pipe is not an error", async () => {
   const held: HeldLock[] = [];
   for (let at = 0; at < 300; at++) held.push(await locks.acquire(`many ${"x".repeat(400)} ${at}`));
   const line = `'${process.execPath}' '${MAIN}' ls many --json | head -n 1; echo "codes \${PIPESTATUS[*]}"`;
@@ -249,7 +249,7 @@ test("sql mysql prints the tables and the least privileges", async () => {
   assert.match(stdout, /CREATE TABLE/);
 });
 
-test("a store that is not there: one line, 78", async () => {
+test("a missing store prints one line and exits with 78", async () => {
   const { code, stderr } = await holdfast(["ls"], { env: { HOLDFAST_URL: "sqlite:/nonexistent/locks.db" } }).finished;
   assert.equal(code, 78);
   assert.match(stderr, /^holdfast: [^\n]+\n$/);

@@ -63,7 +63,7 @@ test("124: --max-hold reached", async () => {
   assert.equal(stderr, "holdfast: COMMAND was stopped: --max-hold 300 ms reached\n");
 });
 
-test("124: also when COMMAND takes TERM as a reason to end well", async () => {
+test("124: also if COMMAND exits with 0 after SIGTERM", async () => {
   const line = "trap 'exit 0' TERM; sleep 30 & wait";
   assert.equal((await codeOf(["run", "x", "--max-hold", "300ms", "-c", line]))[0], 124);
 });
@@ -86,7 +86,7 @@ test("127: COMMAND is not found", async () => {
   assert.match(stderr, /^holdfast: no-such-command: not found in PATH[^\n]*\n$/);
 });
 
-test("126 or 127 in one line of ours also when only the system can tell", async () => {
+test("126 or 127 with one message, even if only the kernel detects the problem", async () => {
   const directory = await folder("executable");
   const file = join(directory.path, "script");
   writeFileSync(file, "#!/no/such/interpreter\n", { mode: 0o755 });

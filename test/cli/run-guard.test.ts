@@ -86,7 +86,7 @@ test("incident 60: a command that ignores TERM is killed, and the next one waits
   await lock.release();
 });
 
-test("incident 60: holdfast and its guard are killed; the next one waits for the command", async () => {
+test("incident 60: holdfast and its watchdog are killed; the next one waits for the command", async () => {
   const first = run(["both", "-c", "echo $$; exec sleep 90"]);
   const command = await first.commandPid();
   first.child.kill("SIGSTOP"); // otherwise it replaces the watchdog
@@ -203,7 +203,7 @@ test("incident 100: holdfast evict: COMMAND is told at once, and the next one be
   assert.match(stdout, /cleaned up/);
 });
 
-test("a guard that is killed is replaced", async () => {
+test("a killed watchdog is replaced", async () => {
   const first = run(["replaced", "-c", `echo $$; ${LOOP}`]);
   const command = await first.commandPid();
   const guards = (): number[] => childrenOf(first.pid).flatMap(({ pid }) => (pid === command ? [] : pid));
@@ -279,7 +279,7 @@ test("COMMAND's standard error is as blocking as it was", async () => {
   assert.equal(flags & 0o4000, 0, "O_NONBLOCK is set on the pipe that COMMAND writes to");
 });
 
-test("nothing is left behind after an orderly end", async () => {
+test("no process remains after a normal exit", async () => {
   const ordinary = run(["orderly", "-c", `trap 'exit 0' USR1; echo $$; ${LOOP}`]);
   const command = await ordinary.commandPid();
   const children = childrenOf(ordinary.pid).map(({ pid }) => pid);

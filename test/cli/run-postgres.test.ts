@@ -21,7 +21,7 @@ function run(...words: readonly string[]): Running {
   return holdfast(["run", ...words], { env: { HOLDFAST_URL: server.url } });
 }
 
-test("runs take turns, tokens grow, and --once lets a job run once", async () => {
+test("runs are serialized, tokens increase, and --once lets a job run once", async () => {
   const turns = Array.from({ length: 2 }, () => run("report", "--", "sh", "-c", "echo $HOLDFAST_TOKEN; sleep 0.2"));
   const outputs = await Promise.all(turns.map(({ finished }) => finished));
   assert.deepEqual(

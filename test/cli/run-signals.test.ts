@@ -12,7 +12,7 @@ requireFacility("linux");
 const FORWARDED = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGALRM"] as const;
 
 for (const signal of FORWARDED) {
-  test(`${signal} is passed on to COMMAND`, async () => {
+  test(`${signal} is forwarded to COMMAND`, async () => {
     const name = signal.slice(3);
     const run = holdfast([
       "run",
@@ -48,7 +48,7 @@ test("incident 36: a signal reaches the whole group, not only the shell that COM
   assert(!lives(child), "the child of the shell survived");
 });
 
-test("incident 36: when the shell is killed, its children do not go on without the lock", async () => {
+test("incident 36: when the shell is killed, its children do not continue without the lock", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 & echo $! $$; wait"]);
   const [, child, shell] = await run.shows(/^(\d+) (\d+)$/m);
   process.kill(Number(shell), "SIGKILL");
@@ -105,7 +105,7 @@ for (const ending of ["", "trap 'exit 130' INT;"]) {
   });
 }
 
-test("what COMMAND leaves running after an orderly end is left alone", async () => {
+test("background processes survive a normal exit", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 >/dev/null 2>&1 & echo $!"]);
   const child = await run.commandPid();
   assert.equal((await run.finished).code, 0);

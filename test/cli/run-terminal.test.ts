@@ -30,7 +30,7 @@ test("in the foreground COMMAND has the terminal, in the same process group, and
   await terminal.leave();
 });
 
-test("in the foreground a signal for holdfast alone reaches COMMAND and its descendants, and nobody else of the job", async () => {
+test("in the foreground a signal for holdfast alone reaches COMMAND and its descendants, and no other process of the job", async () => {
   const terminal = new Terminal();
   const other = "sh -c 'trap \"echo other got TERM\" TERM; cat; echo other ends'";
   terminal.line(
@@ -47,7 +47,7 @@ test("in the foreground a signal for holdfast alone reaches COMMAND and its desc
   await terminal.leave();
 });
 
-test("--foreground: Ctrl-Z stops COMMAND and holdfast; continued in time, both go on", async () => {
+test("--foreground: Ctrl-Z stops COMMAND and holdfast; both resume if continued in time", async () => {
   const terminal = new Terminal();
   terminal.line(`${HOLDFAST} run x --ttl 1h -c 'echo $$; exec sleep 90'`);
   const pid = await terminal.commandPid();
@@ -76,7 +76,7 @@ test("--foreground: after Ctrl-Z past the lease nothing is left to continue, and
   await terminal.leave();
 });
 
-test("--foreground: a COMMAND that goes on in spite of Ctrl-Z keeps its lock", async () => {
+test("--foreground: a COMMAND that ignores Ctrl-Z keeps its lock", async () => {
   const terminal = new Terminal();
   terminal.line(`${HOLDFAST} run x -c 'trap "" TSTP; echo $PPID; read line; echo done; exit 6'`);
   const supervisor = await terminal.commandPid();
@@ -90,7 +90,7 @@ test("--foreground: a COMMAND that goes on in spite of Ctrl-Z keeps its lock", a
   await terminal.leave();
 });
 
-test("in a group of its own: Ctrl-Z stops the group too, and it goes on when the lease is confirmed", async () => {
+test("in a group of its own: Ctrl-Z stops the group too, and it resumes when the lease is confirmed", async () => {
   const terminal = new Terminal();
   terminal.line(`${HOLDFAST} run x --ttl 1h -c 'echo $$; sleep 60 & echo $!; wait' </dev/null`);
   const [, command, child] = await terminal.shows(/^(\d+)\r\n(\d+)\r$/m);

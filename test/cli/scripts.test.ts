@@ -1,4 +1,4 @@
-/** The shell scripts, under every shell of this machine that may stand as /bin/sh. */
+/** The shell scripts, under every shell of this machine that can serve as /bin/sh. */
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
@@ -50,7 +50,7 @@ test("the countdown sends SIGKILL before the lease expires, shortening --kill-af
 for (const shell of SHELLS) {
   const name = shell.join(" ");
 
-  test(`guard under ${name}: the end of its input ends the group, with KILL where TERM is ignored`, async () => {
+  test(`watchdog under ${name}: the end of its input ends the group, with KILL where TERM is ignored`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM, "3");
     const [, child] = await command.shows(/^(\d+)\n\d+\n/);
     input(guard.child).end();
@@ -60,7 +60,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`guard under ${name}: the end of its input ends a tree and nobody else of its group`, async () => {
+  test(`watchdog under ${name}: the end of its input ends a tree and no other process of its group`, async () => {
     const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "3");
     const [, first, second] = await command.shows(/^(\d+)\n(\d+)\n/);
     input(guard.child).end();
@@ -69,7 +69,7 @@ for (const shell of SHELLS) {
     await guard.finished;
   });
 
-  test(`guard under ${name}: the countdown ends the group, a new line restarts it`, async () => {
+  test(`watchdog under ${name}: the countdown ends the group, a new line restarts it`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     // Both lines arrive together. The first countdown must not survive the second line.
     input(guard.child).write("3 0\n3600 1\n");
@@ -82,7 +82,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`guard under ${name}: the countdown ends what ignores TERM, and what is stopped`, async () => {
+  test(`watchdog under ${name}: the countdown ends what ignores TERM, and what is stopped`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM);
     await command.shows(/^\d+\n\d+\n/);
     process.kill(-command.pid, "SIGSTOP");
@@ -92,7 +92,7 @@ for (const shell of SHELLS) {
     await guard.finished;
   });
 
-  test(`guard under ${name}: a countdown leaves no sleep behind`, async () => {
+  test(`watchdog under ${name}: a countdown leaves no sleep behind`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     for (let at = 0; at < 10; at++) input(guard.child).write("200 5\n");
     // 10 lines, 1 countdown: the guard, its countdown and that one's sleep.

@@ -28,7 +28,7 @@ function mistakeIn(words: readonly string[]): UsageError | undefined {
   }
 }
 
-test("the defaults of the design", () => {
+test("default options", () => {
   assert.deepEqual(options(["nightly", "--", "cmd", "-n", "--", "x"]), {
     name: "nightly",
     command: ["cmd", "-n", "--", "x"],
@@ -93,7 +93,7 @@ test("--once TIME is -n --at-least TIME -E 0, and says nothing when busy", () =>
   assert.equal(options(["x", "--once", "10m", "-E", "9", "--", "c"]).busyCode, 9);
 });
 
-test("-k is at most half of --ttl, less the time that the guard needs", () => {
+test("-k is at most half of --ttl, less the time that the watchdog needs", () => {
   assert.equal(options(["x", "--ttl", "4s", "--", "c"]).killAfterMs, 1_840);
   assert.equal(options(["x", "--ttl", "4s", "-k", "2s", "--", "c"]).killAfterMs, 1_840);
 });

@@ -51,7 +51,7 @@ test("--also: several names, all or none; COMMAND sees a token for each", async 
   await locks.close();
 });
 
-test("--permits: at most so many at once", async () => {
+test("--permits limits the number of concurrent holders", async () => {
   const url = `sqlite:${join(await newFolder(), "locks.db")}`;
   const locks = await connect(url);
   const semaphore = locks.semaphore("s", { permits: 2 });
@@ -65,7 +65,7 @@ test("--permits: at most so many at once", async () => {
   await locks.close();
 });
 
-test("--permits and --also: what makes no sense is a usage error", async () => {
+test("--permits and --also: invalid combinations are usage errors", async () => {
   for (const words of [
     ["--permits", "0"],
     ["--permits", "x"],

@@ -7,7 +7,7 @@ import type { RunOptions } from "./options.ts";
 import { signalNumber } from "./signals.ts";
 import type { Outcome } from "./supervisor.ts";
 
-/** COMMAND's own exit code, or why we have stopped it. */
+/** COMMAND's own exit code, or the reason why it was stopped. */
 export function endOf(outcome: Outcome, { name, maxHoldMs }: RunOptions): number | Failure {
   if (outcome.stoppedByWatchdog) {
     const problem = "holdfast was suspended or blocked until its lease had almost expired";
@@ -22,7 +22,7 @@ export function lostFailure({ message, cause }: LockLostError, hasBegun = true):
   return new Failure(EXIT.lost, `${message}${why}; COMMAND was ${hasBegun ? "stopped" : "not started"}`);
 }
 
-/** The process that waits to become COMMAND has ended before it could. */
+/** The process that waits to become COMMAND exited before the lock was acquired. */
 export class EndedEarly extends Error {
   readonly #ended: Ended;
 
@@ -38,7 +38,7 @@ export class EndedEarly extends Error {
   }
 }
 
-/** Its own, or 128 + the number of the signal that ended it. */
+/** The command's exit code, or 128 + N after signal N. */
 function exitCodeOfCommand({ code, signal }: Ended): number {
   return signal === null ? (code ?? EXIT.failure) : EXIT.signal + signalNumber(signal);
 }

@@ -27,7 +27,7 @@ export interface RunOptions {
   readonly atLeastMs: number;
   readonly maxHoldMs: number | undefined;
   readonly killAfterMs: number;
-  /** How long before the end of the lease COMMAND has to be gone. */
+  /** How long before the lease expires COMMAND must have exited. */
   readonly slackMs: number;
   /** Stay in the terminal's process group. */
   readonly foreground: boolean;
@@ -159,6 +159,6 @@ function readKillAfter(given: Arguments, ttlMs: number, slackMs: number): number
     const limit = `must be at most half of --ttl (${describeMs(ttlMs / 2)}), to leave time for renewal`;
     throw given.invalid("kill-after", limit);
   }
-  // Holdfast stops COMMAND a little before the watchdog would, and COMMAND is gone a little before the lease ends.
+  // Holdfast stops COMMAND a little before the watchdog would, and COMMAND exits shortly before the lease expires.
   return Math.min(killAfterMs, ttlMs / 2 - 2 * slackMs);
 }

@@ -1,4 +1,4 @@
-/** Signals for holdfast: before COMMAND begins they end the wait, while it runs they are passed on to it. */
+/** Handles signals: they cancel the wait before COMMAND starts, and are forwarded while it runs. */
 import { constants } from "node:os";
 import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
 import { EXIT, QuietExit } from "../exit-codes.ts";
@@ -9,10 +9,10 @@ import { isStopped } from "../../platform/process-list.ts";
 
 /** Signals that request an exit. Node ignores a listener for a signal that the system lacks. */
 const ENDING = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGBREAK"] as const;
-/** Those that mean something to COMMAND only. */
+/** Signals that are only forwarded. */
 const OTHERS = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH"] as const;
 /** When to check whether COMMAND has stopped after Ctrl-Z. An editor restores the terminal first. */
-const LOOK_AFTER_MS = [5, 20, 75, 200, 700];
+const STOP_CHECK_DELAYS_MS = [5, 20, 75, 200, 700];
 
 export function signalNumber(signal: NodeJS.Signals): number {
   return constants.signals[signal];
@@ -68,7 +68,7 @@ export class Signals {
     this.throwIfEnded();
   }
 
-  /** COMMAND begins: from now on signals are for COMMAND. Throws `QuietExit` when one came before. */
+  /** Starts forwarding signals to COMMAND. Throws `QuietExit` if one has already canceled the wait. */
   passTo(launched: Launched, listener: SignalListener): void {
     this.throwIfEnded();
     this.#running = { launched, listener };
@@ -142,7 +142,7 @@ export class Signals {
 }
 
 async function stopsSoon(pid: number): Promise<boolean> {
-  for (const delayMs of LOOK_AFTER_MS) {
+  for (const delayMs of STOP_CHECK_DELAYS_MS) {
     await new Promise((done) => setTimeout(done, delayMs));
     if (isStopped(pid)) return true;
   }

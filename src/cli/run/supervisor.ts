@@ -12,10 +12,10 @@ const POLL_MS = 20;
 /** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
 /** Node's longest timer. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How many times per lease the watchdog receives the deadline. */
 const UPDATES_PER_LEASE = 12;
-const SHORTEST_INTERVAL_MS = 10;
+const MIN_INTERVAL_MS = 10;
 
 export type Outcome = Ended & {
   readonly maxHoldReached: boolean;
@@ -41,7 +41,7 @@ export class Supervisor implements SignalListener {
     this.#options = options;
   }
 
-  /** Lets COMMAND begin. Resolves when it has ended; after a stop or a violent end, when all of its processes have. */
+  /** Starts COMMAND. Resolves when it exits or, after a stop or a signal, when all of its processes have exited. */
   async run(held: string): Promise<Outcome> {
     const { signal, token } = this.#lock;
     signal.throwIfAborted();
@@ -53,7 +53,7 @@ export class Supervisor implements SignalListener {
     const ended = await this.#launched.ended;
     const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
-    // After an orderly end, what COMMAND has left running is left alone: daemons are started that way.
+    // Background processes survive a normal exit, because daemons are started that way.
     const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
     if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
     for (const timer of this.#timers) clearTimeout(timer);
@@ -71,7 +71,7 @@ export class Supervisor implements SignalListener {
 
   /** COMMAND stays stopped until the engine has confirmed the lease. */
   async #continue(): Promise<void> {
-    await this.#lock.renew().catch(() => {}); // not confirmed: what is left of the lease decides
+    await this.#lock.renew().catch(() => {}); // without confirmation, the remaining lease decides
     if (this.#lock.isHeld()) {
       this.#tellWatchdog();
       this.#launched.processes.signal("SIGCONT");
@@ -82,7 +82,7 @@ export class Supervisor implements SignalListener {
 
   #watchLease(): void {
     this.#tellWatchdog();
-    const everyMs = Math.max(SHORTEST_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
+    const everyMs = Math.max(MIN_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
     this.#timers.add(setInterval(() => this.#tellWatchdog(), everyMs));
   }
 
@@ -102,7 +102,7 @@ export class Supervisor implements SignalListener {
     const look = (): void => {
       const leftMs = endsMs - systemClock.monotonicMs();
       if (leftMs > 0) {
-        this.#timers.add(setTimeout(look, Math.min(leftMs, LONGEST_TIMER_MS)));
+        this.#timers.add(setTimeout(look, Math.min(leftMs, MAX_TIMER_MS)));
       } else {
         this.#maxHoldReached = true;
         void this.#stop();
@@ -122,7 +122,7 @@ export class Supervisor implements SignalListener {
     const killAtMs = systemClock.monotonicMs() + this.#options.killAfterMs;
     if (this.#untilKillMs(killAtMs) > 0) {
       processes.signal("SIGTERM");
-      processes.signal("SIGCONT"); // a stopped process acts on TERM only when it goes on
+      processes.signal("SIGCONT"); // a stopped process handles SIGTERM only after it resumes
     }
     while (this.#untilKillMs(killAtMs) > 0 && !processes.areGone()) await pause(POLL_MS);
     const untilMs = systemClock.monotonicMs() + AFTER_KILL_MS;
@@ -140,7 +140,7 @@ export class Supervisor implements SignalListener {
   #untilKillMs(killAtMs: number): number {
     const dueMs = killAtMs - systemClock.monotonicMs();
     const reason: unknown = this.#lock.signal.reason;
-    // An evicted or stolen lock has no lease left, yet COMMAND shall have its time to clean up.
+    // An evicted or stolen lock has no lease left, but COMMAND still gets time to clean up.
     if (reason instanceof LockLostError && (reason.reason === "evicted" || reason.reason === "stolen")) return dueMs;
     return Math.min(dueMs, this.#lock.remainingMs() - this.#options.slackMs);
   }

@@ -15,7 +15,7 @@ export type KeyboardSignal = "SIGINT" | "SIGQUIT";
 
 export class Keyboard {
   readonly #child: ChildProcess;
-  /** How many of each were reported since `sent` was last asked. */
+  /** The number of each signal reported since the last call of `sent`. */
   readonly #reported: Record<KeyboardSignal, number> = { SIGINT: 0, SIGQUIT: 0 };
   #unanswered = 0;
 
@@ -32,7 +32,7 @@ export class Keyboard {
     this.#child.unref();
   }
 
-  /** Whether a signal that has just come was sent by the keyboard. */
+  /** Whether the signal that was just received came from the terminal. */
   async sent(signal: KeyboardSignal): Promise<boolean> {
     const until = systemClock.monotonicMs() + REPORT_MS;
     // The shell runs a pending trap before it answers.

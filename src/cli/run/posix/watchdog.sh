@@ -1,4 +1,4 @@
-# Stops COMMAND when holdfast has ended or does not renew the lease any more: nothing goes on without the lock.
+# Stops COMMAND when holdfast exits or stops renewing the lease, so that no work continues without the lock.
 # $1: "group" (COMMAND leads its own session and process group) or "tree" (COMMAND and its descendants, one by one)
 # $2: the process id of COMMAND
 # $3: tenths of a second from TERM to KILL
@@ -9,7 +9,7 @@
 trap '' HUP INT QUIT TERM TSTP TTIN TTOU PIPE
 kind=$1 target=$2 timer= known=
 
-# "pid parent state start" of every process. With the start, an id that is used again is not taken for the old process.
+# "pid parent state start" of every process. The start time distinguishes processes that had the same id.
 processes() {
   if [ -r /proc/self/stat ]; then
     # proc(5): the command stands in parentheses and may hold anything; the fields are counted from behind it.
@@ -63,7 +63,7 @@ gone() {
   if [ "$kind" = group ]; then ! kill -0 "-$target" && [ -z "$(other_groups)" ]; else [ -z "$(tree)" ]; fi
 } 2>/dev/null
 
-# A stopped process acts on TERM only when it goes on (CONT). The lease still covers that.
+# A stopped process handles TERM only after CONT. The lease still covers that.
 terminate() {
   send TERM CONT
 }

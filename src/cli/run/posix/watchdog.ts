@@ -11,13 +11,13 @@ import { notStarted, type Watchdog } from "../launched.ts";
 
 const SHELL = "/bin/sh";
 /** A killed watchdog is replaced immediately. Repeated failures back off up to this delay. */
-const LONGEST_PAUSE_MS = 5_000;
+const MAX_PAUSE_MS = 5_000;
 
 export interface WatchdogOptions {
   readonly pid: number;
   readonly foreground: boolean;
   readonly killAfterMs: number;
-  /** How long before the end of the lease COMMAND has to be gone. */
+  /** How long before the lease expires COMMAND must have exited. */
   readonly slackMs: number;
 }
 
@@ -71,12 +71,12 @@ export class ShellWatchdog implements Watchdog {
     });
     this.#child = child;
     // Both are missing when it could not be started.
-    child.stdin?.on("error", () => {}); // it ended, and "exit" says so
+    child.stdin?.on("error", () => {}); // the "exit" event reports this
     child.stdout?.once("data", () => (this.#hasActed = true));
     child.once("error", () => this.#restartLater());
     child.once("exit", () => {
       if (this.#dismissed) return;
-      this.#kill(); // its countdown is a process of its own and would go on
+      this.#kill(); // its countdown is a separate process and would continue
       this.#restartLater();
     });
     child.unref();
@@ -87,7 +87,7 @@ export class ShellWatchdog implements Watchdog {
   #restartLater(): void {
     if (this.#dismissed) return;
     setTimeout(() => !this.#dismissed && this.#start(), this.#pauseMs).unref();
-    this.#pauseMs = Math.min(LONGEST_PAUSE_MS, this.#pauseMs * 2 + 20);
+    this.#pauseMs = Math.min(MAX_PAUSE_MS, this.#pauseMs * 2 + 20);
   }
 
   #tell(): void {
@@ -104,7 +104,7 @@ export class ShellWatchdog implements Watchdog {
     try {
       process.kill(-pid, "SIGKILL");
     } catch {
-      // gone already
+      // It has already exited.
     }
   }
 }
