@@ -2,7 +2,7 @@
  * `npm run simulate -- --world redlock --seeds 5000 --from 1` runs seeds of one simulated world, or of all. It lists the failing
  * seeds, and prints the shortest program and a timeline for the first violation of each check. See docs/simulation.md.
  */
-import { existsSync } from "node:fs";
+import { existsSync, realpathSync } from "node:fs";
 import module from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -45,7 +45,8 @@ function choices(flag: "world" | "leases" | "workloads" | "conditions", known: s
 async function useRelease(commit: string): Promise<void> {
   if (module.registerHooks === undefined) fail("--release requires Node.js 22.15 or later");
   const own = new URL("../src/", import.meta.url).href;
-  const released = pathToFileURL(join(await buildRelease(commit), "src/")).href;
+  // Node.js resolves the release's own imports to real paths. Another spelling would load each module twice.
+  const released = pathToFileURL(join(realpathSync(await buildRelease(commit)), "src/")).href;
   module.registerHooks({
     resolve(specifier, context, next) {
       const resolved = next(specifier, context);

@@ -61,6 +61,9 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
   const impairments: Impairment[] = [];
   for (const step of steps) {
     if (step.do === "reset") add(step, step.atMs, step.atMs + RECONNECT_MS, "delay");
+    // A paused client learns only when it resumes that its connection was closed or its session has expired.
+    if (step.do === "pause" && mayEndConnection(step, steps, shape))
+      add(step, step.atMs + step.ms, step.atMs + step.ms + RECONNECT_MS, "delay");
     if (!("server" in step)) continue;
     const endMs = step.atMs + (step.ms ?? 0) + recoveryMs;
     // `holdfast/redlock` must work whenever the application's own connections do.
@@ -84,6 +87,12 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
     } else outage(step, fromMs, endMs);
   }
   return spans;
+}
+
+function mayEndConnection(pause: Step, steps: readonly Step[], { failoverMs, ttlMs }: Shape): boolean {
+  const hasSessions = failoverMs !== undefined;
+  const isMissed = (step: Step): boolean => breaksConnections(step) && step.atMs < pause.atMs + pause.ms;
+  return (hasSessions && pause.ms > ttlMs / 3) || steps.some(isMissed);
 }
 
 function breaksConnections(step: Step): boolean {

@@ -197,7 +197,7 @@ class Stage {
   #operate(untilMs: number): void {
     const restart = this.#program.steps.find((step) => step.do === "restart");
     if (!this.#shape.quarantineMs || restart === undefined) return;
-    const operator = this.#addClient("operator", 0);
+    const operator = this.#addClient("operator", 1);
     const list = (): void => {
       if (operator.busy.length === 0) operator.start("read", () => read(operator, { name: 0, via: "name" }));
       if (this.#world.nowMs < untilMs) this.#world.after(OPERATOR_INTERVAL_MS, list);
