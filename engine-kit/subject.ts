@@ -80,6 +80,8 @@ export interface Subject {
   readonly ttlMs?: number;
   /** How long a crashed holder's lock may outlast its lease, in milliseconds, for example because of server ticks. Default: 0. */
   readonly roundingMs?: number;
+  /** Whether a confirmed release survives `restartServer`. Otherwise the lock may return for the rest of its lease. Default: false. */
+  readonly durableReleases?: boolean;
   /** How long an operation may take before it counts as hung, in milliseconds. Default: 20,000. */
   readonly patienceMs?: number;
 }

@@ -64,8 +64,9 @@ export const JOBS: readonly CaseDefinition[] = [
       await writer.close();
       await stage.hook("restartServer")();
       const locks = await stage.connect();
-      // A release need not be durable, so the restart may bring the job's lock back.
-      for (const { token } of (await stage.queue(locks)).held) if (token !== null) await locks.evict(stage.name, token);
+      const { held } = await stage.queue(locks);
+      if (stage.subject.durableReleases) assert.deepEqual(held, [], "the job's released lock returned");
+      for (const { token } of held) if (token !== null) await locks.evict(stage.name, token);
       assert.equal((await locks.jobStatus(stage.name, SCHEDULE))?.status, "done");
     }),
   },

@@ -79,9 +79,13 @@ const waitAndSignal: CaseDefinition[] = [
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
       const lock = await left.acquire(stage.name, { label: "billing 7" });
-      const error = await rejectsWith("LOCK_TIMEOUT", right.acquire(stage.name, { waitMs: stage.ttlMs }));
+      const respondedByMs = nowMs() + stage.steadyTtlMs / 2;
+      const waiting = rejectsWith("LOCK_TIMEOUT", right.acquire(stage.name, { waitMs: stage.steadyTtlMs }));
+      // These reads follow the request on the same connection, so they show whether the store had time to respond to it.
+      for (let reads = 0; reads < 3; reads++) await stage.queue(right);
+      assumeTiming(nowMs() < respondedByMs, "three reads took less than half of the wait");
+      const error = await waiting;
       assert.ok(error instanceof LockTimeoutError);
-      assumeTiming(error.holder != null, "the engine reported a holder in time");
       assert.deepEqual([error.holder?.label, error.holder?.pid], ["billing 7", process.pid]);
       assert.match(error.message, /held by billing 7/);
       await lock.release();
@@ -97,13 +101,16 @@ const waitAndSignal: CaseDefinition[] = [
       const first = await left.acquire(stage.name, { label: "first" });
       const second = left.acquire(stage.name, { label: "second" });
       await stage.pending(left, 1);
-      const third = rejection(right.acquire(stage.name, { waitMs: 2 * stage.ttlMs }));
-      const queuedByMs = nowMs() + stage.ttlMs;
-      await stage.pendingBehind(() => nowMs() < queuedByMs, left, 2);
+      const startMs = nowMs();
+      const third = rejection(right.acquire(stage.name, { waitMs: 3 * stage.ttlMs }));
+      await stage.pendingBehind(() => nowMs() < startMs + stage.ttlMs, left, 2);
       await first.release();
+      // A keep-alive is due after a third of the lease, and the reads follow it.
+      await pause(stage.ttlMs / 2);
+      for (let reads = 0; reads < 3; reads++) await stage.queue(right);
+      assumeTiming(nowMs() < startMs + 2 * stage.ttlMs, "a keep-alive and three reads fitted into the wait");
       const error = await third;
-      assumeTiming(error instanceof LockTimeoutError, "the engine answered within a lease");
-      assumeTiming(error.holder?.label !== "first", "a keep-alive was answered after the release");
+      assert.ok(error instanceof LockTimeoutError, String(error));
       assert.equal(error.holder?.label, "second");
       await (await second).release();
     },

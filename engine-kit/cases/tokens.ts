@@ -94,12 +94,14 @@ export const TOKENS: readonly CaseDefinition[] = [
     title: "tokens go on increasing after the server was restarted with its data",
     needs: { traits: ["restart"], hooks: ["restartServer"] },
     body: async (stage) => {
-      // A release need not be durable, so the restart may bring the hold back for the rest of its lease.
-      const before = await stage.connect(stage.shortLease);
+      // A lock that must not return gets a lease that outlasts the case, so that expiry cannot hide it.
+      const before = await stage.connect(stage.subject.durableReleases ? { ttlMs: 60_000 } : stage.shortLease);
       const first = await before.acquire(stage.name);
       await first.release();
       await stage.hook("restartServer")();
       const after = await stage.connect();
+      if (stage.subject.durableReleases)
+        assert.deepEqual((await stage.queue(after)).held, [], "a released lock returned");
       const second = await within(stage.hangMs, "acquiring after a restart", after.acquire(stage.name));
       assertRising([first.token, second.token]);
       await second.release();

@@ -180,6 +180,7 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
       countCommands: () => stand.countPackets(),
     },
     ttlMs: LEASE_MS,
+    durableReleases: true,
     // A dead holder's session lasts longer than the lease that it could rely on.
     roundingMs: lagMs + 2 * TICK_MS,
     patienceMs: 45_000,
