@@ -37,6 +37,8 @@ export interface HttpFenceOptions {
    */
   enter?: ((key: string, fencing: Mark) => void | Promise<void>) | undefined;
   /** The maximum number of keys in memory. Requests for further keys get status 503. Default: 100,000. */
+  maxKeys?: number | undefined;
+  /** @deprecated Use `maxKeys`. */
   mostKeys?: number | undefined;
 }
 
@@ -55,7 +57,7 @@ export interface HttpFence {
 }
 
 const SAFE_METHODS = new Set(["GET", "HEAD", "OPTIONS"]);
-const DEFAULT_MOST_KEYS = 100_000;
+const DEFAULT_MAX_KEYS = 100_000;
 
 interface Guarded {
   seen: Mark;
@@ -84,14 +86,14 @@ const PROBLEM = { "content-type": "application/problem+json" };
 class HeaderFence implements HttpFence {
   readonly #key: HttpFenceOptions["key"];
   readonly #enterElsewhere: HttpFenceOptions["enter"];
-  readonly #mostKeys: number;
+  readonly #maxKeys: number;
   readonly #guarded = new Map<string, Guarded>();
 
-  constructor({ key, enter, mostKeys = DEFAULT_MOST_KEYS }: HttpFenceOptions) {
-    if (!(mostKeys >= 1)) throw new ConfigError("mostKeys must be at least 1");
+  constructor({ key, enter, mostKeys = DEFAULT_MAX_KEYS, maxKeys = mostKeys }: HttpFenceOptions) {
+    if (!(maxKeys >= 1)) throw new ConfigError("maxKeys must be at least 1");
     this.#key = key;
     this.#enterElsewhere = enter;
-    this.#mostKeys = mostKeys;
+    this.#maxKeys = maxKeys;
   }
 
   fetch(
@@ -159,9 +161,9 @@ class HeaderFence implements HttpFence {
   }
 
   #remember(key: string, seen: Mark): Guarded {
-    if (this.#guarded.size >= this.#mostKeys) {
+    if (this.#guarded.size >= this.#maxKeys) {
       // Forgetting one would let its stale holders in.
-      throw new Refusal(503, "TOO_MANY_KEYS", `the fence has reached its limit of ${this.#mostKeys} keys (mostKeys)`);
+      throw new Refusal(503, "TOO_MANY_KEYS", `the fence has reached its limit of ${this.#maxKeys} keys (maxKeys)`);
     }
     const guarded = { seen, last: Promise.resolve() };
     this.#guarded.set(key, guarded);
@@ -226,6 +228,6 @@ function refusalFor(error: unknown): Refusal {
  * const service = createServer(fence.node(async (request, response) => void response.end("written")));
  */
 export function httpFence(options: HttpFenceOptions = {}): HttpFence {
-  warnUnknown(options, ["key", "enter", "mostKeys"], "httpFence");
+  warnUnknown(options, ["key", "enter", "maxKeys", "mostKeys"], "httpFence");
   return new HeaderFence(options);
 }

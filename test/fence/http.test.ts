@@ -146,3 +146,8 @@ test("HTTP: the header carries the epoch", () => {
   assert.deepEqual(fencingHeaders({ token: 5n, mode: "exclusive" }), { "fencing-token": "5" });
   assert.deepEqual(fencingHeaders(5n, { epoch: 3 }), { "fencing-token": "5;epoch=3" });
 });
+
+test("maxKeys and its deprecated alias set the same limit", () => {
+  for (const option of ["maxKeys", "mostKeys"])
+    assert.throws(() => httpFence({ [option]: 0 }), { code: "CONFIG", message: /maxKeys must be at least 1/ });
+});
