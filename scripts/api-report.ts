@@ -1,6 +1,6 @@
 /**
  * Writes every exported signature of every entry point to `docs/api.txt`, with the types that they mention, so that a change
- * of the public interface is a visible diff: `npm run api`. `test/unit/house-api.test.ts` compares.
+ * of the public interface is a visible diff: `npm run api`. `test/unit/api-report.test.ts` compares.
  */
 import { writeFileSync } from "node:fs";
 import { publicInterface, withoutDocs } from "./public-interface.ts";

@@ -5,7 +5,7 @@ import { build, type Plugin } from "esbuild";
 
 const standIn = (name: string): string => join(import.meta.dirname, name);
 
-/** The one way in which the source reads files beside it; `test/unit/house.test.ts` finds others. */
+/** The one way in which the source reads files beside it; `test/unit/architecture.test.ts` finds others. */
 const TEXT_FILE = /readFileSync\(\s*new URL\("([\w./-]+)", import\.meta\.url\),\s*"utf8",?\s*\)/g;
 
 const forBrowsers: Plugin = {

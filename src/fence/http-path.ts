@@ -1,5 +1,5 @@
 /** The default keys of the HTTP fence. Routers treat several spellings of a path as one resource, so the fence must too. */
-import { LONGEST_NAME_BYTES } from "../core/contract/name.ts";
+import { MAX_NAME_BYTES } from "../core/contract/name.ts";
 
 const ORIGIN = "http://localhost";
 /** Characters that RFC 3986 allows unescaped in a path segment. */
@@ -23,7 +23,7 @@ export function canonicalPaths(url: string): string[] {
  * request's own spelling and that of `encodeURIComponent`. Sorted, so that concurrent requests lock them in the same order.
  */
 export function storedPaths(url: string): string[] {
-  const storable = [spell(url, COMPONENT_CHARACTER)].filter((path) => path.length <= LONGEST_NAME_BYTES);
+  const storable = [spell(url, COMPONENT_CHARACTER)].filter((path) => path.length <= MAX_NAME_BYTES);
   return [...new Set([...canonicalPaths(url), ...storable, URL.parse(url, ORIGIN)?.pathname ?? "/"])].sort();
 }
 

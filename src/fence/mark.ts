@@ -1,6 +1,6 @@
 /** Fences compare tokens by epoch first, then by value. */
 import { ConfigError } from "../runtime/errors.ts";
-import { LONGEST_NAME_BYTES, nameProblem } from "../core/contract/name.ts";
+import { MAX_NAME_BYTES, nameProblem } from "../core/contract/name.ts";
 import type { LockMode } from "../core/contract/queue.ts";
 
 /**
@@ -47,7 +47,7 @@ export function markOf(fencing: Fencing, defaultEpoch: number): Mark {
 
 export function checkResource(resource: string): void {
   if (typeof resource === "string" && nameProblem(resource) === undefined) return;
-  throw new ConfigError(`a resource name must be 1 to ${LONGEST_NAME_BYTES} bytes of well-formed Unicode`);
+  throw new ConfigError(`a resource name must be 1 to ${MAX_NAME_BYTES} bytes of well-formed Unicode`);
 }
 
 /** Whether `mark` is older than `seen`. */

@@ -54,7 +54,7 @@ const NOTHING = "return 1";
 const ONE_COMMAND = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 const REFUSED = /^(?:ReplyError: )?STALETOKEN (?<epoch>\d+):(?<token>\d+)/;
 /** Scripts whose text is kept, with its digest. */
-const MOST_SCRIPTS = 100;
+const MAX_SCRIPTS = 100;
 
 class ScriptedFence implements RedisFence {
   readonly #client: IoredisScripting | NodeRedisScripting;
@@ -136,7 +136,7 @@ class ScriptedFence implements RedisFence {
     if (known !== undefined) return known;
     const source = TEMPLATE.replace(/^--@body$/m, () => body);
     const script = createScript(source);
-    if (this.#scripts.size >= MOST_SCRIPTS) this.#scripts.clear();
+    if (this.#scripts.size >= MAX_SCRIPTS) this.#scripts.clear();
     this.#scripts.set(body, script);
     return script;
   }

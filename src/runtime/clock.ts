@@ -31,7 +31,7 @@ export interface Clock {
 }
 
 /** Node's longest timer. */
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
+const MAX_TIMER_MS = 2 ** 31 - 1;
 const RANDOM_POOL_BYTES = 4096;
 
 /**
@@ -80,14 +80,14 @@ class SystemClock implements Clock {
   }
 
   after(delayMs: number, run: () => void): Timer {
-    const timer = detached(() => setTimeout(run, Math.min(Math.max(delayMs, 0), LONGEST_TIMER_MS)));
+    const timer = detached(() => setTimeout(run, Math.min(Math.max(delayMs, 0), MAX_TIMER_MS)));
     timer.unref();
     return { cancel: () => clearTimeout(timer) };
   }
 
   stayAlive(): Timer {
     // One shared timer, referenced while needed, because creating a timer costs more than a lock.
-    this.#alive ??= detached(() => setInterval(() => {}, LONGEST_TIMER_MS).unref());
+    this.#alive ??= detached(() => setInterval(() => {}, MAX_TIMER_MS).unref());
     if (this.#aliveCount++ === 0) this.#alive.ref();
     let cancelled = false;
     return {

@@ -21,7 +21,7 @@ export class AwaitedReply {
 /** A timer that fires later than this after its time shows that the event loop was blocked. */
 const LATE_MS = 5;
 /** How long we wait for replies after a blocked event loop, at most. */
-const LONGEST_EXTENSION_MS = 1_000;
+const MAX_EXTENSION_MS = 1_000;
 
 export class Timeouts {
   readonly #clock: Clock;
@@ -84,7 +84,7 @@ export class Timeouts {
       return;
     }
     // The event loop was blocked, and runs timers before it reads what the server has answered meanwhile.
-    this.#timer = this.#clock.after(Math.min(lateMs, LONGEST_EXTENSION_MS), () => this.#expireDue(nowMs));
+    this.#timer = this.#clock.after(Math.min(lateMs, MAX_EXTENSION_MS), () => this.#expireDue(nowMs));
   }
 
   /** Replies do not reset the timer. When it fires, it is set again for the next timeout. */

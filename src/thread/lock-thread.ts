@@ -7,9 +7,9 @@ import type { FromThread, ThreadData, ToThread } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { toPlain } from "./plain-error.ts";
 import { ServedEngine } from "./served-engine.ts";
-import { SignOfLife } from "./shared-lease.ts";
+import { Heartbeat } from "./shared-lease.ts";
 
-const { source, maxBlockedMs, signOfLife } = workerData as ThreadData;
+const { source, maxBlockedMs, heartbeat } = workerData as ThreadData;
 
 async function engineOfModule(url: string): Promise<Engine> {
   let exported: { readonly default?: unknown };
@@ -27,20 +27,20 @@ async function engineOfModule(url: string): Promise<Engine> {
 
 // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread's port has no origin
 const answers = new Outbox<FromThread>((messages) => parentPort?.postMessage(messages));
-const tell = (message: FromThread): void => answers.send(message);
+const send = (message: FromThread): void => answers.send(message);
 
 const engine = new ServedEngine({
   loadEngine: () => (source.startsWith("file:") ? engineOfModule(source) : engineForUrl(source)),
-  signOfLife: new SignOfLife(signOfLife),
+  heartbeat: new Heartbeat(heartbeat),
   maxBlockedMs,
-  tell,
+  send,
 });
 
-function answer([call, verb, ...parameters]: ToThread): void {
-  const ask = engine[verb] as (...parameters: unknown[]) => Promise<unknown>;
-  ask.apply(engine, parameters).then(
-    (value) => tell(["answer", call, value]),
-    (error: unknown) => tell(["failure", call, toPlain(error)]),
+function answer([call, operation, ...parameters]: ToThread): void {
+  const method = engine[operation] as (...parameters: unknown[]) => Promise<unknown>;
+  method.apply(engine, parameters).then(
+    (value) => send(["answer", call, value]),
+    (error: unknown) => send(["failure", call, toPlain(error)]),
   );
 }
 

@@ -10,8 +10,8 @@ export interface ThreadData {
   /** A URL that `connect` knows, or the `file:` URL of a module that exports an engine. */
   readonly source: string;
   readonly maxBlockedMs: number;
-  /** The memory of `SignOfLife`. */
-  readonly signOfLife: SharedArrayBuffer;
+  /** The memory of `Heartbeat`. */
+  readonly heartbeat: SharedArrayBuffer;
 }
 
 export interface Opened {
@@ -31,7 +31,7 @@ export interface Granted {
 }
 
 /** The calls that the main thread can make. It assigns a unique number to each request, listing and watch. */
-export interface Verbs {
+export interface Operations {
   /** Loads the engine without opening it. */
   describe(): Promise<Opened>;
   open(): Promise<Opened>;
@@ -63,7 +63,7 @@ export interface Verbs {
   close(): Promise<void>;
 }
 
-export type ToThread = readonly [call: number, verb: keyof Verbs, ...parameters: unknown[]];
+export type ToThread = readonly [call: number, operation: keyof Operations, ...parameters: unknown[]];
 
 export type FromThread =
   | readonly [kind: "answer", call: number, value: unknown]

@@ -7,7 +7,7 @@ import { endEpisode, warnOfRetry } from "../runtime/temporary-condition.ts";
 import type { Engine, Grant, Lease } from "../core/contract/engine.ts";
 import type { LossReason } from "../runtime/errors.ts";
 import { deadlineMs, pendingTtlMs, renewalDueMs } from "../core/contract/lease.ts";
-import { SharedLease, type SignOfLife } from "./shared-lease.ts";
+import { SharedLease, type Heartbeat } from "./shared-lease.ts";
 
 /** The share of a lease after which a renewal that was not confirmed, or not allowed, is tried again. */
 const RETRY_SHARE = 1 / 20;
@@ -15,7 +15,7 @@ const RETRY_SHARE = 1 / 20;
 export interface RenewalRules {
   readonly engine: Engine;
   readonly alarms: Alarms;
-  readonly signOfLife: SignOfLife;
+  readonly heartbeat: Heartbeat;
   readonly maxBlockedMs: number;
   /** False where the session with the server renews all leases. */
   readonly renews: boolean;
@@ -35,7 +35,7 @@ export class RenewedGrant {
   #alarm: Alarm | undefined;
   #isRenewing = false;
   #hasFailed = false;
-  #isOver = false;
+  #hasEnded = false;
 
   constructor(grant: Grant, rules: RenewalRules, lost: (reason: LossReason, detail?: string) => void) {
     this.#grant = grant;
@@ -74,7 +74,7 @@ export class RenewedGrant {
   }
 
   #schedule(): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     const { alarms, engine } = this.#rules;
     const retryAtMs = engine.clock.monotonicMs() + this.#lease.ttlMs * RETRY_SHARE;
     this.#alarm?.cancel();
@@ -119,26 +119,26 @@ export class RenewedGrant {
   }
 
   #mayRenew(now: number): boolean {
-    const { maxBlockedMs, signOfLife } = this.#rules;
-    return this.shared.takenAtMs === 0 || (now - signOfLife.atMs <= maxBlockedMs && now < this.shared.renewUntilMs);
+    const { maxBlockedMs, heartbeat } = this.#rules;
+    return this.shared.takenAtMs === 0 || (now - heartbeat.atMs <= maxBlockedMs && now < this.shared.renewUntilMs);
   }
 
   #renewed(): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     this.#lease = this.#grant.lease();
     this.shared.write(this.#lease);
     this.#schedule();
   }
 
   #lose(reason: LossReason, detail?: string): void {
-    if (this.#isOver) return;
+    if (this.#hasEnded) return;
     this.#end();
     this.shared.lose(reason);
     this.#lost(reason, detail);
   }
 
   #end(): void {
-    this.#isOver = true;
+    this.#hasEnded = true;
     this.#alarm?.cancel();
   }
 }

@@ -5,30 +5,30 @@ import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
 import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
-import type { FromThread, Granted, Opened, Verbs } from "./messages.ts";
+import type { FromThread, Granted, Opened, Operations } from "./messages.ts";
 import { RenewedGrant } from "./renewed-grant.ts";
-import { ToldObstacle } from "./told-obstacle.ts";
-import type { SignOfLife } from "./shared-lease.ts";
+import { ForwardedObstacle } from "./forwarded-obstacle.ts";
+import type { Heartbeat } from "./shared-lease.ts";
 
 /** The maximum number of names per message. */
-const MOST_NAMES = 1_000;
+const MAX_NAMES = 1_000;
 
 export interface Service {
   readonly loadEngine: () => Promise<Engine>;
-  readonly signOfLife: SignOfLife;
+  readonly heartbeat: Heartbeat;
   readonly maxBlockedMs: number;
   /** Sends a message to the main thread. */
-  readonly tell: (message: FromThread) => void;
+  readonly send: (message: FromThread) => void;
 }
 
 interface Watch {
   readonly name: string;
   readonly stop: () => void;
   /** The main thread has been notified of a change and has not inspected the name since. */
-  isTold: boolean;
+  isNotified: boolean;
 }
 
-export class ServedEngine implements Verbs {
+export class ServedEngine implements Operations {
   readonly #service: Service;
   readonly #pending = new Map<number, AbortController>();
   readonly #grants = new Map<number, RenewedGrant>();
@@ -79,7 +79,7 @@ export class ServedEngine implements Verbs {
     const withdrawal = new AbortController();
     this.#pending.set(request, withdrawal);
     try {
-      const grant = await this.#open.engine.request(this.#telling(request, spec), withdrawal.signal);
+      const grant = await this.#open.engine.request(this.#withForwarding(request, spec), withdrawal.signal);
       return this.#keep(request, grant, false);
     } finally {
       this.#pending.delete(request);
@@ -93,20 +93,20 @@ export class ServedEngine implements Verbs {
   #keep(request: number, grant: Grant | null, isTransfer: boolean): Granted | null {
     if (grant === null) return null;
     const { engine, alarms } = this.#open;
-    const { maxBlockedMs, signOfLife, tell } = this.#service;
+    const { maxBlockedMs, heartbeat, send } = this.#service;
     const renews = engine.traits.lease === "lease" && engine.renewsItself !== true;
-    const rules = { engine, alarms, signOfLife, maxBlockedMs, renews, isTransfer };
-    const renewed = new RenewedGrant(grant, rules, (reason, detail) => tell(["lost", request, reason, detail]));
-    renewed.onShortened(() => tell(["shortened", request]));
+    const rules = { engine, alarms, heartbeat, maxBlockedMs, renews, isTransfer };
+    const renewed = new RenewedGrant(grant, rules, (reason, detail) => send(["lost", request, reason, detail]));
+    renewed.onShortened(() => send(["shortened", request]));
     this.#grants.set(request, renewed);
     return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
   }
 
   /** Returns `spec` with an obstacle that forwards its updates to the main thread. */
-  #telling(request: number, spec: RequestSpec): RequestSpec {
+  #withForwarding(request: number, spec: RequestSpec): RequestSpec {
     if (spec.obstacle === undefined) return spec;
-    const tell = (obstacle: Obstacle): void => this.#service.tell(["obstacle", request, obstacle]);
-    return { ...spec, obstacle: new ToldObstacle(tell) };
+    const send = (obstacle: Obstacle): void => this.#service.send(["obstacle", request, obstacle]);
+    return { ...spec, obstacle: new ForwardedObstacle(send) };
   }
 
   async abort(request: number): Promise<void> {
@@ -140,7 +140,7 @@ export class ServedEngine implements Verbs {
   }
 
   async inspect(name: string, options?: InspectOptions): Promise<Queue> {
-    for (const watch of this.#watches.values()) if (watch.name === name) watch.isTold = false;
+    for (const watch of this.#watches.values()) if (watch.name === name) watch.isNotified = false;
     return await this.#open.engine.inspect(name, options);
   }
 
@@ -167,7 +167,7 @@ export class ServedEngine implements Verbs {
       this.#lists.set(list, names);
     }
     const found: string[] = [];
-    while (found.length < MOST_NAMES) {
+    while (found.length < MAX_NAMES) {
       const next = await names.next();
       if (next.done === true) break;
       found.push(next.value);
@@ -190,11 +190,11 @@ export class ServedEngine implements Verbs {
     const stop = this.#open.engine.watch?.(name, () => {
       const watched = this.#watches.get(watch);
       // While the main thread is blocked, messages to it would pile up.
-      if (watched === undefined || watched.isTold) return;
-      watched.isTold = true;
-      this.#service.tell(["changed", watch]);
+      if (watched === undefined || watched.isNotified) return;
+      watched.isNotified = true;
+      this.#service.send(["changed", watch]);
     });
-    if (stop !== undefined) this.#watches.set(watch, { name, stop, isTold: false });
+    if (stop !== undefined) this.#watches.set(watch, { name, stop, isNotified: false });
   }
 
   async unwatch(watch: number): Promise<void> {

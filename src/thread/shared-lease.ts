@@ -9,7 +9,7 @@ const micros = (ms: number): bigint => BigInt(Math.floor(ms * 1_000));
 const millis = (us: bigint): number => Number(us) / 1_000;
 
 /** When the event loop of the main thread has last run. */
-export class SignOfLife {
+export class Heartbeat {
   readonly buffer: SharedArrayBuffer;
   readonly #cell: BigInt64Array;
 
@@ -23,7 +23,7 @@ export class SignOfLife {
     return millis(Atomics.load(this.#cell, 0));
   }
 
-  give(nowMs: number): void {
+  record(nowMs: number): void {
     Atomics.store(this.#cell, 0, micros(nowMs));
   }
 }

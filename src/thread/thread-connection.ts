@@ -1,4 +1,4 @@
-/** One lock thread, seen from the main thread: questions and answers, until it ends. */
+/** One lock thread, seen from the main thread: calls and their results, until the thread ends. */
 import { pathToFileURL } from "node:url";
 import { Worker, type WorkerOptions } from "node:worker_threads";
 import type { Obstacle } from "../core/contract/engine.ts";
@@ -9,7 +9,7 @@ import {
   type HoldfastError,
   type LossReason,
 } from "../runtime/errors.ts";
-import type { FromThread, ThreadData, ToThread, Verbs } from "./messages.ts";
+import type { FromThread, ThreadData, ToThread, Operations } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { fromPlain } from "./plain-error.ts";
 
@@ -54,7 +54,7 @@ function endedBy(cause: Error): HoldfastError {
 export class ThreadConnection {
   readonly #worker: Worker;
   /** Messages to a thread that has exited are dropped; the exit handler rejects their calls. */
-  readonly #questions = new Outbox<ToThread>((messages) =>
+  readonly #outbox = new Outbox<ToThread>((messages) =>
     // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread has no origin
     this.#worker.postMessage(messages),
   );
@@ -75,7 +75,7 @@ export class ThreadConnection {
       execArgv: flags.filter((flag) => FLAG_FOR_THREAD.test(flag)),
     });
     this.#worker.on("message", (messages: readonly FromThread[]) => {
-      for (const message of messages) this.#hear(message);
+      for (const message of messages) this.#receive(message);
     });
     this.#worker.on("error", (error) => (this.#fault = error));
     this.#worker.on("exit", (code) => this.#exited(code));
@@ -83,7 +83,10 @@ export class ThreadConnection {
   }
 
   /** Rejects when the thread has ended, or ends before it answers. */
-  call<Verb extends keyof Verbs>(verb: Verb, ...parameters: Parameters<Verbs[Verb]>): ReturnType<Verbs[Verb]> {
+  call<Operation extends keyof Operations>(
+    operation: Operation,
+    ...parameters: Parameters<Operations[Operation]>
+  ): ReturnType<Operations[Operation]> {
     const answer = new Promise((resolve, reject) => {
       if (this.#end !== undefined) {
         reject(this.#end);
@@ -91,9 +94,9 @@ export class ThreadConnection {
       }
       const call = ++this.#lastCall;
       this.#calls.set(call, { resolve, reject });
-      this.#questions.send([call, verb, ...parameters]);
+      this.#outbox.send([call, operation, ...parameters]);
     });
-    return answer as ReturnType<Verbs[Verb]>;
+    return answer as ReturnType<Operations[Operation]>;
   }
 
   /** Ends the thread, whatever a module of the user's still does in it. */
@@ -102,7 +105,7 @@ export class ThreadConnection {
     await this.#worker.terminate();
   }
 
-  #hear(message: FromThread): void {
+  #receive(message: FromThread): void {
     const [kind, number] = message;
     if (kind === "lost") this.#events.lost(number, message[2], message[3]);
     else if (kind === "shortened") this.#events.shortened(number);

@@ -7,13 +7,13 @@ import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } 
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
 import type { Granted, Opened } from "./messages.ts";
-import { SignOfLife } from "./shared-lease.ts";
+import { Heartbeat } from "./shared-lease.ts";
 import { ThreadConnection } from "./thread-connection.ts";
 import { ThreadedGrant } from "./threaded-grant.ts";
 
 /** The heartbeat interval while locks are held: a fraction of `maxBlockedMs`, and at most a second. */
-const SIGN_SHARE = 1 / 10;
-const LONGEST_SILENCE_MS = 1_000;
+const HEARTBEAT_SHARE = 1 / 10;
+const MAX_SILENCE_MS = 1_000;
 
 interface Watch {
   readonly name: string;
@@ -27,7 +27,7 @@ export class ThreadedEngine implements Engine {
   markers: Engine["markers"];
   readonly #source: string;
   readonly #maxBlockedMs: number;
-  readonly #signOfLife = new SignOfLife();
+  readonly #heartbeat = new Heartbeat();
   /** The held grants, by request number. */
   readonly #grants = new Map<number, ThreadedGrant>();
   /** Why each pending request is waiting, for timeout errors. */
@@ -39,7 +39,7 @@ export class ThreadedEngine implements Engine {
   #starting: ThreadConnection | undefined;
   /** Shared by requests, listings and watches. */
   #lastNumber = 0;
-  #nextSign: Timer | undefined;
+  #nextBeat: Timer | undefined;
   readonly #withdrawing = new AbortController();
   #closing: Promise<void> | undefined;
 
@@ -93,7 +93,7 @@ export class ThreadedEngine implements Engine {
       // Withdrawn before the thread has heard of it.
       if (spec.isInner !== true) this.#withdrawing.signal.throwIfAborted();
       const request = ++this.#lastNumber;
-      const granted = await this.#ask(thread, request, spec, signal);
+      const granted = await this.#request(thread, request, spec, signal);
       if (granted === null) return null;
       const grant = this.#take(thread, request, granted, spec.graceMs);
       if (grant !== undefined) return grant;
@@ -149,7 +149,7 @@ export class ThreadedEngine implements Engine {
     const thread = await this.#thread?.catch(() => undefined);
     await thread?.call("close").catch(() => {});
     await thread?.end();
-    this.#nextSign?.cancel();
+    this.#nextBeat?.cancel();
   }
 
   /** The thread that serves now: the next call after its death starts another one. */
@@ -164,9 +164,9 @@ export class ThreadedEngine implements Engine {
     const thread = this.#newThread((cause) => isOpen && this.#died(cause));
     this.#starting = thread;
     try {
-      const askedMs = this.clock.monotonicMs();
+      const sentAtMs = this.clock.monotonicMs();
       const opened = await thread.call("open");
-      if (opened.nowMs < askedMs || opened.nowMs > this.clock.monotonicMs()) {
+      if (opened.nowMs < sentAtMs || opened.nowMs > this.clock.monotonicMs()) {
         throw new NotSupportedError(
           "holdfast/thread requires Node.js and the system clock: the lock thread must share the monotonic clock of the main thread",
         );
@@ -196,7 +196,7 @@ export class ThreadedEngine implements Engine {
   }
 
   #newThread(died: (cause: Error) => void): ThreadConnection {
-    const data = { source: this.#source, maxBlockedMs: this.#maxBlockedMs, signOfLife: this.#signOfLife.buffer };
+    const data = { source: this.#source, maxBlockedMs: this.#maxBlockedMs, heartbeat: this.#heartbeat.buffer };
     return new ThreadConnection(data, {
       lost: (request, reason, detail) => this.#grants.get(request)?.lost(reason, detail),
       shortened: (request) => this.#grants.get(request)?.shortened?.(),
@@ -216,7 +216,7 @@ export class ThreadedEngine implements Engine {
   }
 
   /** Rejects as soon as `signal` aborts. The thread then withdraws the request or discards its grant. */
-  #ask(
+  #request(
     thread: ThreadConnection,
     request: number,
     spec: RequestSpec,
@@ -244,7 +244,7 @@ export class ThreadedEngine implements Engine {
 
   /** Returns undefined if the grant was withdrawn or expired while the event loop was blocked. */
   #take(thread: ThreadConnection, request: number, granted: Granted, graceMs: number): Grant | undefined {
-    this.#sign();
+    this.#beat();
     const grant = new ThreadedGrant(thread, request, granted, this.#grants);
     const now = instant(this.clock);
     if (grant.take(now.monoMs) && remainingMs(grant.lease(), now) > graceMs) return grant;
@@ -253,11 +253,11 @@ export class ThreadedEngine implements Engine {
   }
 
   /** Records a heartbeat, and repeats while any lock is held. */
-  #sign(): void {
-    this.#signOfLife.give(this.clock.monotonicMs());
-    this.#nextSign ??= this.clock.after(Math.min(LONGEST_SILENCE_MS, this.#maxBlockedMs * SIGN_SHARE), () => {
-      this.#nextSign = undefined;
-      if (this.#grants.size > 0) this.#sign();
+  #beat(): void {
+    this.#heartbeat.record(this.clock.monotonicMs());
+    this.#nextBeat ??= this.clock.after(Math.min(MAX_SILENCE_MS, this.#maxBlockedMs * HEARTBEAT_SHARE), () => {
+      this.#nextBeat = undefined;
+      if (this.#grants.size > 0) this.#beat();
     });
   }
 

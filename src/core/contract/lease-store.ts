@@ -86,7 +86,7 @@ export interface LeaseStore {
   readonly traits: Traits;
   open(events: StoreEvents, options?: OpenOptions): Promise<void>;
   /** Appends the request (with `steal`, prepends it), or renews it if it is already queued. Returns its state. */
-  request(ask: LeaseRequest): Promise<Answer>;
+  request(request: LeaseRequest): Promise<Answer>;
   /**
    * Renews up to 500 requests of any names and returns the state of each, in order. "busy" means that this one request could
    * not be renewed now (its row is locked, for example): its lease is unchanged and the caller retries.

@@ -30,7 +30,7 @@ export function keepAliveDueMs({ from, ttlMs }: Lease): number {
   return renewalDueMs({ from, ttlMs: 0.9 * ttlMs });
 }
 
-/** Whether a caller that asked for `ttlMs` may receive the lock: at least two thirds of that must be left. */
+/** Whether a caller that requested `ttlMs` may receive the lock: at least two thirds of that must be left. */
 export function isFresh(lease: Lease, ttlMs: number, now: Instant): boolean {
   return remainingMs(lease, now) >= (2 * ttlMs) / 3;
 }

@@ -1,7 +1,7 @@
 /** Validates lock names and published values, and generates request ids. */
 import type { Clock } from "../../runtime/clock.ts";
 
-export const LONGEST_NAME_BYTES = 512;
+export const MAX_NAME_BYTES = 512;
 
 /**
  * Returns an error message unless the name is 1 to 512 bytes of well-formed Unicode. Engines must encode any such name
@@ -11,20 +11,20 @@ export function nameProblem(name: string): string | undefined {
   if (name.length === 0) return "a lock name must not be empty";
   if (!name.isWellFormed()) return "a lock name must be well-formed Unicode (it has a lone surrogate)";
   const bytes = Buffer.byteLength(name);
-  if (bytes > LONGEST_NAME_BYTES) {
-    return `a lock name must be at most ${LONGEST_NAME_BYTES} bytes in UTF-8; received ${bytes}. Hash the long part.`;
+  if (bytes > MAX_NAME_BYTES) {
+    return `a lock name must be at most ${MAX_NAME_BYTES} bytes in UTF-8; received ${bytes}. Hash the long part.`;
   }
   return undefined;
 }
 
-export const LONGEST_VALUE_BYTES = 4_096;
+export const MAX_VALUE_BYTES = 4_096;
 
 /** Returns an error message unless the value is well-formed Unicode of at most 4 KiB. */
 export function valueProblem(value: string): string | undefined {
   if (!value.isWellFormed()) return "a published value must be well-formed Unicode (it has a lone surrogate)";
   const bytes = Buffer.byteLength(value);
-  if (bytes > LONGEST_VALUE_BYTES) {
-    return `a published value must be at most ${LONGEST_VALUE_BYTES} bytes in UTF-8; received ${bytes}. Publish an address instead.`;
+  if (bytes > MAX_VALUE_BYTES) {
+    return `a published value must be at most ${MAX_VALUE_BYTES} bytes in UTF-8; received ${bytes}. Publish an address instead.`;
   }
   return undefined;
 }

@@ -49,7 +49,7 @@ export async function configured(
 const ROUND_TRIPS = 7;
 /** A lease is renewed after a third of it. The rest has room for about 20 attempts. */
 const ROUND_TRIPS_IN_A_LEASE = 30;
-const SHORTEST_LEASE_MS = 100;
+const MIN_LEASE_MS = 100;
 /** Far beyond what a clock that is kept right is off by. */
 const LARGEST_DIFFERENCE_MS = 1_000;
 
@@ -58,13 +58,13 @@ export interface RoundTrips {
   readonly slowestMs: number;
 }
 
-/** Measures `ask`, one round trip to the server. */
-export async function measure(clock: Clock, ask: () => Promise<unknown>): Promise<RoundTrips> {
+/** Measures `request`, one round trip to the server. */
+export async function measure(clock: Clock, request: () => Promise<unknown>): Promise<RoundTrips> {
   const times: number[] = [];
-  await ask(); // the first may have to prepare something
+  await request(); // the first may have to prepare something
   for (let n = 0; n < ROUND_TRIPS; n++) {
     const fromMs = clock.monotonicMs();
-    await ask();
+    await request();
     times.push(clock.monotonicMs() - fromMs);
   }
   times.sort((left, right) => left - right);
@@ -73,12 +73,12 @@ export async function measure(clock: Clock, ask: () => Promise<unknown>): Promis
 
 /** `hasLeases`: whether `ttlMs` can be set on this engine. */
 export function judgeRoundTrips({ usualMs, slowestMs }: RoundTrips, hasLeases = true): Finding {
-  const leaseMs = Math.max(SHORTEST_LEASE_MS, Math.ceil((slowestMs * ROUND_TRIPS_IN_A_LEASE) / 100) * 100);
+  const leaseMs = Math.max(MIN_LEASE_MS, Math.ceil((slowestMs * ROUND_TRIPS_IN_A_LEASE) / 100) * 100);
   const found = `${usualMs.toFixed(1)} ms, the slowest of ${ROUND_TRIPS} took ${slowestMs.toFixed(1)} ms`;
   return good("round trip", hasLeases ? `${found}; leases (ttlMs) may be as short as ${leaseMs} ms` : found);
 }
 
-/** Compares clocks. `readMs` asks the server for its wall clock, in ms since 1970. */
+/** Compares clocks. `readMs` reads the wall clock of the server, in ms since 1970. */
 export async function clockDifference(clock: Clock, readMs: () => Promise<number>): Promise<Finding> {
   const fromMs = clock.wallMs();
   const serverMs = await readMs();

@@ -83,7 +83,7 @@ export class LeaseEngine implements Engine {
       () => {},
       () => {},
     );
-    // `close` waits for it, so that the lock can be given back.
+    // `close` waits for it, so that the lock can be released.
     void releases.release(() => settled, clock.monotonicMs() + spec.ttlMs);
     return taking;
   }

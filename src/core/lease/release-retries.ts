@@ -4,7 +4,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock } from "../../runtime/clock.ts";
 
 const FIRST_RETRY_MS = 20;
-const LONGEST_RETRY_MS = 1_000;
+const MAX_RETRY_MS = 1_000;
 
 export class ReleaseRetries {
   readonly #clock: Clock;
@@ -20,7 +20,7 @@ export class ReleaseRetries {
   }
 
   /**
-   * Calls `send` until it resolves. Resolves then, or at `untilMs` (monotonic), when the lease has ended by itself, or when
+   * Calls `send` until it resolves. Resolves then, or at `untilMs` (monotonic), when the lease has expired, or when
    * the engine closes. Never rejects.
    */
   release(send: () => Promise<void>, untilMs: number): Promise<void> {
@@ -38,7 +38,7 @@ export class ReleaseRetries {
     const failed = (): void => {
       if (this.#closed) settle();
       if (settled) return;
-      backoff ??= new Backoff(this.#clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
+      backoff ??= new Backoff(this.#clock, FIRST_RETRY_MS, MAX_RETRY_MS);
       this.#alarms.set(this.#clock.monotonicMs() + backoff.next(), () => settled || attempt());
     };
     const attempt = (): void => void send().then(settle, failed);

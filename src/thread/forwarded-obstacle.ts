@@ -2,15 +2,15 @@
 import type { Client, Obstacle } from "../core/contract/engine.ts";
 import { NOT_ANSWERED } from "../runtime/errors.ts";
 
-export class ToldObstacle implements Obstacle {
-  readonly #tell: (obstacle: Obstacle) => void;
+export class ForwardedObstacle implements Obstacle {
+  readonly #send: (obstacle: Obstacle) => void;
   #holder: Client | undefined;
   /** The main thread begins with the same. */
   #reason: string | undefined = NOT_ANSWERED;
   #isOutage: boolean | undefined;
 
-  constructor(tell: (obstacle: Obstacle) => void) {
-    this.#tell = tell;
+  constructor(send: (obstacle: Obstacle) => void) {
+    this.#send = send;
   }
 
   get holder(): Client | undefined {
@@ -44,6 +44,6 @@ export class ToldObstacle implements Obstacle {
   }
 
   #changed(): void {
-    this.#tell({ holder: this.#holder, reason: this.#reason, isOutage: this.#isOutage });
+    this.#send({ holder: this.#holder, reason: this.#reason, isOutage: this.#isOutage });
   }
 }
