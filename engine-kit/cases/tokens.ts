@@ -91,7 +91,7 @@ export const TOKENS: readonly CaseDefinition[] = [
   },
   {
     id: "S2/restart",
-    title: "tokens go on increasing after the server was restarted with its data",
+    title: "tokens keep increasing after the server was restarted with its data",
     needs: { traits: ["restart"], hooks: ["restartServer"] },
     body: async (stage) => {
       // A lock that must not return gets a lease that outlasts the case, so that expiry cannot hide it.

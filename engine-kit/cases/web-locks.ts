@@ -85,7 +85,7 @@ const scoped: CaseDefinition[] = [
     title: "requests from several connections are granted in FIFO order",
     needs: { traits: ["fair"] },
     otherwise: {
-      title: "order is not promised, but everybody is served",
+      title: "order is not guaranteed, but every request is served",
       body: async (stage) => {
         const managers = await Promise.all([stage.connect(), stage.connect()]);
         let served = 0;

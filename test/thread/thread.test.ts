@@ -22,7 +22,7 @@ function moduleUrl(name: string, t?: TestContext): URL {
   return url;
 }
 
-test("incident 105: the thread dies: nobody gets the lock before it is lost, a warning says so, and a new thread serves", async (t) => {
+test("incident 105: the thread dies: no waiter is granted before the deadline, a warning says so, and a new thread serves", async (t) => {
   const module = moduleUrl("mortal-engine", t);
   const locks = await connect(threaded(module, options), { ttlMs: TTL_MS });
   const others = await connect(`sqlite:${module.searchParams.get("path")}`, { ttlMs: TTL_MS });

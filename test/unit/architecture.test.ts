@@ -30,7 +30,7 @@ function codeLines(text: string): { line: number; code: string }[] {
 
 interface Import {
   readonly target: string;
-  /** `import("…")`: loaded only when asked for. */
+  /** `import("…")`: loaded only on demand. */
   readonly dynamic: boolean;
 }
 
@@ -124,7 +124,7 @@ test("every folder of the source has its arrows", () => {
   assert.deepEqual(unknown, []);
 });
 
-test("clients of servers are never imported by the core, and elsewhere only when asked for", () => {
+test("clients of servers are never imported by the core, and elsewhere only on demand", () => {
   const { dependencies = {}, peerDependencies = {} } = JSON.parse(read("package.json")) as Record<
     "dependencies" | "peerDependencies",
     Record<string, string> | undefined
@@ -216,7 +216,7 @@ test("files are named after what they are, in kebab-case", () => {
   assert.deepEqual(wrong, []);
 });
 
-test("no folder of the source is a drawer for everything", () => {
+test("no source directory is a catch-all", () => {
   const folders = new Set(source.flatMap((path) => dirname(path).split("/")));
   assert.deepEqual(
     [...folders].filter((folder) => NAMELESS.has(folder)),

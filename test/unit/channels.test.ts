@@ -63,7 +63,7 @@ test("a request that is not granted: busy, or an error", async () => {
   await lock.release();
 });
 
-test("a callback that throws is told with its error", async () => {
+test("a callback that throws is published with its error", async () => {
   const failure = new Error("mine");
   await assert.rejects(
     locks.request("c", () => {
@@ -86,7 +86,7 @@ test("a stolen lock is lost first, then released", async () => {
   );
 });
 
-test("a lock that expired while the event loop was blocked is told as lost, though no timer has noticed it", async () => {
+test("a lock that expired while the event loop was blocked is published as lost, although no timer has noticed it", async () => {
   const lock = await locks.acquire("e");
   const blocked = clock.block(20_000);
   await lock.release();

@@ -100,7 +100,7 @@ test("finishMs: signals abort in its last tenth, or graceMs before its end; then
   await scoped;
 });
 
-test("finishMs: work that ends after its signal has aborted, and before the time is over, has succeeded", async () => {
+test("finishMs: work that ends after its signal has aborted, and before the period ends, has succeeded", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }));
   const running = locks.request("job", async (lock) => {
@@ -127,7 +127,7 @@ test("finishMs: a second close() ends the time, and a longer one does not length
   await assert.rejects(locks.close({ finishMs: "1" as never }), TypeError);
 });
 
-test("finishMs: a leader is told at once, and lead() resolves", async () => {
+test("finishMs: a leader is notified immediately, and lead() resolves", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }));
   const elected = Promise.withResolvers<void>();

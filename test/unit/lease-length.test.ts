@@ -33,7 +33,7 @@ test("after renew({ ttlMs }) the lock is renewed every third of the new lease, s
   await locks.close();
 });
 
-test("a renewal that is under way does not bring the former length back", async () => {
+test("a renewal in flight does not restore the previous length", async () => {
   const clock = new ManualClock();
   const locks = await connect(new LeaseEngine(new MemoryStore(new MemorySpace(), clock), clock), { ttlMs: 1_000 });
   const lock = await locks.acquire("video");

@@ -26,7 +26,7 @@ void test("the example of the guide: the longest hold ends to the millisecond", 
   assert.equal(lock.signal.reason.reason, "max-hold");
 });
 
-void test("a time-out comes when its time has come, not before", async () => {
+void test("a timeout does not fire early", async () => {
   const { clock, locks } = await still();
   await locks.acquire("busy");
   let outcome = "pending";
@@ -37,7 +37,7 @@ void test("a time-out comes when its time has come, not before", async () => {
   assert.equal(outcome, "TimeoutError");
 });
 
-void test("a lock is held for a day, renewed all the time, and given back without a trace", async () => {
+void test("a lock is held for a day, renewed throughout, and released without leftovers", async () => {
   const { clock, locks } = await still({ ttlMs: 30_000 });
   const lock = await locks.acquire("long");
   for (let hour = 0; hour < 24; hour++) {

@@ -49,7 +49,7 @@ test("a timer set by a timer fires in the same advance when it is due", async ()
   assert.equal(fired, 3);
 });
 
-test("a timer that re-arms itself at once for ever is told, not looped on", async () => {
+test("a timer that re-arms itself without delay is reported instead of looping forever", async () => {
   const clock = new ManualClock();
   const rearm = (): void => void clock.after(0, rearm);
   rearm();

@@ -62,7 +62,7 @@ test(
   },
 );
 
-test("a program that listens is told once, and ends as it likes", async () => {
+test("a program with its own listener receives the signal once, and decides when to exit", async () => {
   assert.deepEqual(await run(["listens"], ["SIGTERM"]), {
     code: 7,
     signal: null,

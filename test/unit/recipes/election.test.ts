@@ -104,7 +104,7 @@ test("lead: an error that has nothing to do with the abort is not swallowed", as
   await locks.close();
 });
 
-test("lead: goes on standing while the engine cannot be reached", async () => {
+test("lead: keeps campaigning while the store is unreachable", async () => {
   const engine = memory();
   const request = engine.request.bind(engine);
   let failures = 3;
@@ -117,7 +117,7 @@ test("lead: goes on standing while the engine cannot be reached", async () => {
   await locks.close();
 });
 
-test("grace: the signal aborts before the deadline, and no new leader comes before it is over", async () => {
+test("grace: the signal aborts before the deadline, and no successor is elected until then", async () => {
   const clock = new ManualClock();
   const first = await connect(memory({ clock, name: "grace" }));
   const second = await connect(memory({ clock, name: "grace" }));
@@ -162,7 +162,7 @@ test("observe: the leader now, then each change, woken by the engine", async () 
   await locks.close();
 });
 
-test("observe: an engine that does not tell of changes is asked every `everyMs`, and no more often", async () => {
+test("observe: an engine without notifications is polled every `everyMs`, and no more often", async () => {
   const clock = new ManualClock();
   const engine = memory({ clock });
   const inspect = engine.inspect.bind(engine);

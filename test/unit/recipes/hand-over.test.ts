@@ -40,7 +40,7 @@ test("incident 130: the answer to a hand-over is lost, and the server away for l
   assert.equal(clock.timers + clock.keptAliveBy, 0);
 });
 
-test("incident 130: a callback that could not hand its lock over and works on is told that it had no lock", async () => {
+test("incident 130: a callback that continues after a failed transfer rejects with LOCK_LOST", async () => {
   const { clock, store, locks } = await start();
   const evict = store.evict.bind(store);
   store.evict = away;

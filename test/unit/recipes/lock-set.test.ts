@@ -39,7 +39,7 @@ test("names are taken once each, in the order of their bytes", async () => {
   await locks.close();
 });
 
-test("none when one cannot be had: one time-out for all, and nothing stays behind, not even a minimum hold", async () => {
+test("if one name is busy, the set times out and leaves nothing behind, not even a minimum hold", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }));
   const busy = await locks.acquire("b");
@@ -131,7 +131,7 @@ test("shared sets share; wrong names are refused before anything is taken", asyn
   await locks.close();
 });
 
-test("a time-out is answered in time, although an engine that has frozen meanwhile takes nothing back yet", async () => {
+test("a timeout rejects on time, although a frozen store has not confirmed the releases", async () => {
   const clock = new ManualClock();
   const space = new MemorySpace();
   const faults = new Faults();

@@ -184,7 +184,7 @@ const { branch } = fc.letrec<{ branch: { pauseMs: number; together: boolean; inn
   }),
 }));
 
-test("re-entrancy: branches side by side never overlap, one token for all, and the lock is free afterwards", async () => {
+test("reentrancy: concurrent branches never overlap, one token for all, and the lock is free afterwards", async () => {
   const property = fc.asyncProperty(fc.array(branch, { minLength: 1, maxLength: 3 }), async (tasks) => {
     const clock = new ManualClock();
     const locks = await connect(memory({ clock }));
@@ -213,7 +213,7 @@ test("re-entrancy: branches side by side never overlap, one token for all, and t
   await fc.assert(property, { numRuns: RUNS });
 });
 
-test("elections: one leader at a time, terms grow, and whoever is seen to lead does", async () => {
+test("elections: one leader at a time, term numbers increase, and the reported leader is the actual one", async () => {
   const move = fc.oneof(
     fc.record({ do: fc.constantFrom("resign" as const, "evict" as const), ms: fc.constant(0) }),
     fc.record({ do: fc.constant("wait" as const), ms: fc.nat(20_000) }),

@@ -36,7 +36,7 @@ test("defaults fill in, the call decides, and the connection's come last", async
   await locks.close();
 });
 
-test("a time-out says when this process itself holds the lock, and a lock can be logged", async () => {
+test("a timeout says when this process itself holds the lock, and a lock can be logged", async () => {
   const locks = await connect("memory:", { label: "billing" });
   const lock = await locks.acquire("m");
   const message = 'lock "m" was not granted within 20 ms: held by this process (billing)';

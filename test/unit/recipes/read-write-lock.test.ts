@@ -60,7 +60,7 @@ test("write inside read of the same scope is refused instead of waiting for itse
   await locks.close();
 });
 
-test("write asked for by another task while this one reads just waits", async () => {
+test("a write request from another task waits for this reader", async () => {
   const locks = await connect("memory:");
   const { read, write } = locks.readWriteLock("r");
   let outside: Promise<string> | undefined;

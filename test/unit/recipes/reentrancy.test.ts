@@ -6,7 +6,7 @@ import { connect, type HeldLock } from "../../../src/index.ts";
 import type { Hold } from "../../../src/core/locks/hold.ts";
 import { Scope } from "../../../src/core/locks/nesting.ts";
 
-test("a nested request goes on under the same hold, and the hold ends with the outermost", async () => {
+test("a nested request runs under the same hold, and the hold ends with the outermost", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   await mutex.request(async (outer) => {
@@ -55,7 +55,7 @@ test("sibling branches run one after the other", async () => {
   await locks.close();
 });
 
-test("the hold lasts until a branch that nobody awaits has ended, and `request` settles after that", async () => {
+test("the hold lasts until an unawaited branch has ended, and `request` settles after that", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   let ended = false;
@@ -86,7 +86,7 @@ test("a request from a finished scope queues normally", async () => {
   await locks.close();
 });
 
-test("a branch whose own callback is over enters the hold that is still open around it", async () => {
+test("a branch whose own callback has ended enters the hold that is still open around it", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   await mutex.request(async (outer) => {
@@ -98,7 +98,7 @@ test("a branch whose own callback is over enters the hold that is still open aro
   await locks.close();
 });
 
-test("a waiting branch gives up by time-out, by its signal, or at once", async () => {
+test("a waiting branch ends with a timeout, with its signal, or immediately", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   await mutex.request(async () => {
