@@ -4,7 +4,7 @@ import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import type { Client, Engine } from "../contract/engine.ts";
 import type { Marker, Markers } from "../contract/markers.ts";
 import { valueProblem } from "../contract/name.ts";
-import { labelled, withLabel } from "../locks/label.ts";
+import { labelled, withLabel } from "../locks/codec.ts";
 
 /** Only covers the time between the grant and the release. */
 const LEASE_MS = 30_000;

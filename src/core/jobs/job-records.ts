@@ -12,7 +12,7 @@
 import type { Client } from "../contract/engine.ts";
 import { JOB_RECORD_PREFIX, type Marker, type Markers } from "../contract/markers.ts";
 import { nameProblem } from "../contract/name.ts";
-import { labelled, withLabel } from "../locks/label.ts";
+import { labelled, withLabel } from "../locks/codec.ts";
 import type { JobHistory } from "./job-history.ts";
 import { MarkerRegister, type Versioned } from "./marker-register.ts";
 import { checkWindow, earlyToleranceMs, maxLengthMs, type WindowSchedule } from "./period.ts";

@@ -7,7 +7,7 @@ import type { Client } from "../contract/engine.ts";
 import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
 import { closedInstead, type Hold } from "../locks/hold.ts";
-import { labelled, withLabel } from "../locks/label.ts";
+import { labelled, withLabel } from "../locks/codec.ts";
 import type { ResolvedRequest } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { isStoreFailure, Restarts } from "../locks/restarts.ts";

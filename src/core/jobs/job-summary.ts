@@ -1,7 +1,7 @@
 /** Reports the health of jobs. These are functions because the `LockManager` interface gains no required members. */
 import { ConfigError } from "../../runtime/errors.ts";
 import { READ_BYTES } from "../locks/backlog.ts";
-import { labelled } from "../locks/label.ts";
+import { labelled } from "../locks/codec.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { markersOf } from "./hold-markers.ts";

@@ -4,7 +4,7 @@
  */
 import type { Client } from "../contract/engine.ts";
 import type { Marker, Markers } from "../contract/markers.ts";
-import { labelled, withLabel } from "../locks/label.ts";
+import { labelled, withLabel } from "../locks/codec.ts";
 
 export interface Versioned<T> {
   /** Its parity selects the marker. */

@@ -4,7 +4,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { serializable } from "../../runtime/json.ts";
 import { warnUnknown } from "../../config/known-options.ts";
-import { labelled, type LabelledClient } from "./label.ts";
+import { labelled, type LabelledClient } from "./codec.ts";
 import { describe } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { Restarts } from "./restarts.ts";

@@ -2,9 +2,9 @@
 import { ConfigError, NotSupportedError } from "../../runtime/errors.ts";
 import type { Obstacle, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
+import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
-import { checkLabel } from "./label.ts";
 
 export interface LeaseOptions {
   /**
@@ -259,6 +259,16 @@ export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: 
     throw new NotSupportedError(`the ${traits.engine} engine does not support minHoldMs`);
   }
   return { ttlMs, minHoldMs, maxHoldMs, graceMs, label: checkLabel(given.label ?? defaults.label) };
+}
+
+/** Throws `TypeError` or `ConfigError`. */
+export function checkLabel(label: unknown): string | undefined {
+  if (label === undefined) return undefined;
+  if (typeof label !== "string") throw new TypeError(`label must be a string; received type ${typeof label}`);
+  if (label === "" || label.length > MAX_LABEL_LENGTH || !label.isWellFormed()) {
+    throw new ConfigError(`label must be a well-formed string of 1 to ${MAX_LABEL_LENGTH} characters`);
+  }
+  return label;
 }
 
 /** For `evict`. Throws `TypeError` or `ConfigError`. */

@@ -6,7 +6,7 @@ import { warnUnknown } from "../../config/known-options.ts";
 import { inspectMany, MAX_INSPECTED_NAMES } from "../contract/inspect-many.ts";
 import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import type { LockMode } from "../contract/queue.ts";
-import { labelled, type LabelledClient } from "./label.ts";
+import { labelled, type LabelledClient } from "./codec.ts";
 import { checkName } from "./options.ts";
 
 export interface LockInfo extends LabelledClient {

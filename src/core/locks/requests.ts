@@ -12,7 +12,7 @@ import { type AcquireEvent, acquiring, running, traced } from "./channels.ts";
 import { isDeliverable } from "./freshness.ts";
 import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
-import { checkLabel, labelled, withLabel } from "./label.ts";
+import { labelled, withLabel } from "./codec.ts";
 import { closedInstead, Hold } from "./hold.ts";
 import { HoldKeeper } from "./hold-keeper.ts";
 import { Lifecycle } from "./lifecycle.ts";
@@ -20,6 +20,7 @@ import type { ManagedEngine } from "./managed-engine.ts";
 import { NestingWatch } from "./nesting.ts";
 import {
   checkHandOver,
+  checkLabel,
   checkName,
   checkOptions,
   type LeaseOptions,

@@ -1,17 +1,17 @@
 /**
  * A set tries a batch of names concurrently and discards the grants after the first busy name. Two sets that may not wait could
  * each fail on a grant that the other is about to discard. Such a set therefore publishes with each request the earlier names of
- * its batch, as `holdfast:set:BATCH_ID:["NAME",…]`. A grant is provisional unless its batch holds all of those.
+ * its batch. A grant is provisional unless its batch holds all of those.
  *
  * After its first name, a set fails only on a grant that is not provisional. The holder of that grant is further along in the
  * common order, so one of any number of overlapping sets succeeds, as if all had acquired their names one by one.
  */
 import type { Engine, QueueEntry } from "../contract/engine.ts";
 import { inspectMany } from "../contract/inspect-many.ts";
-import { nameProblem, valueProblem } from "../contract/name.ts";
+import { valueProblem } from "../contract/name.ts";
+import { packBatch, unpackBatch } from "./codec.ts";
 
 export const MAX_BATCH_NAMES = 128;
-const VALUE = /^(holdfast:set:[\w-]+:)(\[.*\])$/s;
 
 export interface BatchMember {
   readonly name: string;
@@ -22,7 +22,7 @@ export interface BatchMember {
 export function describeBatch(names: readonly string[], batchId: string): BatchMember[] {
   const members: BatchMember[] = [];
   for (const name of names) {
-    const value = `holdfast:set:${batchId}:${JSON.stringify(names.slice(0, members.length))}`;
+    const value = packBatch(batchId, names.slice(0, members.length));
     if (valueProblem(value) !== undefined) break;
     members.push({ name, value });
   }
@@ -35,19 +35,9 @@ export async function isOnlyProvisional(engine: Engine, name: string): Promise<b
   return true;
 }
 
-async function isProvisional(engine: Engine, { value = "", isReleased }: QueueEntry): Promise<boolean> {
-  const [, batch, list = ""] = VALUE.exec(value) ?? [];
+async function isProvisional(engine: Engine, { value, isReleased }: QueueEntry): Promise<boolean> {
+  const batch = unpackBatch(value);
   if (batch === undefined || isReleased === true) return false;
-  const queues = await inspectMany(engine, readNames(list));
-  return !queues.every((queue) => queue.some((entry) => entry.value?.startsWith(batch)));
-}
-
-/** An election can publish any text, including one that resembles ours. */
-function readNames(list: string): string[] {
-  try {
-    const names = (JSON.parse(list) as unknown[]).slice(0, MAX_BATCH_NAMES);
-    return names.filter((name): name is string => typeof name === "string" && nameProblem(name) === undefined);
-  } catch {
-    return [];
-  }
+  const queues = await inspectMany(engine, batch.earlierNames.slice(0, MAX_BATCH_NAMES));
+  return !queues.every((queue) => queue.some((entry) => entry.value?.startsWith(batch.prefix)));
 }
