@@ -51,7 +51,7 @@ export interface Election {
 type TermCallback = (term: HeldLock) => unknown;
 
 const FIRST_RETRY_MS = 100;
-const LONGEST_RETRY_MS = 10_000;
+const MAX_RETRY_MS = 10_000;
 
 export class QueueElection implements Election {
   readonly #requests: Requests;
@@ -93,7 +93,7 @@ export class QueueElection implements Election {
   /** Campaigns, also through an outage, and serves one term. Resolves to whether `lead` is done. */
   async #leadOnce(resolved: ResolvedRequest, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
     const { clock, keeper, lifecycle } = this.#requests;
-    const retry = new Backoff(clock, FIRST_RETRY_MS, LONGEST_RETRY_MS);
+    const retry = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
     for (;;) {
       let term: Promise<boolean> | undefined;
       try {

@@ -3,11 +3,11 @@ import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { checkName } from "./options.ts";
 
-/** What the next holder has to know. Nothing of it is secret: whoever can reach the engine can also evict its holders. */
+/** What the next holder needs. It is not secret: any client of the store can also evict its holders. */
 export interface HandedOver {
   readonly name: string;
   readonly mode: LockMode;
-  /** How many may be held at once; see `Wish.limit`. */
+  /** How many may be held at once; see `QueueRequest.limit`. */
   readonly limit: number;
   /** Of the holder that has handed it over. */
   readonly token: bigint;

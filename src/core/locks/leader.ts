@@ -30,8 +30,8 @@ export interface ObserveOptions {
 }
 
 const DEFAULT_EVERY_MS = 1_000;
-const SHORTEST_EVERY_MS = 100;
-const LONGEST_EVERY_MS = 3_600_000;
+const MIN_EVERY_MS = 100;
+const MAX_EVERY_MS = 3_600_000;
 /** The polling interval for an engine with change notifications, which can be lost. */
 const LOST_MESSAGE_CHECK_MS = 30_000;
 
@@ -53,10 +53,8 @@ export async function* observeLeader(
   const { signal, everyMs = DEFAULT_EVERY_MS } = options ?? {};
   if (!(signal instanceof AbortSignal))
     throw new TypeError("observe requires the signal option, which ends the iteration");
-  if (!(everyMs >= SHORTEST_EVERY_MS && everyMs <= LONGEST_EVERY_MS)) {
-    throw new ConfigError(
-      `everyMs must be between ${SHORTEST_EVERY_MS} and ${LONGEST_EVERY_MS}; received ${describe(everyMs)}`,
-    );
+  if (!(everyMs >= MIN_EVERY_MS && everyMs <= MAX_EVERY_MS)) {
+    throw new ConfigError(`everyMs must be between ${MIN_EVERY_MS} and ${MAX_EVERY_MS}; received ${describe(everyMs)}`);
   }
   warnUnknown(options, ["signal", "everyMs"], "observe");
   if (signal.aborted) return;
@@ -74,7 +72,7 @@ export async function* observeLeader(
     await keeper.during(patiently(() => engine.open()));
     stopWatching = engine.watch?.(name, () => change.abort());
     while (!signal.aborted) {
-      // Made before asking: a change that comes after the answer then ends the pause below.
+      // Created before the read, so that a change after its response ends the pause below.
       change = new AbortController();
       const leader = await patiently(() => currentLeader(requests, name));
       if (signal.aborted) return;
@@ -82,9 +80,9 @@ export async function* observeLeader(
         seen = leader?.token ?? null;
         yield leader;
       }
-      const longestMs = stopWatching === undefined ? everyMs : LOST_MESSAGE_CHECK_MS;
-      const leaseMs = Math.max(SHORTEST_EVERY_MS, (leader?.remainingMs ?? Infinity) + 1);
-      await keeper.during(pause(clock, Math.min(longestMs, leaseMs), signal, change.signal, lifecycle.closing));
+      const maxMs = stopWatching === undefined ? everyMs : LOST_MESSAGE_CHECK_MS;
+      const leaseMs = Math.max(MIN_EVERY_MS, (leader?.remainingMs ?? Infinity) + 1);
+      await keeper.during(pause(clock, Math.min(maxMs, leaseMs), signal, change.signal, lifecycle.closing));
       if (!signal.aborted) lifecycle.closing.throwIfAborted();
     }
   } catch (error) {

@@ -112,7 +112,7 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    * Returns a FIFO read-write lock. Throws `NotSupportedError` without `traits.shared`.
    * @example
    * const { read, write } = locks.readWriteLock("catalogue");
-   * await Promise.all([read.request(async () => "beside"), read.request(async () => "each other")]);
+   * await Promise.all([read.request(async () => "one"), read.request(async () => "another")]);
    * await write.request(async () => "alone");
    */
   readWriteLock(name: string, defaults?: RecipeOptions): ReadWriteLock;
@@ -191,7 +191,7 @@ export interface EvictOptions {
 export type { LockInfo };
 
 /** The largest integer that databases keep. */
-const HIGHEST_TOKEN = 2n ** 63n - 1n;
+const MAX_TOKEN = 2n ** 63n - 1n;
 
 class EngineLockManager implements LockManager {
   readonly #requests: Requests;
@@ -232,7 +232,7 @@ class EngineLockManager implements LockManager {
     const handedOver = readHandedOver(text);
     const { name, mode, limit } = handedOver;
     const resolved = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
-    if (handedOver.token < 1n || handedOver.token > HIGHEST_TOKEN) return null;
+    if (handedOver.token < 1n || handedOver.token > MAX_TOKEN) return null;
     return await this.#requests.takeOver(handedOver, resolved);
   }
 
@@ -285,8 +285,8 @@ class EngineLockManager implements LockManager {
     const graceMs = checkGrace(options);
     if (typeof token !== "bigint") throw new TypeError("token must be a bigint. Convert a string with BigInt(token).");
     this.#requests.checkOpen();
-    // No engine gives such a token, and not every one can be asked about it.
-    if (token < 1n || token > HIGHEST_TOKEN) return false;
+    // No engine issues such a token, and some cannot represent it.
+    if (token < 1n || token > MAX_TOKEN) return false;
     const { backlog, engine, keeper } = this.#requests;
     return await keeper.during(backlog.run(READ_BYTES, () => engine.evict(name, token, graceMs)));
   }

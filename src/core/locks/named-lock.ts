@@ -50,7 +50,7 @@ export type Mutex = NamedLock;
 /** The options that a recipe applies to all its requests. */
 export interface Recipe {
   readonly mode: LockMode;
-  /** The maximum number of concurrent holders; see `Wish.limit`. */
+  /** The maximum number of concurrent holders; see `QueueRequest.limit`. */
   readonly limit: number;
   readonly reentrant?: boolean;
   /** Refused inside a callback that holds the name in shared mode: it would wait for itself. */
@@ -105,7 +105,7 @@ export class RecipeLock implements NamedLock {
       throw new ConfigError("mode must not be set on a mutex, semaphore or read-write lock");
     }
     const { limit, mode } = this.#recipe;
-    // Default waits are not for requests that do not wait: given by hand there, they are refused.
+    // A default waitMs or signal does not apply to a request that never waits. An explicit one is rejected.
     const waits = this.#wait !== undefined && !given.ifAvailable && !given.steal;
     const options = waits ? filled<RequestOptions>(this.#wait, given) : given;
     const resolved = this.#requests.check(this.#name, { ...options, mode }, this.#lease);

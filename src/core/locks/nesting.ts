@@ -49,7 +49,7 @@ export class Scope {
   }
 }
 
-export class NestingWatch {
+export class Scopes {
   readonly #scopes = new AsyncLocalStorage<Scope | undefined>();
   readonly #keeper: HoldKeeper;
   #warned = false;

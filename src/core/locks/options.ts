@@ -109,8 +109,8 @@ export const ACQUIRE_OPTIONS: readonly string[] = [...TRY_OPTIONS, "waitMs", "si
 const REQUEST_OPTIONS: readonly string[] = [...ACQUIRE_OPTIONS, "ifAvailable", "steal"];
 
 const DEFAULT_TTL_MS = 30_000;
-const SHORTEST_TTL_MS = 100;
-const LONGEST_TTL_MS = 86_400_000;
+const MIN_TTL_MS = 100;
+const MAX_TTL_MS = 86_400_000;
 
 /** Checks `name`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
 export function checkName(name: unknown): asserts name is string {
@@ -228,7 +228,7 @@ export function checkHandOver(traits: Traits): void {
 export function checkTtl(options: RenewOptions): number | undefined {
   checkObject(options, ["ttlMs"]);
   if (options?.ttlMs === undefined) return undefined;
-  return Math.ceil(between("ttlMs", options.ttlMs, SHORTEST_TTL_MS, LONGEST_TTL_MS));
+  return Math.ceil(between("ttlMs", options.ttlMs, MIN_TTL_MS, MAX_TTL_MS));
 }
 
 function checkGraceOf(ttlMs: number, graceMs: number): void {
@@ -242,12 +242,10 @@ type Leasing = Pick<ResolvedRequest, "ttlMs" | "minHoldMs" | "maxHoldMs" | "grac
 export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: Traits): Leasing {
   // Whole milliseconds: 1000 / 3 is a reasonable ttlMs, but not every server takes fractions.
   const ttlMs = Math.ceil(
-    between("ttlMs", firstGiven(given.ttlMs, defaults.ttlMs, DEFAULT_TTL_MS), SHORTEST_TTL_MS, LONGEST_TTL_MS),
+    between("ttlMs", firstGiven(given.ttlMs, defaults.ttlMs, DEFAULT_TTL_MS), MIN_TTL_MS, MAX_TTL_MS),
   );
-  const minHoldMs = Math.ceil(
-    between("minHoldMs", firstGiven(given.minHoldMs, defaults.minHoldMs, 0), 0, LONGEST_TTL_MS),
-  );
-  const graceMs = Math.floor(between("graceMs", firstGiven(given.graceMs, defaults.graceMs, 0), 0, LONGEST_TTL_MS));
+  const minHoldMs = Math.ceil(between("minHoldMs", firstGiven(given.minHoldMs, defaults.minHoldMs, 0), 0, MAX_TTL_MS));
+  const graceMs = Math.floor(between("graceMs", firstGiven(given.graceMs, defaults.graceMs, 0), 0, MAX_TTL_MS));
   const maxHoldMs = between("maxHoldMs", firstGiven(given.maxHoldMs, defaults.maxHoldMs, Infinity), 1, Infinity);
   if (maxHoldMs <= graceMs) {
     throw new ConfigError(
@@ -274,14 +272,14 @@ export function checkLabel(label: unknown): string | undefined {
 /** For `evict`. Throws `TypeError` or `ConfigError`. */
 export function checkGrace(options: { readonly graceMs?: number | undefined }): number {
   checkObject(options, ["graceMs"]);
-  return Math.ceil(between("graceMs", options?.graceMs ?? 0, 0, LONGEST_TTL_MS));
+  return Math.ceil(between("graceMs", options?.graceMs ?? 0, 0, MAX_TTL_MS));
 }
 
 /** For `close`. Throws `TypeError` or `ConfigError`. */
 export function checkFinish(options: CloseOptions): number {
   checkObject(options, ["finishMs"]);
   const { finishMs = 0 } = options ?? {};
-  return between("finishMs", finishMs, 0, LONGEST_TTL_MS);
+  return between("finishMs", finishMs, 0, MAX_TTL_MS);
 }
 
 function wait(waitMs: number | undefined): number {

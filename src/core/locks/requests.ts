@@ -17,7 +17,7 @@ import { closedInstead, Hold } from "./hold.ts";
 import { HoldKeeper } from "./hold-keeper.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
-import { NestingWatch } from "./nesting.ts";
+import { Scopes } from "./nesting.ts";
 import {
   checkHandOver,
   checkLabel,
@@ -37,7 +37,7 @@ export class Requests {
   readonly clock: Clock;
   readonly keeper: HoldKeeper;
   readonly lifecycle: Lifecycle;
-  readonly nesting: NestingWatch;
+  readonly nesting: Scopes;
   readonly backlog: Backlog = new Backlog();
   readonly reads: Reads;
   readonly defaults: LeaseOptions;
@@ -51,7 +51,7 @@ export class Requests {
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
-    this.nesting = new NestingWatch(this.keeper);
+    this.nesting = new Scopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
 
