@@ -1,4 +1,5 @@
 /** Overloads a lock manager with each kind of call. limits-long.test.ts runs it with a small heap, whose size is the argument. */
+/* oxlint-disable no-unmodified-loop-condition -- the handlers of the calls change the counters */
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { memory } from "../../src/engines/memory/index.ts";
@@ -34,7 +35,7 @@ for (const [perMegabyte, call] of [
     await held.renew();
     await held.release();
   });
-  assert.ok(served >= perMegabyte * megabytes, `${served} served: ${call}`);
+  assert.ok(served >= perMegabyte * megabytes, `${served} served: ${String(call)}`);
 }
 
 const mutex = locks.mutex("a", { reentrant: true });

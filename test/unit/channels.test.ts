@@ -133,7 +133,7 @@ test("a lock that is left to expire is not published as lost, but an evicted one
   for (const lock of held) lock[Symbol.for("holdfast.setAutoRenew")](false);
   await locks.evict("evicted", held[2].token);
   await clock.settle();
-  clock.block(1_000);
+  void clock.block(1_000);
   await held[1].release();
   await clock.advance(1);
   assert.deepEqual([lost, held[0].signal.aborted], [["evicted"], true]);

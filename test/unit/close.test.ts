@@ -251,7 +251,7 @@ test("a request that has not reached its caller ends with CLOSED, whatever it ho
     const [{ locks }, other] = [await join(), await join()];
     await other.locks.acquire("b");
     const sets = [track(locks.acquireAll(["a", "b"], { graceMs: 5_000 }))];
-    track(locks.request("c", () => void sets.push(track(locks.acquireAll(["a1", "b"]))) ?? new Promise(() => {})));
+    track(locks.request("c", () => new Promise(() => sets.push(track(locks.acquireAll(["a1", "b"]))))));
     await clock.settle();
     void locks.close({ finishMs });
     await clock.advance(1_000);

@@ -30,7 +30,7 @@ export function createWorld() {
       store[operation] = async (...parameters) => {
         link.calls.push([operation, ...parameters]);
         if (link.isDown) throw new EngineUnavailableError("the store is down");
-        if (link.condition) throw temporaryError(link.condition, `the server says ${link.condition}`);
+        if (link.condition) throw temporaryError(link.condition, `the server says ${String(link.condition)}`);
         const result = await original(...parameters);
         if (link.latencyMs > 0) await sleep(clock, link.latencyMs);
         return result;
