@@ -64,6 +64,7 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
     // A paused client learns only when it resumes that its connection was closed or its session has expired.
     if (step.do === "pause" && mayEndConnection(step, steps, shape))
       add(step, step.atMs + step.ms, step.atMs + step.ms + RECONNECT_MS, "delay");
+    if (step.do === "kill" && failoverMs > 0) spans.push(...sessionExtensions(step, steps, shape));
     if (!("server" in step)) continue;
     const endMs = step.atMs + (step.ms ?? 0) + recoveryMs;
     // `holdfast/redlock` must work whenever the application's own connections do.
@@ -87,6 +88,21 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
     } else outage(step, fromMs, endMs);
   }
   return spans;
+}
+
+/** A new leader gives every session its full timeout, including the session of a killed client. */
+function sessionExtensions(kill: Step, steps: readonly Step[], shape: Shape): ImpactSpan[] {
+  const sessionMs = shape.ttlMs + shape.expiryLagMs;
+  const spans: ImpactSpan[] = [];
+  let expiresMs = kill.atMs + sessionMs;
+  for (const step of steps) {
+    if (step.do !== "restart" && step.do !== "freeze") continue;
+    const servingMs = step.atMs + Math.min(step.ms ?? 0, shape.servers === 1 ? Infinity : shape.failoverMs);
+    if (servingMs < kill.atMs || step.atMs > expiresMs) continue;
+    spans.push({ fromMs: expiresMs, toMs: servingMs + sessionMs, impact: "delay", what: describeStep(step) });
+    expiresMs = Math.max(expiresMs, servingMs + sessionMs);
+  }
+  return spans.filter(({ fromMs, toMs }) => toMs > fromMs);
 }
 
 function mayEndConnection(pause: Step, steps: readonly Step[], { failoverMs, ttlMs }: Shape): boolean {
