@@ -95,6 +95,18 @@ void describe("fallback", { concurrency: 3 }, () => {
     await assertBusy(new Redlock(onlyEval(clients), ONCE).acquire(["a"], LONG));
   });
 
+  void test("a restart of all nodes with their data does not let the fallback pass a held lock", async (t) => {
+    const { servers, open } = await onRedis(t, 3, { durable: true });
+    await (await switched(await open())).acquire(["a"], LONG);
+    await Promise.all(servers.map((server) => server.restart()));
+    await assertBusy(new Redlock(await open(), ONCE).acquire(["a"], LONG));
+    const clients = await open();
+    await eventually(30_000, "the engine has deleted the locks", async () =>
+      (await Promise.all(clients.map((client) => client.hexists("holdfast:redlock:node", "former_id")))).every(Boolean),
+    );
+    await assertBusy(new Redlock(onlyEval(clients), ONCE).acquire(["a"], LONG));
+  });
+
   void test("a reservation that fails refuses the lock", async (t) => {
     const [client] = await (await onRedis(t, 1)).open();
     const failing = (...args) =>

@@ -9,7 +9,7 @@ import { ArgumentEncoder } from "../../engines/redis/arguments.ts";
 import { DEFAULT_PREFIX, keyOf } from "../../engines/redis/keys.ts";
 import { DEFAULT_REMEMBER_MS } from "../../engines/redis/options.ts";
 import { loadScripts, type Scripts } from "../../engines/redis/scripts.ts";
-import { CHANNEL_PREFIX, lockKey, waitKey } from "../../engines/redlock/scripts.ts";
+import { CHANNEL_PREFIX, lockKey, NODE_KEY, waitKey } from "../../engines/redlock/scripts.ts";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { warnOnce } from "../../runtime/warning.ts";
@@ -52,7 +52,11 @@ const REDIS: Format = {
 };
 
 const REDLOCK: Format = {
-  reserve: (name, requestId, ttlMs) => [RESERVE, [lockKey(name)], [requestId, String(ttlMs), JSON.stringify(self())]],
+  reserve: (name, requestId, ttlMs) => [
+    RESERVE,
+    [lockKey(name), NODE_KEY],
+    [requestId, String(ttlMs), JSON.stringify(self())],
+  ],
   release: (name, requestId) => [UNRESERVE, [lockKey(name), waitKey(name)], [requestId, CHANNEL_PREFIX, name]],
 };
 
