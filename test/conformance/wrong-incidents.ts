@@ -32,8 +32,15 @@ class TokensOfPositions extends Through {
 
   override async request(ask: LeaseRequest): Promise<Answer> {
     if (!this.#positions.has(ask.requestId)) this.#positions.set(ask.requestId, BigInt(this.#positions.size + 1));
-    const answer = await this.store.request(ask);
-    return answer.state === "held" ? { ...answer, token: this.#positions.get(ask.requestId) ?? answer.token } : answer;
+    return this.#withPosition(ask, await this.store.request(ask));
+  }
+
+  override async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
+    return (await this.store.renew(renewals)).map((answer, index) => this.#withPosition(renewals[index], answer));
+  }
+
+  #withPosition({ requestId }, answer: Answer): Answer {
+    return answer.state === "held" ? { ...answer, token: this.#positions.get(requestId) ?? answer.token } : answer;
   }
 }
 

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { rejectsWith } from "../../../engine-kit/expect.ts";
-import { startDeployment } from "./deployment.ts";
+import { proxiesTo, startDeployment } from "./deployment.ts";
 
-const [A, B, C, D, E] = [0, 1, 2, 3, 4];
+const [C, D, E] = [2, 3, 4];
 const FAULTS = {
   "C restarts without its data": (server) => server.restartEmpty(),
   "the clock of C jumps past the lease": (server) => server.setClockOffset(3_600_000),
@@ -17,11 +17,20 @@ async function fiveNodes(t, isGuarded) {
   return deployment;
 }
 
+/** A holder that reaches C restores its record there, so it is cut off from C after the grant. */
+async function holdOnFirstThree(t, deployment) {
+  const { proxies, urls } = await proxiesTo(t, deployment.servers);
+  for (const node of [D, E]) proxies[node].set({ refuse: true });
+  const held = await (await deployment.connect({ urls })).acquire("name");
+  proxies[C].set({ toServer: "drop", refuse: true });
+  return held;
+}
+
 for (const [title, inject] of Object.entries(FAULTS)) {
   describe(`a lock is held on A, B and C, and ${title}`, { concurrency: true }, () => {
     test("guards off: a client of C, D and E becomes a second holder", async (t) => {
       const deployment = await fiveNodes(t, false);
-      const held = await (await deployment.connectTo([A, B, C])).acquire("name");
+      const held = await holdOnFirstThree(t, deployment);
       await inject(deployment.servers[C]);
       const other = await (await deployment.connectTo([C, D, E])).tryAcquire("name");
       assert.ok(held.isHeld() && other?.isHeld());
@@ -29,7 +38,7 @@ for (const [title, inject] of Object.entries(FAULTS)) {
 
     test("guards on: C does not count, for a connected client or for a new one", async (t) => {
       const deployment = await fiveNodes(t, true);
-      await (await deployment.connectTo([A, B, C])).acquire("name");
+      await holdOnFirstThree(t, deployment);
       const connected = await deployment.connectTo([C, D, E]);
       await inject(deployment.servers[C]);
       const clients = [connected, await deployment.connectTo([C, D, E])];
