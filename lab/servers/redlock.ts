@@ -3,7 +3,7 @@ import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { RedlockEngine } from "../../src/engines/redlock/engine.ts";
 import { firstList, textOf, voteKey } from "../../src/engines/redlock/members.ts";
 import { lockKey, NODE_KEY, VOTE_KEY } from "../../src/engines/redlock/scripts.ts";
-import { type Settings, settingsOf } from "../../src/engines/redlock/settings.ts";
+import { type Settings, settingsOf } from "../../src/engines/redlock/options.ts";
 import type { Lock } from "../addition.ts";
 import { redlock } from "../naive/redlock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";

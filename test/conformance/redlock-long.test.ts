@@ -1,6 +1,6 @@
 /** The conformance kit at the engine's default `nodeTimeoutMs`. */
 import { registerConformance } from "../../engine-kit/node-test.ts";
-import { settingsOf } from "../../src/engines/redlock/settings.ts";
+import { settingsOf } from "../../src/engines/redlock/options.ts";
 import { redlockSubject } from "./subjects/redlock.ts";
 
 registerConformance(redlockSubject(3, "ioredis", settingsOf(3, {}).nodeTimeoutMs), { concurrency: 6 });

@@ -9,7 +9,7 @@ import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
-import { undecidedMs } from "./settings.ts";
+import { undecidedMs } from "./options.ts";
 import { VoteCount } from "./vote-count.ts";
 import type { VoteCall } from "./script-batches.ts";
 

@@ -9,7 +9,7 @@ import { withListedAddresses } from "./aliases.ts";
 import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "./members.ts";
 import { disagreement } from "./membership-check.ts";
 import { isReplaced, isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
-import { quarantineMs, type Settings } from "./settings.ts";
+import { quarantineMs, type Settings } from "./options.ts";
 
 export interface Situation {
   readonly settings: Settings;

@@ -21,7 +21,7 @@ import {
   START_WAIT,
   voteWaitKeys,
 } from "./scripts.ts";
-import { quarantineMs, type Settings } from "./settings.ts";
+import { quarantineMs, type Settings } from "./options.ts";
 
 /** How long the nodes remember that a wait was begun. */
 const MARK_MS = 24 * 3_600_000;

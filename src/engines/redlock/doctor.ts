@@ -21,7 +21,7 @@ import { duplicateServer, membershipProblem } from "./membership-check.ts";
 import { isVoter, newestList } from "./node-view.ts";
 import { RedlockNode, type Server } from "./node.ts";
 import { CHANNEL_PREFIX, FORMAT, LOCK_PREFIX } from "./scripts.ts";
-import { quarantineMs, type Settings } from "./settings.ts";
+import { quarantineMs, type Settings } from "./options.ts";
 import { Wakeups } from "./wakeups.ts";
 
 const PERMISSIONS = "grant the permissions listed in docs/engines/redlock.md";

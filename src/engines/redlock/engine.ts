@@ -21,7 +21,7 @@ import { RedlockMarkers } from "./markers.ts";
 import { NodeGroup } from "./node-group.ts";
 import type { Server } from "./node.ts";
 import { Renewals } from "./renew.ts";
-import { checkTtl, type Settings } from "./settings.ts";
+import { checkTtl, type Settings } from "./options.ts";
 import { Wakeups } from "./wakeups.ts";
 
 export const REDLOCK_TRAITS: Traits = {

@@ -9,7 +9,7 @@ import { handedOverId, transfer } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renew.ts";
 import { releaseVotes } from "./release.ts";
-import { checkTtl, nodeLeaseMs } from "./settings.ts";
+import { checkTtl, nodeLeaseMs } from "./options.ts";
 
 export interface GrantParts {
   readonly group: NodeGroup;

@@ -7,7 +7,7 @@ import { openSource, type AnyRedisClient } from "../../clients/redis/open.ts";
 import { checkRedisParameters, type RedisUrl } from "../../clients/redis/url.ts";
 import { RedlockEngine } from "./engine.ts";
 import type { Server } from "./node.ts";
-import { SETTINGS, settingsOf, type RedlockSettings } from "./settings.ts";
+import { SETTINGS, settingsOf, type RedlockSettings } from "./options.ts";
 import { forNode, mergeParameters, nodeUrls, parseNodeUrl } from "./url.ts";
 
 export interface RedlockOptions extends RedlockSettings {

@@ -8,7 +8,7 @@ import type { NodeGroup } from "./node-group.ts";
 import type { RedlockNode } from "./node.ts";
 import { sendToQuorum } from "./quorum.ts";
 import { globOf, INSPECT, LIST_NAMES, lockKey, NODE_KEY, PREFIX, waitKey } from "./scripts.ts";
-import { holderLeftMs, type Settings, undecidedMs } from "./settings.ts";
+import { holderLeftMs, type Settings, undecidedMs } from "./options.ts";
 
 /** A page blocks the node, so pages grow beyond the minimum only while they take less than `PAGE_MS`. */
 const MIN_PAGE_KEYS = 10_000;

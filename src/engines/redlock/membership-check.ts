@@ -2,7 +2,7 @@
 import { withListedAddresses } from "./aliases.ts";
 import { listOf, type MemberList } from "./members.ts";
 import { isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 
 export interface MembershipProblem {
   /** If true, the client treats the server as dead. Otherwise it must be reconfigured. */

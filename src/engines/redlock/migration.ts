@@ -3,7 +3,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { RedlockNode } from "./node.ts";
 import { globOf, MIGRATE_1_TO_2, NODE_KEY, PREFIX } from "./scripts.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 
 const PAGE_SIZE = 1_000;
 

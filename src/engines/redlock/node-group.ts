@@ -10,7 +10,7 @@ import { Admission } from "./admission.ts";
 import { ClockGuard } from "./clock-guard.ts";
 import { duplicateServer, membershipProblem } from "./membership-check.ts";
 import { RedlockNode, type Server } from "./node.ts";
-import { quarantineMs, type Settings } from "./settings.ts";
+import { quarantineMs, type Settings } from "./options.ts";
 
 /** Allowance for replacing a stale connection. */
 const RECONNECT_MS = 2_000;

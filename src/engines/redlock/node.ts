@@ -15,7 +15,7 @@ import { formatProblem, settingsProblem } from "./server-check.ts";
 import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
 import { FORMAT, NODE_KEY, type NodeScript, replacedConnectionKey, VOTE, VOTE_KEY } from "./scripts.ts";
-import { responseTimeoutMs, type Settings } from "./settings.ts";
+import { responseTimeoutMs, type Settings } from "./options.ts";
 import { type VoteCall, VoteBatches } from "./script-batches.ts";
 
 /** The address and connection source of a server. */

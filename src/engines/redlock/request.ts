@@ -13,7 +13,7 @@ import { Claim } from "./reserve.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
 import type { LocalQueue, LocalRequest } from "./wait.ts";
 import { type Release, releaseVotes } from "./release.ts";
-import { nodeLeaseMs } from "./settings.ts";
+import { nodeLeaseMs } from "./options.ts";
 import type { Wakeups } from "./wakeups.ts";
 
 export interface AcquisitionParts extends GrantParts {

@@ -4,7 +4,7 @@
  */
 import { AskedNodes } from "./asked-nodes.ts";
 import type { RedlockNode } from "./node.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 
 /** As in vote.lua. */
 const RESERVATION_MS = 250;

@@ -4,7 +4,7 @@ import { temporaryError } from "../../runtime/temporary-condition.ts";
 import type { ServerInfo } from "../../clients/redis/info.ts";
 import type { NodeRecord } from "./node-view.ts";
 import { FORMAT } from "./scripts.ts";
-import type { Settings } from "./settings.ts";
+import type { Settings } from "./options.ts";
 
 export function settingsProblem(address: string, info: ServerInfo): ConfigError | undefined {
   const version = info.get("redis_version") ?? "";

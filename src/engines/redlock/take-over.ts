@@ -15,7 +15,7 @@ import { handedOverId, type Transfer, transfer } from "./hand-over.ts";
 import type { RedlockNode } from "./node.ts";
 import { releaseVotes } from "./release.ts";
 import { lockKey, NODE_KEY, UNDO_TAKE_OVER } from "./scripts.ts";
-import { nodeLeaseMs, undecidedMs } from "./settings.ts";
+import { nodeLeaseMs, undecidedMs } from "./options.ts";
 
 const MAX_ATTEMPTS = 16;
 

@@ -5,7 +5,7 @@ import type { Clock, Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
-import { responseTimeoutMs, type Settings } from "./settings.ts";
+import { responseTimeoutMs, type Settings } from "./options.ts";
 
 export interface WakeupEvents {
   /** One node has released `name`, or reserved it for this process, and has woken `processes` processes. */

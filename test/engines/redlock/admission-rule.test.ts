@@ -5,7 +5,7 @@ import { nextStep, type Step } from "../../../src/engines/redlock/admission-rule
 import { firstList, type MemberList, textOf, withMember } from "../../../src/engines/redlock/members.ts";
 import { membershipProblem } from "../../../src/engines/redlock/membership-check.ts";
 import type { NodeRecord, NodeView } from "../../../src/engines/redlock/node-view.ts";
-import { quarantineMs, settingsOf, type RedlockSettings } from "../../../src/engines/redlock/settings.ts";
+import { quarantineMs, settingsOf, type RedlockSettings } from "../../../src/engines/redlock/options.ts";
 
 const EMPTY: NodeRecord = {
   id: "",

@@ -10,7 +10,7 @@ import {
   quarantineMs,
   quorumOf,
   settingsOf,
-} from "../../../src/engines/redlock/settings.ts";
+} from "../../../src/engines/redlock/options.ts";
 import { SEED } from "../../seed.ts";
 
 fc.configureGlobal({ seed: SEED });
