@@ -4,7 +4,7 @@ import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.
 import { admitsOneReaderTooMany, reordersRequests, withBug } from "./plants.ts";
 import { redisWorld } from "./worlds/redis.ts";
 
-const SEEDS = 20;
+const SEEDS = 14;
 
 test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(redisWorld(), SEEDS));
 

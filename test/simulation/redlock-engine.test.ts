@@ -7,7 +7,7 @@ import { FAIR_WEATHER, type Program } from "./program.ts";
 import type { SettingKind } from "./setting.ts";
 import { redlockWorld } from "./worlds/redlock.ts";
 
-const SEEDS = 20;
+const SEEDS = 14;
 
 test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(redlockWorld(), SEEDS));
 

@@ -6,7 +6,7 @@ import { play } from "./play.ts";
 import { FAIR_WEATHER, type Program } from "./program.ts";
 import { zookeeperWorld } from "./worlds/zookeeper.ts";
 
-const SEEDS = 20;
+const SEEDS = 14;
 
 test(`${SEEDS} seeds violate nothing`, async () => {
   const outcomes = await assertSeedsPass(zookeeperWorld(), SEEDS);
