@@ -42,7 +42,18 @@ test("bash", async () => {
     assert.equal(stderr, "");
     return stdout.split("\n").filter((each) => each !== "");
   };
-  assert.deepEqual(await complete(""), ["run", "lead", "ls", "jobs", "show", "clear", "evict", "doctor", "sql", "completion"]);
+  assert.deepEqual(await complete(""), [
+    "run",
+    "lead",
+    "ls",
+    "jobs",
+    "show",
+    "clear",
+    "evict",
+    "doctor",
+    "sql",
+    "completion",
+  ]);
   assert.deepEqual(await complete("run", "x", "--ma"), ["--max-hold"]);
   assert.deepEqual(await complete("evict", "x", "--js"), ["--json"]);
   assert.deepEqual(await complete("completion", "z"), ["zsh"]);

@@ -1,6 +1,6 @@
 /** The SQL engines and drivers behind one interface, for tests that apply to all of them. */
 import { createPool } from "mysql2";
-import pg from "pg";
+import { Pool } from "pg";
 import postgresJs from "postgres";
 import { eventually } from "../../engine-kit/expect.ts";
 import { POSTGRES_PASSWORD } from "../../servers/postgres.ts";
@@ -51,7 +51,7 @@ export const DRIVERS = {
   pg: {
     ...POSTGRES,
     connection: (url, idleTimeoutMillis = 60_000) => ({
-      pool: new pg.Pool({ connectionString: url, idleTimeoutMillis }),
+      pool: new Pool({ connectionString: url, idleTimeoutMillis }),
     }),
   },
   "postgres.js": {

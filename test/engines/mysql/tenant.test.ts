@@ -42,7 +42,7 @@ for (const lock of [
   });
 }
 
-test("holdfast run reports why a dump cost it the lock", async (t) => {
+test("holdfast run reports why a dump cost it the lock", async () => {
   const running = await server();
   const dump = await requireProgram("mariadb-dump", { what: "MariaDB", debian: ["mariadb-client"], brew: "mariadb" });
   await running.query("CREATE TABLE IF NOT EXISTS large AS SELECT REPEAT('x', 1000000) AS text");
