@@ -4,13 +4,7 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import { marginMs } from "../../../src/core/contract/lease.ts";
 import { VoteCount } from "../../../src/engines/redlock/vote-count.ts";
-import {
-  holderLeftMs,
-  nodeLeaseMs,
-  quarantineMs,
-  quorumOf,
-  settingsOf,
-} from "../../../src/engines/redlock/options.ts";
+import { holderLeftMs, nodeLeaseMs, quarantineMs, quorumOf, settingsOf } from "../../../src/engines/redlock/options.ts";
 import { SEED } from "../../seed.ts";
 
 fc.configureGlobal({ seed: SEED });
