@@ -17,11 +17,11 @@ const MAX_RETRY_MS = 10_000;
  */
 export async function lead(given: Arguments): Promise<number> {
   const prepared = prepareRun(given);
-  const { name, foreground, quiet } = prepared.options;
+  const { name, foreground, quiet, verbose } = prepared.options;
   const signals = new Signals(foreground);
   const newBackoff = (): Backoff => new Backoff(systemClock, FIRST_RETRY_MS, MAX_RETRY_MS);
   let backoff = newBackoff();
-  let lastCondition: TemporaryCondition | undefined;
+  let reported: TemporaryCondition | "unavailable" | undefined;
   for (;;) {
     const startedMs = systemClock.monotonicMs();
     try {
@@ -30,14 +30,15 @@ export async function lead(given: Arguments): Promise<number> {
       const lost = error instanceof Failure && error.exitCode === EXIT.lost;
       if (!lost && !isRetryable(error)) throw error;
       signals.waitAgain();
-      // A temporary condition may also be a mistake in the URL, so -q does not hide its first report.
+      if (systemClock.monotonicMs() - startedMs > MAX_RETRY_MS) [backoff, reported] = [newBackoff(), undefined];
       const condition = temporaryConditionOf(error);
-      const isNewCondition = condition !== undefined && condition !== lastCondition;
-      lastCondition = condition;
-      if (!quiet || isNewCondition)
+      const cause = lost ? undefined : (condition ?? "unavailable");
+      const isNew = lost || cause !== reported;
+      reported = cause;
+      // A temporary condition may also be a mistake in the URL, so -q does not hide its first report.
+      if (verbose || (isNew && (!quiet || condition !== undefined)))
         say(`${lost ? "leadership lost" : "store unavailable"} (${error.message}); campaigning again for ${name}`);
     }
-    if (systemClock.monotonicMs() - startedMs > MAX_RETRY_MS) backoff = newBackoff();
     await signals.pause(backoff.next());
   }
 }

@@ -85,8 +85,12 @@ test("lead and --store-wait outlast a read-only server", async (t) => {
     holdfast(["run", "b", "--store-wait", "2m", "--url", url, "-c", "exit 7"]),
   ];
   for (const each of waiting) await each.shows(/read-only/, "stderr");
+  // A verbose candidate reports every attempt, so it shows that the first one has had time to retry too.
+  waiting.push(holdfast(["lead", "c", "-v", "--url", url, "-c", "exit 7"]));
+  await waiting[2].shows(/(campaigning again[^]*){3}/, "stderr");
   await setReadOnly("off");
   for (const each of waiting) assert.equal((await each.finished).code, 7);
+  assert.equal((await waiting[0].finished).stderr.match(/campaigning again/g).length, 1);
 });
 
 test("a rotated login goes only to the server that it belongs to", () => {
