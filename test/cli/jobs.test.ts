@@ -39,6 +39,8 @@ test("a period runs once; any host can show and clear it", async () => {
 test("a failed or crashed run uses up its period unless --retry-failed is given", async () => {
   assert.equal(await call("run strict --run-key 1", "exit 3"), "3");
   assert.match(await call("run strict --run-key 1", "echo ran"), /^0 holdfast: strict: run key 1 ran and failed/);
+  const late = await call("run strict --run-key 1 --retry-failed -q", "echo ran");
+  assert.match(late, /^1 holdfast: strict: run key 1 ran and failed.*'holdfast clear' allows a rerun$/);
   assert.match(await call("show strict"), /^run key 1 ran and failed/m);
   const [{ state, outcome }] = JSON.parse((await start("show strict --json").finished).stdout);
   assert.deepEqual([state, outcome], ["done", "failed"]);

@@ -58,9 +58,12 @@ export async function runJob(
   }
   // A caller that names its run is told if that run did not succeed.
   const isNamed = job.runKey !== undefined || job.backfill === true;
-  if (!verbose && (quiet || !isNamed)) throw new QuietExit(doneCode);
+  if (!verbose && !job.retryFailed && (quiet || !isNamed)) throw new QuietExit(doneCode);
   const detailed = await locks.jobStatus(name, job).catch(() => null);
   const done = detailed?.status === "done" ? detailed : result;
+  // An attempt without --retry-failed has used up the period, and with that flag exit code 0 promises success.
+  if (job.retryFailed && done.outcome === "failed")
+    throw new Failure(doneCode || EXIT.failure, `${name}: ${describeStatus(done)}; 'holdfast clear' allows a rerun`);
   const hasSucceeded = done.outcome === "succeeded" || (done.outcome === "unknown" && job.retryFailed === true);
   if (!verbose && hasSucceeded) throw new QuietExit(doneCode);
   throw new Failure(doneCode, `${name}: ${describeStatus(done)}`);
