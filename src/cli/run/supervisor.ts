@@ -1,4 +1,5 @@
 /** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
+import { setImmediate } from "node:timers/promises";
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import { signalBehind } from "../exit-signal.ts";
@@ -53,6 +54,8 @@ export class Supervisor implements SignalListener {
     const ended = await this.#launched.ended;
     const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
+    // Ctrl-C reaches both processes, and Node may report COMMAND's exit first. Two turns include a poll for signals.
+    if (ended.code !== 0) for (let turn = 0; turn < 2; turn++) await setImmediate();
     // Background processes survive a normal exit, because daemons are started that way.
     const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
     if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
