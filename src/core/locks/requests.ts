@@ -72,8 +72,9 @@ export class Requests {
   }
 
   /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
-  async handle(name: string, resolved: ResolvedRequest): Promise<HeldLock> {
-    return (await this.acquire(name, resolved, (lock) => lock)) as HeldLock;
+  handle(name: string, resolved: ResolvedRequest): Promise<HeldLock> {
+    // Not async, because every waiter would keep another suspended call.
+    return this.handleIfFree(name, resolved) as Promise<HeldLock>;
   }
 
   /** Resolves to null if the lock is busy. */
