@@ -117,8 +117,8 @@ export function lacking(traits: Traits, needs: Needs): NeededTrait | undefined {
   return needs.traits?.find((trait) => !HAS[trait](traits));
 }
 
-/** Faults that touch one manager only; all others disturb the whole engine. */
-const PRIVATE_HOOKS = new Set<HookName>(["connectWithClock", "connectNowhere", "loseSession"]);
+/** Faults that affect one manager only. A shifted clock is not one: on SQLite it prunes the loss reasons of other managers. */
+const PRIVATE_HOOKS = new Set<HookName>(["connectNowhere", "loseSession"]);
 
 export function disturbs(needs: Needs): boolean {
   return needs.alone ?? needs.hooks?.some((hook) => !PRIVATE_HOOKS.has(hook)) ?? false;
