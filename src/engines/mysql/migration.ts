@@ -1,6 +1,6 @@
 /** Creates, checks and migrates the tables. Any number of clients may do so concurrently. */
 import { ConfigError } from "../../runtime/errors.ts";
-import { errorNumber, isConflict, isMissingTable } from "./errors.ts";
+import { errorNumber, isConflict, isLostRace, isMissingTable } from "./errors.ts";
 import { FORMAT, MIGRATIONS, STORED_VERSION, TABLES } from "./schema.ts";
 import type { Session } from "./session.ts";
 
@@ -13,17 +13,25 @@ const MIGRATION_TIMEOUT_MS = 120_000;
 
 /** Resolves to false if there are no tables. Rejects with `ConfigError` for a newer format. */
 export async function checkStoredVersion(session: Session): Promise<boolean> {
-  const rows = await session.query("SELECT version FROM holdfast_schema").catch((error: unknown) => {
-    if (!isMissingTable(error)) throw error;
-    return [];
-  });
-  const versions = rows.map((row) => Number(row["version"]));
+  const versions = await readVersions(session);
   if (versions.some((version) => version !== STORED_VERSION)) {
     throw new ConfigError(
       `the Holdfast tables have format version ${Math.max(...versions)}, which is newer than this release supports. Upgrade Holdfast.`,
     );
   }
   return versions.length > 0;
+}
+
+async function readVersions(session: Session): Promise<number[]> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return (await session.query("SELECT version FROM holdfast_schema")).map((row) => Number(row["version"]));
+    } catch (error) {
+      if (isMissingTable(error)) return [];
+      // On Galera, another client's schema change aborts even a read of the table.
+      if (attempt === MAX_ATTEMPTS || !isLostRace(error)) throw error;
+    }
+  }
 }
 
 /** Resolves to undefined if there are no tables. Rejects with `ConfigError` for a newer format. */

@@ -38,3 +38,15 @@ test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at
   await within(180_000, "all turns", Promise.all(work));
   assert.deepEqual(await managers[0]?.query(), { held: [], pending: [] });
 });
+
+test("clients on both nodes connect while others create the tables", async (t) => {
+  const { nodes } = await galera();
+  for (let round = 0; round < 60; round++) {
+    await nodes[0].query("DROP TABLE IF EXISTS holdfast_names, holdfast_requests, holdfast_losses, holdfast_schema");
+    const managers = await Promise.all(
+      nodes.flatMap((node) => Array.from({ length: CLIENTS_A_NODE }, () => locksOn(t, node))),
+    );
+    assert.equal(await managers[0].request("first use", () => "ran"), "ran");
+    await Promise.all(managers.map((locks) => locks.close()));
+  }
+});
