@@ -70,3 +70,12 @@ test("every error code and every warning of the source is explained", () => {
     [],
   );
 });
+
+test("engine pages have the same sections, with ordinary use first", () => {
+  const common = ["Requirements", "Configuration", "Guarantees", "Failure modes", "Limitations"];
+  for (const page of pages.filter((each) => dirname(each) === join("docs", "engines"))) {
+    const sections = Array.from(read(page).matchAll(/^## (.+)$/gm), ([, title]) => title);
+    const expected = page.endsWith("memory.md") ? common : [...common, "Advanced configuration", "Rare cases"];
+    assert.deepEqual(sections, expected, page);
+  }
+});
