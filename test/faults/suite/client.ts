@@ -7,7 +7,7 @@ import { killAtExit } from "../../../servers/exit-cleanup.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
 import type { Register, WorkerSetting } from "./actor.ts";
-import type { Deployment } from "./deployment.ts";
+import type { Deployment, LoginChange } from "./deployment.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { product } from "./product.ts";
 import { Worker } from "./worker.ts";
@@ -51,6 +51,7 @@ export interface ClientContext {
   readonly register: Register;
   /** The wall clock of the machine of all client processes. */
   readonly clock: ClockShim;
+  readonly login?: LoginChange | undefined;
 }
 
 export const troubleFile = (directory: string): string => join(directory, "trouble.txt");
@@ -78,7 +79,7 @@ export async function runVisitor(context: ClientContext, name: string, setting: 
 
 function forkClient(
   program: string,
-  { deployment, directory, clock }: ClientContext,
+  { deployment, directory, clock, login }: ClientContext,
   name: string,
   setting: WorkerSetting,
   inThread: boolean,
@@ -92,12 +93,18 @@ function forkClient(
     spec: inThread ? { kind: "thread", options: spec } : spec,
     setting,
   };
+  const text = JSON.stringify(config);
+  if (login !== undefined && !text.includes(login.from)) throw new Error("the configuration has no login to replace");
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
-  const child = fork(join(import.meta.dirname, program), [JSON.stringify(config)], {
-    serialization: "advanced",
-    // Holdfast warns about most faults. The cache saves each new client from stripping and compiling the source.
-    env: { NODE_NO_WARNINGS: "1", NODE_COMPILE_CACHE: join(directory, COMPILE_CACHE), ...env, ...clock.env },
-  });
+  const child = fork(
+    join(import.meta.dirname, program),
+    [login === undefined ? text : text.replaceAll(login.from, login.to)],
+    {
+      serialization: "advanced",
+      // Holdfast warns about most faults. The cache saves each new client from stripping and compiling the source.
+      env: { NODE_NO_WARNINGS: "1", NODE_COMPILE_CACHE: join(directory, COMPILE_CACHE), ...env, ...clock.env },
+    },
+  );
   child.once("exit", killAtExit(child));
   return child;
 }

@@ -52,6 +52,16 @@ export interface Stage {
   /** Gives the clients `settleMs` to adapt, then requires every guarantee for `forMs` while the servers stay as they are. */
   steady(forMs: number, settleMs?: number): Promise<void>;
   pauseClient(forMs: number): Promise<void>;
+  /** Closes and replaces the clients one by one. From now on clients use `login`, or without it their original one. */
+  replaceClients(login?: LoginChange): Promise<void>;
+  /** Closes all clients, runs `work`, and starts new ones. */
+  withoutClients(work: () => Promise<void>): Promise<void>;
+}
+
+/** A replacement in the JSON text of a client's configuration. */
+export interface LoginChange {
+  readonly from: string;
+  readonly to: string;
 }
 
 /** An operator's procedure, or a degraded state. It leaves the servers healthy. */

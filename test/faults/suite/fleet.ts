@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import type { WorkerSetting } from "./actor.ts";
 import { runVisitor, startClient, type Client, type ClientContext } from "./client.ts";
+import type { LoginChange } from "./deployment.ts";
 import { READ_ONLY_WORKLOADS } from "./workloads/index.ts";
 
 export interface FleetOptions {
@@ -19,7 +20,7 @@ const LONG_LEASE_STEP_MS = 2_500;
 const RENAME_EVERY_MS = 6_000;
 
 export class Fleet {
-  readonly #context: ClientContext;
+  #context: ClientContext;
   readonly #recorder: HistoryRecorder;
   readonly #options: FleetOptions;
   #clients: Client[] = [];
@@ -67,9 +68,9 @@ export class Fleet {
 
   /** Makes `victim` close its manager in the middle of its work, after which it must exit. Returns the problems. */
   async retire(victim: Client): Promise<readonly string[]> {
-    const left = await victim.close();
+    const problems = await this.#close(victim);
     await this.#succeed(victim);
-    return left.map((what) => `${victim.name} closed in the middle and left ${what}`);
+    return problems;
   }
 
   /** Sends SIGTERM, after which `victim` must finish its work, close its manager and exit. Returns the problems. */
@@ -77,6 +78,23 @@ export class Fleet {
     const left = (await victim.terminate?.()) ?? [];
     await this.#succeed(victim);
     return left.map((what) => `${victim.name} got SIGTERM and left ${what}`);
+  }
+
+  /** Replaces every client with one that uses `login`. Returns the problems. */
+  async changeLogin(login: LoginChange | undefined): Promise<readonly string[]> {
+    this.#context = { ...this.#context, login };
+    const problems: string[] = [];
+    for (const client of this.#clients) problems.push(...(await this.retire(client)));
+    return problems;
+  }
+
+  /** Closes every client, runs `work`, and starts their successors. Returns the problems. */
+  async suspend(work: () => Promise<void>): Promise<readonly string[]> {
+    const stopped = this.#clients;
+    const problems = await Promise.all(stopped.map((client) => this.#close(client)));
+    await work();
+    for (const client of stopped) await this.#succeed(client);
+    return problems.flat();
   }
 
   /** Runs a process that locks a new name and exits, then has a client try the same name. Returns the problems. */
@@ -111,6 +129,10 @@ export class Fleet {
   async end(): Promise<void> {
     await Promise.all(this.#clients.map((client) => client.kill()));
     await Promise.all([...this.#clients, ...this.#dead].map(async (client) => await client.bury?.()));
+  }
+
+  async #close(victim: Client): Promise<readonly string[]> {
+    return (await victim.close()).map((what) => `${victim.name} closed in the middle and left ${what}`);
   }
 
   async #succeed(victim: Client): Promise<void> {

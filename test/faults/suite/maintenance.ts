@@ -27,7 +27,9 @@ export class Maintenance implements Injector {
   readonly #recorder: HistoryRecorder;
   readonly #seed: number;
   /** Client faults run one at a time, so that none meets a paused or departing client. */
-  #clientFault: Promise<unknown> = Promise.resolve();
+  readonly #exclusively = serial();
+  /** Visitors run one at a time, and not while all clients are being replaced. */
+  readonly #betweenVisits = serial();
 
   constructor(deployment: Deployment, fleet: Fleet, recorder: HistoryRecorder, seed: number) {
     this.#deployment = deployment;
@@ -78,6 +80,8 @@ export class Maintenance implements Injector {
         endTransition = this.#begin(name, impact === "outage" && !breaksExclusion ? impact : "delay");
       },
       pauseClient: (forMs) => this.#exclusively(() => this.#fleet.pause(dice.pick(this.#fleet.writers), forMs)),
+      replaceClients: (login) => this.#withAllClients(() => this.#fleet.changeLogin(login)),
+      withoutClients: (work) => this.#withAllClients(() => this.#fleet.suspend(work)),
     };
     await procedure.run(stage);
     await sleep(SETTLE_MS);
@@ -123,14 +127,12 @@ export class Maintenance implements Injector {
     if (this.#deployment.spec === undefined) return;
     while (await rest(dice, VISITOR_REST_MS, signal)) {
       this.#count("processes that lock and exit");
-      this.complaints.push(...(await this.#fleet.visit()));
+      this.complaints.push(...(await this.#betweenVisits(() => this.#fleet.visit())));
     }
   }
 
-  #exclusively(fault: () => Promise<void>): Promise<void> {
-    const done = this.#clientFault.then(fault);
-    this.#clientFault = done.catch(() => {});
-    return done;
+  async #withAllClients(change: () => Promise<readonly string[]>): Promise<void> {
+    this.complaints.push(...(await this.#betweenVisits(() => this.#exclusively(change))));
   }
 
   /** Records a disturbance, and returns the function that ends it. */
@@ -143,6 +145,16 @@ export class Maintenance implements Injector {
   #count(name: string): void {
     this.counts[name] = (this.counts[name] ?? 0) + 1;
   }
+}
+
+/** Returns a function that runs its tasks one at a time. */
+function serial(): <T>(task: () => Promise<T>) => Promise<T> {
+  let last: Promise<unknown> = Promise.resolve();
+  return (task) => {
+    const done = last.then(task);
+    last = done.catch(() => {});
+    return done;
+  };
 }
 
 /** Resolves to false if `signal` aborts first. */

@@ -1,6 +1,6 @@
 /** Procedures that apply to several engines. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Procedure } from "./deployment.ts";
+import { DEFAULT_TTL_MS, type LoginChange, type Procedure } from "./deployment.ts";
 import type { Dice } from "./dice.ts";
 import type { FallibleServer } from "./server-faults.ts";
 
@@ -29,21 +29,60 @@ export function oneDown(name: string, choose: (dice: Dice) => Promise<FallibleSe
   };
 }
 
+/** An account, or one of its passwords. */
+export interface Login {
+  /** The credentials as they appear in a URL. */
+  readonly text: string;
+  setAccepted(isAccepted: boolean): Promise<unknown>;
+  /** Closes the connections that use it. */
+  disconnect(): Promise<unknown>;
+}
+
+/** `original` is the login of the deployment's URL. `impact` is that of an interruption of several seconds. */
+export function loginProcedures(original: Login, second: Login, impact: Procedure["impact"] = "delay"): Procedure[] {
+  const change: LoginChange = { from: original.text, to: second.text };
+  const revoke = async (login: Login): Promise<void> => {
+    await login.setAccepted(false);
+    await login.disconnect();
+  };
+  return [
+    {
+      // Rotates twice, so that the servers end up as their configuration files describe them.
+      name: "password rotations",
+      async run(stage) {
+        await second.setAccepted(true);
+        await stage.replaceClients(change);
+        await revoke(original);
+        await stage.steady(STEADY_MS / 2);
+        await original.setAccepted(true);
+        await stage.replaceClients();
+        await revoke(second);
+      },
+    },
+    {
+      name: "logins revoked too early",
+      impact,
+      async run({ dice }) {
+        await revoke(original);
+        await sleep(refusalMs(dice));
+        await original.setAccepted(true);
+      },
+    },
+  ];
+}
+
 /**
- * A rotation in which the server stops accepting the clients' password, and closes their connections, some seconds before
- * the two agree again. A client with a URL cannot change its password, so the server returns to the former one.
+ * An online backup, which must not disturb the clients, and its restore while they are stopped. `backUp` resolves to
+ * the function that restores. Afterwards, restored locks or a quarantine may block names for `blockedMs`.
  */
-export function passwordRotation(
-  setAccepted: (isAccepted: boolean) => Promise<unknown>,
-  disconnect: () => Promise<unknown>,
-): Procedure {
+export function backupAndRestore(backUp: () => Promise<() => Promise<void>>, blockedMs = DEFAULT_TTL_MS): Procedure {
   return {
-    name: "password rotations",
-    async run({ dice }) {
-      await setAccepted(false);
-      await disconnect();
-      await sleep(refusalMs(dice));
-      await setAccepted(true);
+    name: "backups and restores",
+    async run(stage) {
+      const restore = await backUp();
+      await stage.steady(STEADY_MS / 2, 0);
+      await stage.withoutClients(restore);
+      await sleep(blockedMs);
     },
   };
 }

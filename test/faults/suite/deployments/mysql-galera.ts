@@ -5,7 +5,7 @@ import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scena
 import type { Dice } from "../dice.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { frozen, until } from "../server-faults.ts";
-import { killSessions, mysqlPasswordRotation, OURS } from "./mysql.ts";
+import { killSessions, mysqlLoginProcedures, OURS } from "./mysql.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
 export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
@@ -37,7 +37,7 @@ export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Pro
       { name: "sessions killed", run: () => killSessions(dice.pick(nodes)) },
       ...networkFaults(proxies),
     ],
-    procedures: [mysqlPasswordRotation(() => nodes), lateDelivery(proxies, 7_000)],
+    procedures: [...mysqlLoginProcedures(() => nodes), lateDelivery(proxies, 7_000)],
     conditions: networkConditions(proxies),
     serving: () =>
       until("both nodes serve", async () => {

@@ -1,5 +1,6 @@
 /** One MariaDB with settings as administrators choose them. Some seeds take its data away or bring back older data, others move its clock. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { dumpMariadb } from "../../../../servers/dumps.ts";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startMariadb, type MariadbServer } from "../../../../servers/mariadb.ts";
 import {
@@ -12,12 +13,13 @@ import {
 } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
-import { passwordRotation, refusalMs, restart } from "../procedures.ts";
+import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { lostTables } from "./lost-tables.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
-export const OURS = "SELECT id FROM information_schema.processlist WHERE user = 'holdfast'";
+const SECOND_USER = "holdfast_2";
+export const OURS = `SELECT id FROM information_schema.processlist WHERE user IN ('holdfast', '${SECOND_USER}')`;
 
 /** Of each line one is drawn. Our sessions must not depend on any of them. */
 const SETTINGS = [
@@ -138,7 +140,8 @@ async function primaryAndStandby(): Promise<Deployment> {
     procedures: [
       switchover,
       restart(() => primary),
-      mysqlPasswordRotation(() => [primary]),
+      ...mysqlLoginProcedures(() => [primary]),
+      backupAndRestore(() => dumpMariadb(primary)),
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
@@ -153,19 +156,25 @@ async function primaryAndStandby(): Promise<Deployment> {
 }
 
 /** The first of `servers` must replicate to the others. */
-export function mysqlPasswordRotation(servers: () => readonly [MariadbServer, ...MariadbServer[]]): Procedure {
-  return passwordRotation(
-    async (isAccepted) => {
+export function mysqlLoginProcedures(servers: () => readonly [MariadbServer, ...MariadbServer[]]): Procedure[] {
+  const login = (user: string, password: string): Login => ({
+    text: `${user}:${password}@`,
+    async setAccepted(isAccepted) {
       const [server] = servers();
-      const { username, password } = new URL(server.url);
-      await server.query("ALTER USER ?@'%' IDENTIFIED BY ?", [username, isAccepted ? password : "rotated"]);
+      await server.query(
+        `CREATE USER IF NOT EXISTS ?@'%'; ALTER USER ?@'%' IDENTIFIED BY ?;
+         GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON holdfast.* TO ?@'%'`,
+        [user, user, isAccepted ? password : "revoked", user],
+      );
     },
-    () => Promise.all(servers().map(killSessions)),
-  );
+    disconnect: () => Promise.all(servers().map((server) => killSessions(server, `${OURS} AND user = '${user}'`))),
+  });
+  const { username, password } = new URL(servers()[0].url);
+  return loginProcedures(login(username, password), login(SECOND_USER, "rotated"));
 }
 
-export async function killSessions(server: MariadbServer): Promise<void> {
-  for (const { id } of await server.query(OURS)) await server.query(`KILL ${String(id)}`).catch(() => {});
+export async function killSessions(server: MariadbServer, which = OURS): Promise<void> {
+  for (const { id } of await server.query(which)) await server.query(`KILL ${String(id)}`).catch(() => {});
 }
 
 async function leftovers(server: MariadbServer): Promise<string[]> {

@@ -1,5 +1,6 @@
 /** One PostgreSQL with settings drawn from a list. Some seeds take its data away or bring back older data, others move its clock. */
 import { setTimeout as sleep } from "node:timers/promises";
+import { dumpPostgres } from "../../../../servers/dumps.ts";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { POSTGRES_PASSWORD, POSTGRES_USER, startPostgres, type PostgresServer } from "../../../../servers/postgres.ts";
 import {
@@ -12,7 +13,7 @@ import {
 } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
-import { passwordRotation, refusalMs, restart, STEADY_MS } from "../procedures.ts";
+import { backupAndRestore, loginProcedures, refusalMs, restart, STEADY_MS, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { lostTables } from "./lost-tables.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
@@ -28,6 +29,7 @@ const SETTINGS = [
   "timezone = 'Australia/Lord_Howe'",
 ];
 
+const SECOND_USER = "app_2";
 const OURS = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'";
 
 export async function postgresDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
@@ -112,8 +114,12 @@ async function primaryWithSuccessors(): Promise<Deployment> {
       await former.stop();
     },
   };
-  const setAccepted = (isAccepted: boolean) =>
-    primary.query(`ALTER ROLE ${POSTGRES_USER} PASSWORD '${isAccepted ? POSTGRES_PASSWORD : "rotated"}'`);
+  await primary.query(`CREATE ROLE ${SECOND_USER} LOGIN IN ROLE ${POSTGRES_USER}`);
+  const login = (user: string, password: string): Login => ({
+    text: `${user}:${password}@`,
+    setAccepted: (isAccepted) => primary.query(`ALTER ROLE ${user} PASSWORD ${isAccepted ? `'${password}'` : "NULL"}`),
+    disconnect: () => endSessions(primary, `${OURS} AND usename = '${user}'`),
+  });
   return {
     engine: "postgres",
     what: "a PostgreSQL primary and its successors behind one address",
@@ -125,7 +131,8 @@ async function primaryWithSuccessors(): Promise<Deployment> {
     procedures: [
       switchover,
       restart(() => primary),
-      passwordRotation(setAccepted, () => endSessions(primary)),
+      ...loginProcedures(login(POSTGRES_USER, POSTGRES_PASSWORD), login(SECOND_USER, "rotated")),
+      backupAndRestore(() => dumpPostgres(primary)),
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
@@ -139,8 +146,8 @@ async function primaryWithSuccessors(): Promise<Deployment> {
   };
 }
 
-async function endSessions(server: PostgresServer): Promise<void> {
-  await server.query(`SELECT pg_terminate_backend(pid) FROM (${OURS}) AS ours`).catch(() => {});
+async function endSessions(server: PostgresServer, which = OURS): Promise<void> {
+  await server.query(`SELECT pg_terminate_backend(pid) FROM (${which}) AS ours`).catch(() => {});
 }
 
 async function leftovers(server: PostgresServer): Promise<string[]> {

@@ -9,7 +9,7 @@ import { frozen, restarted } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
 import { LONG_HOLDS } from "../workloads/elections.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisPasswordRotation, replicating } from "./redis.ts";
+import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisLoginProcedures, replicating } from "./redis.ts";
 
 /** A slot has a few keys at most. It stands on two nodes for as many pauses, and one more. */
 const PAUSES = 3;
@@ -80,7 +80,19 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
     procedures: [
       { name: "planned failovers", run: ({ dice }) => failOver(dice.whole(nodes.length)) },
       { name: "slots moved", run: ({ dice }) => move(dice.pick(LONG_HOLDS), 3_000, dice) },
-      redisPasswordRotation(all),
+      {
+        name: "rolling restarts",
+        async run() {
+          for (const shard of nodes.keys()) {
+            await replicas[shard]?.restart();
+            await group.serving();
+            await failOver(shard);
+            await replicas[shard]?.restart();
+            await group.serving();
+          }
+        },
+      },
+      ...redisLoginProcedures(all),
     ],
     serving: () => group.serving(),
     leftovers: () => immortalKeys(nodes),

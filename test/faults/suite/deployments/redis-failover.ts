@@ -7,7 +7,7 @@ import type { Dice } from "../dice.ts";
 import { oneDown } from "../procedures.ts";
 import { until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisPasswordRotation, replicating } from "./redis.ts";
+import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisLoginProcedures, replicating } from "./redis.ts";
 
 const DOWN_AFTER_MS = 700;
 
@@ -39,6 +39,10 @@ export async function redisFailoverDeployment(
   const replica = async (dice: Dice): Promise<RedisServer> => {
     const current = await master();
     return dice.pick(servers.filter((each) => each !== current));
+  };
+  const restartReplica = async (server: RedisServer): Promise<void> => {
+    await server.restart();
+    await inStep();
   };
   const another = (old: RedisServer): Promise<void> =>
     until("the Sentinels have chosen another master", async () => (await master()) !== old);
@@ -136,7 +140,21 @@ export async function redisFailoverDeployment(
       }),
       // The first Sentinel runs the failovers, and a restarted one needs time to find the others.
       oneDown("Sentinels down", (dice) => dice.pick(group.sentinels.slice(1))),
-      redisPasswordRotation(servers),
+      {
+        name: "rolling restarts",
+        impact: breaksExclusion ? "outage" : "delay",
+        breaksExclusion,
+        async run(stage) {
+          await inStep();
+          const former = await master();
+          for (const server of servers.filter((each) => each !== former)) await restartReplica(server);
+          await group.failOver();
+          await stage.steady(15_000);
+          await inStep();
+          await restartReplica(former);
+        },
+      },
+      ...redisLoginProcedures(servers),
     ],
     serving: inStep,
     leftovers: async () => immortalKeys([await master()]),

@@ -14,7 +14,7 @@ import {
 } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
-import { passwordRotation, refusalMs, restart } from "../procedures.ts";
+import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
 
@@ -122,7 +122,14 @@ async function primaryAndReplica(dice: Dice): Promise<Deployment> {
     procedures: [
       switchover,
       restart(() => ({ restart: restartPrimary })),
-      redisPasswordRotation(servers),
+      ...redisLoginProcedures(servers),
+      backupAndRestore(async () => {
+        const restore = await primary.backup();
+        return async () => {
+          await restore();
+          await primary.promote();
+        };
+      }),
       deadSubscribers([proxy]),
       lateDelivery([proxy], 7_000),
     ],
@@ -137,13 +144,16 @@ async function primaryAndReplica(dice: Dice): Promise<Deployment> {
   };
 }
 
-export function redisPasswordRotation(servers: readonly RedisServer[]): Procedure {
-  const { username, password } = REDIS_LOGIN;
+/** One user with two passwords. Redis does not record which one a connection has used. */
+export function redisLoginProcedures(servers: readonly RedisServer[], impact?: Procedure["impact"]): Procedure[] {
+  const { username } = REDIS_LOGIN;
   const onAll = (...command: string[]) => Promise.all(servers.map((server) => server.command(...command)));
-  return passwordRotation(
-    (isAccepted) => onAll("ACL", "SETUSER", username, "resetpass", `>${isAccepted ? password : "rotated"}`),
-    () => onAll("CLIENT", "KILL", "USER", username),
-  );
+  const login = (password: string): Login => ({
+    text: `${username}:${password}@`,
+    setAccepted: (isAccepted) => onAll("ACL", "SETUSER", username, `${isAccepted ? ">" : "<"}${password}`),
+    disconnect: () => onAll("CLIENT", "KILL", "USER", username),
+  });
+  return loginProcedures(login(REDIS_LOGIN.password), login("rotated"), impact);
 }
 
 /** Resolves when the server that `primary` returns is a primary with `count` replicas online. */

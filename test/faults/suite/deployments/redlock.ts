@@ -15,10 +15,10 @@ import {
 } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
-import { STEADY_MS } from "../procedures.ts";
+import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 import { clockJumps, frozen, frozenInTurn, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { connectionsTo, immortalKeys, redisPasswordRotation } from "./redis.ts";
+import { connectionsTo, immortalKeys, redisLoginProcedures } from "./redis.ts";
 
 const SHORT_LEASES = { ttlMs: 1_500, maxTtlMs: 2_000, nodeTimeoutMs: 100 };
 /** The shortest lease at which a waiter retries as rarely as by default. The default quarantine would last a minute. */
@@ -238,8 +238,12 @@ function procedures(nodes: Nodes): Procedure[] {
         await sleep(awayMs);
       },
     },
-    // The lease is too short to outlast the rotation.
-    { ...redisPasswordRotation(servers), impact: "outage" },
+    // The lease is too short to outlast a revoked login.
+    ...redisLoginProcedures(servers, "outage"),
+    backupAndRestore(async () => {
+      const restores = await Promise.all(servers.map((server) => server.backup()));
+      return async () => void (await Promise.all(restores.map((restore) => restore())));
+    }, awayMs),
     deadSubscribers(proxies),
     lateDelivery(proxies, 3_000),
   ];

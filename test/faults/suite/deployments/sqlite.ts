@@ -1,12 +1,13 @@
 /** The SQLite engine: no server; others get in the way of the write lock. */
 import { readdirSync } from "node:fs";
+import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
 import { temporaryDirectory } from "../../../../servers/exit-cleanup.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
 import type { Dice } from "../dice.ts";
-import { STEADY_MS } from "../procedures.ts";
+import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 
 export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Deployment> {
   const directory = await temporaryDirectory("faults");
@@ -15,7 +16,7 @@ export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Dep
   const first = engineFor(spec);
   await first.open();
   await first.close();
-  const other = new DatabaseSync(path, { timeout: 20 });
+  let other = new DatabaseSync(path, { timeout: 20 });
   const presences = (): string[] => readdirSync(`${path}-presence`);
   /** Everybody else wants the lock too: where it is not to be had meanwhile, nothing is disturbed. */
   const hold = async (forMs: number, how: string): Promise<void> => {
@@ -55,13 +56,23 @@ export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Dep
     procedures: [
       { name: "write locks held by others", run: ({ dice }) => hold(dice.between(500, 4_000), "BEGIN IMMEDIATE") },
       {
-        name: "online backups",
+        name: "long readers",
         async run(stage) {
           other.exec("BEGIN; SELECT count(*) FROM sqlite_schema");
           await stage.steady(STEADY_MS, 0);
           other.exec("ROLLBACK");
         },
       },
+      backupAndRestore(async () => {
+        const copy = join(directory.path, "backup.db");
+        other.prepare("VACUUM INTO ?").run(copy);
+        return async () => {
+          other.close();
+          for (const suffix of ["-wal", "-shm"]) await rm(path + suffix, { force: true });
+          await rename(copy, path);
+          other = new DatabaseSync(path, { timeout: 20 });
+        };
+      }),
     ],
     serving: async () => {},
     leftovers: async () => {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startEnsemble } from "../../../../servers/zookeeper-ensemble.ts";
 import { type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../../servers/zookeeper.ts";
+import { digestId, Permission, ZooKeeper } from "../../../../src/clients/zookeeper/index.ts";
 import {
   engineFor,
   type Deployment,
@@ -14,7 +15,7 @@ import {
 import type { Dice } from "../dice.ts";
 import { hoarderKilled } from "../hoarder.ts";
 import { networkConditions, networkFaults } from "../network.ts";
-import { oneDown, STEADY_MS } from "../procedures.ts";
+import { backupAndRestore, oneDown, STEADY_MS } from "../procedures.ts";
 import { frozen, frozenInTurn, restarted, until } from "../server-faults.ts";
 
 const SHORT_SESSIONS = { tickTimeMs: 500, syncLimit: 3, sessionTimeoutMs: 4_500 };
@@ -22,6 +23,7 @@ const SHORT_SESSIONS = { tickTimeMs: 500, syncLimit: 3, sessionTimeoutMs: 4_500 
 const DEFAULTS = { tickTimeMs: 2_000, syncLimit: 5, sessionTimeoutMs: 30_000 };
 /** Only short ticks leave room for a much lower session limit. */
 const SHORT_TICKS = { tickTimeMs: 500, syncLimit: 4, sessionTimeoutMs: 30_000 };
+const ROOT = "/holdfast";
 const LOW_SESSION_LIMIT_MS = 10_000;
 /** 3 MB of paths, with those that wait: no server could read the end of a session with so many again. */
 const HOARD = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
@@ -92,6 +94,8 @@ export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): P
           }
         },
       },
+      digestRotation(servers),
+      backupAndRestore(() => backUp(servers), sessionTimeoutMs + 2 * tickTimeMs),
       ...(timing === SHORT_TICKS ? [lowerSessionLimit(servers, sessionTimeoutMs)] : []),
     ],
     conditions: networkConditions(proxies),
@@ -154,6 +158,58 @@ function lowerSessionLimit(servers: readonly ZooKeeperServer[], normalMs: number
       await setLimit(normalMs);
     },
   };
+}
+
+/** A digest identity includes its password, so clients present both while the nodes are given to the new one. */
+function digestRotation(servers: readonly ZooKeeperServer[]): Procedure {
+  const [original] = auth;
+  const second = { scheme: "digest", secret: "app:rotated" };
+  const using = (...logins: object[]) => ({ from: JSON.stringify(auth), to: JSON.stringify(logins) });
+  const giveTo = ({ secret }: { secret: string }): Promise<void> =>
+    asOperator(servers, [original, second], async (zk) => {
+      const [user = "", password = ""] = secret.split(":");
+      const acl = [{ permissions: Permission.all, scheme: "digest", id: digestId(user, password) }];
+      const visit = async (path: string): Promise<void> => {
+        try {
+          await zk.setAcl(path, acl);
+          await Promise.all((await zk.getChildren(path)).children.map((child) => visit(`${path}/${child}`)));
+        } catch (error) {
+          if ((error as { code?: string }).code !== "NO_NODE") throw error;
+        }
+      };
+      await visit(ROOT);
+    });
+  return {
+    name: "password rotations",
+    async run(stage) {
+      await stage.replaceClients(using(original, second));
+      await giveTo(second);
+      await stage.replaceClients(using(second));
+      await stage.steady(STEADY_MS / 2);
+      await stage.replaceClients(using(original, second));
+      await giveTo(original);
+      await stage.replaceClients();
+    },
+  };
+}
+
+async function backUp(servers: readonly ZooKeeperServer[]): Promise<() => Promise<void>> {
+  await Promise.all(servers.map((server) => server.backUp()));
+  return async () => {
+    await Promise.all(servers.map((server) => server.kill()));
+    await Promise.all(servers.map((server) => server.restartFromBackup()));
+    // Writing the marker makes later tokens exceed those that were issued after the backup.
+    await asOperator(servers, auth, async (zk) => void (await zk.setData(`${ROOT}/~locks`, "fair")));
+  };
+}
+
+async function asOperator(
+  servers: readonly ZooKeeperServer[],
+  logins: readonly { scheme: string; secret: string }[],
+  work: (zk: ZooKeeper) => Promise<void>,
+): Promise<void> {
+  const zk = await ZooKeeper.connect(servers.map(({ address }) => address).join(","), { auth: logins });
+  await work(zk).finally(() => zk.close());
 }
 
 function rolling(
