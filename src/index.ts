@@ -100,6 +100,7 @@ export type {
   RenewOptions,
   RequestOptions,
   TryOptions,
+  WeightOptions,
 } from "./core/locks/options.ts";
 export type {
   CronJobOptions,

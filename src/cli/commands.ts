@@ -183,6 +183,7 @@ const RUN: CommandSpec = {
         { long: "exclusive", short: "x", aliases: ["-e"], help: "acquire an exclusive lock, the default" },
         { long: "shared", short: "s", help: "acquire a shared lock" },
         { long: "permits", argument: "N", help: "allow N concurrent holders" },
+        { long: "weight", argument: "N", help: "occupy N of the --permits (default: 1)" },
         { long: "also", argument: "NAME", repeatable: true, help: "also acquire NAME (all locks or none); repeatable" },
         { long: "close", short: "o", help: "ignored, for compatibility with flock" },
       ],

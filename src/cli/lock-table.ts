@@ -18,12 +18,13 @@ export function inOrder({ held, pending }: QueryResult): LockInfo[] {
 
 /** Tokens are strings, because they can exceed the precision of a JSON number. Times are in ISO 8601. */
 export function toJson(info: LockInfo, nowMs: number): Record<string, unknown> {
-  const { name, mode, limit, token, label, host, pid, clientId, sinceMs, remainingMs } = info;
+  const { name, mode, limit, weight = null, token, label, host, pid, clientId, sinceMs, remainingMs } = info;
   return {
     name,
     state: stateOf(info),
     mode,
     permits: mode === "shared" && limit !== Infinity ? limit : null,
+    weight,
     token: token === null ? null : String(token),
     label,
     host,
@@ -72,9 +73,10 @@ function stateOf({ token, isReleased }: LockInfo): "pending" | "held" | "kept" {
   return isReleased ? "kept" : "held";
 }
 
-/** exclusive, shared, or the number of permits of a semaphore. */
-function modeOf({ mode, limit }: LockInfo): string {
+/** exclusive, shared, or the number of permits of a semaphore, preceded by a weight above 1. */
+function modeOf({ mode, limit, weight = 1 }: LockInfo): string {
   if (mode === "exclusive" || limit === Infinity) return mode;
+  if (weight > 1) return `${weight} of ${limit} permits`;
   return limit === 1 ? "1 permit" : `${limit} permits`;
 }
 

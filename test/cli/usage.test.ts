@@ -37,6 +37,7 @@ test("default options", () => {
     doneCode: 0,
     shared: false,
     permits: undefined,
+    weight: undefined,
     also: [],
     waitMs: undefined,
     busyCode: 75,

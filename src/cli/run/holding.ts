@@ -17,14 +17,14 @@ export interface Holding {
 /** Waits, runs `work`, releases. Errors: as `LockManager.request`; after a loss `LockLostError`. */
 export async function holdWhile<T>(
   locks: LockManager,
-  { name, also, permits }: RunOptions,
+  { name, also, permits, weight }: RunOptions,
   options: AcquireOptions,
   work: (holding: Holding) => Promise<T>,
 ): Promise<T> {
   const withOne = (lock: HeldLock): Promise<T> => work(holdingOne(lock));
   if (permits !== undefined) {
     const { mode: _, ...rest } = options;
-    return await locks.semaphore(name, { ...rest, permits }).request(withOne);
+    return await locks.semaphore(name, { ...rest, permits, weight }).request(withOne);
   }
   if (also.length === 0) return await locks.request(name, { ...options, ifAvailable: false }, withOne);
   const set = await locks.acquireAll([name, ...also], options);

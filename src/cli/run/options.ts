@@ -16,6 +16,8 @@ export interface RunOptions {
   readonly shared: boolean;
   /** Absent: one at a time. */
   readonly permits: number | undefined;
+  /** How many of the permits COMMAND occupies. */
+  readonly weight: number | undefined;
   /** Further names, held all or none. */
   readonly also: readonly string[];
   /** 0: do not wait. Absent: forever, or for one period of a scheduled job. */
@@ -63,6 +65,7 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
     doneCode: readBusyCode(given, EXIT.ok),
     shared: given.has("shared"),
     permits: readPermits(given),
+    weight: readWeight(given),
     also: readAlso(given),
     ttlMs,
     storeWaitMs: given.time("store-wait") ?? 0,
@@ -127,6 +130,18 @@ function readPermits(given: Arguments): number | undefined {
     throw given.invalid("permits", `must be an integer between 1 and ${MAX_PERMITS}`);
   }
   return permits;
+}
+
+function readWeight(given: Arguments): number | undefined {
+  const text = given.text("weight");
+  if (text === undefined) return undefined;
+  const permits = readPermits(given);
+  if (permits === undefined) throw new UsageError("--weight requires --permits");
+  const weight = Number(text);
+  if (!/^\d+$/.test(text) || weight < 1 || weight > permits) {
+    throw given.invalid("weight", `must be an integer between 1 and --permits (${permits})`);
+  }
+  return weight;
 }
 
 function readAlso(given: Arguments): readonly string[] {

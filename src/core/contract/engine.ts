@@ -16,6 +16,8 @@ export interface Traits {
   readonly shared: boolean;
   /** Supports semaphores. */
   readonly limits: boolean;
+  /** Supports a `weight` above 1 on semaphores. Default: false. */
+  readonly weights?: boolean | undefined;
   /** Supports `steal`. */
   readonly steal: boolean;
   /** Supports `minHoldMs`. */
@@ -54,6 +56,8 @@ export interface RequestSpec {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1 if exclusive, `Infinity` for a reader. */
   readonly limit: number;
+  /** How many of a semaphore's permits it occupies: 2 to `limit`, only with `traits.weights`. Default: 1. */
+  readonly weight?: number | undefined;
   readonly ttlMs: number;
   readonly graceMs: number;
   readonly minHoldMs: number;
@@ -126,6 +130,8 @@ export interface InspectOptions {
 export interface QueueEntry {
   readonly mode: LockMode;
   readonly limit: number;
+  /** The `weight` of its request. Default: 1. */
+  readonly weight?: number | undefined;
   /** The token once held, null while pending. */
   readonly token: bigint | null;
   readonly client: Client;

@@ -19,6 +19,8 @@ export interface LeaseRequest {
   readonly requestId: string;
   readonly mode: LockMode;
   readonly limit: number;
+  /** See `RequestSpec.weight`. */
+  readonly weight?: number | undefined;
   /** The lease to set when it is granted by this very command or renewed while held. */
   readonly ttlMs: number;
   /** The lease to set while it is pending; at most `ttlMs`. */
@@ -103,7 +105,7 @@ export interface LeaseStore {
   handOver?: ((name: string, requestId: string, token: bigint, ttlMs: number) => Promise<boolean>) | undefined;
   /**
    * Required with `traits.handOver`. Gives the released but reserved hold with `token` to `request`, with a new token
-   * and the same mode and limit. Answers "gone" if there is none. Renews a request that already exists.
+   * and the same mode, limit and weight. Answers "gone" if there is none. Renews a request that already exists.
    */
   takeOver?(request: LeaseRequest, token: bigint): Promise<Answer>;
   /** The holders and then the waiters. With `holdersOnly`, the store may omit the waiters. */

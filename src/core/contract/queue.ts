@@ -11,14 +11,17 @@ export interface QueueRequest {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1 if exclusive, a semaphore's permits, or `Infinity` for a reader. */
   readonly limit: number;
+  /** How many of a semaphore's permits the request occupies; at most `limit`. Default: 1. */
+  readonly weight?: number | undefined;
 }
 
 /** The former name of `QueueRequest`. */
 export type Wish = QueueRequest;
 
-/** The current holders of a name, reduced to their number and their lowest limit. */
+/** The current holders of a name, reduced to their number, their total weight and their lowest limit. */
 export class HolderSummary {
   #count = 0;
+  #weight = 0;
   #limit = Infinity;
   readonly #countsByLimit = new Map<number, number>();
 
@@ -28,13 +31,14 @@ export class HolderSummary {
 
   /** Whether `request` may be held together with the current holders. */
   admits(request: QueueRequest): boolean {
-    return this.#count === 0 || this.#count < Math.min(this.#limit, limitOf(request));
+    return this.#count === 0 || this.#weight + weightOf(request) <= Math.min(this.#limit, limitOf(request));
   }
 
   add(holder: QueueRequest, count: number = 1): void {
     const limit = limitOf(holder);
     this.#countsByLimit.set(limit, (this.#countsByLimit.get(limit) ?? 0) + count);
     this.#count += count;
+    this.#weight += count * weightOf(holder);
     this.#limit = Math.min(this.#limit, limit);
   }
 
@@ -49,6 +53,10 @@ export class HolderSummary {
 
 function limitOf({ mode, limit }: QueueRequest): number {
   return mode === "exclusive" ? 1 : limit;
+}
+
+function weightOf({ weight = 1 }: QueueRequest): number {
+  return weight;
 }
 
 /**
@@ -71,7 +79,7 @@ export function mayHold(queue: readonly QueueRequest[], index: number): boolean 
 /**
  * Returns the positions that the waiter at `index` must watch, nearest first: it cannot be granted until one of them
  * leaves. An exclusive request watches its predecessor, a reader the nearest exclusive request, and a request with
- * limit n watches n predecessors. Empty if it may be held now.
+ * limit n watches up to n predecessors. Empty if it may be held now.
  */
 export function watched(queue: readonly QueueRequest[], index: number): number[] {
   const request = queue[index];
@@ -89,8 +97,11 @@ export function watched(queue: readonly QueueRequest[], index: number): number[]
   }
   // All predecessors are shared. The one with the lowest limit is watched, because its departure may raise the limit.
   const positions = strictest === index ? [] : [strictest];
-  for (let ahead = index - 1; ahead >= 0 && positions.length < smallest; ahead--) {
-    if (ahead !== strictest) positions.push(ahead);
+  let weight = weightOf(request) + (strictest === index ? 0 : weightOf(queue[strictest] ?? request));
+  for (let ahead = index - 1; ahead >= 0 && weight <= smallest; ahead--) {
+    if (ahead === strictest) continue;
+    positions.push(ahead);
+    weight += weightOf(queue[ahead] ?? request);
   }
   return positions.sort((left, right) => right - left);
 }

@@ -68,6 +68,7 @@ export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
     requestId: newRequestId(clock),
     mode: spec.mode,
     limit: spec.limit,
+    weight: spec.weight,
     ttlMs: spec.ttlMs,
     pendingTtlMs: pendingTtlMs(spec.ttlMs),
     minHoldMs: spec.minHoldMs,

@@ -12,6 +12,8 @@ export interface AcquireEvent {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
   readonly limit: number;
+  /** How many permits of a semaphore the request occupies. Present only if above 1. */
+  readonly weight?: number;
   /** "memory", "redis" … */
   readonly engine: string;
   readonly steal: boolean;
@@ -31,6 +33,8 @@ export interface AcquireEvent {
 export interface HoldEvent {
   readonly name: string;
   readonly mode: LockMode;
+  /** How many permits of a semaphore the lock occupies. Present only if above 1. */
+  readonly weight?: number;
   /** "memory", "redis" … */
   readonly engine: string;
   readonly token: bigint;

@@ -24,10 +24,19 @@ export interface CompatibleEngine extends WithOptional<Omit<contract.Engine, "tr
   readonly traits: CompatibleTraits;
 }
 
+/** The traits that a lock manager reports. `weights` is always set, but is optional so that existing mocks still compile. */
+export type CompleteTraits = Required<Omit<contract.Traits, "weights">> & Pick<contract.Traits, "weights">;
+
 /** Adds the traits that an older engine lacks and the one that an older program reads. */
-export function completeTraits(traits: CompatibleTraits): Required<contract.Traits> {
+export function completeTraits(traits: CompatibleTraits): CompleteTraits {
   const wakeups = traits.wakeups ?? traits.bells ?? "recheck";
-  const complete = { ...traits, handOver: traits.handOver ?? false, wakeups, bells: wakeups };
+  const complete = {
+    ...traits,
+    handOver: traits.handOver ?? false,
+    weights: traits.weights ?? false,
+    wakeups,
+    bells: wakeups,
+  };
   return Object.defineProperty(complete, "bells", { enumerable: false });
 }
 

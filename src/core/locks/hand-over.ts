@@ -9,6 +9,8 @@ export interface HandedOver {
   readonly mode: LockMode;
   /** How many may be held at once; see `QueueRequest.limit`. */
   readonly limit: number;
+  /** Undefined unless above 1. */
+  readonly weight?: number | undefined;
   /** Of the holder that has handed it over. */
   readonly token: bigint;
 }
@@ -16,23 +18,35 @@ export interface HandedOver {
 /** The longest name, with every byte escaped, fits in half of this. */
 const MAX_TEXT_LENGTH = 8_192;
 
-export function textOf({ name, mode, limit, token }: HandedOver): string {
+/** Earlier releases reject this mode. They would take the lock over without its weight. */
+const WEIGHTED = "weighted";
+
+export function textOf({ name, mode, limit, weight, token }: HandedOver): string {
+  if (weight !== undefined) return JSON.stringify({ lock: name, mode: WEIGHTED, limit, weight, token: String(token) });
   return JSON.stringify({ lock: name, mode, limit: limit === Infinity ? null : limit, token: String(token) });
 }
 
 /** Throws `TypeError` or `ConfigError`. */
 export function readHandedOver(text: unknown): HandedOver {
   if (typeof text !== "string") throw new TypeError("takeOver requires the string that handOver() returned");
-  const { lock, mode, limit, token } = text.length > MAX_TEXT_LENGTH ? {} : parsed(text);
+  const { lock, mode, limit, weight, token } = text.length > MAX_TEXT_LENGTH ? {} : parsed(text);
+  const isWeighted =
+    mode === WEIGHTED && Number.isInteger(weight) && Number(weight) > 1 && Number(weight) <= Number(limit);
   const isRight =
     typeof lock === "string" &&
-    (mode === "exclusive" || mode === "shared") &&
+    (mode === "exclusive" || mode === "shared" || isWeighted) &&
     (limit === null || (Number.isSafeInteger(limit) && Number(limit) >= 1)) &&
     typeof token === "string" &&
     /^\d{1,19}$/.test(token);
   if (!isRight) throw new ConfigError("takeOver requires the unmodified string that handOver() returned");
   checkName(lock);
-  return { name: lock, mode, limit: limit === null ? Infinity : Number(limit), token: BigInt(token) };
+  return {
+    name: lock,
+    mode: mode === "exclusive" ? mode : "shared",
+    limit: limit === null ? Infinity : Number(limit),
+    weight: isWeighted ? Number(weight) : undefined,
+    token: BigInt(token),
+  };
 }
 
 function parsed(text: string): Partial<Record<string, unknown>> {

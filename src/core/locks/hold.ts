@@ -50,6 +50,7 @@ export class Hold {
   readonly #grant: Grant;
   readonly #renewal: AutoRenewal;
   readonly #limit: number;
+  readonly #weight: number | undefined;
   readonly #maxHoldMs: number;
   #state: State = "held";
   /** Set on the way to `expiring`. */
@@ -77,6 +78,7 @@ export class Hold {
     this.#grant = grant;
     this.#renewal = new AutoRenewal(keeper, grant);
     this.#limit = resolved.limit;
+    this.#weight = resolved.weight;
     this.#maxHoldMs = resolved.maxHoldMs;
     lifecycle.add(this);
     if (held.hasSubscribers) held.publish(this.event);
@@ -89,7 +91,8 @@ export class Hold {
   get event(): HoldEvent {
     const { name, mode, token, isElection } = this;
     const { engine } = this.#keeper.engine.traits;
-    this.#event ??= serializable({ name, mode, engine, token, isElection });
+    const weight = this.#weight === undefined ? {} : { weight: this.#weight };
+    this.#event ??= serializable({ name, mode, ...weight, engine, token, isElection });
     return this.#event;
   }
 
@@ -245,7 +248,7 @@ export class Hold {
     this.#announceLoss("handed-over");
     void this.#leave(transfer.catch(() => {}));
     await transfer;
-    return textOf({ name: this.name, mode: this.mode, limit: this.#limit, token: this.token });
+    return textOf({ name: this.name, mode: this.mode, limit: this.#limit, weight: this.#weight, token: this.token });
   }
 
   /** The only place that changes the state. Returns false if `next` cannot follow the current one. */

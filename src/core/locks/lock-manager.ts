@@ -1,5 +1,4 @@
 /** The lock manager that `connect` returns. */
-import type { Traits } from "../contract/engine.ts";
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
@@ -7,7 +6,7 @@ import { enableJobSummaries } from "../jobs/job-summary.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { READ_BYTES } from "./backlog.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
-import { type CompatibleEngine as Engine, isListenerArgument } from "./deprecated.ts";
+import { type CompatibleEngine as Engine, type CompleteTraits, isListenerArgument } from "./deprecated.ts";
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";
@@ -26,6 +25,7 @@ import {
   checkLease,
   checkName,
   checkObject,
+  checkWeight,
   type CloseOptions,
   type ConnectOptions,
   flag,
@@ -39,7 +39,7 @@ import {
 
 export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /** The features and guarantees of the engine. */
-  readonly traits: Required<Traits>;
+  readonly traits: CompleteTraits;
   /**
    * Runs `callback` while holding `name`, releases the lock, and resolves to the callback's result, as in the Web Locks
    * API.
@@ -117,10 +117,11 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
    */
   readWriteLock(name: string, defaults?: RecipeOptions): ReadWriteLock;
   /**
-   * Returns a semaphore with at most `permits` concurrent holders. Throws `NotSupportedError` without `traits.limits`.
+   * Returns a semaphore whose holders have a total weight of at most `permits`. Throws `NotSupportedError` without `traits.limits`.
    * @example
    * const encoders = locks.semaphore("encoders", { permits: 3 });
    * await encoders.request(async () => "one of three");
+   * await encoders.request({ weight: 2 }, async () => "two of three");
    */
   semaphore(name: string, options: SemaphoreOptions): Semaphore;
   /**
@@ -205,7 +206,7 @@ class EngineLockManager implements LockManager {
     if (#requests in manager) await manager.#requests.lifecycle.drain(finishMs, sinceMs);
   }
 
-  get traits(): Required<Traits> {
+  get traits(): CompleteTraits {
     return this.#requests.engine.traits;
   }
 
@@ -231,7 +232,8 @@ class EngineLockManager implements LockManager {
   async takeOver(text: string, options: LeaseOptions = {}): Promise<HeldLock | null> {
     const handedOver = readHandedOver(text);
     const { name, mode, limit } = handedOver;
-    const resolved = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit };
+    const weight = checkWeight(handedOver.weight, limit, this.traits);
+    const resolved = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit, weight };
     if (handedOver.token < 1n || handedOver.token > MAX_TOKEN) return null;
     return await this.#requests.takeOver(handedOver, resolved);
   }

@@ -3,9 +3,9 @@ import type { Clock } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../runtime/errors.ts";
 import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
-import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
+import type { Engine, Grant, InspectOptions, Queue, RequestSpec } from "../contract/engine.ts";
 import type { Markers } from "../contract/markers.ts";
-import { completeTraits, type CompatibleEngine as GivenEngine } from "./deprecated.ts";
+import { type CompleteTraits, completeTraits, type CompatibleEngine as GivenEngine } from "./deprecated.ts";
 
 /** A call that waits for the engine to open. */
 interface DeferredCall {
@@ -21,7 +21,7 @@ export class ManagedEngine implements Engine {
   readonly #engine: GivenEngine;
   readonly #deferred = new Set<DeferredCall>();
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
-  #traits: { readonly given: object; readonly complete: Required<Traits> } | undefined;
+  #traits: { readonly given: object; readonly complete: CompleteTraits } | undefined;
 
   constructor(engine: GivenEngine) {
     this.#engine = engine;
@@ -30,7 +30,7 @@ export class ManagedEngine implements Engine {
   }
 
   /** Read through, because a store learns some traits from its server. */
-  get traits(): Required<Traits> {
+  get traits(): CompleteTraits {
     const given = this.#engine.traits;
     if (this.#traits?.given !== given) this.#traits = { given, complete: completeTraits(given) };
     return this.#traits.complete;

@@ -8,6 +8,7 @@ import {
   callbackOf,
   checkName,
   checkObject,
+  checkWeight,
   filled,
   forAttempt,
   forWait,
@@ -15,6 +16,7 @@ import {
   type RequestOptions,
   type TryOptions,
   type ResolvedRequest,
+  type WeightOptions,
 } from "./options.ts";
 import { reenter } from "./reentrancy.ts";
 import type { Requests } from "./requests.ts";
@@ -30,18 +32,22 @@ export interface MutexOptions extends RecipeOptions {
   reentrant?: boolean | undefined;
 }
 
-export interface NamedLock {
+/** `Extra`: further options of every request. */
+export interface NamedLock<Extra = unknown> {
   /** As `LockManager.request`, without the name. */
   request<T>(callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
   request<T>(
-    options: Omit<RequestOptions, "mode"> & { ifAvailable?: false | undefined },
+    options: Omit<RequestOptions, "mode"> & Extra & { ifAvailable?: false | undefined },
     callback: (lock: HeldLock) => T,
   ): Promise<Awaited<T>>;
-  request<T>(options: Omit<RequestOptions, "mode">, callback: (lock: HeldLock | null) => T): Promise<Awaited<T>>;
+  request<T>(
+    options: Omit<RequestOptions, "mode"> & Extra,
+    callback: (lock: HeldLock | null) => T,
+  ): Promise<Awaited<T>>;
   /** As `LockManager.acquire`, without the name. */
-  acquire(options?: RecipeOptions): Promise<HeldLock>;
+  acquire(options?: RecipeOptions & Extra): Promise<HeldLock>;
   /** As `LockManager.tryAcquire`, without the name. */
-  tryAcquire(options?: Omit<TryOptions, "mode">): Promise<HeldLock | null>;
+  tryAcquire(options?: Omit<TryOptions, "mode"> & Extra): Promise<HeldLock | null>;
 }
 
 /** An exclusive lock. */
@@ -52,6 +58,8 @@ export interface Recipe {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders; see `QueueRequest.limit`. */
   readonly limit: number;
+  /** The default weight of a semaphore's requests. Other locks have none, and reject the option. */
+  readonly weight?: number;
   readonly reentrant?: boolean;
   /** Refused inside a callback that holds the name in shared mode: it would wait for itself. */
   readonly notInsideShared?: boolean;
@@ -74,7 +82,7 @@ export class RecipeLock implements NamedLock {
     this.#lease = filled(requests.defaults, lease);
     this.#wait = waitMs === undefined && signal === undefined ? undefined : { waitMs, signal };
     // Wrong defaults show where they are written, not at the first request.
-    this.#check({ mode });
+    this.#check({ mode }, recipe.weight);
   }
 
   request<T>(callback: (lock: HeldLock) => T): Promise<Awaited<T>>;
@@ -83,8 +91,9 @@ export class RecipeLock implements NamedLock {
     first: RequestOptions | null | undefined | ((lock: HeldLock) => T),
     second?: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    const { options, run } = callbackOf(first, second);
-    const resolved = this.#checkRequest(options);
+    const [others, weight] = this.#splitWeight(first);
+    const { options, run } = callbackOf(others, second);
+    const resolved = this.#checkRequest(options, weight);
     if (this.#recipe.reentrant) {
       const scope = this.#requests.nesting.entered(this.#name);
       if (scope !== undefined) return await reenter(this.#requests, scope, resolved, run);
@@ -93,14 +102,23 @@ export class RecipeLock implements NamedLock {
   }
 
   async acquire(options: RecipeOptions = {}): Promise<HeldLock> {
-    return await this.#requests.handle(this.#name, this.#checkRequest(forWait(options)));
+    const [others, weight] = this.#splitWeight(options);
+    return await this.#requests.handle(this.#name, this.#checkRequest(forWait(others), weight));
   }
 
   async tryAcquire(options: Omit<TryOptions, "mode"> = {}): Promise<HeldLock | null> {
-    return await this.#requests.handleIfFree(this.#name, this.#checkRequest(forAttempt(options)));
+    const [others, weight] = this.#splitWeight(options);
+    return await this.#requests.handleIfFree(this.#name, this.#checkRequest(forAttempt(others), weight));
   }
 
-  #check(given: RequestOptions): ResolvedRequest {
+  /** Separates a semaphore's `weight` from the options that all locks have. */
+  #splitWeight<Options>(options: Options): [others: Options, weight: unknown] {
+    const weight = (options as WeightOptions | null | undefined)?.weight;
+    if (weight === undefined || this.#recipe.weight === undefined) return [options, this.#recipe.weight];
+    return [{ ...options, weight: undefined }, weight];
+  }
+
+  #check(given: RequestOptions, weight: unknown): ResolvedRequest {
     if (given.mode !== undefined) {
       throw new ConfigError("mode must not be set on a mutex, semaphore or read-write lock");
     }
@@ -109,12 +127,12 @@ export class RecipeLock implements NamedLock {
     const waits = this.#wait !== undefined && !given.ifAvailable && !given.steal;
     const options = waits ? filled<RequestOptions>(this.#wait, given) : given;
     const resolved = this.#requests.check(this.#name, { ...options, mode }, this.#lease);
-    return { ...resolved, limit };
+    return { ...resolved, limit, weight: checkWeight(weight, limit, this.#requests.engine.traits) };
   }
 
   /** Checks a request, not just defaults. */
-  #checkRequest(given: RequestOptions): ResolvedRequest {
-    const resolved = this.#check(given);
+  #checkRequest(given: RequestOptions, weight: unknown): ResolvedRequest {
+    const resolved = this.#check(given, weight);
     const inside = this.#recipe.notInsideShared ? this.#requests.nesting.holding(this.#name) : undefined;
     if (inside?.hold.mode === "shared") {
       throw new NotSupportedError(

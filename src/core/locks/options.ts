@@ -61,6 +61,14 @@ export interface RequestOptions extends AcquireOptions {
   steal?: boolean | undefined;
 }
 
+export interface WeightOptions {
+  /**
+   * How many permits the request occupies: an integer from 1 to `permits`. They are granted and released together. A weight
+   * above 1 requires `traits.weights`. Default: 1.
+   */
+  weight?: number | undefined;
+}
+
 export interface CloseOptions {
   /**
    * How long held locks and running callbacks may take to finish, in milliseconds. Default: 0. Maximum: 86,400,000.
@@ -84,6 +92,8 @@ export interface ResolvedRequest {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
   readonly limit: number;
+  /** Undefined unless above 1. */
+  readonly weight?: number | undefined;
   readonly ttlMs: number;
   readonly minHoldMs: number;
   readonly maxHoldMs: number;
@@ -171,9 +181,25 @@ function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: bo
   if (given.waitMs !== undefined) throw new NotSupportedError(`waitMs and ${option} cannot be combined`);
 }
 
+/** Returns the weight if it is above 1. Throws `TypeError`, `ConfigError` or `NotSupportedError`. */
+export function checkWeight(weight: unknown, permits: number, traits: Traits): number | undefined {
+  if (weight === undefined || weight === 1) return undefined;
+  if (typeof weight !== "number") throw new TypeError(`weight must be a number; received ${describe(weight)}`);
+  if (!Number.isInteger(weight) || weight < 1 || weight > permits) {
+    throw new ConfigError(`weight must be an integer between 1 and permits (${permits}); received ${weight}`);
+  }
+  if (traits.weights !== true) {
+    throw new NotSupportedError(`the ${traits.engine} engine, as configured, does not support a weight above 1`);
+  }
+  return weight;
+}
+
 /** Null stands for no options, as in Web Locks. Throws `TypeError` or `ConfigError`. */
 export function checkObject(options: unknown, known: readonly string[]): void {
   if (typeof options !== "object") throw new TypeError(`options must be an object; received ${describe(options)}`);
+  if (options !== null && "weight" in options && options.weight !== undefined) {
+    throw new ConfigError("weight applies only to a semaphore's requests. Use locks.semaphore(name, { permits }).");
+  }
   checkKnown(options, known);
 }
 

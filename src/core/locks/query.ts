@@ -14,6 +14,8 @@ export interface LockInfo extends LabelledClient {
   readonly mode: LockMode;
   /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` (null in JSON) for readers. */
   readonly limit: number;
+  /** How many permits the request occupies. Present only for a semaphore. */
+  readonly weight?: number;
   /** Null while pending. */
   readonly token: bigint | null;
   /** When it was granted or, if pending, queued: milliseconds since the Unix epoch on the store's clock. */
@@ -85,5 +87,16 @@ async function* nameBatches(engine: Engine, prefix: string, firstSize: number): 
 
 function info(name: string, entry: QueueEntry): LockInfo {
   const { mode, limit, token, sinceMs, remainingMs, isReleased = false } = entry;
-  return serializable({ name, mode, limit, token, sinceMs, remainingMs, isReleased, ...labelled(entry.client) });
+  const weight = mode === "shared" && limit !== Infinity ? { weight: entry.weight ?? 1 } : {};
+  return serializable({
+    name,
+    mode,
+    limit,
+    ...weight,
+    token,
+    sinceMs,
+    remainingMs,
+    isReleased,
+    ...labelled(entry.client),
+  });
 }

@@ -148,9 +148,19 @@ export class Requests {
    */
   hold(name: string, resolved: ResolvedRequest, granted?: Grant): Promise<Hold | null> {
     if (!acquiring.hasSubscribers) return this.#hold(name, resolved, granted);
-    const { mode, limit, steal, isElection, ttlMs, waitMs } = resolved;
+    const { mode, limit, weight, steal, isElection, ttlMs, waitMs } = resolved;
     const { engine } = this.engine.traits;
-    const event: AcquireEvent = { name, mode, limit, engine, steal, isElection, ttlMs, waitMs };
+    const event: AcquireEvent = {
+      name,
+      mode,
+      limit,
+      ...(weight === undefined ? {} : { weight }),
+      engine,
+      steal,
+      isElection,
+      ttlMs,
+      waitMs,
+    };
     const failed = (error: unknown): never => {
       const isSilent = error instanceof LockTimeoutError && resolved.obstacle?.reason !== undefined;
       if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
@@ -176,14 +186,14 @@ export class Requests {
   }
 
   #specOf(name: string, resolved: ResolvedRequest): RequestSpec {
-    const { mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = resolved;
+    const { mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = resolved;
     const wait = !resolved.ifAvailable && resolved.waitMs > 0;
     const client = withLabel(this.client, label);
     const { isInner } = this.lifecycle;
     // Only a bounded wait has an obstacle, and its signal ends it.
     const outageMs = obstacle === undefined ? MAX_OUTAGE_MS : Infinity;
     // prettier-ignore
-    return { name, mode, limit, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
+    return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
   }
 
   #holdOf(grant: Grant, name: string, resolved: ResolvedRequest, isAdmitted: boolean): Hold {

@@ -56,6 +56,7 @@ export class MemorySpace {
     const request: MemoryRequest = {
       mode: spec.mode,
       limit: spec.limit,
+      weight: spec.weight,
       spec,
       events,
       expiresAtMs: now.monoMs + spec.pendingTtlMs,
@@ -127,8 +128,8 @@ export class MemorySpace {
       this.#deleteIfEmpty(spec.name, queue);
       return { state: "gone", reason: "expired" };
     }
-    const { mode, limit } = kept;
-    kept.spec = { ...spec, mode, limit };
+    const { mode, limit, weight } = kept;
+    kept.spec = { ...spec, mode, limit, weight };
     kept.events = events;
     kept.expiresAtMs = now.monoMs;
     this.#assignToken(kept, now);

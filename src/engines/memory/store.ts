@@ -10,6 +10,7 @@ const TRAITS: Traits = {
   fair: true,
   shared: true,
   limits: true,
+  weights: true,
   steal: true,
   minHold: true,
   handOver: true,
@@ -58,6 +59,7 @@ export class MemoryStore implements LeaseStore {
     return this.#space.list(name, now, options?.holdersOnly).map((request) => ({
       mode: request.spec.mode,
       limit: request.spec.limit,
+      weight: request.spec.weight,
       token: request.token ?? null,
       client: request.spec.client,
       sinceMs: request.sinceMs,

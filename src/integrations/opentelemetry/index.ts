@@ -159,6 +159,7 @@ export class HoldfastInstrumentation {
     const title = `${state === "held" ? "hold" : "acquire"} ${lockNames ? event.name : "lock"}`;
     const span = event.isElection ? undefined : this.#tracer.startSpan(title, { kind: SpanKind.INTERNAL, attributes });
     if ("token" in event) span?.setAttribute("holdfast.lock.token", String(event.token));
+    if (event.weight !== undefined && event.weight > 1) span?.setAttribute("holdfast.lock.weight", event.weight);
     this.#ongoing.set(event, { fromMs: systemClock.monotonicMs(), attributes, state, election, span });
   }
 
