@@ -3,8 +3,7 @@
  *
  * - `holdfast:job:["NAME","RUN"]` exists once a period is used up. RUN is `LENGTH@START`, `cron@INSTANT` or `#RUNKEY`.
  * - `holdfast:job:["NAME","RUN","outcome"]` has the label `succeeded` or `failed`. It is informational and may be missing.
- * - `holdfast:job:["NAME"]` holds the latest window schedule in its label, as `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Clients
- *   that keep no history read and write it, and reject any other label.
+ * - `holdfast:job:["NAME"]` holds the latest window schedule in its label, for clients that keep no history.
  * - `holdfast:job:last0:["NAME"]` and `holdfast:job:last1:["NAME"]` are a register that holds the `JobHistory`.
  *
  * If a name would be too long, the JSON part is replaced by its SHA-256 digest.
@@ -12,7 +11,7 @@
 import type { Client } from "../contract/engine.ts";
 import { JOB_RECORD_PREFIX, type Marker, type Markers } from "../contract/markers.ts";
 import { nameProblem } from "../contract/name.ts";
-import { labelled, withLabel } from "../locks/codec.ts";
+import { labelled, packSchedule, unpackSchedule, withLabel } from "../locks/codec.ts";
 import type { JobHistory } from "./job-history.ts";
 import { MarkerRegister, type Versioned } from "./marker-register.ts";
 import { checkWindow, earlyToleranceMs, maxLengthMs, type WindowSchedule } from "./period.ts";
@@ -121,9 +120,9 @@ export class JobRecords {
   async #readWindow(): Promise<JobState["window"]> {
     const marker = await this.#markers.get(this.#name());
     if (marker === null) return null;
-    const [, length, timeZone, runKey] = /^(\w+)(?:@(.+)|#(.+))?$/s.exec(labelled(marker.client).label) ?? [];
+    const { length, timeZone, runKey } = unpackSchedule(labelled(marker.client).label);
     try {
-      return { schedule: checkWindow(length === "month" ? length : Number(length), timeZone, runKey), marker };
+      return { schedule: checkWindow(length, timeZone, runKey), marker };
     } catch {
       return null; // An unreadable label must not keep the job from running.
     }
@@ -136,8 +135,7 @@ export class JobRecords {
     client: Client,
     nowMs: number,
   ): Promise<void> {
-    const { length, timeZone, runKey } = schedule;
-    const label = `${length}${timeZone === undefined ? "" : `@${timeZone}`}${runKey === undefined ? "" : `#${runKey}`}`;
+    const label = packSchedule(schedule);
     const ttlMs = Math.min(3 * maxLengthMs(schedule) + DAY_MS, MAX_SCHEDULE_TTL_MS);
     if (current !== null) {
       const isFresh = nowMs - current.marker.sinceMs < Math.min(ttlMs / 4, DAY_MS);

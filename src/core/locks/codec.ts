@@ -1,7 +1,8 @@
 /**
  * Data that is packed into other fields, so that engines store it without knowing of it. These are stored formats.
  *
- * - `Client.host` is `HOST`, or `HOST<tab>LABEL`. The labels of job records are defined in `../jobs/job-records.ts`.
+ * - `Client.host` is `HOST`, or `HOST<tab>LABEL`.
+ * - The label of a job's schedule marker is `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Older clients reject any other.
  * - The `value` of a request in a batch of a set is `holdfast:set:BATCH_ID:["NAME",…]`, with the earlier names of that batch.
  */
 import type { Client } from "../contract/engine.ts";
@@ -27,6 +28,22 @@ export function withLabel(client: Client, label: string | undefined): Client {
 export function labelled({ clientId, host: text, pid }: Client): LabelledClient {
   const [host = "", ...label] = text.split(SEPARATOR);
   return { clientId, host, pid, label: label.length === 0 ? `${host}:${pid}` : label.join(SEPARATOR) };
+}
+
+export interface PackedSchedule {
+  readonly length: number | "month";
+  readonly timeZone?: string | undefined;
+  readonly runKey?: string | undefined;
+}
+
+export function packSchedule({ length, timeZone, runKey }: PackedSchedule): string {
+  return `${length}${timeZone === undefined ? "" : `@${timeZone}`}${runKey === undefined ? "" : `#${runKey}`}`;
+}
+
+/** The result is not validated. */
+export function unpackSchedule(label: string): PackedSchedule {
+  const [, length, timeZone, runKey] = /^(\w+)(?:@(.+)|#(.+))?$/s.exec(label) ?? [];
+  return { length: length === "month" ? length : Number(length), timeZone, runKey };
 }
 
 export function packBatch(batchId: string, earlierNames: readonly string[]): string {
