@@ -16,7 +16,7 @@ export interface FleetOptions {
 const WRITERS = 4;
 const READER = "reader";
 const THREADED = "client-3";
-const LONG_LEASE_STEP_MS = 2_500;
+export const LONG_LEASE_STEP_MS = 2_500;
 const RENAME_EVERY_MS = 6_000;
 
 export class Fleet {

@@ -1,6 +1,7 @@
 /** Procedures that apply to several engines. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { DEFAULT_TTL_MS, type LoginChange, type Procedure } from "./deployment.ts";
+import { LONG_LEASE_STEP_MS } from "./fleet.ts";
 import type { Dice } from "./dice.ts";
 import type { FallibleServer } from "./server-faults.ts";
 
@@ -81,7 +82,11 @@ export function backupAndRestore(backUp: () => Promise<() => Promise<void>>, blo
     async run(stage) {
       const restore = await backUp();
       await stage.steady(STEADY_MS / 2, 0);
-      await stage.withoutClients(restore);
+      await stage.withoutClients(async () => {
+        await restore();
+        // The restore has discarded the records of the current job period, which would therefore run again.
+        await sleep(LONG_LEASE_STEP_MS);
+      });
       await sleep(blockedMs);
     },
   };
