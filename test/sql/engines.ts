@@ -17,6 +17,8 @@ const MYSQL = {
   setReadOnly: (server, isReadOnly) => server.query(`SET GLOBAL read_only = ${Number(isReadOnly)}`),
   setPassword: (server, password = "secret") => server.query(`ALTER USER holdfast@'%' IDENTIFIED BY '${password}'`),
   sessions: async (server) => (await sessionsOf(server)).map(({ id }) => id),
+  dropTables: (server) =>
+    server.query("DROP TABLE holdfast_names, holdfast_requests, holdfast_losses, holdfast_schema"),
   setIdleTimeout: (server, seconds = 28_800) => server.query(`SET GLOBAL wait_timeout = ${seconds}`),
 };
 
@@ -36,6 +38,7 @@ const POSTGRES = {
   setPassword: (server, password = POSTGRES_PASSWORD) => server.query(`ALTER ROLE app PASSWORD '${password}'`),
   sessions: async (server) =>
     (await server.query("SELECT pid FROM pg_stat_activity WHERE usename = 'app'")).map(({ pid }) => pid),
+  dropTables: (server) => server.query("DROP TABLE holdfast.names, holdfast.requests, holdfast.losses"),
   setIdleTimeout: (server, seconds = 0) => server.query(`ALTER ROLE app SET idle_session_timeout = '${seconds}s'`),
 };
 

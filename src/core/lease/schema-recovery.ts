@@ -1,12 +1,16 @@
 /**
  * What a SQL store does when its tables vanish. Recreating them at once would grant locks that are still held, and would break a
  * restore in progress. The client therefore warns, tells its holders, and leaves the database alone for one lease.
+ *
+ * The lost leases are unknown, so each client assumes that the holders of its names use the same `ttlMs` as it does. It keeps
+ * waiting if the tables reappear: the client that created them may use shorter leases, for other names.
  */
 import type { Clock } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { isRetryable } from "../../runtime/temporary-condition.ts";
 import { warn } from "../../runtime/warning.ts";
 import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
+import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import { MIN_POLLED_GRACE_MS } from "./grant-poller.ts";
 
 /** The delay of a client that has not requested a lock. */
@@ -55,7 +59,7 @@ export class SchemaRecovery {
 
   /** During the delay, a request that may wait is pending; any other rejects with `EngineUnavailableError`. */
   async request(request: LeaseRequest, send: () => Promise<Answer>): Promise<Answer> {
-    this.#noteLease(request.ttlMs);
+    this.#noteLease(request);
     if (!request.wait) return await this.run(send);
     // "gone" makes the caller queue again under a new request id.
     if (this.#missingSinceMs === undefined || (await this.#recover())) return await this.#attempt(send, () => GONE);
@@ -64,7 +68,7 @@ export class SchemaRecovery {
   }
 
   renew(renewals: readonly Renewal[], send: () => Promise<readonly Answer[]>): Promise<readonly Answer[]> {
-    for (const { ttlMs } of renewals) this.#noteLease(ttlMs);
+    for (const renewal of renewals) this.#noteLease(renewal);
     const answerLocally = (): Answer[] => renewals.map((renewal) => this.#answerLocally(renewal));
     return this.#missingSinceMs === undefined ? this.#attempt(send, answerLocally) : Promise.resolve(answerLocally());
   }
@@ -117,7 +121,9 @@ export class SchemaRecovery {
     return Math.max(endMs, this.#retryAtMs) - this.#settings.clock.monotonicMs();
   }
 
-  #noteLease(ttlMs: number): void {
+  #noteLease({ name, ttlMs }: Renewal): void {
+    // Job records are written with a fixed lease, under which no application code runs.
+    if (name.startsWith(JOB_RECORD_PREFIX)) return;
     const nowMs = this.#settings.clock.monotonicMs();
     if (ttlMs < (this.#leaseMs ?? 0) && (this.#missingSinceMs ?? nowMs) < this.#leaseEndsMs) return;
     this.#leaseMs = ttlMs;
