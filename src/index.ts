@@ -83,7 +83,7 @@ export {
 } from "./runtime/errors.ts";
 export type { ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
 export type { CampaignOptions, Election, LeadOptions } from "./core/locks/election.ts";
-export type { AcquireEvent, HoldEvent, RunEvent } from "./core/locks/channels.ts";
+export type { AcquireEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
 export type { HeldLock } from "./core/locks/held-lock.ts";
 export type { EvictOptions, LockManager } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/leader.ts";
@@ -91,6 +91,8 @@ export type { LockSet } from "./core/locks/lock-set.ts";
 export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./core/locks/named-lock.ts";
 export type { ReadWriteLock } from "./core/locks/read-write-lock.ts";
 export type { Semaphore, SemaphoreOptions } from "./core/locks/semaphore.ts";
+export { singleFlight, type SingleFlightOptions } from "./core/locks/single-flight.ts";
+export { type LockRequester, waitUntilFree, type WaitUntilFreeOptions } from "./core/locks/wait-until-free.ts";
 export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/query.ts";
 export type {
   AcquireOptions,

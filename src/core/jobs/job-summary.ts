@@ -2,6 +2,7 @@
 import { ConfigError } from "../../runtime/errors.ts";
 import { READ_BYTES } from "../locks/backlog.ts";
 import { labelled } from "../locks/codec.ts";
+import { internals } from "../locks/internals.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { markersOf } from "./hold-markers.ts";
@@ -14,12 +15,6 @@ import { lengthText, nextStartDueMs, occurrenceAt, type Schedule, windowOccurren
 /** Bounds the load of a listing, so that it cannot delay renewals. */
 const CONCURRENT_JOBS = 16;
 const MAX_READS = 5;
-
-const managers = new WeakMap<ScheduledJobs, Requests>();
-
-export function enableJobSummaries(locks: ScheduledJobs, requests: Requests): void {
-  managers.set(locks, requests);
-}
 
 /**
  * Lists the jobs that have run in the last 90 days or three periods, ordered by name. Costs a few reads per job.
@@ -81,7 +76,7 @@ export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boo
 }
 
 function requestsOf(locks: ScheduledJobs): Requests {
-  const requests = managers.get(locks);
+  const requests = internals.get(locks);
   if (requests === undefined) throw new TypeError("the first argument must be a lock manager that connect() returned");
   requests.checkOpen();
   return requests;

@@ -51,11 +51,24 @@ export interface RunEvent {
   error?: unknown;
 }
 
+/** The event of `holdfast:single-flight`: the end of one call of `singleFlight`. */
+export interface SingleFlightEvent {
+  readonly name: string;
+  /** "memory", "redis" …; "unknown" for a wrapper without `traits`. */
+  readonly engine: string;
+  /**
+   * "read": the first read found the value. "loaded": this call loaded it. "waited": a later read found it. "merged": a concurrent
+   * call on the same manager supplied it. "failed": the call rejected.
+   */
+  readonly outcome: "read" | "loaded" | "waited" | "merged" | "failed";
+}
+
 export const acquiring: TracingChannel<unknown, AcquireEvent> = tracingChannel("holdfast:acquire");
 export const running: TracingChannel<unknown, RunEvent> = tracingChannel("holdfast:run");
 export const held: Channel = channel("holdfast:held");
 export const lost: Channel = channel("holdfast:lost");
 export const released: Channel = channel("holdfast:released");
+export const singleFlights: Channel = channel("holdfast:single-flight");
 
 /** Traces `work`. Subscribers receive `shown(result)` instead of the result. */
 export async function traced<T, Event extends object>(

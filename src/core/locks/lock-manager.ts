@@ -2,7 +2,6 @@
 import { detached } from "../../runtime/context.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
-import { enableJobSummaries } from "../jobs/job-summary.ts";
 import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { READ_BYTES } from "./backlog.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
@@ -10,6 +9,7 @@ import { type CompatibleEngine as Engine, type CompleteTraits, isListenerArgumen
 import { type Election, QueueElection } from "./election.ts";
 import { readHandedOver } from "./hand-over.ts";
 import type { HeldLock } from "./held-lock.ts";
+import { internals } from "./internals.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
@@ -199,7 +199,7 @@ class EngineLockManager implements LockManager {
 
   constructor(engine: ManagedEngine, defaults: LeaseOptions) {
     this.#requests = new Requests(engine, defaults, () => closedForSignals(this));
-    enableJobSummaries(this, this.#requests);
+    internals.set(this, this.#requests);
   }
 
   static async drain(manager: object, finishMs: number, sinceMs: number): Promise<void> {

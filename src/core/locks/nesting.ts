@@ -90,13 +90,8 @@ export class Scopes {
     return holds;
   }
 
-  /** Before Node 24, an enabled storage is never collected and slows down every promise of the process. */
   close(): void {
-    try {
-      this.#scopes.disable();
-    } catch {
-      // Cloudflare Workers do not implement it.
-    }
+    disableStorage(this.#scopes);
   }
 
   /** Settles like `wait`. Warns if it is still pending after a second inside a scope that holds `name`. */
@@ -144,5 +139,14 @@ export class Scopes {
       `a request for lock ${JSON.stringify(scope.hold.name)} is waiting inside the callback that holds it. Awaiting it there ` +
         "is a deadlock. Use a mutex with { reentrant: true }.",
     );
+  }
+}
+
+/** Before Node 24, an enabled storage is never collected and slows down every promise of the process. */
+export function disableStorage(storage: AsyncLocalStorage<unknown>): void {
+  try {
+    storage.disable();
+  } catch {
+    // Cloudflare Workers do not implement it.
   }
 }

@@ -138,9 +138,7 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
   if (mode !== "exclusive" && mode !== "shared") {
     throw new TypeError(`mode must be "exclusive" or "shared"`);
   }
-  if (signal !== undefined && !(signal instanceof AbortSignal)) {
-    throw new TypeError(`signal must be an AbortSignal; received ${describe(signal)}`);
-  }
+  checkSignal(signal);
   const ifAvailable = flag("ifAvailable", given.ifAvailable);
   const steal = flag("steal", given.steal);
   checkCombination(given, mode, ifAvailable, steal);
@@ -150,7 +148,7 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
     throw new NotSupportedError(`the ${traits.engine} engine, as configured, supports exclusive locks only`);
   }
   const limit = mode === "exclusive" ? 1 : Infinity;
-  const waitMs = wait(given.waitMs);
+  const waitMs = checkWait(given.waitMs);
   const { ttlMs, minHoldMs, maxHoldMs, graceMs, label } = checkLease(given, defaults, traits);
   const obstacle = waitMs === Infinity ? undefined : {};
   return {
@@ -308,7 +306,12 @@ export function checkFinish(options: CloseOptions): number {
   return between("finishMs", finishMs, 0, MAX_TTL_MS);
 }
 
-function wait(waitMs: number | undefined): number {
+export function checkSignal(signal: unknown): void {
+  if (signal === undefined || signal instanceof AbortSignal) return;
+  throw new TypeError(`signal must be an AbortSignal; received ${describe(signal)}`);
+}
+
+export function checkWait(waitMs: number | undefined): number {
   return waitMs === undefined ? Infinity : between("waitMs", waitMs, 0, Infinity);
 }
 

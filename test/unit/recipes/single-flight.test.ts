@@ -1,0 +1,213 @@
+/** `singleFlight` and `waitUntilFree`: merged callers, failures, and managers that are not the library's own. */
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { test } from "node:test";
+import { singleFlight, waitUntilFree } from "../../../src/index.ts";
+import { createWorld, track } from "../unreliable-store.ts";
+
+/** A cache whose loads end when the test settles them. */
+function createSource() {
+  const source = { value: undefined, reads: 0, loads: [] };
+  const options = {
+    read: async () => (source.reads++, source.value),
+    load: async (lock) => {
+      const load = { lock, ...Promise.withResolvers() };
+      source.loads.push(load);
+      return (source.value = await load.promise);
+    },
+  };
+  return { source, options };
+}
+
+async function setUp(defaults) {
+  const { clock, join } = createWorld();
+  const { source, options } = createSource();
+  const { locks, link } = await join(defaults);
+  const call = (more = {}, manager = locks) => track(singleFlight(manager, "a", { ...options, ...more }));
+  return { clock, join, locks, link, source, options, call };
+}
+
+const statuses = (calls) => calls.map(({ status }) => status);
+
+test("falsy values are values, and a hit does not contact the store", async () => {
+  const { locks, link } = await setUp();
+  link.calls.length = 0;
+  for (const value of [null, false, 0, "", NaN])
+    assert.equal(await singleFlight(locks, "a", { read: () => value, load: () => assert.fail() }), value);
+  assert.deepEqual(link.calls, []);
+});
+
+test("merged callers keep their own waitMs and signal, and the loader's waitMs does not end its load", async () => {
+  const { clock, source, call } = await setUp();
+  const stop = new AbortController();
+  const calls = [{ waitMs: 100 }, { waitMs: 0 }, { waitMs: 200 }, { signal: stop.signal }, {}].map((each) =>
+    call(each),
+  );
+  await clock.advance(199);
+  assert.deepEqual(statuses(calls), ["pending", "LOCK_TIMEOUT", "pending", "pending", "pending"]);
+  stop.abort(new RangeError());
+  await clock.advance(1);
+  source.loads[0].resolve(0);
+  await clock.settle();
+  assert.deepEqual(statuses(calls), ["resolved", "LOCK_TIMEOUT", "LOCK_TIMEOUT", "RangeError", "resolved"]);
+  assert.deepEqual([calls[4].value, source.loads.length, source.reads], [0, 1, 2]);
+});
+
+test("a load continues for the others when its own caller aborts", async () => {
+  const { clock, source, call } = await setUp();
+  const stop = new AbortController();
+  const calls = [call({ signal: stop.signal }), call()];
+  await clock.settle();
+  stop.abort(new RangeError());
+  await clock.settle();
+  assert.deepEqual(statuses(calls), ["RangeError", "pending"]);
+  source.loads[0].resolve("value");
+  await clock.settle();
+  assert.deepEqual([calls[1].value, source.loads.length], ["value", 1]);
+});
+
+test("after the first caller has left, the next one loads with its own function and context", async () => {
+  const { clock, join, call } = await setUp();
+  const holder = await (await join()).locks.acquire("a");
+  const context = new AsyncLocalStorage();
+  const first = context.run("first", () => call({ waitMs: 100, load: () => assert.fail() }));
+  const second = context.run("second", () => call({ load: () => context.getStore() }));
+  await clock.advance(100);
+  await holder.release();
+  await clock.settle();
+  assert.deepEqual([first.status, second.value], ["LOCK_TIMEOUT", "second"]);
+});
+
+test("a read that never returns does not outlive its caller", async () => {
+  const { clock, call } = await setUp();
+  const calls = [call({ waitMs: 100, read: () => new Promise(() => {}) }), call({ read: () => 1 })];
+  await clock.advance(100);
+  assert.deepEqual(statuses(calls), ["LOCK_TIMEOUT", "resolved"]);
+});
+
+test("the request is withdrawn when the last caller has left", async () => {
+  const { clock, join, locks, source, call } = await setUp();
+  await (await join()).locks.acquire("a");
+  for (const waitMs of [0, 100, 200]) call({ waitMs });
+  await clock.advance(100);
+  assert.equal((await locks.query()).pending.length, 1);
+  await clock.advance(100);
+  assert.deepEqual([(await locks.query()).pending.length, source.reads], [0, 1]);
+});
+
+test("after a failed load one more caller tries, and a second failure is shared", async () => {
+  for (const fails of [false, true]) {
+    const { clock, source, call } = await setUp();
+    const calls = [call(), call(), call(), call()];
+    await clock.settle();
+    source.loads[0].reject(new RangeError());
+    await clock.settle();
+    if (fails) source.loads[1].reject(new SyntaxError());
+    else source.loads[1].resolve(1);
+    await clock.settle();
+    assert.deepEqual(statuses(calls), ["RangeError", ...Array(3).fill(fails ? "SyntaxError" : "resolved")]);
+    assert.equal(source.loads.length, 2);
+  }
+});
+
+test("when the lock is lost, another caller loads without waiting for the first load", async () => {
+  const { clock, locks, source, call } = await setUp();
+  const calls = [call(), call()];
+  await clock.settle();
+  await locks.evict("a", source.loads[0].lock.token);
+  await clock.advance(10_000);
+  source.loads[1].resolve("new");
+  await clock.settle();
+  source.loads[0].resolve("stale");
+  await clock.settle();
+  assert.deepEqual([calls[0].status, calls[1].value], ["LOCK_LOST", "new"]);
+});
+
+test("another manager loads when the lease of a crashed loader expires", async () => {
+  const { clock, join, link, source, call } = await setUp();
+  call({ ttlMs: 1_000 });
+  await clock.settle();
+  link.isDown = true;
+  const other = call({ load: () => "second" }, (await join()).locks);
+  await clock.advance(900);
+  assert.equal(other.status, "pending");
+  await clock.advance(200);
+  assert.deepEqual([other.value, source.loads.length], ["second", 1]);
+});
+
+test("close rejects merged callers although the load never ends, and a graceful close lets them finish", async () => {
+  for (const finishMs of [0, 10_000]) {
+    const { clock, locks, source, call } = await setUp();
+    const [, ...merged] = [call(), call(), call(), call()];
+    await clock.settle();
+    void locks.close({ finishMs });
+    await clock.advance(100);
+    if (finishMs > 0) source.loads[0].resolve(1);
+    await clock.settle();
+    assert.deepEqual(statuses(merged), Array(3).fill(finishMs > 0 ? "resolved" : "CLOSED"));
+  }
+});
+
+test("recursion on the same name is refused, also through another name", async () => {
+  const { locks } = await setUp();
+  const get = (name, load) => singleFlight(locks, name, { read: () => undefined, load });
+  const recursive = get("a", () => get("b", () => get("a", () => 1)));
+  await assert.rejects(recursive, { code: "NOT_SUPPORTED", message: /"a" inside its own read or load/ });
+  const later = Promise.withResolvers();
+  const { refresh } = await get("a", () => ({ refresh: later.promise.then(() => get("a", () => 2)) }));
+  later.resolve();
+  assert.equal(await refresh, 2);
+});
+
+test("a caller with waitMs outlasts a read-only store", async () => {
+  const { clock, link, call } = await setUp();
+  link.condition = "read-only";
+  const impatient = call();
+  await clock.advance(1_000);
+  const patient = call({ waitMs: 60_000, load: () => 1 });
+  await clock.advance(2_000);
+  link.condition = undefined;
+  await clock.advance(2_000);
+  assert.deepEqual([impatient.status, patient.value], ["CONFIG", 1]);
+});
+
+test("a flight queues for the lock when readers make every attempt fail", async () => {
+  const { clock, locks, source, call } = await setUp();
+  const reader = await locks.acquire("a", { mode: "shared" });
+  const result = call({ load: () => 1 });
+  await clock.advance(5_000);
+  assert.equal(source.reads, 4);
+  await reader.release();
+  await clock.settle();
+  assert.equal(result.value, 1);
+});
+
+test("wrappers with different prefixes are not merged, and a mock needs only request", async () => {
+  const { locks } = await setUp();
+  const prefixed = (prefix) => ({ request: (name, options, run) => locks.request(prefix + name, options, run) });
+  const options = { read: () => undefined, load: (lock) => lock?.name ?? "mocked" };
+  const managers = [prefixed("x:"), prefixed("y:"), { request: async (_name, _options, run) => run() }];
+  const values = await Promise.all(managers.map((each) => singleFlight(each, "a", options)));
+  assert.deepEqual(values, ["x:a", "y:a", "mocked"]);
+});
+
+test("invalid arguments are refused before the first read", async () => {
+  const { locks, source, options } = await setUp();
+  await assert.rejects(singleFlight({}, "a", options), /must be a lock manager/);
+  await assert.rejects(singleFlight(locks, "", options), { code: "CONFIG" });
+  await assert.rejects(singleFlight(locks, "a", { read: options.read }), /requires the functions read and load/);
+  await assert.rejects(singleFlight(locks, "a", { ...options, waitMs: -1 }), { code: "CONFIG" });
+  await assert.rejects(singleFlight(locks, "a", { ...options, signal: {} }), TypeError);
+  await assert.rejects(singleFlight(locks, "a", { ...options, signal: AbortSignal.abort() }), { name: "AbortError" });
+  assert.equal(source.reads, 0);
+});
+
+test("waitUntilFree leaves no minimum hold, and waits for readers only in exclusive mode", async () => {
+  const { clock, locks } = await setUp({ minHoldMs: 60_000 });
+  await waitUntilFree(locks, "a");
+  assert.deepEqual((await locks.query()).held, []);
+  await locks.acquire("a", { mode: "shared" });
+  const waits = [{}, { mode: "exclusive", waitMs: 100 }].map((each) => track(waitUntilFree(locks, "a", each)));
+  await clock.advance(100);
+  assert.deepEqual(statuses(waits), ["resolved", "LOCK_TIMEOUT"]);
+});
