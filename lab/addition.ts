@@ -1,4 +1,4 @@
-/** The program that every client runs, with either lock: it adds one to a counter that the lock protects. */
+/** The program that every client runs with either lock. It increments a counter that the lock protects. */
 import type { RecordedGrant } from "../engine-kit/history/index.ts";
 import type { SimulatedProcess } from "../engine-kit/simulation/world.ts";
 import { EngineUnavailableError, StaleTokenError } from "../src/runtime/errors.ts";
@@ -6,7 +6,7 @@ import { memoryFence } from "../src/fence/memory.ts";
 import type { Recording } from "./recording.ts";
 
 export interface Lock {
-  /** Resolves when it is granted; to nothing where the lock tells its holder nothing, as naive locks do. */
+  /** Resolves when the lock is granted. Naive locks resolve to undefined, because they provide no handle. */
   acquire(): Promise<RecordedGrant | undefined>;
   release(): Promise<void>;
 }
@@ -15,7 +15,7 @@ const NETWORK_MS = 2;
 const TRY_AGAIN_MS = 100;
 const LOOK_EVERY_MS = 50;
 
-/** A counter in a database. It refuses old tokens; a client without a token is always served. */
+/** A counter in a database. It rejects stale tokens, and always accepts a client without a token. */
 export class Counter {
   readonly #recording: Recording;
   readonly #fence = memoryFence({ name: "counter" });
@@ -29,12 +29,12 @@ export class Counter {
     return this.#value;
   }
 
-  /** Null: refused. */
+  /** Returns null if the token is stale. */
   read(by: string, token: bigint | undefined): number | null {
     return this.#do(by, "read", this.#value, token);
   }
 
-  /** Null: refused. */
+  /** Returns null if the token is stale. */
   write(by: string, value: number, token: bigint | undefined): number | null {
     return this.#do(by, "write", value, token);
   }
@@ -54,7 +54,10 @@ export class Counter {
   }
 }
 
-/** Adds one: reads, works for `workMs`, writes. A client that is told that the servers cannot be reached, or whose write is refused, begins again. */
+/**
+ * Reads the counter, works for `workMs`, and writes it back incremented. Starts again if the servers are unreachable or
+ * the write is rejected.
+ */
 export async function addOne(
   process: SimulatedProcess,
   lock: Lock,
@@ -100,7 +103,7 @@ export async function addOne(
 
 type Signalled = RecordedGrant & { readonly signal?: AbortSignal; isHeld?(): boolean };
 
-/** Notes how long the holder may rely on the lock, and the moment at which it learns that the lock is lost. */
+/** Records the holder's deadline and the time at which it learns of a loss. */
 function watch(
   grant: Signalled | undefined,
   process: SimulatedProcess,

@@ -1,4 +1,4 @@
-/** The problems for pages that cannot play them: both runs side by side, as an SVG file that follows the reader's colour scheme. */
+/** Draws both runs of a scenario as a static SVG file that follows the reader's color scheme. */
 import { readFileSync } from "node:fs";
 import { transformSync } from "esbuild";
 import { text, widthOf } from "./page/picture/canvas.ts";
@@ -21,7 +21,7 @@ function styles(): string {
   return transformSync(files.join(""), { loader: "css", minify: true }).code.trim();
 }
 
-/** With the normal settings and the first seed. */
+/** Uses the default settings and the first seed. */
 export async function drawBoth(scenario: Scenario): Promise<string> {
   const runs = Object.values(await play(scenario.id));
   const frame = { ...frameOf(runs), width: WIDTH };
@@ -43,7 +43,7 @@ export async function drawBoth(scenario: Scenario): Promise<string> {
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" width="${width}" height="${height}"><style>${styles()}</style>${paper}${sides.join("")}</svg>\n`;
 }
 
-/** The verdict, a sentence a line where one line is too short for all. */
+/** The verdict, split into one sentence per line if it does not fit on one. */
 function linesOf(run: Run, scenario: Scenario): string[] {
   const [first = "", ...others] = verdictOf(run, scenario, normalSettings(scenario), EN.say);
   const lines = [`${sign(run)} ${first}`, ...others];
@@ -51,7 +51,7 @@ function linesOf(run: Run, scenario: Scenario): string[] {
   return widthOf(line) > WIDTH ? lines : [line];
 }
 
-/** The page that has all pictures. */
+/** The gallery page. */
 export function gallery(): string {
   const problems = SCENARIOS.map(({ id }) => {
     const { title, naive, fails, holdfast } = storyOf(EN, id);

@@ -1,10 +1,10 @@
-/** Holdfast as a user's program uses it, on any engine. */
+/** Holdfast as an application uses it, on any engine. */
 import type { Engine, HeldLock } from "../src/index.ts";
 import { openLockManager } from "../src/core/locks/lock-manager.ts";
 import type { Lock } from "./addition.ts";
 
 export async function holdfastLock(engine: Engine, ttlMs: number): Promise<Lock> {
-  // What `connect` does for an engine, without the list of all engines: browsers could not load it.
+  // Equivalent to `connect(engine)`, but without the engine registry, which browsers cannot load.
   const locks = await openLockManager(engine, { ttlMs });
   let held: HeldLock | undefined;
   return {

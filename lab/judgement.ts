@@ -1,12 +1,15 @@
-/** What is wrong with a run: promises that the history checker finds broken, and counts above what a scenario allows. */
+/**
+ * Finds the violations of a run: guarantees that the history checker reports as broken, and counts above the scenario's
+ * limits.
+ */
 import { checkHistory, type HistoryEvent } from "../engine-kit/history/index.ts";
 import type { Message, Run, Violation } from "./run.ts";
 
-/** What may be expected of a lock besides exclusion. */
+/** Limits that apply in addition to mutual exclusion. */
 export interface Limits {
-  /** For how long the lock may be free while somebody waits for it. */
+  /** How long the lock may be free while a client waits for it. */
   readonly freeMs?: number;
-  /** How many commands a second a client may send while it waits. */
+  /** How many commands per second a waiting client may send. */
   readonly commandsPerSecond?: number;
   /** How many clients may be woken by one release. */
   readonly woken?: number;
@@ -40,7 +43,7 @@ export function judge(
   return { violations, measures };
 }
 
-/** The checker tells of every moment at which a lock that somebody waits for is free when none is allowed. */
+/** With no tolerance, the checker reports every interval in which the lock is free and has a waiter. */
 function longestFreeMs(history: readonly HistoryEvent[]): number {
   const free = checkHistory(history, { passesOnWithinMs: 0 }).violations.filter(({ promise }) => promise === "L1");
   return Math.round(Math.max(0, ...free.map(({ fromMs, toMs }) => toMs - fromMs)));
@@ -71,7 +74,7 @@ function waitingCommands(
   return { commands, commandsPerSecond: Math.round((commands / Math.max(waitedMs, 1_000)) * 10_000) / 10 };
 }
 
-/** The most clients that were woken between one release and the next, besides the one that released. */
+/** The maximum number of clients woken between two releases, excluding the one that released. */
 function woken(history: readonly HistoryEvent[], messages: readonly Message[]): { woken: number } {
   const releases = history.filter(({ kind }) => kind === "releasing");
   const counts = releases.map(({ atMs, process }, index) => {

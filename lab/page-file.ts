@@ -1,4 +1,4 @@
-/** The page as one file that needs no server: style sheets, the naive locks and the script stand in it. */
+/** Builds the page as one self-contained file, with its style sheets, naive locks and script inlined. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { bundleForBrowsers } from "./browser/bundle.ts";
@@ -24,7 +24,7 @@ function naiveLocks(): string {
     .join("");
 }
 
-/** As it runs, without imports and types; a lock that it builds on comes first. */
+/** The lock's source without imports and types, preceded by any lock that it builds on. */
 function naiveLock(name: string): string {
   const code = read(`naive/${name}`);
   const others = [...code.matchAll(/from "\.\/([\w.-]+)"/g)].map(([, other = ""]) => `${naiveLock(other)}\n`);

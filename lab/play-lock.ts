@@ -6,7 +6,7 @@ import { Recording } from "./recording.ts";
 import type { Fault, Run } from "./run.ts";
 import { normalSettings, type Scenario, type Servers, type Settings } from "./scenario.ts";
 
-/** Until then all clients connect; time 0 of the run is there. */
+/** The world's time at which the run starts. All clients connect before it. */
 const CONNECT_MS = 1_000;
 const LONGEST_MS = 30_000;
 const SLICE_MS = 50;

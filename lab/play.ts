@@ -1,4 +1,4 @@
-/** The laboratory without its page: what the page, the pictures and the tests call, in Node and in browsers. */
+/** The laboratory's API, which the page, the pictures and the tests use in Node.js and in browsers. */
 import { playLock } from "./play-lock.ts";
 import type { Run } from "./run.ts";
 import type { Settings } from "./scenario.ts";
@@ -13,7 +13,10 @@ export interface Runs {
   readonly holdfast: Run;
 }
 
-/** Plays a problem with the naive lock and with Holdfast: same servers, same program, same faults. The same seed gives the same runs. */
+/**
+ * Simulates a scenario with the naive lock and with Holdfast, using the same servers, program and faults. The seed
+ * determines the result.
+ */
 export async function play(id: string, settings: Settings = {}, seed = 1): Promise<Runs> {
   const scenario = SCENARIOS.find((each) => each.id === id);
   if (scenario === undefined)

@@ -1,4 +1,7 @@
-/** `node lab/print.ts redis-pause 7`: both runs of a problem as JSON; without arguments: how all of them end. */
+/**
+ * `node lab/print.ts redis-pause 7` prints both runs of a scenario as JSON. Without arguments, it prints every
+ * scenario's outcome.
+ */
 import { play, SCENARIOS } from "./play.ts";
 
 // Nodes are restarted on purpose, and the engine warns of each.

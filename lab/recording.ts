@@ -1,4 +1,4 @@
-/** Takes down what happens in a run: the history that the checker judges, and beside it messages and what the servers know. */
+/** Records a run: the history for the checker, the messages and the state of the servers. */
 import { historyArray, type HistoryEvent, HistoryRecorder } from "../engine-kit/history/index.ts";
 import type { Clock } from "../src/runtime/clock.ts";
 import type { World } from "../engine-kit/simulation/world.ts";
@@ -10,11 +10,11 @@ export class Recording {
   readonly servers: ServerState[] = [];
   readonly data: DataChange[] = [];
   readonly world: World;
-  /** Tells what no client can tell. */
+  /** Records events that no client can observe. */
   readonly judge: HistoryRecorder;
   readonly #startMs: number;
 
-  /** All times count from `startMs` of the world. */
+  /** All times are relative to the world's time `startMs`. */
   constructor(world: World, startMs: number) {
     this.world = world;
     this.#startMs = startMs;
@@ -25,7 +25,7 @@ export class Recording {
     return Math.round((this.world.nowMs - this.#startMs) * 10) / 10;
   }
 
-  /** Every process tells in the time of the world, whatever its own clock says. */
+  /** Every process records in the world's time, regardless of its own clock. */
   recorder(process: string): HistoryRecorder {
     const clock = { monotonicMs: () => this.nowMs } as Clock;
     return new HistoryRecorder(process, historyArray(this.history), clock);
@@ -41,7 +41,7 @@ export class Recording {
     this.send(from, to, "wake-up");
   }
 
-  /** Kept only when the holder has changed, or the end of its lease by more than rounding. */
+  /** Records a state only if the holder has changed, or its expiry has moved by more than rounding. */
   server(state: Omit<ServerState, "atMs">): void {
     const last = this.servers.findLast(({ server }) => server === state.server);
     const same = last !== undefined && last.holder === state.holder;

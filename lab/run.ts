@@ -1,4 +1,7 @@
-/** What a played problem consists of: the page, the pictures and the tests read nothing else. README.md explains each field. */
+/**
+ * The result of a simulated scenario, and the only input of the page, the pictures and the tests. README.md explains
+ * each field.
+ */
 import type { HistoryEvent } from "../engine-kit/history/index.ts";
 
 /** A command, or a wake-up from a server. All times are ms from the start of the run. */
@@ -9,31 +12,31 @@ export interface Message {
   readonly sentMs: number;
 }
 
-/** Who has the lock in the memory of one server, from then on. */
+/** The holder according to one server, from this time on. */
 export interface ServerState {
   readonly atMs: number;
   readonly server: string;
   readonly holder: string | null;
-  /** When the lease ends if nobody renews it; null: it has no end, or nobody holds the lock. */
+  /** When the lease expires unless it is renewed. Null if it never expires or the lock is free. */
   readonly endsMs: number | null;
 }
 
-/** What the lock protects: a counter that everybody reads and writes back, one higher. */
+/** An access to the protected counter, which every client reads and writes back incremented. */
 export interface DataChange {
   readonly atMs: number;
   readonly by: string;
   readonly kind: "read" | "write";
   readonly value: number;
   readonly token: string | null;
-  /** False: the counter refused a token that is older than one it has seen. */
+  /** False if the counter rejected a stale token. */
   readonly accepted: boolean;
 }
 
-/** What goes wrong from outside. The same for both locks. */
+/** An injected fault. Both locks receive the same faults. */
 export type Fault =
-  /** The process of a client stands still, as in a long garbage collection. */
+  /** A client's process is paused, as in a long garbage collection. */
   | { readonly kind: "pause"; readonly client: string; readonly atMs: number; readonly forMs: number }
-  /** No message passes between a client and a server. */
+  /** A client is partitioned from a server. */
   | {
       readonly kind: "cut";
       readonly client: string;
@@ -41,22 +44,22 @@ export type Fault =
       readonly atMs: number;
       readonly forMs: number;
     }
-  /** The process of a client ends without a word. */
+  /** A client's process crashes. */
   | { readonly kind: "crash"; readonly client: string; readonly atMs: number }
-  /** A server restarts and has forgotten everything. */
+  /** A server restarts without its data. */
   | { readonly kind: "restart"; readonly server: string; readonly atMs: number }
-  /** A server does nothing for a while; commands wait there. */
+  /** A server is frozen, and its commands are delayed. */
   | { readonly kind: "freeze"; readonly server: string; readonly atMs: number; readonly forMs: number }
   /** The wall clock of a server jumps forward. */
   | { readonly kind: "clock"; readonly server: string; readonly atMs: number; readonly byMs: number }
-  /** The master is gone, and its replica takes over with what it has received by then. */
+  /** The master fails, and its replica is promoted with the data that it has received. */
   | { readonly kind: "failover"; readonly server: string; readonly atMs: number };
 
-/** Something that must not be. */
+/** A violated guarantee or limit. */
 export interface Violation {
   /**
-   * S1: two hold the lock at once. L1: the lock is free, and a waiting client does not get it. L5: a client waits for ever.
-   * "load": waiting costs too many commands. "herd": a release wakes too many.
+   * S1: two clients hold the lock at once. L1: the lock is free but is not granted to a waiter. L5: a client waits
+   * forever. "load": waiters send too many commands. "herd": a release wakes too many clients.
    */
   readonly promise: string;
   readonly text: string;
@@ -64,15 +67,15 @@ export interface Violation {
   readonly toMs: number;
 }
 
-/** Counted in every run; a scenario whose problem is one of them sets a limit, and more is a violation. */
+/** Measured in every run. If the scenario sets a limit for one of them, exceeding it is a violation. */
 export interface Measures {
-  /** The longest time for which the lock was free while somebody waited for it. */
+  /** The longest time for which the lock was free while a client waited for it. */
   readonly freeMs: number;
-  /** What clients sent while they waited. */
+  /** The number of commands that waiting clients sent. */
   readonly commands: number;
-  /** The same for one client and second. */
+  /** The same, per client and second. */
   readonly commandsPerSecond: number;
-  /** The most clients that were woken by one release. */
+  /** The maximum number of clients woken by one release. */
   readonly woken: number;
 }
 
@@ -80,7 +83,7 @@ export interface Run {
   readonly lock: "naive" | "holdfast";
   readonly faults: readonly Fault[];
   readonly endMs: number;
-  /** How many clients have added one, and what the counter says: a smaller number means that additions were lost. */
+  /** The number of completed increments and the counter's final value. A lower value means that updates were lost. */
   readonly additions: number;
   readonly value: number;
   readonly violations: readonly Violation[];

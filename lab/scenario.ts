@@ -1,11 +1,11 @@
-/** What a scenario consists of. */
+/** The types that describe a scenario. */
 import type { SimulatedProcess, World } from "../engine-kit/simulation/world.ts";
 import type { Lock } from "./addition.ts";
 import type { Limits } from "./judgement.ts";
 import type { Recording } from "./recording.ts";
 import type { Fault, Run } from "./run.ts";
 
-/** What the reader can change. A setting whose name ends in "Ms" is a time, every other one a whole number. */
+/** An adjustable setting. It is a duration if its name ends in "Ms", and an integer otherwise. */
 export interface Range {
   readonly least: number;
   readonly most: number;
@@ -13,10 +13,10 @@ export interface Range {
   readonly normal: number;
 }
 
-/** Adds one to the counter. */
+/** One client's increment of the counter. */
 export interface PlannedClient {
   readonly name: string;
-  /** When it asks for the lock. */
+  /** When the client requests the lock. */
   readonly atMs: number;
   /** How long it works between reading the counter and writing it. */
   readonly workMs: number;
@@ -25,17 +25,17 @@ export interface PlannedClient {
 export interface Plan {
   readonly clients: readonly PlannedClient[];
   readonly faults: readonly Fault[];
-  /** Whoever has no answer by then is taken to wait for ever. Default 30,000. */
+  /** A client without a result by this time counts as waiting forever. Default: 30,000. */
   readonly untilMs?: number;
 }
 
-/** The servers of a run, and the way to them. */
+/** The servers of a run and the network to them. */
 export interface Servers {
-  /** Connects a client: it takes no part in the problem before time 0. */
+  /** Connects a client, which stays idle until time 0. */
   lockFor(process: SimulatedProcess): Promise<Lock>;
-  /** A fault of a server, or of the way to one. */
+  /** Injects a server or network fault. */
   disturb?(fault: Fault): void;
-  /** Processes besides the clients, which may crash too. */
+  /** Auxiliary processes, which can crash like clients. */
   readonly monitors?: readonly SimulatedProcess[];
 }
 
@@ -43,11 +43,11 @@ export interface Scenario<Name extends string = string> {
   readonly id: string;
   readonly servers: "mysql" | "redis" | "redlock" | "zookeeper";
   readonly settings: Readonly<Record<Name, Range>>;
-  /** The naive lock, shown as it runs: a file in `lab/naive/`. */
+  /** The file in `lab/naive/` that implements the naive lock. The page shows its source. */
   readonly source: string;
-  /** Drawn from a world of its own, so that both locks meet the same. */
+  /** Uses a separate random source, so that both locks get the same values. */
   plan(dice: World, settings: Readonly<Record<Name, number>>): Plan;
-  /** Default: none besides exclusion, and an answer for everybody. */
+  /** By default, only mutual exclusion and a result for every client are required. */
   limits?(settings: Readonly<Record<Name, number>>): Limits;
   setUp(lock: Run["lock"], recording: Recording, settings: Readonly<Record<Name, number>>): Servers;
 }

@@ -16,7 +16,7 @@ import { SCENARIOS } from "./play.ts";
 const FOLDER = "docs/lab";
 const PORT = 17_800;
 
-// The engines warn of what is done to them on purpose.
+// The engines warn about the injected faults.
 process.removeAllListeners("warning");
 
 async function writeAll(folder: string): Promise<void> {
@@ -33,7 +33,7 @@ function serve(port: number): void {
       response.writeHead(404).end();
       return;
     }
-    // Made anew each time: a change of the source is seen by loading the page again.
+    // Rebuilt for each request, so that reloading the page shows changes to the source.
     bundlePage().then(
       (page) => response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(page),
       (error: unknown) => response.writeHead(500).end(String(error)),

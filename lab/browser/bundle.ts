@@ -1,18 +1,18 @@
-/** Makes one script for browsers of the page, the simulation and the engines: no server is needed afterwards. */
+/** Bundles the page, the simulation and the engines into one browser script that needs no server. */
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { build, type Plugin } from "esbuild";
 
 const standIn = (name: string): string => join(import.meta.dirname, name);
 
-/** The one way in which the source reads files beside it; `test/unit/architecture.test.ts` finds others. */
+/** Matches the only way in which the source reads adjacent files; `test/unit/architecture.test.ts` rejects others. */
 const TEXT_FILE = /readFileSync\(\s*new URL\("([\w./-]+)", import\.meta\.url\),\s*"utf8",?\s*\)/g;
 
 const forBrowsers: Plugin = {
   name: "for browsers",
   setup(build) {
     build.onResolve({ filter: /^node:/ }, ({ path }) => ({ path, namespace: "node" }));
-    // As CommonJS: a name that is missing there fails where it is called, not when the page is built.
+    // With CommonJS, a missing export fails when it is called, not when the page is built.
     build.onLoad({ filter: /./, namespace: "node" }, () => ({
       contents: 'module.exports = require("./node-modules.ts");',
       resolveDir: import.meta.dirname,
@@ -35,7 +35,7 @@ const forBrowsers: Plugin = {
   },
 };
 
-/** Bundles a module with everything that it imports; about 1 MB. */
+/** Bundles a module and its imports, about 1 MB in total. */
 export async function bundleForBrowsers(entry: string): Promise<string> {
   const { outputFiles } = await build({
     entryPoints: [entry],

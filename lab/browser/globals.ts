@@ -1,4 +1,4 @@
-/** In browsers: what Node has as globals. The bundler puts them wherever the code uses these names. */
+/** Browser replacements for Node's globals, which the bundler injects. */
 import { Buffer } from "buffer/";
 
 const waiting: (() => void)[] = [];
@@ -6,7 +6,7 @@ const turns = new MessageChannel();
 // Node's own type has no `onmessage`.
 (turns.port1 as unknown as { onmessage: () => void }).onmessage = () => waiting.shift()?.();
 
-/** Runs `work` after everything that is under way, in order. `setTimeout` would take milliseconds each time. */
+/** Runs `work` after all pending tasks, in order. `setTimeout` would take milliseconds each time. */
 function setImmediate(work: () => void): void {
   waiting.push(work);
   turns.port2.postMessage(undefined);
@@ -15,7 +15,7 @@ Object.assign(globalThis, { setImmediate });
 
 type ToText = (this: Buffer, encoding?: string, start?: number, end?: number) => string;
 const toText: ToText = Reflect.get(Buffer.prototype, "toString");
-/** The package does not know the encoding base64url. */
+/** The package does not support base64url. */
 const toTextOrUrl: ToText = function (encoding, start, end) {
   if (encoding !== "base64url") return toText.call(this, encoding, start, end);
   return toText.call(this, "base64", start, end).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");

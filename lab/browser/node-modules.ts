@@ -1,4 +1,4 @@
-/** In browsers: what the simulation uses of Node's modules. */
+/** Browser replacements for the Node.js modules that the simulation uses. */
 import { sha1 } from "@noble/hashes/legacy.js";
 import { sha256 } from "@noble/hashes/sha2.js";
 
@@ -17,7 +17,7 @@ export function setImmediate(): Promise<void> {
 export const isNativeError = (value: unknown): boolean => value instanceof Error;
 export const hostname = (): string => "browser";
 
-/** Scopes of re-entrant locks: the laboratory has none. */
+/** Only reentrant locks need async context, and the laboratory has none. */
 export class AsyncLocalStorage {
   getStore(): undefined {}
   disable(): void {}
@@ -29,6 +29,6 @@ export class AsyncResource {
   }
 }
 
-/** Diagnostics channels: nobody subscribes here. */
+/** Diagnostics channels have no subscribers here. */
 export const channel = (): { hasSubscribers: false } => ({ hasSubscribers: false });
 export const tracingChannel = channel;

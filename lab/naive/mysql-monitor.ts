@@ -1,4 +1,4 @@
-/** The naive monitor: it frees the field when its owner has had it for longer than the timeout. */
+/** The naive monitor clears the field when its owner has held it for longer than the timeout. */
 import type { TableClient } from "./mysql-lock.ts";
 
 export async function monitor(client: TableClient, timeoutMs: number): Promise<void> {

@@ -28,12 +28,12 @@ export function redlock({ name, nodes, now, sleep }: NodeClient, leaseMs: number
       for (;;) {
         const startedMs = now(); // step 1
         granted = [];
-        // Step 2: one node after the other. Slow ones are given up soon.
+        // Step 2: try the nodes in sequence, with a short timeout for each.
         for (const node of nodes) {
           const answer = node.send(["SET", "lock", name, "NX", "PX", `${leaseMs}`]);
           if ((await Promise.race([answer, sleep(NODE_TIMEOUT_MS)])) === "OK") granted.push(node);
         }
-        // Steps 3 and 4: a majority, and what is left of the lease. Nobody looks at the rest while the work goes on.
+        // Steps 3 and 4: check for a majority and a remaining lease. The lease is not checked again during the work.
         const leftMs = leaseMs - (now() - startedMs);
         if (granted.length > nodes.length / 2 && leftMs > 0) return undefined;
         await release(); // step 5

@@ -1,4 +1,4 @@
-/** The naive lock on ZooKeeper: everybody tries to create the same node, and watches it while it is there. */
+/** A naive ZooKeeper lock: every client tries to create the same node, and watches it while it exists. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 
@@ -6,7 +6,7 @@ export function zookeeperLock(zk: ZooKeeper, name: string): Lock {
   const create = (): Promise<boolean> =>
     zk.create("/lock", name, { mode: "ephemeral" }).then(
       () => true,
-      () => false, // it is there already
+      () => false, // the node exists
     );
   return {
     async acquire() {
@@ -17,7 +17,7 @@ export function zookeeperLock(zk: ZooKeeper, name: string): Lock {
       }
       return undefined;
     },
-    // Its session may be over by now.
+    // The session may have expired by now.
     release: () => zk.delete("/lock").catch(() => {}),
   };
 }

@@ -1,4 +1,4 @@
-/** The naive lock on ZooKeeper: numbered nodes, of which the lowest has the lock. Each client watches the node before its own. */
+/** A naive ZooKeeper lock with sequential nodes. The lowest holds the lock, and each client watches its predecessor. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import type { Lock } from "../addition.ts";
 
@@ -16,7 +16,7 @@ export function zookeeperQueue(zk: ZooKeeper): Lock {
         });
       }
     },
-    // Its session may be over by now.
+    // The session may have expired by now.
     release: () => zk.delete(own).catch(() => {}),
   };
 }

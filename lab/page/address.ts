@@ -1,4 +1,6 @@
-/** The address of the page names the problem, its settings, the moment and the language: whoever opens it sees the same. */
+/**
+ * The page's URL encodes the scenario, its settings, the current time and the language, so that a view can be shared.
+ */
 import { normalSettings, type Scenario, SCENARIOS, type Settings } from "../play.ts";
 import { LANGUAGES } from "./texts/index.ts";
 
@@ -7,7 +9,7 @@ export interface View {
   readonly settings: Settings;
   readonly seed: number;
   readonly language: string;
-  /** Undefined: all of it is shown. */
+  /** If undefined, the whole run is shown. */
   readonly atMs: number | undefined;
 }
 
@@ -32,7 +34,7 @@ export function readAddress(): View {
   };
 }
 
-/** Undefined while nothing is written there. */
+/** Undefined if the URL has no such parameter. */
 export function seedIn(text: string | null): number | undefined {
   return within(text, 1, LARGEST_SEED);
 }

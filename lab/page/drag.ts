@@ -1,16 +1,16 @@
-/** In a picture the reader drags the moment, or the end of a pause. */
+/** Dragging in a picture moves the current time or the end of a pause. */
 import { scaleOf } from "./picture/index.ts";
 
 export interface Dragged {
   endMs(): number;
   moment(ms: number): void;
-  /** The pause is to last so long. */
+  /** Sets the duration of the pause. */
   pause(ms: number): void;
   dropped(): void;
 }
 
 export function listenForDrags(figure: HTMLElement, dragged: Dragged): void {
-  /** When the pause begins whose end is dragged. */
+  /** The start of the pause whose end is being dragged. */
   let pauseFromMs: number | undefined;
   const drag = (event: PointerEvent): void => {
     if (event.buttons === 0) return;

@@ -1,4 +1,4 @@
-/** The same fault of several servers at once is one event for the reader. */
+/** Simultaneous faults of one kind on several servers are shown as one event. */
 import type { Fault } from "../play.ts";
 
 export function joinFaults(faults: readonly Fault[]): Fault[] {

@@ -1,4 +1,4 @@
-/** What the signs of the pictures mean; only those that can be seen. */
+/** The legend, limited to the symbols that appear in the pictures. */
 import type { Spans } from "./spans.ts";
 import type { Texts } from "./texts/index.ts";
 

@@ -1,4 +1,4 @@
-/** The events of a run as sentences, in the order of their time; what happens together is one moment. */
+/** Describes the events of a run as sentences in chronological order. Simultaneous events form one moment. */
 import type { HistoryEvent } from "../../engine-kit/history/index.ts";
 import type { Run } from "../play.ts";
 import { joinFaults } from "./faults.ts";
@@ -62,7 +62,7 @@ function said(event: HistoryEvent, run: Run, { holds, leases, tokenNumber }: Spa
   const own = holds.some(
     ({ client, agreedMs, toMs }) => client === who && agreedMs === toMs && Math.abs(toMs - atMs) < TOGETHER_MS,
   );
-  // A lock without tokens is taken away from whoever has it by now.
+  // Without tokens, a release removes the lock of the current holder, even if that is another client.
   const others = leases.find(
     ({ client, toMs, endsMs }) =>
       client !== who &&
@@ -73,14 +73,14 @@ function said(event: HistoryEvent, run: Run, { holds, leases, tokenNumber }: Spa
   return [...(own ? [say.releases(who)] : []), ...(others === undefined ? [] : [say.deletes(who, others.client)])];
 }
 
-/** Told for a single server: of several, each one may forget without a consequence. */
+/** Reported only for a single server, because one of several can lose a lock without consequences. */
 function leaseEnds({ history }: Run, { servers, leases, holds }: Spans, say: Sentences): Moment[] {
   if (servers.length > 1) return [];
   return leases.flatMap(({ client, toMs, endsMs }, index): Moment[] => {
     const next = leases[index + 1];
     if (next?.client === client && next.fromMs <= toMs + 1) return [];
     if (toMs >= endsMs - 1) return [{ atMs: toMs, text: say.leaseEnds(client) }];
-    // That somebody else has deleted it is said elsewhere.
+    // A deletion by another client is reported separately.
     if (history.some(({ kind, atMs }) => kind === "released" && Math.abs(atMs - toMs) < 10)) return [];
     const holdsOn = holds.some(
       (hold) => hold.client === client && hold.fromMs < toMs && hold.toMs > toMs + TOGETHER_MS,

@@ -1,4 +1,4 @@
-/** The page: every change of the settings plays both locks anew, in this browser. */
+/** The page's entry point. Every change of the settings simulates both locks again in the browser. */
 import { normalSettings, play, type Runs, SCENARIOS } from "../play.ts";
 import { readAddress, seedIn, type View, writeAddress } from "./address.ts";
 import { listenForDrags } from "./drag.ts";
@@ -11,7 +11,7 @@ import { drawSettings } from "./settings.ts";
 import { spansOf } from "./spans.ts";
 import { type Label, storyOf, textsIn } from "./texts/index.ts";
 
-/** A browser refuses an address that changes all the time. */
+/** Browsers limit how often the URL may change. */
 const ADDRESS_AFTER_MS = 200;
 
 let view = readAddress();
@@ -31,7 +31,7 @@ function change(changes: Partial<View>): void {
 }
 
 let isPlaying = false;
-/** One play at a time: while a setting is dragged, only the latest value follows. */
+/** Simulations run one at a time. While a setting is dragged, only its latest value is simulated next. */
 async function playAgain(): Promise<void> {
   drawSettings(view, textsIn(view.language));
   if (isPlaying) return;

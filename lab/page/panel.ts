@@ -1,4 +1,4 @@
-/** One of the two runs: its verdict, its picture, and what happened last. */
+/** Shows one of the two runs: its verdict, its picture and its latest event. */
 import type { Run } from "../play.ts";
 import type { View } from "./address.ts";
 import { escaped, find } from "./elements.ts";
@@ -51,7 +51,7 @@ export class Panel {
     this.figure.innerHTML = canvas.svg(`<rect class="future" y="0" height="${axis + 1}"/>${present}`);
   }
 
-  /** Covers what has not happened yet, and says what happened last. Undefined: all of it is shown. */
+  /** Hides future events and describes the latest one. If the time is undefined, the whole run is shown. */
   show(nowMs: number | undefined): void {
     const { figure } = this;
     const at = scaleOf({ width: this.width, endMs: this.#endMs }).x(nowMs ?? this.#endMs);
@@ -70,7 +70,7 @@ export class Panel {
     if (now.dataset["words"] !== words) now.innerHTML = now.dataset["words"] = words;
   }
 
-  /** For those who do not see the picture. */
+  /** A text alternative to the picture. */
   table({ labels }: Texts): string {
     const rows = this.moments.map(
       ({ atMs, text }) => `<tr><th scope="row">${secondsOf(atMs)}</th><td>${coloured(text)}</td></tr>`,
@@ -84,7 +84,7 @@ export function secondsOf(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
 }
 
-/** The clients' names in their colours: no text has "A" as an ordinary word. */
+/** Colors the clients' names. No text uses "A" as an ordinary word. */
 export function coloured(words: string): string {
   return escaped(words).replaceAll(/\b[A-Z]\b/g, (name) => `<b class="ink-${colourOf(name)}">${name}</b>`);
 }

@@ -1,14 +1,14 @@
-/** Moves through the time of both runs: plays, steps from event to event, goes where the reader drags it. */
+/** Controls the current time of both runs: playback, stepping between events and seeking. */
 import { field, find } from "./elements.ts";
 import { type Panel, secondsOf } from "./panel.ts";
 import { TOGETHER_MS } from "./moments.ts";
 import type { Texts } from "./texts/index.ts";
 
-/** Faster than the run, so that ten seconds do not get long. */
+/** Playback is faster than real time, so that a ten-second run stays watchable. */
 const SPEED = 1.2;
 
 export class Player {
-  /** Undefined: all of it is shown. */
+  /** If undefined, the whole run is shown. */
   nowMs: number | undefined;
   readonly #panels: readonly Panel[];
   readonly #moved: () => void;
@@ -16,7 +16,7 @@ export class Player {
   #texts: Texts | undefined;
   #frame = 0;
 
-  /** `moved` is called when the reader has chosen a moment. */
+  /** `moved` is called when the reader selects a time. */
   constructor(panels: readonly Panel[], moved: () => void) {
     this.#panels = panels;
     this.#moved = moved;
@@ -76,7 +76,7 @@ export class Player {
     const hereMs = this.nowMs ?? (by === 1 ? -1 : this.#endMs);
     const next =
       by === 1 ? times.find((atMs) => atMs > hereMs) : times.findLast((atMs) => atMs < hereMs - TOGETHER_MS - 1);
-    // To the end of what happens together.
+    // Skips to the last of several simultaneous events.
     this.moveTo(next === undefined ? (by === 1 ? undefined : 0) : next + TOGETHER_MS);
   }
 }

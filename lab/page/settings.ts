@@ -1,4 +1,4 @@
-/** The form with the problem, its settings and the seed. It is made anew for each problem, from the ranges of the scenario. */
+/** The form for the scenario, its settings and the seed. It is rebuilt from each scenario's ranges. */
 import { type Range, type Scenario, SCENARIOS } from "../play.ts";
 import { LARGEST_SEED, type View } from "./address.ts";
 import { escaped, field, find } from "./elements.ts";
@@ -18,13 +18,13 @@ export function isTime(name: string): boolean {
 export function drawSettings({ scenario, settings, seed }: View, texts: Texts): void {
   const form = find("form");
   const key = `${scenario.id} ${document.documentElement.lang}`;
-  // A form that is made anew while a slider is dragged would take the slider away.
+  // Rebuilding the form would remove a slider while it is being dragged.
   if (form.dataset["made"] !== key) {
     form.dataset["made"] = key;
     form.innerHTML = formOf(scenario, texts);
   }
   field("problem").value = scenario.id;
-  // While somebody writes a number there, it is left alone.
+  // Do not overwrite the field while the reader is typing in it.
   if (document.activeElement !== field("seed")) field("seed").value = String(seed);
   for (const [name, value] of Object.entries(settings)) {
     field(name).value = String(value);

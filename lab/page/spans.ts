@@ -1,4 +1,4 @@
-/** A run as spans on a time line. */
+/** Converts a run into spans on a timeline. */
 import type { Run } from "../run.ts";
 
 export interface Span {
@@ -11,21 +11,21 @@ export interface Of extends Span {
 }
 
 export interface Wait extends Of {
-  /** False: the client crashed, or it waits for ever. */
+  /** False if the client crashed or waits forever. */
   readonly answered: boolean;
 }
 
 export interface Hold extends Of {
   /** 1 for the lowest token of the run; undefined for a lock without tokens. */
   readonly token: number | undefined;
-  /** Until then the server agrees; later only the holder believes that it holds the lock. */
+  /** When the lock ends on the server. Afterwards the holder is stale. */
   readonly agreedMs: number;
 }
 
-/** A server's memory: who has the lock. */
+/** The holder according to one server. */
 export interface Lease extends Of {
   readonly server: string;
-  /** When the lease would end without being renewed; Infinity: never. */
+  /** When the lease expires unless it is renewed, or Infinity. */
   readonly endsMs: number;
 }
 
@@ -41,7 +41,7 @@ export interface Spans {
   readonly tokenNumber: (token: string | null) => number | undefined;
 }
 
-/** A holder that gives the lock back has done so on the server some milliseconds later. */
+/** A release reaches the server a few milliseconds after the holder sends it. */
 const ROUND_TRIP_MS = 60;
 
 export function spansOf(run: Run): Spans {
@@ -101,7 +101,7 @@ function leasesOf({ servers, endMs }: Run): Lease[] {
   });
 }
 
-/** Of several servers one is enough: which of them form a majority is no question of memory. */
+/** One server that stores the lock is enough here; majorities are not considered. */
 function agreedUntil(leases: readonly Lease[], client: string, fromMs: number, toMs: number): number {
   const own = leases.filter((lease) => lease.client === client && lease.toMs > fromMs && lease.fromMs < toMs);
   let agreedMs = own[0]?.toMs ?? toMs;

@@ -1,4 +1,4 @@
-/** What the checker says of a run, in words. */
+/** Formats the checker's verdict on a run. */
 import type { Run, Scenario, Settings } from "../play.ts";
 import type { Sentences } from "./texts/index.ts";
 
@@ -10,7 +10,7 @@ export function sign(run: Run): string {
   return failed(run) ? "✗" : "✓";
 }
 
-/** One sentence each. A scenario that limits what is counted is about those counts; every other one is about the counter. */
+/** Returns one sentence per finding. A scenario with limits reports its counts, and any other reports the counter. */
 export function verdictOf(run: Run, scenario: Scenario, settings: Settings, say: Sentences): string[] {
   const { violations, measures, history } = run;
   const limits = scenario.limits?.(settings) ?? {};

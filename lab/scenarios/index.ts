@@ -1,4 +1,4 @@
-/** All problems that the laboratory plays. */
+/** All scenarios of the laboratory. */
 import type { Scenario } from "../scenario.ts";
 import { mysqlCrash } from "./mysql-crash.ts";
 import { mysqlMonitor } from "./mysql-monitor.ts";

@@ -1,4 +1,4 @@
-/** The owner crashes, and nobody is left who would free the field. */
+/** The owner crashes, and no process clears the field. */
 import { mysqlServers } from "../servers/mysql.ts";
 import type { Scenario } from "../scenario.ts";
 

@@ -1,4 +1,4 @@
-/** A monitor frees the locks of crashed owners. When the monitor itself crashes, nobody does. */
+/** A monitor frees the locks of crashed owners. When the monitor crashes too, they are never freed. */
 import { mysqlServers } from "../servers/mysql.ts";
 import type { Scenario } from "../scenario.ts";
 
@@ -7,7 +7,7 @@ export const mysqlMonitor: Scenario<"monitorCrashMs" | "timeoutMs"> = {
   servers: "mysql",
   settings: {
     monitorCrashMs: { least: 500, most: 8_000, step: 100, normal: 1_000 },
-    // Longer than the work: a time-out that is too short is another problem.
+    // Longer than the work, because a short timeout is a separate scenario.
     timeoutMs: { least: 2_000, most: 6_000, step: 100, normal: 3_000 },
   },
   source: "mysql-monitor.ts",

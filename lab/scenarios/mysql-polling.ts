@@ -1,4 +1,4 @@
-/** Those who wait ask the table again and again: often, and they waste its time; seldom, and they learn late that the lock is free. */
+/** Waiters poll the table. Frequent polls load the server, and rare ones notice a free lock late. */
 import { mysqlServers } from "../servers/mysql.ts";
 import { clientName, type Scenario } from "../scenario.ts";
 

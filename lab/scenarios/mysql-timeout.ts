@@ -1,4 +1,4 @@
-/** The time-out is shorter than the work: the monitor frees a lock that its owner still needs. */
+/** The timeout is shorter than the work, so the monitor frees a lock that its owner still needs. */
 import { mysqlServers } from "../servers/mysql.ts";
 import type { Scenario } from "../scenario.ts";
 

@@ -1,4 +1,4 @@
-/** The clock of one Redlock node jumps forward: the lock on it ends too soon, and the node votes again. */
+/** The clock of one Redlock node jumps forward, so its lock expires early and the node votes again. */
 import { NODES, nodeName, redlockServers } from "../servers/redlock.ts";
 import type { Scenario } from "../scenario.ts";
 
@@ -8,7 +8,7 @@ export const redlockClock: Scenario<"node" | "jumpMs" | "leaseMs"> = {
   settings: {
     node: { least: 1, most: NODES, step: 1, normal: 3 },
     jumpMs: { least: 100, most: 20_000, step: 100, normal: 10_000 },
-    // Longer than the work: a lease that ends during it is another problem.
+    // Longer than the work, because an expiring lease is a separate scenario.
     leaseMs: { least: 4_500, most: 10_000, step: 100, normal: 5_000 },
   },
   source: "redlock.ts",

@@ -1,4 +1,4 @@
-/** The work takes longer than the lock is valid: Redlock promises only that a lock is valid when it is taken. */
+/** The work outlasts the lease. The Redlock algorithm checks validity only when the lock is acquired. */
 import { redlockServers } from "../servers/redlock.ts";
 import type { Scenario } from "../scenario.ts";
 

@@ -1,4 +1,4 @@
-/** Nodes grant the lock so slowly that the client has given them up: step five tells it to release there too. */
+/** Nodes grant the lock after the client's timeout, which is why step five releases it on every node. */
 import { NODES, nodeName, redlockServers } from "../servers/redlock.ts";
 import type { Scenario } from "../scenario.ts";
 
@@ -26,7 +26,7 @@ export const redlockRelease: Scenario<"slowNodes" | "slowMs" | "leaseMs"> = {
       })),
     };
   },
-  // The lock cannot be granted while most nodes are slow, nor within the pause between two tries.
+  // The lock cannot be granted while a majority is slow, or during the backoff between two attempts.
   limits: ({ slowMs }) => ({ freeMs: slowMs + 700 }),
   setUp: (lock, recording, { leaseMs }) => redlockServers(lock, recording, { leaseMs, releases: "granted" }),
 };

@@ -8,7 +8,7 @@ export const redlockRestart: Scenario<"node" | "restartMs" | "leaseMs"> = {
   settings: {
     node: { least: 1, most: NODES, step: 1, normal: 3 },
     restartMs: { least: 600, most: 4_000, step: 100, normal: 1_200 },
-    // Longer than the work: a lease that ends during it is another problem.
+    // Longer than the work, because an expiring lease is a separate scenario.
     leaseMs: { least: 4_500, most: 10_000, step: 100, normal: 5_000 },
   },
   source: "redlock.ts",

@@ -1,4 +1,4 @@
-/** Everybody watches the same node: each release wakes all who wait, and one of them gets the lock. */
+/** All waiters watch the same node, so each release wakes all of them although only one gets the lock. */
 import { clientName, type Scenario } from "../scenario.ts";
 import { zookeeperServers } from "../servers/zookeeper.ts";
 

@@ -1,4 +1,4 @@
-/** The holder is paused until its session ends: its node is deleted, and the next one begins beside it. */
+/** The holder is paused until its session expires. Its node is deleted, and the next holder overlaps it. */
 import type { Scenario } from "../scenario.ts";
 import { zookeeperServers } from "../servers/zookeeper.ts";
 

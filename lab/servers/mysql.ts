@@ -1,7 +1,7 @@
 /**
- * A simulated MySQL server. For the naive lock it is a table with one row, which knows the statements that the lock sends. For
- * Holdfast it keeps the queue by the rule in TypeScript, with which the engine's tests compare its SQL on real servers; what runs on the
- * client is the real lease engine.
+ * A simulated MySQL server. For the naive lock, it is a one-row table that supports that lock's statements. For
+ * Holdfast, it applies the TypeScript queue rule, against which the engine's SQL is tested on real servers. Clients run
+ * the real lease engine.
  */
 import { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
@@ -16,11 +16,11 @@ import type { Run } from "../run.ts";
 import type { Servers } from "../scenario.ts";
 
 export interface MySqlSettings {
-  /** How long a waiting client of the naive lock sleeps between two looks. */
+  /** The polling interval of the naive lock. */
   readonly pollMs: number;
-  /** After so long the naive monitor frees the lock; undefined: there is no monitor. */
+  /** The timeout after which the naive monitor frees the lock. If undefined, there is no monitor. */
   readonly timeoutMs?: number;
-  /** Holdfast's. */
+  /** The lease of Holdfast's locks. */
   readonly leaseMs: number;
 }
 
@@ -39,7 +39,7 @@ export function mysqlServers(lock: Run["lock"], recording: Recording, settings: 
   return { lockFor: async (process) => mysqlLock(table.clientOf(process), pollMs), monitors };
 }
 
-/** `work` is done on the server, between the two ways. */
+/** Runs `work` on the server, between the request and the response. */
 function roundTrip<T>(
   recording: Recording,
   process: SimulatedProcess,
@@ -57,7 +57,7 @@ function roundTrip<T>(
   });
 }
 
-/** The naive table: who has the lock, and since when. */
+/** The naive table: the owner, and when it acquired the lock. */
 class Table {
   readonly #recording: Recording;
   #owner: string | null = null;
@@ -91,12 +91,12 @@ class Table {
     }
   }
 
-  /** Returns how many rows have changed. */
+  /** Returns the number of changed rows. */
   #write(owner: string | null): number {
     if (owner === this.#owner) return 0;
     this.#owner = owner;
     this.#takenMs = this.#recording.nowMs;
-    // It has no end: when the monitor has crashed, nobody frees the field.
+    // The lock has no expiry, so it stays held if the monitor has crashed.
     this.#recording.server({ server: NAME, holder: owner, endsMs: null });
     return 1;
   }

@@ -11,10 +11,13 @@ import type { Recording } from "../recording.ts";
 export const REMEMBER_MS = 3_600_000;
 export const REDIS_SCRIPTS = loadScripts({ rememberMs: REMEMBER_MS, cluster: false });
 const CALM: Weather = { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 };
-/** The others change no lock. */
+/** Other commands do not change locks. */
 const LOCK_COMMAND = /^(eval|evalsha|set|del)$/i;
 
-/** Asks a server, without a message, for a word of the command that took the lock, and for how long its lease lasts. */
+/**
+ * Reads a server's lock directly, without a message. Returns an argument of the command that acquired it, and its
+ * remaining lease.
+ */
 export type Look = (
   ask: (words: Command) => unknown,
   wallMs: number,
@@ -29,9 +32,12 @@ export const lookAtKey: Look = (ask) => ({
 export class RecordedRedis extends SimulatedRedis {
   /** Called after every command that may have changed a lock. */
   onChange: () => void = () => {};
-  /** Clients between which and this server no message passes now. */
+  /** The clients that are currently partitioned from this server. */
   readonly cutOff = new Set<string>();
-  /** Who has sent a word first: locks keep a word of the command that took them. */
+  /**
+   * Maps each command argument to the client that first sent it. A stored lock contains such an argument, which
+   * identifies its holder.
+   */
   readonly #senders = new Map<string, string>();
   readonly #recording: Recording;
   readonly #look: Look;
@@ -76,7 +82,7 @@ export class RecordedRedis extends SimulatedRedis {
   }
 }
 
-/** A client's way to a server, with every message recorded. */
+/** A client's connection to a server, with every message recorded. */
 export function recordedSource(client: SimulatedProcess, server: RecordedRedis, recording: Recording): Source {
   const source = new SimulatedSockets(client, CALM).source(server);
   const open = (): Connection => recorded(source.open(), client, server, recording);
@@ -101,11 +107,11 @@ function recorded(
       }),
     async send(command) {
       const message = recording.send(name, server.name, describe(command));
-      // Nothing arrives, and nothing comes back.
+      // Both the request and the response are lost.
       if (server.cutOff.has(name)) return await new Promise(() => {});
       server.remember(command, name);
       return await inner.send(command).catch((error: unknown) => {
-        // The client loads a script that the server does not know yet: no part of the problem.
+        // Loading a script is not relevant to the scenario.
         recording.messages.splice(recording.messages.indexOf(message), 1);
         throw error;
       });
@@ -113,7 +119,7 @@ function recorded(
   };
 }
 
-/** As client libraries do: when a connection breaks, the command goes over a new one. */
+/** Like a client library, resends the command on a new connection if the old one breaks. */
 export function reconnecting(open: () => Connection): (command: Command) => Promise<unknown> {
   let connection = open();
   return (command) =>
@@ -123,7 +129,7 @@ export function reconnecting(open: () => Connection): (command: Command) => Prom
     });
 }
 
-/** What a person calls our scripts. */
+/** Display names of Holdfast's scripts. */
 const SCRIPT_NAMES = new Map<string, string>();
 for (const scripts of [REDIS_SCRIPTS, redlock])
   for (const [verb, script] of Object.entries(scripts))

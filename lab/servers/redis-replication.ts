@@ -1,4 +1,4 @@
-/** A Redis master and its replica, which receives everything a little later. */
+/** A Redis master and a replica with replication lag. */
 import type { World } from "../../engine-kit/simulation/world.ts";
 import type { RecordedRedis } from "./redis-recording.ts";
 
@@ -7,10 +7,10 @@ export class ReplicatedRedis {
   #replica: RecordedRedis;
   readonly #world: World;
   readonly #lagMs: number;
-  /** How many commands the master has carried out, and how many of them the replica knows of. */
+  /** The number of commands that the master has executed, and the number that the replica has received. */
   #written = 0;
   #received = 0;
-  /** Counts failovers: what is under way from a former master never arrives. */
+  /** Counts failovers, so that data in flight from a former master can be discarded. */
   #term = 0;
 
   constructor(world: World, [master, replica]: readonly [RecordedRedis, RecordedRedis], lagMs: number) {
@@ -24,7 +24,7 @@ export class ReplicatedRedis {
       };
   }
 
-  /** The replica is the master now; the former master comes back as its replica. */
+  /** Promotes the replica. The former master returns as its replica. */
   failOver(): void {
     [this.master, this.#replica] = [this.#replica, this.master];
     this.#replica.restartEmpty();
@@ -32,7 +32,7 @@ export class ReplicatedRedis {
     this.#replicate();
   }
 
-  /** The command WAIT: resolves to how many replicas have what the master has now, at the latest after `waitMs`. */
+  /** Implements WAIT: resolves, within `waitMs`, to the number of replicas that have the master's current data. */
   async wait(waitMs: number, sleep: (ms: number) => Promise<void>): Promise<number> {
     const [wanted, untilMs] = [this.#written, this.#world.nowMs + waitMs];
     while (this.#received < wanted && this.#world.nowMs < untilMs) await sleep(5);

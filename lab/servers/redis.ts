@@ -23,7 +23,7 @@ import type { Servers } from "../scenario.ts";
 
 export interface RedisSettings {
   readonly leaseMs: number;
-  /** How long the replica takes to receive what the master has written; undefined: there is no replica. */
+  /** The replication lag. If undefined, there is no replica. */
   readonly lagMs?: number;
 }
 
@@ -70,7 +70,7 @@ async function lockOf(
   return await holdfastLock(new LeaseEngine(store, process), leaseMs);
 }
 
-/** New connections lead to whoever is the master then, as with Sentinels. */
+/** New connections go to the current master, as with Sentinel. */
 function sourceOfMaster(process: SimulatedProcess, replicated: ReplicatedRedis, recording: Recording): Source {
   const sleep = (ms: number): Promise<void> => new Promise((resolve) => process.after(ms, resolve));
   const current = (): Source => recordedSource(process, replicated.master, recording);
@@ -84,9 +84,9 @@ function sourceOfMaster(process: SimulatedProcess, replicated: ReplicatedRedis, 
       subscribe: (channel, onMessage) => connection.subscribe(channel, onMessage),
       async send(command) {
         if (command[0] !== "wait") return await connection.send(command);
-        await connection.send(["ping"]); // everything before it has arrived
+        await connection.send(["ping"]); // all earlier writes have arrived
         const replicas = await replicated.wait(Number(command[2]), sleep);
-        await connection.send(["ping"]); // fails when the master is gone
+        await connection.send(["ping"]); // fails if the master is down
         return replicas;
       },
     };

@@ -20,7 +20,7 @@ export function nodeName(number: number): string {
 
 export interface RedlockSettings {
   readonly leaseMs: number;
-  /** On which nodes the naive lock is given back: on all (default), or only where it was granted. */
+  /** Where the naive lock is released: on all nodes (default), or only on those that granted it. */
   readonly releases?: "all" | "granted";
 }
 
@@ -54,7 +54,7 @@ function disturb(node: RecordedRedis, fault: Fault, { world }: Recording): void 
   world.after(fault.forMs, () => node.cutOff.delete(fault.client));
 }
 
-/** As `holdfast` leaves the nodes after the first use of a deployment. */
+/** Initializes the nodes as the first use of a deployment does. */
 function initialize(nodes: readonly RecordedRedis[], { maxTtlMs }: Settings): void {
   const ids = nodes.map(({ run, name }) => ({ id: run.slice(0, 8), address: name }));
   const members = textOf(firstList(ids));

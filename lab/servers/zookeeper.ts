@@ -1,4 +1,4 @@
-/** A simulated ZooKeeper server, which speaks the protocol, for the naive locks and for Holdfast. */
+/** A simulated ZooKeeper server that implements the wire protocol, for the naive locks and for Holdfast. */
 import type { Weather } from "../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import { ZooKeeperEngine } from "../../src/engines/zookeeper/engine.ts";
@@ -18,7 +18,7 @@ import type { Run } from "../run.ts";
 import type { Servers } from "../scenario.ts";
 
 export interface ZooKeeperSettings {
-  /** Which of the two naive locks. */
+  /** Selects one of the two naive locks. */
   readonly naive: "one node" | "queue";
   readonly sessionMs: number;
 }
@@ -36,7 +36,7 @@ export function zookeeperServers(
 ): Servers {
   const server = new SimulatedZooKeeper(recording.world, 0);
   const network = new Network(recording.world, CALM);
-  /** Sessions, and whose they are. */
+  /** Maps each session to its client. */
   const owners = new Map<bigint, string>();
   const path = lock === "holdfast" ? lockPath(ROOT, "lock") : naive === "queue" ? "/queue" : "/lock";
   if (path === "/queue") {
@@ -72,7 +72,7 @@ function ownerOf({ tree }: SimulatedZooKeeper, path: string): bigint | undefined
 
 const VERBS = new Map<number, string>(Object.entries(OpCode).map(([verb, code]) => [code, verb.replace(/\d$/, "")]));
 
-/** Reads what passes through a socket: requests, wake-ups, and in the first answer the id of the session. */
+/** Decodes a socket's traffic: requests, wake-ups, and the session ID in the first response. */
 function recorded(
   socket: ClientSocket,
   { name }: SimulatedProcess,

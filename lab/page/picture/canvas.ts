@@ -1,10 +1,10 @@
-/** Where things lie in the picture of a run, and the shapes that it consists of. Colours come from `picture.css`, by class. */
+/** The layout and shapes of a run's picture. Colors come from the classes in `picture.css`. */
 import type { Spans } from "../spans.ts";
 
 export interface Frame {
   readonly width: number;
   readonly endMs: number;
-  /** The longest lease: as high as the row of the server. */
+  /** The longest lease, which is drawn at the full height of the server's row. */
   readonly leaseMs: number;
 }
 
@@ -16,7 +16,7 @@ export const STRIP = 24;
 const LATIN_WIDTH = 6.6;
 const CHINESE_WIDTH = 12.5;
 
-/** Few clients have room for words around their lanes. */
+/** Lanes have room for labels only if there are few clients. */
 export interface Layout {
   readonly bar: number;
   readonly counter: number;
@@ -44,12 +44,12 @@ export function scaleOf({ width, endMs }: Pick<Frame, "width" | "endMs">): {
   };
 }
 
-/** The clients have four colours in turn; their names stand beside their lanes. */
+/** Clients cycle through four colors. Their names are drawn next to their lanes. */
 export function colourOf(client: string): string {
   return /^[A-Z]$/.test(client) ? ("ABCD"[(client.charCodeAt(0) - 65) % 4] ?? "A") : "other";
 }
 
-/** Roughly: there is no browser to measure it when files are written. */
+/** An estimate, because no browser is available to measure text when files are exported. */
 export function widthOf(text: string): number {
   const chinese = text.match(/[\u2e80-\uffff]/g)?.length ?? 0;
   return chinese * CHINESE_WIDTH + (text.length - chinese) * LATIN_WIDTH;
@@ -74,26 +74,26 @@ export class Canvas {
     this.#shapes.push(...shapes);
   }
 
-  /** Labels lie above everything, also above what has not happened yet; they appear whole, at their moment. */
+  /** Labels are drawn on top of the cover that hides future events, so each appears in full at its time. */
   label(fromMs: number, ...shapes: readonly string[]): void {
     this.#labels.push(`<g data-from="${fromMs}">${shapes.join("")}</g>`);
   }
 
-  /** From one moment to another. */
+  /** Spans a time interval. */
   span(kind: string, fromMs: number, toMs: number, y: number, height: number, more = ""): void {
     const [from, to] = [this.x(fromMs), this.x(Math.max(fromMs, toMs))];
     const width = Math.round((to - from) * 10) / 10;
     this.put(`<rect class="${kind}" x="${from}" y="${y}" width="${width}" height="${height}"${more}/>`);
   }
 
-  /** Words below the counter, which stay inside the picture. */
+  /** A label below the counter, kept inside the picture. */
   note(kind: string, atMs: number, words: string): void {
     const half = widthOf(words) / 2;
     const at = Math.min(Math.max(this.x(atMs), LEFT + half), this.frame.width - half);
     this.label(atMs, text(`small middle ${kind}`, at, this.layout.counter + STRIP + 17, words));
   }
 
-  /** `cover`: lies between the shapes and the labels. */
+  /** `cover` is drawn between the shapes and the labels. */
   shapes(cover = ""): string {
     return this.#shapes.join("") + cover + this.#labels.join("");
   }

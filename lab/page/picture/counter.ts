@@ -11,7 +11,7 @@ export function drawCounter(canvas: Canvas, run: Run, spans: Spans, { labels }: 
   const writes = run.data.filter(({ kind }) => kind === "write");
   const tokens = run.data.filter(({ kind, token }) => kind === "read" && token !== null);
 
-  // Its value, from each write to the next.
+  // The counter's value between consecutive writes.
   const values = [{ atMs: 0, by: "", value: 0 }, ...writes.filter(({ accepted }) => accepted)];
   for (const [index, { atMs, by, value }] of values.entries()) {
     const toMs = values[index + 1]?.atMs ?? frame.endMs;

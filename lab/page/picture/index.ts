@@ -1,4 +1,4 @@
-/** One run as an SVG: a pure function, for the page and for files. */
+/** Draws one run as SVG. The page and the exported files share this pure function. */
 import type { Run, Scenario } from "../../play.ts";
 import { spansOf } from "../spans.ts";
 import type { Texts } from "../texts/index.ts";
@@ -9,7 +9,9 @@ import { drawLease, drawNodes, drawServerFaults } from "./servers.ts";
 
 export { colourOf, type Frame, scaleOf } from "./canvas.ts";
 
-/** The same scale for all runs that stand side by side. In steps, so that it stands still while a setting is dragged. */
+/**
+ * A common scale for runs that are compared. It changes in steps, so that it stays stable while a setting is dragged.
+ */
 export function frameOf(runs: readonly Run[]): Omit<Frame, "width"> {
   const neededMs = Math.max(...runs.map(({ endMs }) => endMs)) + 300;
   const stepMs = neededMs > 20_000 ? 5_000 : 2_000;

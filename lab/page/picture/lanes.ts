@@ -1,12 +1,12 @@
-/** The middle of the picture: a lane for each client, which waits, holds, believes, is paused. */
+/** The middle of the picture: one lane per client, showing when it waits, holds the lock, is stale or is paused. */
 import type { Run } from "../../run.ts";
 import type { Hold, Spans } from "../spans.ts";
 import type { Texts } from "../texts/index.ts";
 import { type Canvas, colourOf, text, vertical, widthOf } from "./canvas.ts";
 
-/** What an engine asks its servers beside the lock: their clocks, their health. */
+/** An engine's auxiliary requests, such as clock readings and health checks. */
 const BACKGROUND = /^(?:TIME|INFO|HMGET|PING|inspect|script)/;
-/** A bar that is lower has no room for words. */
+/** The minimum height of a bar with a label. */
 const ROOM_FOR_WORDS = 20;
 
 export function drawLanes(canvas: Canvas, run: Run, spans: Spans, texts: Texts): void {
@@ -72,7 +72,7 @@ function drawHold(canvas: Canvas, { client, fromMs, toMs, agreedMs, token }: Hol
     canvas.put(text(`ink-${colour}`, x(agreedMs) + 8, y + 18.5, labels.believes));
 }
 
-/** The moment at which two hold at once: stripes across the lanes of both. */
+/** Marks the overlap of two holders with stripes across both lanes. */
 function drawOverlaps(canvas: Canvas, { overlaps, holds }: Spans, { labels }: Texts): void {
   const { x, layout } = canvas;
   if (overlaps.length > 0)

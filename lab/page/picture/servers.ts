@@ -1,4 +1,4 @@
-/** The top of the picture: what the servers know. */
+/** The top of the picture: the state of the servers. */
 import type { Run } from "../../run.ts";
 import { joinFaults } from "../faults.ts";
 import type { Lease, Spans } from "../spans.ts";
@@ -8,7 +8,10 @@ import { type Canvas, colourOf, LEFT, text, TOP, vertical, widthOf } from "./can
 const HEIGHT = 40;
 const ROW = 10;
 
-/** One server: what is left of each lease. It falls until it is renewed or over; one without an end does not fall. */
+/**
+ * Draws the remaining lease on a single server. It falls until renewal or expiry, and stays level for a lock without
+ * expiry.
+ */
 export function drawLease(canvas: Canvas, { leases }: Spans, title: string): void {
   const { x, frame } = canvas;
   const bottom = TOP + HEIGHT;
@@ -23,7 +26,7 @@ export function drawLease(canvas: Canvas, { leases }: Spans, title: string): voi
   }
 }
 
-/** Several servers: a row for each, with the client whose lock it keeps. */
+/** Draws one row per server, showing the client whose lock it stores. */
 export function drawNodes(canvas: Canvas, { servers, leases }: Spans, { labels }: Texts): void {
   const { frame } = canvas;
   canvas.put(text("lane", 0, TOP + (servers.length * ROW) / 2 + 4, labels.nodes));
@@ -35,7 +38,7 @@ export function drawNodes(canvas: Canvas, { servers, leases }: Spans, { labels }
     canvas.span(`fill-${colourOf(client)}`, fromMs, toMs, rowOf(servers, server), ROW - 3);
 }
 
-/** What happens to servers, or to a process that has no lane. */
+/** Draws the faults of servers and of processes that have no lane. */
 export function drawServerFaults(canvas: Canvas, { faults }: Run, { servers, clients }: Spans, { say }: Texts): void {
   const { x, layout } = canvas;
   const below = layout.lane("") - 15;
@@ -59,7 +62,7 @@ function rowOf(servers: readonly string[], server: string): number {
   return TOP - 2 + servers.indexOf(server) * ROW;
 }
 
-/** A renewed lease goes on. */
+/** A renewal continues the same lease. */
 function joined(leases: readonly Lease[]): Lease[] {
   const found: Lease[] = [];
   for (const lease of leases) {

@@ -1,4 +1,4 @@
-/** Everything that the page says. What it says of a run follows the events and the checker, never the scenario. */
+/** The page's texts. Descriptions of a run derive from its events and the checker, never from the scenario. */
 import type { Fault, Scenario } from "../../play.ts";
 import { EN } from "./en.ts";
 import { ZH } from "./zh.ts";
@@ -15,9 +15,9 @@ export interface Story {
 }
 
 export interface Texts {
-  /** By the id of the scenario. */
+  /** Keyed by scenario ID. */
   readonly stories: Readonly<Record<string, Story>>;
-  /** By the name of the setting. */
+  /** Keyed by setting name. */
   readonly settings: Readonly<Record<string, string>>;
   /** The row of a single server. */
   readonly servers: Readonly<Record<Scenario["servers"], string>>;
@@ -59,14 +59,14 @@ export type Label =
   | "token"
   | "about";
 
-/** One sentence for each thing that can happen. */
+/** One sentence for each kind of event. */
 export interface Sentences {
   twoHolders(ms: number): string;
   oneHolder(): string;
   waitsForEver(who: string): string;
-  /** For how long nobody had the lock although somebody waited for it. */
+  /** How long the lock was free while a client waited for it. */
   idle(ms: number): string;
-  /** How often a client asks while it waits. */
+  /** How often a waiting client polls. */
   asksAgain(perSecond: number): string;
   woken(clients: number): string;
   counted(additions: number, value: number): string;
@@ -78,9 +78,9 @@ export interface Sentences {
   refused(who: string, token: number, newest: number): string;
   releases(who: string): string;
   deletes(who: string, whose: string): string;
-  /** The server does not know the lock any more, and its holder has not released it. */
+  /** The server has lost the lock, although its holder has not released it. */
   taken(who: string): string;
-  /** Without a full stop: it stands in pictures too. */
+  /** Has no final period, because it also appears in pictures. */
   fault(fault: Fault): string;
   sentence(words: string): string;
 }
