@@ -20,7 +20,7 @@ export async function runningTime(ms: number, signal?: AbortSignal): Promise<voi
   for (let leftMs = ms; leftMs > 0; leftMs -= TICK_MS) await sleep(systemClock, Math.min(leftMs, TICK_MS), signal);
 }
 
-/** Passes `promise` on, or fails when it has not settled after `ms`. */
+/** Settles like `promise`, or fails if it has not settled after `ms`. */
 export async function within<T>(ms: number, what: string, promise: Promise<T>): Promise<T> {
   const settled = new AbortController();
   promise.then(
@@ -53,7 +53,7 @@ export async function eventually(ms: number, what: string, condition: () => Prom
   }
 }
 
-/** Resolves to the milliseconds that `action` took. */
+/** Resolves to the duration of `action` in milliseconds. */
 export async function timed(action: () => Promise<unknown>): Promise<number> {
   const startMs = nowMs();
   await action();
@@ -71,7 +71,7 @@ export function rejectsWith(code: ErrorCode, promise: Promise<unknown>): Promise
   );
 }
 
-/** Fails unless `promise` rejects; resolves to the reason, whatever it is. */
+/** Fails unless `promise` rejects. Resolves to the reason, of any type. */
 export function rejection(promise: Promise<unknown>): Promise<unknown> {
   return asked(
     promise.then(
@@ -81,7 +81,7 @@ export function rejection(promise: Promise<unknown>): Promise<unknown> {
   );
 }
 
-/** The same promise, marked as handled: a case that fails earlier leaves no unhandled rejection. */
+/** Marks the promise as handled and returns it, so that a case that fails earlier leaves no unhandled rejection. */
 function asked<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => {});
   return promise;
@@ -112,7 +112,7 @@ export function unhandledErrors(): { end(): readonly unknown[] } {
   };
 }
 
-/** Resolves when `signal` aborts; to its reason. */
+/** Resolves to the reason when `signal` aborts. */
 export function aborted(signal: AbortSignal): Promise<unknown> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve(signal.reason);

@@ -5,7 +5,7 @@ import { EngineUnavailableError } from "../src/runtime/errors.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../src/core/contract/lease-store.ts";
 import { PausableClock } from "../src/testing/pausable-clock.ts";
 
-/** How long a command waits for a frozen engine before it gives up; it may still take effect after the thaw. */
+/** The timeout of a command on a frozen engine. The command may still take effect when the engine resumes. */
 const COMMAND_TIMEOUT_MS = 800;
 
 /** The active faults of one engine, shared by all of its `FaultyStore` connections. */
@@ -121,13 +121,15 @@ export class FaultyStore implements LeaseStore {
     return this.#store.close();
   }
 
-  /** Takes effect when the engine runs; the caller hears of it unless the reply is lost or comes too late. */
+  /**
+   * The command takes effect when the engine is running. The caller gets its result unless the reply is lost or late.
+   */
   async #command<T>(run: () => Promise<T>): Promise<T> {
     this.#faults.commands++;
     const { connection } = this.#faults;
     const thawed = this.#faults.thawed();
     const effect = thawed.then(run);
-    effect.catch(() => {}); // nobody may be listening by then
+    effect.catch(() => {}); // the caller may have timed out by then
     const done = new AbortController();
     const lost = this.#lost(AbortSignal.any([connection, done.signal]));
     try {
@@ -149,7 +151,7 @@ export class FaultyStore implements LeaseStore {
     else wake();
   }
 
-  /** Rejects when the command's time is up or its connection is cut. */
+  /** Rejects when the command times out or its connection is reset. */
   async #lost(signal: AbortSignal): Promise<never> {
     await sleep(this.#clock, COMMAND_TIMEOUT_MS, signal);
     throw new EngineUnavailableError("the engine has not answered in time");

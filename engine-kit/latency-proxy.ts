@@ -1,4 +1,4 @@
-/** Puts a client further away from its servers by delaying every byte. */
+/** Adds network latency between a client and its servers. */
 import { once } from "node:events";
 import { connect, createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import { pause } from "./expect.ts";

@@ -1,4 +1,4 @@
-/** The program of a peer process: takes commands over IPC and ends when its parent does. */
+/** The entry point of a peer process. It receives commands over IPC and exits with its parent. */
 import { existsSync } from "node:fs";
 import * as modules from "node:module";
 import { connect, LockLostError, type LeaseOptions } from "../src/index.ts";

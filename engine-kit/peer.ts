@@ -1,4 +1,6 @@
-/** Other users of the same locks: processes that are stopped and killed, or stand-ins inside this one. */
+/**
+ * Other clients of the same locks: child processes that can be paused and killed, or simulated peers in this process.
+ */
 import type { ChildProcess } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
@@ -17,7 +19,7 @@ export interface Peer extends PeerHandsInterface {
    * stops it inside a SQLite transaction, which would block all other clients. `directory` must be empty.
    */
   suspend(directory: string): Promise<() => Promise<void>>;
-  /** Ends it without a chance to clean up (SIGKILL). */
+  /** Kills the peer with SIGKILL, so that it cannot clean up. */
   kill(): Promise<void>;
 }
 
@@ -58,7 +60,7 @@ function handsOver(call: Call): PeerHandsInterface {
     method,
     (...parameters: unknown[]): Promise<unknown> => {
       const result = call(method, parameters);
-      result.catch(() => {}); // a case that has failed looks at it no more
+      result.catch(() => {}); // a failed case no longer awaits it
       return result;
     },
   ]);
@@ -71,7 +73,7 @@ export interface ProcessPeer extends Peer {
   readonly exited: Promise<number | null>;
   /** With `maxBlockedMs` through `holdfast/thread`. */
   connect(url: string, defaults?: LeaseOptions, maxBlockedMs?: number): Promise<void>;
-  /** From now on it lives only as long as its own work does. */
+  /** Detaches the peer, which then exits when its own work ends. */
   detach(): Promise<void>;
   /** Whether it keeps this process alive while idle. */
   rest(idle: boolean): void;
@@ -94,7 +96,7 @@ function loadingFlags(): string[] {
 
 const running = new Set<ChildProcess>();
 const killAll = (): void => {
-  for (const child of running) child.kill("SIGKILL"); // a stopped one would never notice that we are gone
+  for (const child of running) child.kill("SIGKILL"); // a paused peer would not notice its parent's exit
 };
 
 /** The peer imports `preload` before it connects. */
@@ -119,7 +121,7 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
     });
   });
   child.on("message", (reply: Reply) => waiting.get(reply[0])?.(reply));
-  child.on("error", () => {}); // a command to a dead peer: it rejects through "exit"
+  child.on("error", () => {}); // a command to a dead peer is rejected by the "exit" listener
   const signal = (name: NodeJS.Signals): void => {
     if (child.exitCode === null && child.signalCode === null && child.pid !== undefined) process.kill(child.pid, name);
   };

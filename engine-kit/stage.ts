@@ -70,7 +70,7 @@ export class Stage {
     return this.subject.traits;
   }
 
-  /** By when the lock of a crashed holder has to have passed on. */
+  /** The maximum time until a crashed holder's lock must be granted to a waiter. */
   get takeoverMs(): number {
     return this.ttlMs + (this.subject.roundingMs ?? 0) + this.lateMs;
   }
@@ -110,7 +110,7 @@ export class Stage {
     assumeTiming(this.#stalls.longestMs < ms, `the event loop never stalled for ${ms} ms`);
   }
 
-  /** Another user of the same locks: a process, or for an engine of one process a stand-in. */
+  /** Starts another client of the same locks: a child process, or a simulated peer for an in-process engine. */
   async peer(defaults?: LeaseOptions): Promise<Peer> {
     if (this.traits.scope !== "process") return this.processPeer(defaults);
     const peer = await standIn((clock) => this.connectWithClock(clock, defaults));
@@ -138,7 +138,7 @@ export class Stage {
     return path;
   }
 
-  /** A fault hook. Cases name the hooks that they need, so it is there. */
+  /** Returns a fault hook. It exists, because cases declare the hooks that they need. */
   hook<Name extends HookName>(name: Name): FaultHooks[Name] {
     const { hooks } = this.subject;
     const hook = hooks?.[name];

@@ -1,9 +1,9 @@
-/** Detects that this process received no processor time. */
+/** Detects periods in which this process received no CPU time. */
 import { systemClock, type Timer } from "../src/runtime/clock.ts";
 
 const BEAT_MS = 20;
 
-/** Measures the longest time for which the event loop stood still, from construction to `end()`. */
+/** Measures the longest stall of the event loop between construction and `end()`. */
 export class StallWatch {
   #longestMs = 0;
   #lastMs = systemClock.monotonicMs();
@@ -19,7 +19,7 @@ export class StallWatch {
     return this.#longestMs;
   }
 
-  /** Ends the watch; the longest stall in ms. */
+  /** Stops measuring and returns the longest stall, in milliseconds. */
   end(): number {
     this.#beat();
     this.#timer.cancel();

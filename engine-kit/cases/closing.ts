@@ -31,7 +31,7 @@ const atOnce: CaseDefinition[] = [
     incidents: [83],
     needs: { hooks: ["killServer"] },
     body: async (stage) => {
-      // The end of the lease would come to the rescue too late.
+      // Lease expiry would end the wait too late for this case.
       const locks = await stage.connect({ ttlMs: 600_000 });
       const [released, held] = [await locks.acquire(stage.name), await locks.acquire(`${stage.name} held`)];
       const waiting = rejection(locks.acquire(stage.name));

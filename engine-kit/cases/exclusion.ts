@@ -12,7 +12,10 @@ import { assertRising } from "./tokens.ts";
 const PEERS = 3;
 const TURNS = 12;
 
-/** All peers take turns at the same time. Inside the lock each checks that no other is there; exclusive turns also count. */
+/**
+ * All peers contend concurrently. Each holder checks for conflicting holders, and exclusive holders also increment a
+ * counter.
+ */
 async function contend(stage: Stage, turns: readonly PeerOptions[], limit: number): Promise<void> {
   const directory = await stage.directory();
   const peers = await Promise.all(Array.from({ length: PEERS }, () => stage.peer()));
@@ -93,7 +96,7 @@ export const EXCLUSION: readonly CaseDefinition[] = [
   },
   {
     id: "S1/stopped-holder",
-    title: "a holder that was stopped for longer than its lease has lost it when it wakes",
+    title: "a holder that was paused for longer than its lease has lost the lock when it resumes",
     incidents: [8],
     needs: { peers: "sharing" },
     body: async (stage) => {
@@ -119,7 +122,8 @@ export const EXCLUSION: readonly CaseDefinition[] = [
   },
   {
     id: "S1/blocked-event-loop",
-    title: "after a blocked event loop isHeld() is right before any timer has run, and the signal aborts at once",
+    title:
+      "after a blocked event loop, isHeld() is correct before any timer has run, and the signal aborts immediately",
     incidents: [52],
     needs: { peers: "alone" },
     body: async (stage) => {

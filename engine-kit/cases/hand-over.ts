@@ -70,7 +70,7 @@ export const HAND_OVER: readonly CaseDefinition[] = [
   },
   {
     id: "handOver/process-ends",
-    title: "the process that hands a lock over may end, even by a crash",
+    title: "a process may exit or crash after transferring its lock",
     needs: { traits: ["handOver"], peers: "sharing" },
     body: async (stage) => {
       const [peer, locks] = await Promise.all([stage.peer(), stage.connect()]);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { nowMs, pause, rejectsWith, within } from "../expect.ts";
 
-/** How many commands an idle connection may cost in a while. */
+/** The command budget of an idle connection. */
 const FEW_COMMANDS = 2;
 
 export const HANDLE: readonly CaseDefinition[] = [
@@ -154,7 +154,7 @@ export const HANDLE: readonly CaseDefinition[] = [
       const atFirst = await idle();
       for (let turn = 0; turn < 20; turn++) await (await locks.acquire(`${stage.name} ${turn}`)).release();
       const afterwards = await idle();
-      // A hold that is forgotten would be renewed six times.
+      // A hold that kept renewing would send six renewals in this time.
       assert.ok(afterwards <= FEW_COMMANDS, `${afterwards} commands with nothing held, ${atFirst} before`);
       assert.ok(atFirst <= FEW_COMMANDS, `${atFirst} commands with nothing held`);
     },

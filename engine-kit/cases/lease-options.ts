@@ -20,8 +20,8 @@ import { refusesMinHold } from "./refusals.ts";
 const DAY_MS = 86_400_000;
 
 /**
- * Each of these makes every call refuse, before anything is asked of the engine: with `ConfigError` when a number is out
- * of range, with `TypeError` when it is no number.
+ * Each of these options is rejected before the engine is called: with `ConfigError` for a number out of range, and with
+ * `TypeError` for another type.
  */
 async function refused(stage: Stage, wrong: readonly LeaseOptions[]): Promise<void> {
   const locks = await stage.connect();
@@ -52,7 +52,7 @@ const ttlAndGrace: CaseDefinition[] = [
     title: "a new lock has its full lease minus the drift margin",
     needs: { traits: ["lease"] },
     otherwise: {
-      title: "on a session engine ttlMs sets nothing; remainingMs() tells what is left of the session",
+      title: "on a session engine, ttlMs has no effect and remainingMs() reports the session's lease",
       body: async (stage) => {
         const locks = await stage.connect();
         const long = await locks.acquire(`${stage.name} long`, { ttlMs: DAY_MS });
@@ -229,7 +229,7 @@ const ttlAndGrace: CaseDefinition[] = [
 const minHold: CaseDefinition[] = [
   {
     id: "minHoldMs/released-early",
-    title: "a lock that is released early stays taken until the minimum hold expires",
+    title: "a lock that is released early stays reserved until the minimum hold expires",
     incidents: [64],
     needs: { traits: ["minHold"] },
     otherwise: refusesMinHold,

@@ -1,4 +1,4 @@
-/** L1 and L2: the lock of a crashed holder passes on, and a lost wake-up costs time only. */
+/** L1 and L2: a crashed holder's lock passes to the next waiter, and a lost wake-up only causes a delay. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, nowMs, pause, stillPending, within } from "../expect.ts";
@@ -35,7 +35,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/killed-reader",
-    title: "the shared lock of a killed reader passes on within its lease",
+    title: "a killed reader's shared lock is freed within its lease",
     incidents: [19],
     needs: { peers: "sharing", traits: ["shared"] },
     otherwise: refusesShared,
@@ -47,7 +47,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
       const writing = locks.acquire(stage.name);
       await stage.pending(locks, 1);
       await peer.kill();
-      // The reader that lives renews its own hold, and not that of the killed one.
+      // The surviving reader must renew only its own hold.
       await eventually(stage.takeoverMs, "the killed reader is gone", async () => {
         await reader.renew();
         return (await stage.queue(locks)).held.length === 1;
@@ -90,7 +90,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/killed-waiter",
-    title: "a killed waiter holds up those behind it for its lease at most",
+    title: "a killed waiter delays the queue for at most its lease",
     needs: { peers: "sharing" },
     body: async (stage) => {
       const locks = await stage.connect();
@@ -109,7 +109,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L1/killed-holder-with-a-minimum-hold",
-    title: "the lock of a killed holder with a minimum hold passes on when that ends, not before",
+    title: "a killed holder's lock is not freed before its minimum hold ends",
     incidents: [64],
     needs: { peers: "sharing", traits: ["minHold"] },
     otherwise: refusesMinHold,
@@ -183,7 +183,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
   },
   {
     id: "L2/lost-wakeups",
-    title: "a lost wake-up costs a keep-alive period at most, not a hang",
+    title: "a lost wake-up delays a waiter by at most one keep-alive interval",
     incidents: [10],
     needs: { hooks: ["dropWakeups"] },
     body: async (stage) => {

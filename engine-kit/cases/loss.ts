@@ -136,7 +136,7 @@ const told: CaseDefinition[] = [
 const silent: CaseDefinition[] = [
   {
     id: "loss/frozen-engine",
-    title: "when no reply ever comes, the signal aborts by the deadline and release resolves quietly",
+    title: "if the store never responds, the signal aborts by the deadline and release resolves without an error",
     incidents: [3, 4, 35],
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
@@ -157,7 +157,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/release-while-frozen",
-    title: "release on a frozen engine resolves when the lease has run out, without throwing",
+    title: "release on a frozen engine resolves when the lease has expired, without throwing",
     timingSensitive: "the engine must freeze within a short lease",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
@@ -184,7 +184,7 @@ const silent: CaseDefinition[] = [
       const lock = await locks.acquire(stage.name);
       const lease = stage.watchLease(lock);
       const leaseMs = Math.min(ttlMs, lock.remainingMs());
-      // From just before a renewal is due until it is given up because no answer came.
+      // The outage lasts from just before a renewal is due until that renewal times out.
       await pause(leaseMs * 0.28);
       const thaw = await stage.freeze();
       await pause(leaseMs * 0.38);
@@ -333,7 +333,7 @@ const silent: CaseDefinition[] = [
   },
   {
     id: "loss/late-reply",
-    title: "a reply that comes late makes the lease shorter, never longer",
+    title: "a late reply shortens the lease and never extends it",
     needs: { hooks: ["freezeServer", "thawServer"], traits: ["lease"] },
     body: async (stage) => {
       const ttlMs = 10_000;

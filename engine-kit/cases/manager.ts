@@ -1,4 +1,4 @@
-/** connect, query and evict; and what a name may be. */
+/** `connect`, `query`, `evict` and the rules for names. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { aborted, neverThrows, nowMs, rejection, rejectsWith, within } from "../expect.ts";
@@ -229,7 +229,7 @@ const ending: CaseDefinition[] = [
   },
   {
     id: "evict/checked",
-    title: "a wrong name or token is refused",
+    title: "an invalid name or token is rejected",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();

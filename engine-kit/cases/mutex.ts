@@ -1,4 +1,4 @@
-/** `mutex`: one name with defaults, and its re-entrant form. */
+/** `mutex`: one name with defaults, and its reentrant form. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { pause, rejectsWith, within } from "../expect.ts";

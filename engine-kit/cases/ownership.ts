@@ -42,7 +42,7 @@ export const OWNERSHIP: readonly CaseDefinition[] = [
   },
   {
     id: "S4/release-after-loss",
-    title: "releasing after a loss resolves quietly and leaves the next holder alone",
+    title: "releasing after a loss resolves without an error and does not affect the next holder",
     incidents: [45],
     needs: {},
     body: async (stage) => {

@@ -79,7 +79,7 @@ export const PROCESS: readonly CaseDefinition[] = [
   },
   {
     id: "process/dead-server",
-    title: "a process that has closed its connection ends, although the server is dead",
+    title: "a process exits after closing its connection, even if the server is down",
     incidents: [83],
     needs: { peers: "alone", hooks: ["killServer"] },
     body: async (stage) => {

@@ -14,7 +14,7 @@ const refusesReaders: NonNullable<CaseDefinition["otherwise"]> = {
 export const READ_WRITE_LOCK: readonly CaseDefinition[] = [
   {
     id: "readWriteLock/share",
-    title: "readers of several connections share; a writer is alone",
+    title: "readers on several connections share the lock, and a writer excludes them",
     needs: { traits: ["shared"] },
     otherwise: refusesReaders,
     body: async (stage) => {
@@ -31,7 +31,7 @@ export const READ_WRITE_LOCK: readonly CaseDefinition[] = [
   },
   {
     id: "readWriteLock/starvation",
-    title: "readers that come behind a waiting writer wait behind it",
+    title: "readers that arrive after a waiting writer queue behind it",
     needs: { traits: ["shared", "fair"] },
     otherwise: refusesReaders,
     body: async (stage) => {

@@ -7,7 +7,7 @@ type Refusal = NonNullable<CaseDefinition["otherwise"]>;
 
 function refusal(what: string, tries: (locks: LockManager, name: string) => (() => Promise<unknown>)[]): Refusal {
   return {
-    title: `${what} is not supported: NotSupportedError, and nothing stays behind`,
+    title: `${what} is rejected with NotSupportedError and leaves no request behind`,
     body: async (stage) => {
       const locks = await stage.connect();
       for (const attempt of tries(locks, stage.name)) await rejectsWith("NOT_SUPPORTED", neverThrows(attempt));

@@ -1,4 +1,4 @@
-/** waitMs, signal, mode, ifAvailable and steal: they mean what they mean in the Web Locks API. */
+/** `waitMs`, `signal`, `mode`, `ifAvailable` and `steal`. The last four follow the Web Locks API. */
 import assert from "node:assert/strict";
 import { getEventListeners } from "node:events";
 import type { CaseDefinition } from "../case.ts";
@@ -34,7 +34,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/in-time",
-    title: "a lock that comes free in time is granted",
+    title: "a lock that is freed in time is granted",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -73,7 +73,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "waitMs/holder",
-    title: "the error says who holds the lock",
+    title: "the error names the holder",
     timingSensitive: "the engine must report the holder before the wait ends",
     needs: {},
     body: async (stage) => {
@@ -155,7 +155,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "signal/reason",
-    title: "an abort while pending rejects with the signal's reason, whatever that is",
+    title: "an abort while pending rejects with the signal's reason, of any type",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -223,7 +223,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "signal/place",
-    title: "an abort takes the request out of the queue: those behind it move up",
+    title: "an abort removes the request from the queue, and later requests advance",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -241,7 +241,7 @@ const waitAndSignal: CaseDefinition[] = [
   },
   {
     id: "signal/listeners",
-    title: "one signal for many requests: no listener stays on it",
+    title: "a signal shared by many requests retains no listener",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -294,7 +294,7 @@ const modes: CaseDefinition[] = [
   },
   {
     id: "mode/readers-after-a-writer",
-    title: "the readers that waited behind a writer come in together",
+    title: "readers that waited behind a writer are granted together",
     needs: { traits: ["shared"] },
     otherwise: refusesShared,
     body: async (stage) => {
@@ -310,7 +310,7 @@ const modes: CaseDefinition[] = [
   },
   {
     id: "mode/writer-is-not-starved",
-    title: "a reader that comes after a waiting writer waits behind it",
+    title: "a reader that arrives after a waiting writer queues behind it",
     needs: { traits: ["shared", "fair"] },
     otherwise: refusesShared,
     body: async (stage) => {
@@ -362,7 +362,7 @@ const takeOrLeave: CaseDefinition[] = [
   },
   {
     id: "ifAvailable/busy",
-    title: "calls back with null at once when it is held, and resolves to what the callback returns",
+    title: "calls back with null immediately when the lock is held, and resolves to the callback's result",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -375,7 +375,7 @@ const takeOrLeave: CaseDefinition[] = [
   },
   {
     id: "ifAvailable/only-pending-ahead",
-    title: "null also when only pending requests block",
+    title: "also calls back with null when only pending requests conflict",
     needs: { traits: ["shared", "fair"] },
     otherwise: refusesShared,
     body: async (stage) => {
@@ -400,13 +400,13 @@ const takeOrLeave: CaseDefinition[] = [
       const outcome = asking.catch((error: unknown) => error);
       await Promise.race([outcome, pause(stage.ttlMs * 2)]);
       await thaw();
-      // An engine may be patient enough to get an answer after the thaw; "busy" it must not call it.
+      // An engine may wait until the server resumes and get a response, but it must not report the lock as busy.
       assert.notEqual(await within(stage.hangMs, "ifAvailable on a frozen engine", outcome), "null");
     },
   },
   {
     id: "steal/all-holders",
-    title: 'ends all holders, shared ones too: their signals abort, reason "stolen"',
+    title: 'revokes all holders, including shared ones, and aborts their signals with reason "stolen"',
     needs: { traits: ["steal", "shared"] },
     otherwise: refusesSteal,
     body: async (stage) => {
@@ -431,7 +431,7 @@ const takeOrLeave: CaseDefinition[] = [
   },
   {
     id: "steal/front-of-the-queue",
-    title: "goes to the front; the requests that wait stay, in their order",
+    title: "goes to the front of the queue, and waiters keep their order",
     needs: { traits: ["steal"] },
     otherwise: refusesSteal,
     body: async (stage) => {
@@ -478,7 +478,7 @@ const takeOrLeave: CaseDefinition[] = [
   },
   {
     id: "steal/free",
-    title: "takes a free lock like any other request",
+    title: "acquires a free lock like any other request",
     needs: { traits: ["steal"] },
     otherwise: refusesSteal,
     body: async (stage) => {

@@ -30,7 +30,7 @@ export const SEMAPHORE: readonly CaseDefinition[] = [
             tokens.add(lock.token);
             most = Math.max(most, ++inside);
             await pause(20);
-            // However slow the machine is, the first ones stay until all permits are used.
+            // The first holders stay until all permits are used, however slow the machine is.
             await eventually(stage.hangMs, "all permits in use", () => most >= 3);
             inside--;
           }),

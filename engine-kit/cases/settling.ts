@@ -1,4 +1,4 @@
-/** L3, L4 and L5: every caller gets its answer, and nothing stays behind whatever was lost on the way. */
+/** L3, L4 and L5: every request settles, and lost messages leave no orphaned request. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, pause, rejection, rejectsWith, timed, within } from "../expect.ts";
@@ -95,7 +95,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L3/frozen",
-    title: "a request that timed out while the engine was frozen does not hold up others afterwards",
+    title: "a request that timed out while the engine was frozen does not block others afterwards",
     incidents: [12],
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
@@ -116,7 +116,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L4/lost-reply-to-a-request",
-    title: "a request whose reply is lost is found again, or gone; no orphan blocks the name",
+    title: "a request whose reply is lost is recovered or withdrawn, and leaves no orphan",
     incidents: [23],
     needs: { hooks: ["loseReplies"] },
     body: async (stage) => {
@@ -256,7 +256,7 @@ export const SETTLING: readonly CaseDefinition[] = [
   },
   {
     id: "L5/thawed",
-    title: "a request made while the engine is frozen settles after the thaw, by grant or by a definite error",
+    title: "a request made while the engine is frozen is granted or rejected after it resumes",
     needs: { hooks: ["freezeServer", "thawServer"] },
     body: async (stage) => {
       const locks = await stage.connect(stage.shortLease);

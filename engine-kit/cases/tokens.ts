@@ -1,4 +1,4 @@
-/** S2 and S3: tokens increase in the order of grants, so that a resource can refuse a late writer. */
+/** S2 and S3: tokens increase in the order of grants, so that a resource can reject a stale writer. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { within } from "../expect.ts";
@@ -45,7 +45,7 @@ export const TOKENS: readonly CaseDefinition[] = [
   },
   {
     id: "S2/readers",
-    title: "readers that hold together have tokens of their own, and the next writer a higher one",
+    title: "concurrent readers have distinct tokens, and the next writer a higher one",
     needs: { traits: ["shared"] },
     otherwise: refusesShared,
     body: async (stage) => {
@@ -109,7 +109,7 @@ export const TOKENS: readonly CaseDefinition[] = [
   },
   {
     id: "S3/late-write",
-    title: "a register that compares tokens refuses the late write of a holder that lost the lock",
+    title: "a register that compares tokens rejects the write of a stale holder",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);

@@ -1,4 +1,4 @@
-/** The scoped form, as a user of the Web Locks API knows it. */
+/** The callback form of `request`, which follows the Web Locks API. */
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { eventually, neverThrows, pause, rejection, rejectsWith, stillPending, within } from "../expect.ts";
@@ -24,7 +24,7 @@ const scoped: CaseDefinition[] = [
   },
   {
     id: "request/held-inside",
-    title: "the callback has the lock: name, mode, token, signal; afterwards it is released",
+    title: "the callback receives the lock's name, mode, token and signal, and the lock is released afterwards",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -45,7 +45,7 @@ const scoped: CaseDefinition[] = [
   },
   {
     id: "request/callback-error",
-    title: "an error of the callback is passed on as it is, and the lock is released",
+    title: "the callback's error is rethrown unchanged, and the lock is released",
     needs: {},
     body: async (stage) => {
       const [locks, other] = await Promise.all([stage.connect(), stage.connect()]);
@@ -68,7 +68,7 @@ const scoped: CaseDefinition[] = [
   },
   {
     id: "request/settles-after-release",
-    title: "the promise settles after the release: the next try finds the name free",
+    title: "the promise settles after the release, so the next attempt finds the name free",
     needs: {},
     body: async (stage) => {
       const [left, right] = await Promise.all([stage.connect(), stage.connect()]);
@@ -145,7 +145,7 @@ const scoped: CaseDefinition[] = [
   },
   {
     id: "request/nested",
-    title: "a nested request for the same name is legal: not awaited it is served later",
+    title: "a nested request for the same name is served later if it is not awaited",
     needs: {},
     body: async (stage) => {
       const locks = await stage.connect();
@@ -187,7 +187,7 @@ const scoped: CaseDefinition[] = [
 const checks: CaseDefinition[] = [
   {
     id: "request/no-callback",
-    title: "without a callback it is a TypeError, as a rejection",
+    title: "a missing callback rejects with a TypeError",
     needs: {},
     body: async (stage) => {
       const locks = (await stage.connect()) as unknown as Untyped;

@@ -1,6 +1,7 @@
 /**
- * A lease store behind a bad network: a store in this process is the server, every verb is a message there and a
- * reply back. Messages are late, lost, doubled or overtake each other; wake-ups may be lost; the server may freeze.
+ * A lease store behind an unreliable network. An in-process store acts as the server, and each operation is a request
+ * and a response. Messages can be delayed, lost, duplicated or reordered, wake-ups can be lost, and the server can
+ * freeze.
  */
 import type { Queue, Traits } from "../../src/core/contract/engine.ts";
 import { EngineUnavailableError } from "../../src/runtime/errors.ts";
@@ -8,13 +9,13 @@ import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../
 import { SimulatedProcess, type World } from "./world.ts";
 
 export interface Weather {
-  /** Share of messages and replies that never arrive. */
+  /** The fraction of requests and replies that are lost. */
   lost: number;
-  /** Share of messages that arrive twice, the second time much later. */
+  /** The fraction of messages that are delivered again much later. */
   doubled: number;
-  /** Share of wake-ups that never arrive. */
+  /** The fraction of wake-ups that are lost. */
   lostWakeups: number;
-  /** Share of messages that take up to `slowMs`; the others take up to 5 ms. */
+  /** The fraction of messages that take up to `slowMs`. The others take up to 5 ms. */
   slow: number;
   slowMs: number;
 }
@@ -25,7 +26,7 @@ const FAST_MS = 5;
 /** The server, which has a separate clock. */
 export class SimulatedServer {
   readonly process: SimulatedProcess;
-  /** Called after every verb that it has carried out. */
+  /** Called after each operation that the server executes. */
   onVerb: () => void = () => {};
 
   constructor(world: World, drift: number) {

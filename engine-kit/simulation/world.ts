@@ -1,6 +1,6 @@
 /**
- * A world in one seed: time, processes with clocks of their own, pauses, and messages that are late, lost or doubled.
- * The same seed gives the same world, event for event.
+ * A deterministic simulation of time, of processes with their own clocks and pauses, and of delayed, lost or duplicated
+ * messages. The same seed produces the same sequence of events.
  */
 import { setImmediate as turn } from "node:timers/promises";
 import type { Clock, Timer } from "../../src/runtime/clock.ts";
@@ -66,7 +66,7 @@ export class World {
     heap[index] = event;
   }
 
-  /** Lives until `untilMs`; `observe` is called after every event, when all promises have settled. */
+  /** Runs until `untilMs`. `observe` is called after every event, when all promises have settled. */
   async live(untilMs: number, observe: () => void): Promise<void> {
     for (let next = this.#heap[0]; next !== undefined && next.atMs <= untilMs; next = this.#heap[0]) {
       this.#pop();
