@@ -12,7 +12,7 @@ import type { Shape } from "./setting.ts";
 
 /** Enough to open a subscription or create a container, queue, and confirm the lease. */
 const HANDOFF_ROUND_TRIPS = 8;
-/** A lost wake-up may delay a waiter, and the news of an eviction a holder, by one renewal interval. */
+/** A lost wake-up may delay a waiter, and a lost eviction notice a holder, by one renewal interval. */
 const KEEP_ALIVE_MS = 10_000;
 const STARVATION_MS = 15_000;
 /** The checks that do not depend on timeouts being generous. */

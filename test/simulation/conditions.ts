@@ -1,4 +1,4 @@
-/** What happens to the clients, the network and the servers. `impacts.ts` decides what the engine must tolerate. */
+/** The faults that affect clients, the network and servers. `impacts.ts` decides which the engine must tolerate. */
 import type { Draw } from "./draw.ts";
 import type { Step } from "./program.ts";
 import type { Shape } from "./setting.ts";
@@ -6,7 +6,7 @@ import type { Shape } from "./setting.ts";
 export interface Condition {
   /** The fault of `Shape` that it requires. */
   readonly needs?: Shape["faults"][number] | "minority";
-  /** How long the program must be for it. */
+  /** The minimum length of a program that includes it. */
   spanMs?(shape: Shape): number;
   steps(draw: Draw): Step[];
 }

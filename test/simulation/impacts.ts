@@ -1,6 +1,6 @@
 /**
- * What the faults of a program may cost. It is derived from the steps alone, so it stays correct while a program is shrunk.
- * Outside the returned spans, all checks apply.
+ * Derives the tolerated impact of a program's faults from its steps alone, so that it stays correct while the program
+ * is shrunk. Outside the returned spans, all checks apply.
  */
 import type { Impact } from "../../engine-kit/history/event.ts";
 import { describeStep, isFair, type Program, type Step } from "./program.ts";
@@ -13,7 +13,7 @@ export interface ImpactSpan {
   readonly what: string;
 }
 
-/** The time in which a server is of no use to at least one client. */
+/** The time during which a server is unavailable to at least one client. */
 interface Impairment {
   readonly step: Step & { readonly server: number };
   readonly fromMs: number;
@@ -55,7 +55,7 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
   const add = (step: Step, fromMs: number, toMs: number, impact: Impact): void => {
     if (toMs > fromMs) spans.push({ fromMs, toMs, impact, what: describeStep(step) });
   };
-  // What an outage interrupts may stay in the store for a lease, and a restarted majority starts with a quarantine.
+  // An interrupted request may stay in the store for a lease, and a restarted majority starts with a quarantine.
   const outage = (step: Step, fromMs: number, toMs: number): void =>
     add(step, fromMs, toMs + shape.maxTtlMs + quarantineMs, "outage");
   const impairments: Impairment[] = [];
@@ -72,7 +72,7 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
     if (step.do === "demote" || step.do === "rejectLogin" || step.do === "rejectClients" || step.maxSessionMs > 0)
       outage(step, step.atMs, endMs);
     const votelessMs = step.do === "restart" && quarantineMs > 0 ? quarantineMs + 2 * OPERATOR_INTERVAL_MS : 0;
-    // A server that is back has a held lock again only after the holder's next renewal.
+    // A restarted server stores a held lock again only after the holder's next renewal.
     const restoreMs = servers > 1 && failoverMs === 0 ? longestLeaseMs(steps, shape) / 3 : 0;
     impairments.push({ step, fromMs: step.atMs, toMs: endMs + votelessMs + restoreMs });
   }

@@ -1,4 +1,6 @@
-/** TCP connections between simulated processes: messages keep their order, and a lost one is the last that is sent. */
+/**
+ * TCP connections between simulated processes. Messages keep their order, and nothing is delivered after a lost one.
+ */
 import type { Weather } from "../../engine-kit/simulation/network.ts";
 import type { SimulatedProcess, World } from "../../engine-kit/simulation/world.ts";
 

@@ -1,4 +1,4 @@
-/** Sees the whole world. It compares the holders with the queue rule after every event, and records the history. */
+/** Observes all processes. After every event, it checks the holders against the queue rule and records the history. */
 import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 import { type HeldLock, LockLostError } from "../../src/index.ts";
 import { assemble } from "../../engine-kit/history/assemble.ts";

@@ -30,7 +30,7 @@ function sleep(process: SimulatedProcess, ms: number): Promise<void> {
   return new Promise((resolve) => process.after(ms, resolve));
 }
 
-/** Renews what is gone already, as a watchdog that looks at the key and not at the owner. */
+/** Renews a lock that has already been lost, like a watchdog that checks the key but not its owner. */
 export function renewsWhatIsGone(): Plant {
   const lastToken = new Map<string, bigint>();
   return (store) =>
@@ -51,7 +51,7 @@ export function renewsWhatIsGone(): Plant {
     });
 }
 
-/** Promises a lease of twice the length that it keeps. */
+/** Reports a lease twice as long as the one that it stores. */
 export const promisesTooMuch: Plant = (store) =>
   altered(store, {
     request: (ask) => store.request({ ...ask, ttlMs: ask.ttlMs / 2 }).then(doubled),
@@ -63,7 +63,7 @@ function doubled(answer: Answer): Answer {
   return answer.state === "held" ? { ...answer, ttlMs: answer.ttlMs * 2 } : answer;
 }
 
-/** Every third release is none: an orphaned watchdog goes on renewing. */
+/** Drops every third release, so an orphaned watchdog keeps renewing. */
 export function forgetsToRelease(): Plant {
   let calls = 0;
   return (store) =>
@@ -78,17 +78,17 @@ export function forgetsToRelease(): Plant {
     });
 }
 
-/** One permit more than there are. */
+/** Grants one permit too many. */
 export const givesOnePermitTooMany: Plant = (store) =>
   altered(store, { request: (ask) => store.request(ask.mode === "shared" ? { ...ask, limit: ask.limit + 1 } : ask) });
 
-/** Writers are let in as readers. */
+/** Treats writers as readers. */
 export const letsWritersShare: Plant = (store) =>
   altered(store, {
     request: (ask) => store.request({ ...ask, mode: "shared", limit: ask.mode === "shared" ? ask.limit : Infinity }),
   });
 
-/** A release goes by the name alone: whoever holds it now loses it. */
+/** Releases by name alone, which removes the current holder's lock. */
 export function releasesWhoeverHolds(): Plant {
   const holders = new Map<string, string>();
   return (store) =>
@@ -105,7 +105,7 @@ export function releasesWhoeverHolds(): Plant {
     });
 }
 
-/** A waiter is forgotten when it gives up: it stays in the queue and is renewed on. */
+/** Does not withdraw a canceled waiter, which stays in the queue and is still renewed. */
 export const neverWithdraws: Plant = (store) =>
   altered(store, {
     withdraw: async (name, requestId) => {
@@ -116,7 +116,7 @@ export const neverWithdraws: Plant = (store) =>
     },
   });
 
-/** Goes on with a lock that was handed over, whoever has taken it over already. */
+/** Takes over a transferred lock even if another client already has. */
 export function takesOverTwice(): Plant {
   const taken = new Map<bigint, bigint>();
   return (store) =>

@@ -1,4 +1,4 @@
-/** Plays a program in a world. The same program always has the same outcome. */
+/** Runs a program in a world. The same program always has the same outcome. */
 import { connect } from "../../src/index.ts";
 import type { HistoryEvent } from "../../engine-kit/history/index.ts";
 import { SimulatedProcess, World } from "../../engine-kit/simulation/world.ts";

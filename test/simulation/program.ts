@@ -76,7 +76,7 @@ export interface Setup {
   readonly aliases?: boolean;
   /** The clients use `holdfast/redlock` only. */
   readonly compat?: boolean;
-  /** ZooKeeper: one DNS name stands for all members. */
+  /** ZooKeeper: one DNS name resolves to all members. */
   readonly oneName?: boolean;
   readonly unfair?: boolean;
 }

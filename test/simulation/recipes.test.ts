@@ -1,6 +1,6 @@
 /**
- * The recipes on the simulated engine against the pure rule, in programs that fast-check draws and shrinks: whatever the
- * network does, those who hold are such as the rule lets in together, and in the end everything is free.
+ * Checks the recipes on the simulated engine against the queue rule, with programs that fast-check generates and
+ * shrinks. Under any network faults, concurrent holders are compatible, and all locks end up free.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -64,7 +64,7 @@ const weather: fc.Arbitrary<Weather> = fc.record({
   slowMs: fc.constant(150),
 });
 
-/** `size`: about how many steps. */
+/** `size` is the approximate number of steps. */
 function programs(size: number): fc.Arbitrary<Program> {
   const steps = fc.array(step, { minLength: 1, maxLength: size, size: "max" });
   return fc.record({ seed: fc.integer({ min: 1, max: 2 ** 30 }), weather, steps });

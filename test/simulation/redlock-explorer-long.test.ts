@@ -1,4 +1,4 @@
-/** The cases of redlock-explorer.test.ts that have most interleavings: up to a million states each. */
+/** The cases of redlock-explorer.test.ts with the most interleavings, up to a million states each. */
 import { test } from "node:test";
 import { LeaseModel } from "./redlock/lease-model.ts";
 import { MemberModel } from "./redlock/member-model.ts";

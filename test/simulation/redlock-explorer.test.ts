@@ -1,6 +1,6 @@
 /**
- * Every interleaving of small cases of redlock: with the rules as they are nothing breaks, with a planted mistake it does. Larger
- * cases: redlock-explorer-long.test.ts and `node scripts/explore-redlock.ts`.
+ * Explores every interleaving of small Redlock cases. The real rules violate nothing, and each injected bug is found.
+ * For larger cases, see redlock-explorer-long.test.ts and `node scripts/explore-redlock.ts`.
  */
 import { test } from "node:test";
 import { LeaseModel } from "./redlock/lease-model.ts";

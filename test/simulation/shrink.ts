@@ -1,9 +1,9 @@
-/** Makes a failing program as short as it gets. */
+/** Shrinks a failing program. */
 import type { Program, Step } from "./program.ts";
 
 /**
- * Leaves out as many steps as it can while `fails` still says so: halves first, then ever smaller pieces, then single ones.
- * Source: delta debugging ("ddmin") by A. Zeller and R. Hildebrandt. At most `mostRuns` runs.
+ * Removes as many steps as possible while `fails` holds: first halves, then smaller pieces, then single steps. Source:
+ * delta debugging ("ddmin") by A. Zeller and R. Hildebrandt. Makes at most `mostRuns` runs.
  */
 export async function shrink(
   program: Program,

@@ -1,4 +1,4 @@
-/** Watches a queue from the server's side and compares every change with the pure rule. */
+/** Observes a queue on the server and checks every change against the queue rule. */
 import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 
 export interface Standing extends Wish {
@@ -8,7 +8,7 @@ export interface Standing extends Wish {
   readonly expiresAtMs: number;
 }
 
-/** The request id of a hold that only its minimum hold keeps: it has its token still, and is no request any more. */
+/** The request ID of a released entry in its minimum hold, which still has its token. */
 export const keptId = (token: bigint | undefined): string => `kept ${token}`;
 
 interface Before {
@@ -19,7 +19,7 @@ interface Before {
 export class Witness {
   readonly #before = new Map<string, Before>();
 
-  /** The queue of `name` is now `queue`, one verb after the last look. Returns what is against the rule. */
+  /** Checks the state of `name` one operation after the previous check. Returns the violations of the rule. */
   look(name: string, queue: readonly Standing[], nowMs: number): string[] {
     const before = this.#before.get(name) ?? { queue: [], lastToken: 0n };
     const wrong = [...compare(before, queue, nowMs)].map((text) => `${text} in ${name}`);
@@ -31,7 +31,7 @@ export class Witness {
 }
 
 function* compare({ queue: earlier, lastToken }: Before, queue: readonly Standing[], nowMs: number): Generator<string> {
-  // Whoever had run out and stands here again has queued anew, perhaps by a late repetition of its own request.
+  // An expired request that reappears has queued again, possibly through a late duplicate.
   const alive = (position: number): boolean => (earlier[position]?.expiresAtMs ?? -Infinity) > nowMs;
   const positions = new Map(
     earlier.flatMap(({ requestId }, position) => (alive(position) ? [[requestId, position] as const] : [])),
@@ -44,7 +44,7 @@ function* compare({ queue: earlier, lastToken }: Before, queue: readonly Standin
   let heldBefore = 0;
   for (const [index, { requestId, token }] of queue.entries()) {
     const former = earlier[index];
-    // A hold that was handed over: another request stands where it stood.
+    // A transferred hold: another request has taken its position.
     const isTakenOver =
       token !== undefined && former?.token !== undefined && alive(index) && !present.has(former.requestId);
     const position =

@@ -1,4 +1,6 @@
-/** What the clients do. Each workload draws its steps without regard to the others, the conditions or the checks. */
+/**
+ * The clients' workloads. Each generates its steps independently of the other workloads, the conditions and the checks.
+ */
 import { CLIENTS, type Draw } from "./draw.ts";
 import type { LockStep, Step } from "./program.ts";
 

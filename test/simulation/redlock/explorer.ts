@@ -1,28 +1,31 @@
 /**
- * Visits every state that a model can reach, breadth first, so that a violation comes with a shortest way to it. States are
- * short byte strings; of those already seen 64 bits of a hash are kept (two states in a billion billion fall together).
+ * Visits every reachable state of a model breadth first, so that a violation comes with a shortest trace. States are
+ * short byte strings. Visited states are stored as 64-bit hashes, so a collision is possible but very unlikely.
  */
-/** `step`: what happened, as a number that the model can put into words. `violation`: the promise that it broke. */
+/**
+ * `step` encodes the transition as a number that the model can describe. `violation` names the guarantee that it
+ * violated.
+ */
 export type Emit = (next: Uint8Array, step: number, violation?: string) => void;
 
 export interface Model {
-  /** Bytes of a state. */
+  /** The size of a state in bytes. */
   readonly size: number;
   initial(): Uint8Array;
-  /** Calls `emit` for every state that one step leads to; the bytes may be reused afterwards. */
+  /** Calls `emit` for each successor state. The bytes may be reused afterwards. */
   steps(state: Uint8Array, emit: Emit): void;
   label(step: number): string;
-  /** The same state with interchangeable parts in a fixed order, or the state itself. */
+  /** Returns the canonical form of the state, with interchangeable parts sorted, or the state itself. */
   canonical(state: Uint8Array): Uint8Array;
   describe(state: Uint8Array): string;
 }
 
 export interface Exploration {
   readonly states: number;
-  /** False: there were more states than allowed, the rest was not looked at. */
+  /** False if the state limit was reached before the search was complete. */
   readonly complete: boolean;
   readonly violation: string | undefined;
-  /** How the violation comes about, one text for each step. */
+  /** The trace to the violation, one string per step. */
   readonly trace: readonly string[];
 }
 
@@ -36,7 +39,7 @@ export function explore(model: Model, mostStates = 5_000_000): Exploration {
   const emit: Emit = (next, step, wrong) => {
     if (violation !== undefined) return;
     const canonical = model.canonical(next);
-    // The state that breaks the promise is kept even if it was reached before: it is the last one.
+    // A violating state is kept even if it was visited before, because it ends the trace.
     if (!seen.add(canonical) && wrong === undefined) return;
     states.push(canonical, current, step);
     violation = wrong;
@@ -115,7 +118,7 @@ class HashSet {
     this.#high = new Uint32Array(1 << this.#bits);
   }
 
-  /** False when it was there. */
+  /** Returns false if the state was already present. */
   add(state: Uint8Array): boolean {
     let low = 0x811c9dc5;
     let high = 0x9e3779b9;

@@ -1,8 +1,8 @@
 /**
- * The leases of redlock as a model with a clock that ticks: ballots, renewals that set the lock again on nodes that have lost
- * it, late messages and lost replies, nodes that crash and forget, the quarantine, and clocks that jump.
+ * A discrete-time model of Redlock's leases: ballots, renewals that restore the lock on nodes that have lost it,
+ * delayed messages, lost replies, crashes with data loss, the quarantine and clock jumps.
  *
- * Promise: two holders are never inside their deadlines at the same time, and nobody goes on holding after another has
+ * Invariant: two holders are never within their deadlines at the same time, and no client keeps a lock that another has
  * held in between.
  */
 import type { Emit, Model } from "./explorer.ts";
@@ -10,21 +10,24 @@ import type { Emit, Model } from "./explorer.ts";
 export interface LeaseOptions {
   readonly nodes: number;
   readonly ballots: number;
-  /** The lease, in ticks; its holder counts on one tick less. Default 3. */
+  /** The lease in ticks. Its holder relies on one tick less. Default: 3. */
   readonly lease?: number;
-  /** How many rounds of renewal the first ballot may begin. */
+  /** The number of renewal rounds that the first ballot may start. */
   readonly renewals?: number;
   /**
-   * Whose "held" counts in a round that ends after the deadline. "right": nodes that voted, and have said "held"
-   * in every round. Mistakes: "anybody"; "heard": all but those that said that they set the lock again (a reply may be
-   * lost).
+   * Which "held" replies count in a round that ends after the deadline. "right": those of nodes that voted and
+   * confirmed every round. Injected bugs: "anybody", and "heard", which excludes only nodes known to have restored the
+   * lock, although such a reply may be lost.
    */
   readonly confirming?: "right" | "anybody" | "heard";
-  /** How many nodes may crash and forget everything. */
+  /** The number of nodes that may crash and lose their data. */
   readonly crashes?: number;
-  /** How many ticks such a node stays without a vote. Default: the lease. */
+  /** The quarantine of such a node, in ticks. Default: the lease. */
   readonly quarantine?: number;
-  /** How many times a node's clock may jump past the end of its lease. The guard is not in this model: one is a mistake. */
+  /**
+   * How often a node's clock may jump past the end of its lease. The model has no clock guard, so any jump is an
+   * injected bug.
+   */
   readonly jumps?: number;
 }
 
@@ -58,20 +61,20 @@ const [TAKEN_OFF, RESTARTED, JUMPS] = [10, 11, 12];
 const GLOBALS = 3;
 const CRASHES = 0;
 const JUMPS_LEFT = 1;
-const WINNER = 2; // who won last, plus one
+const WINNER = 2; // the last winner, plus one
 const BALLOT = 5;
 const PHASE = 0;
 const ELAPSED = 1; // since it was sent
-const LEFT = 2; // of what its holder counts on
-const ROUND = 3; // ticks since the renewal was sent, plus one; 0: none under way
-const ROUNDS = 4; // renewals that it may still begin
+const LEFT = 2; // of the lease that its holder relies on
+const ROUND = 3; // ticks since the renewal was sent, plus one; 0 if none is in flight
+const ROUNDS = 4; // remaining renewals
 const NODE = 3;
 const OWNER = 0;
 const EXPIRY = 1; // ticks left
 const QUARANTINE = 2;
 const MESSAGE = 3;
 const ASK = 0; // NONE, SENT, SILENT or VOTED
-const RENEW = 1; // NONE, SENT, SILENT, VOTED (it was there) or JOINED (it was set again)
+const RENEW = 1; // NONE, SENT, SILENT, VOTED (the lock existed) or JOINED (it was restored)
 const UNSURE = 2; // it may have lost the lock and set it again
 const NONE = 0;
 const SENT = 1;
@@ -149,7 +152,7 @@ export class LeaseModel implements Model {
       next.fill(0, at, at + BALLOT);
       next[at + PHASE] = OVER;
       for (let node = 0; node < nodes; node++) {
-        // What is under way stays under way: it may be carried out late.
+        // Messages in flight remain, and may be applied late.
         const message = this.#message(ballot, node);
         if (byte(next, message + ASK) !== SENT) next[message + ASK] = NONE;
         if (byte(next, message + RENEW) !== SENT) next[message + RENEW] = NONE;
@@ -173,7 +176,7 @@ export class LeaseModel implements Model {
       return;
     }
     const next = this.#begin(state);
-    // While the lease runs, nobody else can have held the lock since the last round.
+    // During the lease, no other client can have held the lock since the last round.
     const running = byte(state, at + LEFT) > 0;
     let confirming = 0;
     const { confirming: rule } = this.#options;
@@ -245,7 +248,7 @@ export class LeaseModel implements Model {
       next[CRASHES] = byte(next, CRASHES) - 1;
       this.#free(next, node);
       next[at + QUARANTINE] = quarantine;
-      // A restart breaks every connection: what is under way is never carried out.
+      // A restart closes every connection, so messages in flight are never applied.
       for (let ballot = 0; ballot < this.#options.ballots; ballot++) {
         for (const field of [ASK, RENEW]) {
           const message = this.#message(ballot, node) + field;
@@ -313,7 +316,7 @@ export class LeaseModel implements Model {
     return count;
   }
 
-  /** Nodes are alike: sorted by what is known of them. */
+  /** Nodes are interchangeable, so they are sorted by their state. */
   canonical(state: Uint8Array): Uint8Array {
     const order = this.#order;
     let moved = false;

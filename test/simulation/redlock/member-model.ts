@@ -1,9 +1,9 @@
 /**
- * Servers of redlock that are replaced while clients with the old and with the new list of servers lock the same name. Each position
- * has a first server, and a second one that may take its place; lists of members are written on one node after the other, in any
- * order, and may be left half-written.
+ * A model of replacing Redlock nodes while clients with the old and the new node list lock the same name. Each position
+ * has an original server and a possible replacement. Member lists are written to the nodes in any order, and a write
+ * may stay incomplete.
  *
- * Promise: no two requests hold the lock at once.
+ * Invariant: no two requests hold the lock at once.
  */
 import type { Emit, Model } from "./explorer.ts";
 
@@ -11,13 +11,13 @@ export interface MemberOptions {
   readonly nodes: number;
   /** Positions whose servers are replaced. */
   readonly replaced: readonly number[];
-  /** For each request, the positions where its client knows the new server; elsewhere it knows the first one. */
+  /** For each request, the positions at which its client knows the replacement instead of the original server. */
   readonly clients: readonly (readonly number[])[];
-  /** False, a mistake: servers vote whatever list the client has. */
+  /** False injects a bug: servers vote regardless of the client's list. */
   readonly listChecked?: boolean;
   /**
-   * When the new server may vote. "right": a majority has had the new list since before every lease that still runs. Mistakes:
-   * "one": a single node has; "at-once": without waiting for leases.
+   * When the new server may vote. "right": a majority has had the new list since before every current lease. Injected
+   * bugs: "one", where a single node suffices, and "at-once", which does not wait for leases.
    */
   readonly admission?: "right" | "one" | "at-once";
 }
@@ -47,7 +47,7 @@ const [BEGINS, GRANTED, ENDS, ASK_LOST, ASKS, RENEWS, TAKEN_OFF, TOLD, WAITS, AD
 const REQUEST = 4;
 const PHASE = 0;
 const LIST = 1; // bit set of positions with the new server
-const ASKED = 2; // bit set of positions whose servers have carried out the question
+const ASKED = 2; // bit set of positions whose servers have applied the request
 const VOTES = 3; // bit set of positions from which votes arrived
 const SERVER = 3;
 const OWNER = 0;
@@ -55,7 +55,7 @@ const MAY_VOTE = 1;
 const KNOWN = 2; // its list
 const POSITION = 2;
 const WAITING = 0;
-const AWAITED = 1; // bit set of requests whose leases may rest on a vote of the former server
+const AWAITED = 1; // bit set of requests whose leases may depend on a vote of the former server
 
 export class MemberModel implements Model {
   readonly size: number;
@@ -129,7 +129,7 @@ export class MemberModel implements Model {
     emit(next, code(ASKS, request, server, 0));
   }
 
-  /** A renewal needs a majority as well. Afterwards the lease rests on these votes, no longer on the first ones. */
+  /** A renewal also needs a majority. Afterwards the lease depends on these votes instead of the original ones. */
   #renew(state: Uint8Array, request: number, list: number, emit: Emit): void {
     const voters = this.#serversOf(request).filter((server) => this.#votesFor(state, request, server, list));
     if (voters.length < this.#quorum) return;
@@ -218,7 +218,7 @@ export class MemberModel implements Model {
     );
   }
 
-  /** What its servers say at the moment. Lists may be out of date by the time they are used. */
+  /** The servers' current lists, which may be out of date by the time they are used. */
   #listsKnownTo(state: Uint8Array, request: number): Set<number> {
     const voters = this.#serversOf(request).filter((server) => byte(state, this.#server(server) + MAY_VOTE) === 1);
     return new Set(voters.map((server) => byte(state, this.#server(server) + KNOWN)));

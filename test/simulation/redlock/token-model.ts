@@ -1,30 +1,31 @@
 /**
- * The token rule of redlock as a model: several ballots over a few nodes, with messages that come late, in any order, twice or
- * never, replies that get lost, locks that vanish at any moment (so expiry, release, clocks that jump and eviction are
- * all in it), and nodes that crash and come back with or without their memory.
+ * A model of Redlock's token rule, with several ballots on a few nodes. Messages can be delayed, reordered, duplicated
+ * or lost. Locks can vanish at any time, which covers expiry, release, clock jumps and eviction. Nodes can crash and
+ * restart with or without their data.
  *
- * Promise: no token is granted twice, and every token is above all those granted before its ballot began.
+ * Invariant: no token is granted twice, and every token exceeds all those granted before its ballot began.
  */
 import type { Emit, Model } from "./explorer.ts";
 
 export interface TokenOptions {
   readonly nodes: number;
   readonly ballots: number;
-  /** What each ballot proposes; missing ones propose nothing. */
+  /** The proposal of each ballot. A ballot without an entry proposes nothing. */
   readonly proposals?: readonly number[];
-  /** How many nodes may crash, and whether they then forget everything. */
+  /** The number of nodes that may crash, and whether they lose their data. */
   readonly crashes?: number;
   readonly forgetful?: boolean;
-  /** How many messages may be carried out once more. */
+  /** The number of messages that may be duplicated. */
   readonly repeats?: number;
   /** How often a holder may set its lock again on a node that has lost it. */
   readonly joins?: number;
-  /** "none": tokens are not raised; "careless": raised without asking C < t. Both are mistakes. */
+  /** Injected bugs. "none": tokens are not raised. "careless": they are raised without checking C < t. */
   readonly raise?: "right" | "none" | "careless";
   /**
-   * "right": once the ballots that were under way are over, with the counters of a quorum. Mistakes: "early": at once, with the
-   * counters of a quorum; "one": those of one node; "at-once": votes right after the restart, from zero.
-   * "together": two nodes are restarted at once. When fewer than a quorum may vote, all start again with the highest counter.
+   * When a restarted node votes again. "right": after the ballots in flight have ended, with the counters of a quorum.
+   * Injected bugs: "early" (immediately, with the counters of a quorum), "one" (with those of one node) and "at-once"
+   * (immediately, from zero). With "together", two nodes restart at once; if fewer than a quorum may vote, all resume
+   * with the highest counter.
    */
   readonly readmission?: "right" | "early" | "one" | "at-once" | "together";
 }
@@ -60,7 +61,7 @@ const [BEGINS, COUNTS, WINS, GIVES_UP, ASK_LOST, ASKS, ASKS_AGAIN, RAISE_LOST, R
 ];
 const [VANISHES, RESTARTED, IS_ADMITTED, IS_READ, START_AGAIN] = [11, 12, 13, 14, 15];
 
-/** Where things stand in a state: globals, then the ballots, then the nodes with the messages between both. */
+/** The layout of a state: globals, ballots, and then the nodes with their messages. */
 const GLOBALS = 6;
 const HIGHEST = 0;
 const CRASHES = 1;
@@ -76,15 +77,15 @@ const OWNER = 0;
 const COUNTER = 1;
 const ADMITTED = 2;
 const LIFE = 3;
-const AWAITED = 4; // bit set of ballots that were under way when it crashed
+const AWAITED = 4; // bit set of ballots that were in flight when it crashed
 const READ = 5; // bit set of nodes whose counters were read
 const READ_MAX = 6;
 const MESSAGE = 5;
-const ASK = 0; // 0: not sent, SENT: under way, DONE: carried out or lost
+const ASK = 0; // 0: not sent, SENT: in flight, DONE: applied or lost
 const VOTE = 1; // the counter in the reply that arrived
 const RAISE = 2;
 const ACCEPTED = 3;
-const SENT_TO = 4; // the life of the node that it was sent to
+const SENT_TO = 4; // the incarnation of the node that it was sent to
 const SENT = 1;
 const DONE = 2;
 const MOST_TOKEN = 15;
@@ -259,7 +260,7 @@ export class TokenModel implements Model {
     }
   }
 
-  /** Only when fewer than a quorum may vote, and the waits of all the others are over. */
+  /** Applies only if fewer than a quorum may vote and all other quarantines have ended. */
   #startAgain(state: Uint8Array, emit: Emit): boolean {
     const nodes = Array.from({ length: this.#options.nodes }, (_, node) => node);
     const waiting = nodes.filter((node) => !this.#votes(state, node));
@@ -351,7 +352,7 @@ export class TokenModel implements Model {
     return undefined;
   }
 
-  /** What the client knew is forgotten; what is under way stays under way. */
+  /** The client's state is cleared, but messages in flight remain. */
   #end(next: Uint8Array, ballot: number, phase: number): void {
     next[this.#ballot(ballot) + PHASE] = phase;
     next[this.#ballot(ballot) + FLOOR] = 0;
@@ -380,7 +381,7 @@ export class TokenModel implements Model {
     }
   }
 
-  /** The quarantine is longer than any ballot may take: those that were under way are over when it ends. */
+  /** The quarantine outlasts any ballot, so the ballots that were in flight have ended by then. */
   #waitIsOver(state: Uint8Array, node: number): boolean {
     if (this.#options.readmission === "early") return true;
     const awaited = byte(state, this.#node(node) + AWAITED);
@@ -391,7 +392,7 @@ export class TokenModel implements Model {
     return true;
   }
 
-  /** Nodes are alike: sorted by what is known of them. */
+  /** Nodes are interchangeable, so they are sorted by their state. */
   canonical(state: Uint8Array): Uint8Array {
     const order = this.#order;
     let moved = false;

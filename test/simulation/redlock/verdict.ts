@@ -1,4 +1,4 @@
-/** What a test expects of a model: that nothing breaks in any interleaving, or that a planted mistake shows. */
+/** Assertions about a model: no interleaving violates its invariant, or an injected bug is found. */
 import assert from "node:assert/strict";
 import { explore, type Model } from "./explorer.ts";
 
@@ -6,7 +6,7 @@ export function holds(model: Model, atLeast: number): void {
   const { states, complete, violation, trace } = explore(model);
   assert.equal(violation, undefined, trace.join("\n"));
   assert.ok(complete, `${states} states and no end`);
-  // A model in which next to nothing can happen proves next to nothing.
+  // A model with very few reachable states would pass trivially.
   assert.ok(states >= atLeast, `only ${states} states`);
 }
 

@@ -9,7 +9,7 @@ import { SimulatedRedis } from "../redis/server.ts";
 import { DRIFT, type Setting, type SettingKind, type Shape } from "../setting.ts";
 
 const SHORT_SETTINGS = { maxTtlMs: 300, nodeTimeoutMs: 20, maxClockSkewMs: 50 };
-/** The clock guard takes a drift of `maxClockSkewMs` within two quarantines for a jump, which is 0.2% by default. */
+/** The clock guard treats a drift of `maxClockSkewMs` within two quarantines as a jump. That is 0.2% by default. */
 const SYNCHRONIZED_DRIFT = 0.000_05;
 const FAULTS = ["busy", "reset", "deafen", "stall", "partition", "restart", "rejectLogin", "rejectClients"];
 
