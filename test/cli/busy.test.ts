@@ -32,7 +32,7 @@ function run(...words: readonly string[]): Running {
 
 const BUSY = /^holdfast: busy is busy: held by [^ ]+:\d+ since \d{4}-\d\d-\d\dT[\d:]+Z\n$/;
 
-test("75: busy, with one line that says who holds it; -E sets another code; -q is silent", async () => {
+test("75: a busy lock prints one line that names the holder; -E changes the code; -q is silent", async () => {
   const lock = await locks.acquire("busy");
   const plain = await run("busy", "--no-wait", "--", "echo", "ran").finished;
   assert.equal(plain.code, 75);
@@ -70,7 +70,7 @@ test("by default it waits indefinitely, and silently without a terminal", async 
   assert.deepEqual([code, stdout, stderr], [0, "ran\n", ""]);
 });
 
-test("on a terminal a wait of a second is explained", async () => {
+test("on a terminal, a wait of a second is reported", async () => {
   const lock = await locks.acquire("explained");
   const terminal = new Terminal({ HOLDFAST_URL: url });
   terminal.line(`${HOLDFAST} run explained -- echo ran`);
@@ -80,7 +80,7 @@ test("on a terminal a wait of a second is explained", async () => {
   await terminal.leave();
 });
 
-test("--once: silent and 0 when busy, and the name stays taken after the job has ended", async () => {
+test("--once exits silently with 0 when busy, and keeps the name reserved after the job", async () => {
   const marker = join(directory.path, "marker");
   const first = await run("tick", "--once", "1h", "-c", `echo x >>'${marker}'`).finished;
   assert.deepEqual([first.code, first.stderr], [0, ""]);

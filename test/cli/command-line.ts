@@ -1,4 +1,4 @@
-/** Runs the command line as real processes, and looks at the processes that it starts. */
+/** Runs the CLI as real processes, and inspects the processes that it starts. */
 import assert from "node:assert/strict";
 import { spawn, type ChildProcess, type StdioOptions } from "node:child_process";
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
@@ -19,7 +19,7 @@ export interface Finished {
 
 export interface RunSettings {
   readonly env?: Readonly<Record<string, string | undefined>>;
-  /** What COMMAND reads; then the end of the file. Default: nothing. */
+  /** COMMAND's standard input, followed by end of file. Default: empty. */
   readonly input?: string;
   readonly stdio?: StdioOptions;
   readonly cwd?: string;
@@ -37,7 +37,7 @@ after(() => {
   rmSync(home, { recursive: true, force: true });
 });
 
-/** A process whose output is kept, and that does not outlive the test. */
+/** A process whose output is captured, and which does not outlive the test. */
 export class Running {
   readonly child: ChildProcess;
   readonly finished: Promise<Finished>;
@@ -82,7 +82,7 @@ export class Running {
   }
 }
 
-/** `holdfast ...words`, with locks in memory unless told otherwise. */
+/** Runs `holdfast ...words`, by default with the memory engine. */
 export function holdfast(words: readonly string[], settings: RunSettings = {}): Running {
   return start(process.execPath, [MAIN, ...words], settings);
 }
@@ -90,14 +90,14 @@ export function holdfast(words: readonly string[], settings: RunSettings = {}): 
 export function start(command: string, words: readonly string[], settings: RunSettings = {}): Running {
   const { env = {}, input, stdio = ["pipe", "pipe", "pipe"], cwd } = settings;
   const child = spawn(command, words, { stdio, cwd, env: cleanEnvironment(env) });
-  child.stdin?.on("error", () => {}); // nobody reads it
+  child.stdin?.on("error", () => {}); // the process may not read it
   child.stdin?.end(input ?? "");
   return new Running(child);
 }
 
 /** A minimal environment that is independent of the developer's settings, plus `added`. */
 export function cleanEnvironment(added: Readonly<Record<string, string | undefined>>): NodeJS.ProcessEnv {
-  // NODE_OPTIONS: Node 22 runs TypeScript only when told to.
+  // Node 22 needs NODE_OPTIONS to run TypeScript.
   const names = ["PATH", "USER", "TMPDIR", "LANG", "NODE_OPTIONS", "NODE_COMPILE_CACHE"];
   const kept = Object.fromEntries(names.map((name) => [name, process.env[name]]));
   const merged = { ...kept, HOME: home, LOCALAPPDATA: home, HOLDFAST_URL: "memory:", ...added };
@@ -132,7 +132,7 @@ export function stateOf(pid: number): string | undefined {
   }
 }
 
-/** Whether the process can still do something: it is there and is not a zombie. */
+/** Whether the process exists and is not a zombie. */
 export function lives(pid: number): boolean {
   const state = stateOf(pid);
   return state !== undefined && state !== "Z" && state !== "X";

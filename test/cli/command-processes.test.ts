@@ -18,7 +18,7 @@ test("a group that contains only zombies is considered gone", async () => {
   await parent.finished;
 });
 
-test("a group with a member that runs is not gone", async () => {
+test("a group with a running member is not considered gone", async () => {
   const parent = start("/bin/sh", ["-c", 'setsid sh -c "echo \\$\\$; exec sleep 60" & exec sleep 60']);
   const leader = await parent.commandPid();
   const group = new ProcessSession(leader);

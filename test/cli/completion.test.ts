@@ -97,7 +97,7 @@ test("zsh", async () => {
   requireScript();
   await installed("zsh");
   const path = await script("zsh");
-  // Completion in zsh works only at a prompt, so one is made: the keys go in, the line that zsh makes of them comes out.
+  // zsh completes only at a prompt, so the test types into an interactive shell and reads the completed line.
   const shell = "zsh -f -i";
   const terminal = new Running(
     spawn("script", ["-q", "-e", "-c", shell, "/dev/null"], {
@@ -108,7 +108,7 @@ test("zsh", async () => {
   const type = (keys: string): void => void terminal.child.stdin?.write(keys);
   type(`PS1='> '; autoload -Uz compinit; compinit -u -d '${directory.path}/dump'; . '${path}'; echo rea""dy\n`);
   await terminal.shows(/^ready\r$/m);
-  // In front of what it shows stands `: `, so that the line does nothing but stand there when Enter is pressed.
+  // The line is prefixed with `: `, so that pressing Enter runs nothing.
   for (const [typed, completed] of [
     ["holdfast comp\tz\t", "holdfast completion zsh"],
     ["holdfast run x --ma\t1m", "holdfast run x --max-hold=1m"],

@@ -8,7 +8,7 @@ import { count, SeededRandom } from "./counting.ts";
 
 requireFacility("linux");
 
-test("eight processes, each several runs: every increment counts", async () => {
+test("no increment is lost among eight processes with several runs each", async () => {
   const directory = await folder("counting");
   const { number } = await count({ directory: directory.path, main: MAIN, workers: 8, times: 3 });
   assert.equal(number, 24);

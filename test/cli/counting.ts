@@ -1,4 +1,4 @@
-/** Many runs of `holdfast run counter` that add one to a number in a file, undisturbed or while holders are killed. */
+/** Increments a number in a file with many runs of `holdfast run counter`, optionally while killing holders. */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,13 +13,13 @@ export interface Counting {
   readonly main: string;
   /** The number of concurrent processes. */
   readonly workers: number;
-  /** Runs of each, one after the other. */
+  /** The number of sequential runs per process. */
   readonly times: number;
-  /** Kills holders in the middle of their work when given. */
+  /** If set, holders are killed in the middle of their work. */
   readonly random?: SeededRandom;
 }
 
-/** The same numbers for the same seed (xorshift32). */
+/** A seeded random number generator (xorshift32). */
 export class SeededRandom {
   #state: number;
 
@@ -27,7 +27,7 @@ export class SeededRandom {
     this.#state = seed >>> 0 || 1;
   }
 
-  /** A whole number from 0 to `limit` - 1. */
+  /** An integer from 0 to `limit` - 1. */
   below(limit: number): number {
     this.#state ^= this.#state << 13;
     this.#state ^= this.#state >>> 17;
@@ -39,12 +39,12 @@ export class SeededRandom {
 export interface Counted {
   readonly number: number;
   readonly kills: Readonly<Record<Victim, number>>;
-  /** From each kill to the next holder's beginning, in ms. */
+  /** The time from each kill to the next holder's start, in ms. */
   readonly handOffs: readonly HandOff[];
 }
 
 type Victim = "nobody" | "command" | "supervisor" | "both";
-/** From a kill until the next COMMAND has begun. */
+/** The time from a kill until the next COMMAND starts. */
 interface HandOff {
   readonly victim: Victim;
   readonly ms: number;
@@ -127,6 +127,6 @@ function kill(run: Running, command: number, victim: Victim): void {
   try {
     process.kill(command, "SIGKILL");
   } catch {
-    // It has just ended by itself.
+    // The process has already exited.
   }
 }

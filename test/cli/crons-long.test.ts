@@ -1,4 +1,4 @@
-/** `--once` with many crons. With the full distances: `node test/cli/long-runs.ts crons`. */
+/** `--once` with many cron daemons. For the full clock skew, run `node test/cli/long-runs.ts crons`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";

@@ -1,4 +1,7 @@
-/** As many crons as there are machines, each with a wall clock of its own (libfaketime), start the same job with `--once`. */
+/**
+ * Simulates one cron daemon per machine, each with its own wall clock (libfaketime). All start the same job with
+ * `--once`.
+ */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -9,7 +12,7 @@ export interface Crons {
   readonly directory: string;
   readonly main: string;
   readonly crons: number;
-  /** How far their clocks are apart. */
+  /** The skew between their clocks. */
   readonly apartMs: number;
   readonly everyMs: number;
   readonly ticks: number;
@@ -24,7 +27,7 @@ export async function runCrons({ directory, main, crons, apartMs, everyMs, ticks
     debian: ["libfaketime"],
   });
   const startMs = performance.now() + apartMs;
-  // Longer than the clocks are apart, shorter than the pause between two ticks.
+  // Longer than the clock skew, and shorter than the interval between ticks.
   const onceSeconds = Math.round((apartMs + everyMs) / 2 / 1_000);
   const work = Array.from({ length: crons }, async (_, cron) => {
     const aheadMs = Math.round((apartMs * cron) / (crons - 1));

@@ -26,7 +26,7 @@ async function bash(line: string): Promise<Finished> {
   return await start("bash", ["-c", line], { cwd: directory.path }).finished;
 }
 
-test("COMMAND keeps the open files of its parent, under their numbers, and none of holdfast's", async () => {
+test("COMMAND inherits its parent's file descriptors under the same numbers, and none of holdfast's", async () => {
   const list = "cat <&3; echo written >/dev/fd/12; ls /proc/self/fd";
   const plain = await bash(`exec 3<in 5>/dev/null 12>out; sh -c '${list}'`);
   const ours = await bash(`exec 3<in 5>/dev/null 12>out; ${SELF} run x -- sh -c '${list}'`);

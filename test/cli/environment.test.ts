@@ -1,4 +1,4 @@
-/** What COMMAND finds in its environment, and where the locks live. */
+/** COMMAND's environment variables, and the selection of the store. */
 import assert from "node:assert/strict";
 import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -42,7 +42,7 @@ test("HOLDFAST_HELD has the names of outer runs too", async () => {
   assert.deepEqual(Object.keys(held), ["outer", "__proto__"]);
 });
 
-test("without a URL the locks are in the user's state directory, for the user alone", async () => {
+test("without a URL, locks are stored privately in the user's state directory", async () => {
   requireFacility("linux");
   const home = join(directory.path, "home");
   const env = { HOME: home, HOLDFAST_URL: undefined };
@@ -57,7 +57,7 @@ test("without a URL the locks are in the user's state directory, for the user al
   assert(existsSync(join(state, "holdfast/locks.db")));
 });
 
-test("busy and --verbose lines say that the default store is this user's on this machine only", async () => {
+test("busy and --verbose messages say that the default store is local to this user and host", async () => {
   const state = join(directory.path, "verbose");
   const env = { HOLDFAST_URL: undefined, XDG_STATE_HOME: state };
   const scope = `(default store, local to this user and host: ${state}/holdfast/locks.db)`;
@@ -71,7 +71,7 @@ test("busy and --verbose lines say that the default store is this user's on this
   assert.equal(verbose.code, 75);
 });
 
-test("--url comes before --url-file before HOLDFAST_URL; a relative XDG_STATE_HOME is ignored", () => {
+test("--url overrides --url-file, which overrides HOLDFAST_URL; a relative XDG_STATE_HOME is ignored", () => {
   const file = join(directory.path, "url");
   writeFileSync(file, "memory:file\n");
   const run = commandNamed("run") ?? assert.fail();

@@ -13,7 +13,7 @@ requireFacility("posix");
 const SELF = `'${process.execPath}' '${MAIN}'`;
 const asRoot = process.getuid?.() === 0 ? [] : ["--map-root-user"];
 
-/** Runs a script with a disk of its own, of 300 kB, at /mnt. `fill` leaves no room on it. */
+/** Runs a script with a private 300 kB file system at /mnt. `fill` uses up its space. */
 async function withSmallDisk(script: string): Promise<Finished> {
   requireFacility("linux", "namespaces");
   const prepare = "mount -t tmpfs -o size=300k none /mnt; fill() { cat /dev/zero >/mnt/fill; } 2>/dev/null";
@@ -21,8 +21,8 @@ async function withSmallDisk(script: string): Promise<Finished> {
   return await start("unshare", [...asRoot, "--mount", "bash", "-c", `${prepare}\n${script}`], { env }).finished;
 }
 
-test("incident 99: the disk fills while COMMAND runs: it is not disturbed, and its exit code does not wait for the lease", async () => {
-  // How much of the last page of the log is free decides which write fails: so from several states.
+test("incident 99: a disk that fills while COMMAND runs neither disturbs it nor delays its exit code", async () => {
+  // The free space in the log's last page determines which write fails, so several states are tested.
   const { stdout } = await withSmallDisk(`
     for before in 1 2 3 4; do
       rm -rf /mnt/*
@@ -33,7 +33,7 @@ test("incident 99: the disk fills while COMMAND runs: it is not disturbed, and i
   assert.equal(stdout, "4\n4\n4\n4\n");
 });
 
-test("incident 99: on a full disk a run says so at once, whichever way it would wait", async () => {
+test("incident 99: on a full disk, a run fails immediately with any waiting option", async () => {
   const { stdout } = await withSmallDisk(`
     for before in 1 2 3 4; do
       rm -rf /mnt/*
@@ -58,7 +58,7 @@ test("a lease that cannot be renewed: COMMAND is stopped, and the reason is the 
   assert.match(stderr, /^holdfast: lock "x" was lost: [^\n]*full\)?; COMMAND was stopped\n$/);
 });
 
-test("incident 101: --store-wait TIME: a store that comes back in time loses no job, one that does not is 69", async () => {
+test("incident 101: --store-wait runs the job if the store recovers in time, and exits with 69 otherwise", async () => {
   const server = await startRedis();
   const env = { HOLDFAST_URL: server.url };
   await server.kill();
@@ -72,7 +72,7 @@ test("incident 101: --store-wait TIME: a store that comes back in time loses no 
   await server.stop();
 });
 
-test("--store-wait ends with a signal, too", async () => {
+test("a signal ends --store-wait", async () => {
   const env = { HOLDFAST_URL: `redis://127.0.0.1:${await freePort()}` };
   const waiting = holdfast(["run", "x", "--store-wait", "1m", "--", "true"], { env });
   await waiting.shows(/retrying/, "stderr");
@@ -80,7 +80,7 @@ test("--store-wait ends with a signal, too", async () => {
   assert.equal((await waiting.finished).signal, "SIGTERM");
 });
 
-test("no home directory, or no more open files: one line that says so, 78", async () => {
+test("a missing home directory or an exhausted file limit prints one line and exits with 78", async () => {
   requireFacility("linux", "namespaces");
   const bare = `env -i PATH="$PATH" ${SELF} run x -- true`;
   const home = await start("unshare", ["--map-user=4242", "sh", "-c", bare]).finished;

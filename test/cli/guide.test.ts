@@ -1,4 +1,4 @@
-/** Every example of the guide to the command line is run, and its output is compared with the guide. */
+/** Runs every example of the CLI guide and compares its output with the guide. */
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -46,7 +46,7 @@ async function shell(line: string, name: string): Promise<{ output: string; code
   return { output: stdout, code };
 }
 
-/** What differs from run to run. */
+/** Masks the parts that differ between runs. */
 function constant(text: string): string {
   return text
     .replaceAll(/\d{16}/g, "TOKEN")
@@ -77,7 +77,7 @@ for (const [at, script] of blocks("sh").entries()) {
   });
 }
 
-test("every line for cron runs", async () => {
+test("every crontab line runs", async () => {
   let ran = 0;
   for (const table of blocks("crontab")) {
     let settings = "";

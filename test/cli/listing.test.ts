@@ -1,4 +1,4 @@
-/** `ls`, `show`, `evict` and `sql`: what they print, to whom. */
+/** The output of `ls`, `show`, `evict` and `sql`. */
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { join } from "node:path";
@@ -47,7 +47,7 @@ async function waitingFor(name: string, count: number): Promise<void> {
   await until(async () => (await locks.query({ name })).pending.length === count, `waiters for ${name}`);
 }
 
-test("--json: one array, tokens as strings, times in ISO 8601; held ones first, then the queue in order", async () => {
+test("--json prints one array with string tokens and ISO 8601 times, holders first and then waiters in order", async () => {
   assert.deepEqual(JSON.parse((await ask("ls", "--json")).stdout), []);
   const none = await ask("ls");
   assert.deepEqual([none.code, none.stdout, none.stderr], [0, "", `holdfast: no locks in ${url}\n`]);
@@ -86,7 +86,7 @@ test("--json: one array, tokens as strings, times in ISO 8601; held ones first, 
   for (const each of waiting) await (await each).release();
 });
 
-test("ls lists what begins with PREFIX, without color or truncation if the output is not a terminal", async () => {
+test("ls filters by PREFIX, without color or truncation if the output is not a terminal", async () => {
   const long = `team:${"x".repeat(200)}`;
   const held = await Promise.all([locks.acquire(long), locks.acquire("team:b"), locks.acquire("other")]);
   const { stdout } = await ask("ls", "team:");
@@ -142,14 +142,14 @@ test("a run is shown by COMMAND's process id, not that of holdfast; HOLDFAST_LAB
   }
 });
 
-test("a name that --once keeps taken is shown as kept, and busy says until when", async () => {
+test("a name that --once reserves is shown as kept, and the busy message says until when", async () => {
   await holdfast(["run", "kept", "--once", "1h", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
   assert.match((await ask("ls", "kept")).stdout, /^kept +kept +[\d.]+ m?s +exclusive /m);
   const busy = await holdfast(["run", "kept", "-n", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
   assert.match(busy.stderr, /^holdfast: kept is busy: kept until \S+Z by a finished run \(/);
 });
 
-test("show tells how the last run of a free name ended", async () => {
+test("show reports how the last run of a free name ended", async () => {
   await holdfast(["run", "nightly", "-c", "exit 4"], { env: { HOLDFAST_URL: url } }).finished;
   await holdfast(["run", "other", "--", "true"], { env: { HOLDFAST_URL: url } }).finished;
   const { stdout } = await ask("show", "nightly");
@@ -194,7 +194,7 @@ test("on a terminal long names are truncated, so that the token stays visible, a
   await Promise.all(held.map((lock) => lock.release()));
 });
 
-test("a name cannot write to the terminal", async () => {
+test("a lock name cannot inject terminal control sequences", async () => {
   const lock = await locks.acquire("evil\x1b]0;title\x07\nforged  held");
   const { stdout } = await ask("ls", "evil");
   assert(stdout.includes("evil\\x1b]0;title\\x07\\x0aforged  held"));
@@ -225,7 +225,7 @@ test("show says that a name is free, and needs one NAME", async () => {
   assert.deepEqual([extra.code, extra.stderr], [64, 'holdfast: unexpected argument "b". Usage: holdfast show NAME\n']);
 });
 
-test("evict ends the holder with that token and no other", async () => {
+test("evict revokes only the holder with the given token", async () => {
   const lock = await locks.acquire("evicted");
   const wrong = await ask("evict", "evicted", String(lock.token + 1n));
   assert.equal(wrong.code, 1);

@@ -1,4 +1,4 @@
-/** What a run leaves in the folder of its lock file: it does not make its user wait for the disk without need. */
+/** The files that a run leaves next to its lock file. A run must not wait for the disk unnecessarily. */
 import assert from "node:assert/strict";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -25,7 +25,7 @@ async function token(file: string, words: readonly string[] = []): Promise<bigin
 
 const size = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0;
 
-test("a run leaves the log to the next one, and nothing else", async () => {
+test("a run leaves only the write-ahead log for the next one", async () => {
   const file = join(directory.path, "plain.db");
   const first = await token(file);
   const left = size(`${file}-wal`);
@@ -38,7 +38,7 @@ test("a run leaves the log to the next one, and nothing else", async () => {
   assert.match(stdout, /is free/);
 });
 
-test("--at-least: a name that stays taken is in the lock file before holdfast ends", async () => {
+test("--at-least writes the minimum hold to the lock file before holdfast exits", async () => {
   const file = join(directory.path, "at-least.db");
   await token(file, ["--at-least", "10ms"]);
   assert.equal(size(`${file}-wal`), 0);

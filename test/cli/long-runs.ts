@@ -1,5 +1,6 @@
 /**
- * The full numbers behind counting.test.ts and crons.test.ts; too long for every day.
+ * Runs counting.test.ts and crons-long.test.ts at full scale, which is too slow for the regular suite.
+ *
  * Usage: node test/cli/long-runs.ts [count] [kill] [crons] [--main dist/cli/main.cjs] [--times N] [--seed N]
  */
 import { resolve } from "node:path";
@@ -13,7 +14,7 @@ import { runCrons } from "./crons.ts";
 const { values, positionals } = parseArgs({
   options: {
     main: { type: "string", default: MAIN },
-    /** Runs of each of the eight processes; by default the full numbers. */
+    /** The number of runs for each of the eight processes. Default: full scale. */
     times: { type: "string" },
     seed: { type: "string", default: String(Date.now() % 2 ** 31) },
   },

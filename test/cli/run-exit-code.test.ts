@@ -13,21 +13,21 @@ async function codeOf(words: readonly string[], env: Record<string, string> = {}
   return [code, stderr];
 }
 
-test("the exit code is COMMAND's own, and nothing is said about it", async () => {
+test("COMMAND's exit code is passed on without a message", async () => {
   assert.deepEqual(await codeOf(["run", "x", "--", "true"]), [0, ""]);
   assert.deepEqual(await codeOf(["run", "x", "--", "sh", "-c", "exit 3"]), [3, ""]);
   assert.deepEqual(await codeOf(["run", "x", "-c", "exit 255"]), [255, ""]);
-  // A code of COMMAND's that is in our table too stays as it is.
+  // COMMAND's exit code is unchanged even if Holdfast also uses that code.
   assert.deepEqual(await codeOf(["run", "x", "--", "sh", "-c", "exit 75"]), [75, ""]);
 });
 
-test("128 + n when a signal ended COMMAND, without a line", async () => {
+test("128 + n when a signal ended COMMAND, without a message", async () => {
   assert.deepEqual(await codeOf(["run", "x", "-c", "kill -TERM $$"]), [143, ""]);
   assert.deepEqual(await codeOf(["run", "x", "-c", "kill -KILL $$"]), [137, ""]);
   assert.deepEqual(await codeOf(["run", "x", "-c", "kill -USR1 $$"]), [138, ""]);
 });
 
-test("64: usage, in one line with the corrected line", async () => {
+test("64: a usage error prints one line with the corrected command", async () => {
   assert.deepEqual(await codeOf(["run", "nightly", "/srv/app/nightly", "-v"]), [
     64,
     "holdfast: put -- before COMMAND; write: holdfast run nightly -- /srv/app/nightly -v\n",

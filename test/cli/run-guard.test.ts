@@ -1,4 +1,4 @@
-/** COMMAND does not outlive holdfast, nor its lease: with real processes, on the embedded engine. */
+/** COMMAND outlives neither Holdfast nor its lease. These tests use real processes and SQLite. */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -43,7 +43,7 @@ function run(words: readonly string[]): Running {
   return holdfast(["run", ...words], { env: { HOLDFAST_URL: url } });
 }
 
-/** Two processes of COMMAND's group: a shell and its child. Both ignore TERM when told to. */
+/** Two processes in COMMAND's group: a shell and its child. Both can be made to ignore SIGTERM. */
 function two(ignoring: "" | "trap '' TERM; "): string {
   return `${ignoring}sleep 60 & echo $! $$; while :; do wait; sleep 0.05; done`;
 }
@@ -63,7 +63,7 @@ async function pids(running: Running): Promise<[number, number]> {
   return [Number(child), Number(command)];
 }
 
-test("incident 60: holdfast is killed; its command goes with it, and the next one has the lock without waiting for the lease", async () => {
+test("incident 60: killing holdfast stops its command, and the next run acquires the lock before the lease expires", async () => {
   const first = run(["killed", "--ttl", "1h", "-c", two("")]);
   const [child, command] = await pids(first);
   const token = (await locks.query({ name: "killed" })).held[0]?.token ?? 0n;
@@ -76,7 +76,7 @@ test("incident 60: holdfast is killed; its command goes with it, and the next on
   await lock.release();
 });
 
-test("incident 60: a command that ignores TERM is killed, and the next one waits until it is gone", async () => {
+test("incident 60: a command that ignores SIGTERM is killed, and the next run waits until it has exited", async () => {
   const first = run(["stubborn", "-k", "700ms", "-c", two("trap '' TERM; ")]);
   const [child, command] = await pids(first);
   const next = locks.acquire("stubborn");
@@ -86,7 +86,7 @@ test("incident 60: a command that ignores TERM is killed, and the next one waits
   await lock.release();
 });
 
-test("incident 60: holdfast and its watchdog are killed; the next one waits for the command", async () => {
+test("incident 60: if holdfast and its watchdog are killed, the next run waits for the command", async () => {
   const first = run(["both", "-c", "echo $$; exec sleep 90"]);
   const command = await first.commandPid();
   first.child.kill("SIGSTOP"); // otherwise it replaces the watchdog
@@ -99,7 +99,7 @@ test("incident 60: holdfast and its watchdog are killed; the next one waits for 
   await lock.release();
 });
 
-test("incident 60: holdfast is stopped past its lease; its command is gone before the lease ends, and it says so", async () => {
+test("incident 60: if holdfast is suspended past its lease, its command is stopped in time and the loss is reported", async () => {
   const first = run(["stopped", "--ttl", "10s", "-c", two("")]);
   const [child, command] = await pids(first);
   const next = locks.acquire("stopped");
@@ -115,7 +115,7 @@ test("incident 60: holdfast is stopped past its lease; its command is gone befor
   await lock.release();
 });
 
-test("holdfast and its stopped group: nothing stale is left to continue", async () => {
+test("a command that was suspended together with holdfast cannot resume after the lease", async () => {
   const first = run(["both-stopped", "--ttl", "5s", "-k", "500ms", "-c", two("")]);
   const [child, command] = await pids(first);
   first.child.kill("SIGSTOP");
@@ -129,7 +129,7 @@ for (const [how, act] of [
   ["killed", (holder: Running) => holder.child.kill("SIGKILL")],
   ["stopped past its lease", (holder: Running) => holder.child.kill("SIGSTOP")],
 ] as const) {
-  test(`--foreground: holdfast is ${how}; COMMAND and its descendants go`, async () => {
+  test(`--foreground: when holdfast is ${how}, COMMAND and its descendants are stopped`, async () => {
     const name = `foreground ${how}`;
     const first = run([name, "--foreground", "--ttl", "10s", "-c", two("")]);
     const [child, command] = await pids(first);
@@ -163,7 +163,7 @@ test("a lost lock: COMMAND may clean up after TERM, the exit code is still 70", 
   assert.equal(code, 70);
 });
 
-test("holdfast evict --force lets the next one begin at once", async () => {
+test("holdfast evict --force admits the next run immediately", async () => {
   const first = run(["forced", "--ttl", "1h", "-k", "10m", "-c", `trap 'echo stopping' TERM; echo $$; ${LOOP}`]);
   const command = await first.commandPid();
   const [holder] = (await locks.query({ name: "forced" })).held;
@@ -177,7 +177,7 @@ test("holdfast evict --force lets the next one begin at once", async () => {
   assert.equal((await first.finished).code, 70);
 });
 
-test("incident 100: holdfast evict: COMMAND is told at once, and the next one begins when it has stopped", async () => {
+test("incident 100: holdfast evict signals COMMAND immediately, and the next run starts when it has stopped", async () => {
   const first = run([
     "evicted",
     "--ttl",
@@ -215,7 +215,7 @@ test("a killed watchdog is replaced", async () => {
   await until(() => !lives(command), "COMMAND is gone");
 });
 
-test("holdfast is killed while it waits: nothing is left, in the system or in the queue", async () => {
+test("killing a waiting holdfast leaves no process and no request behind", async () => {
   const lock = await locks.acquire("waiting");
   const waiter = run(["waiting", "--", "true"]);
   await until(async () => (await locks.query({ name: "waiting" })).pending.length === 1, "it waits");
@@ -241,9 +241,9 @@ test("a signal ends the wait and the process, and the request leaves the queue",
   await lock.release();
 });
 
-test("a full pipe on standard error holds up nothing: the lease is renewed, COMMAND ends, the exit code is its own", async () => {
+test("a full pipe on standard error blocks neither renewals nor COMMAND's exit and exit code", async () => {
   const codeFile = join(directory.path, "code");
-  // The pipe is filled before holdfast starts, and nobody reads it.
+  // The pipe is filled before holdfast starts, and is never read.
   const command = `'${process.execPath}' '${MAIN}' run full -v --ttl 9s -k 0 -c 'until [ -e ${codeFile}.go ]; do sleep 0.1; done; exit 5'`;
   const writer = `yes | head -c 65536 >&2; ${command}; echo $? >'${codeFile}'`;
   const pipeline = start("/bin/sh", ["-c", `{ ${writer}; } 2>&1 >/dev/null </dev/null | sleep 60`], {
@@ -271,8 +271,8 @@ test("a COMMAND that is stuck on a full pipe keeps its lock", async () => {
   await (await locks.acquire("stuck", { waitMs: 60_000 })).release();
 });
 
-test("COMMAND's standard error is as blocking as it was", async () => {
-  // A pipe of a shell: those that Node makes are sockets. Time for holdfast to do what it does after the start.
+test("COMMAND's standard error keeps its blocking mode", async () => {
+  // Uses a shell's pipe, because those that Node creates are sockets. The delay lets holdfast finish its startup.
   const command = `'${process.execPath}' '${MAIN}' run flags -v -c 'sleep 0.5; cat /proc/self/fdinfo/2'`;
   const { stdout } = await start("bash", ["-c", `${command} 2> >(cat >/dev/null)`]).finished;
   const flags = Number.parseInt(/flags:\s*(\d+)/.exec(stdout)?.[1] ?? "", 8);

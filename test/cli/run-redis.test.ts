@@ -1,4 +1,7 @@
-/** `holdfast run` on a store with a server, where the lease alone protects: the server is frozen, holdfast is killed. */
+/**
+ * `holdfast run` on a server engine, where only the lease protects the lock if the server freezes or holdfast is
+ * killed.
+ */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -29,7 +32,7 @@ async function ask(...words: readonly string[]): Promise<Finished> {
 const OBEDIENT = "echo $$; exec sleep 90";
 const STUBBORN = "trap '' TERM; echo $$; while :; do sleep 0.05; done";
 
-/** Says whether the process still runs; a zombie, which a stopped holdfast cannot collect, does not. */
+/** Whether the process is still running. A zombie, which a suspended holdfast cannot reap, does not count. */
 function besideOrAlone(pid: number): string {
   return `case $(cut -d ' ' -f 3 /proc/${pid}/stat 2>/dev/null) in '' | Z) echo alone ;; *) echo beside ;; esac`;
 }
@@ -48,7 +51,7 @@ test("incident 37: the server is frozen; COMMAND is stopped before the lease end
   assert.match(stderr, /^holdfast: lock "frozen" was lost: [^\n]*COMMAND was stopped\n$/);
 });
 
-test("incident 60: holdfast is killed; its command is gone long before the lease lets the next one in", async () => {
+test("incident 60: killing holdfast stops its command long before the lease expires", async () => {
   const holder = run("killed", "--ttl", "10s", "-k", "100ms", "-c", STUBBORN);
   const command = await holder.commandPid();
   holder.child.kill("SIGKILL");
@@ -57,7 +60,7 @@ test("incident 60: holdfast is killed; its command is gone long before the lease
   assert(!lives(command));
 });
 
-test("incident 60: holdfast is stopped past its lease; the next one runs alone, the stopped one ends with 70", async () => {
+test("incident 60: if holdfast is suspended past its lease, the next run does not overlap it, and it exits with 70", async () => {
   const holder = run("stopped", "--ttl", "10s", "-c", OBEDIENT);
   const command = await holder.commandPid();
   holder.child.kill("SIGSTOP");

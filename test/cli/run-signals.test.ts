@@ -1,4 +1,4 @@
-/** Signals that come to `holdfast run`, without a terminal. */
+/** Signals sent to `holdfast run` without a terminal. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -29,7 +29,7 @@ for (const signal of FORWARDED) {
   });
 }
 
-test("incident 37: SIGINT is passed on, standard input is COMMAND's, the exit code is COMMAND's", async () => {
+test("incident 37: SIGINT is forwarded, and COMMAND keeps its standard input and exit code", async () => {
   const script =
     "process.on('SIGINT', () => process.exit(42)); process.stdin.on('end', () => console.log('ready')).pipe(process.stdout); setInterval(() => {}, 1000)";
   const run = holdfast(["run", "x", "--", process.execPath, "-e", script], { input: "from standard input\n" });
@@ -40,7 +40,7 @@ test("incident 37: SIGINT is passed on, standard input is COMMAND's, the exit co
   assert.equal(stderr, "");
 });
 
-test("incident 36: a signal reaches the whole group, not only the shell that COMMAND is", async () => {
+test("incident 36: a signal reaches COMMAND's whole process group, not only its shell", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 & echo $!; wait; echo never"]);
   const child = await run.commandPid();
   run.child.kill("SIGTERM");
@@ -57,7 +57,7 @@ test("incident 36: when the shell is killed, its children do not continue withou
   assert(!lives(Number(child)), "the child of the shell survived");
 });
 
-test("after a forwarded TERM the rest of the group that ignores it is killed", async () => {
+test("after a forwarded SIGTERM, remaining processes that ignore it are killed", async () => {
   const run = holdfast([
     "run",
     "x",
@@ -114,7 +114,7 @@ test("background processes survive a normal exit", async () => {
   process.kill(child, "SIGKILL");
 });
 
-test("a second INT kills", async () => {
+test("a second SIGINT kills COMMAND", async () => {
   const run = holdfast(["run", "x", "-c", "trap 'echo INT' INT; echo $$; while :; do sleep 0.05; done"]);
   const pid = await run.commandPid();
   run.child.kill("SIGINT");
@@ -154,7 +154,7 @@ test(
   }),
 );
 
-test("COMMAND gets standard input, output and error as they are", async () => {
+test("COMMAND inherits standard input, output and error", async () => {
   const { stdout, stderr, code } = await holdfast(["run", "x", "-c", "cat; echo problem >&2"], { input: "a\0b\n" })
     .finished;
   assert.equal(stdout, "a\0b\n");

@@ -63,7 +63,7 @@ test("--foreground: Ctrl-Z stops COMMAND and holdfast; both resume if continued 
   await terminal.leave();
 });
 
-test("--foreground: after Ctrl-Z past the lease nothing is left to continue, and holdfast says so", async () => {
+test("--foreground: after Ctrl-Z past the lease, COMMAND cannot resume and holdfast reports the loss", async () => {
   const terminal = new Terminal();
   terminal.line(`${HOLDFAST} run x --ttl 5s -k 500ms -c 'echo $$; sleep 60 & echo $!; wait'`);
   const [, command, child] = await terminal.shows(/^(\d+)\r\n(\d+)\r$/m);

@@ -25,7 +25,7 @@ interface Guarded {
   readonly guard: Running;
 }
 
-/** A command in a process group of its own and its guard, under the given shell. */
+/** Starts a command in its own process group, and its watchdog, under the given shell. */
 function guarded(shell: readonly string[], kind: "group" | "tree", line: string, tenths = "10"): Guarded {
   const command = new Running(spawn("/bin/sh", ["-c", line], { detached: true, stdio: ["ignore", "pipe", "inherit"] }));
   const [path = "", ...words] = shell;
@@ -50,7 +50,7 @@ test("the countdown sends SIGKILL before the lease expires, shortening --kill-af
 for (const shell of SHELLS) {
   const name = shell.join(" ");
 
-  test(`watchdog under ${name}: the end of its input ends the group, with KILL where TERM is ignored`, async () => {
+  test(`watchdog under ${name}: end of input stops the group, with SIGKILL if SIGTERM is ignored`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM, "3");
     const [, child] = await command.shows(/^(\d+)\n\d+\n/);
     input(guard.child).end();
@@ -60,7 +60,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`watchdog under ${name}: the end of its input ends a tree and no other process of its group`, async () => {
+  test(`watchdog under ${name}: end of input stops a process tree, but no other process in its group`, async () => {
     const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "3");
     const [, first, second] = await command.shows(/^(\d+)\n(\d+)\n/);
     input(guard.child).end();
@@ -69,7 +69,7 @@ for (const shell of SHELLS) {
     await guard.finished;
   });
 
-  test(`watchdog under ${name}: the countdown ends the group, a new line restarts it`, async () => {
+  test(`watchdog under ${name}: the countdown stops the group, and a new line restarts the countdown`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     // Both lines arrive together. The first countdown must not survive the second line.
     input(guard.child).write("3 0\n3600 1\n");
@@ -82,7 +82,7 @@ for (const shell of SHELLS) {
     assert.equal((await guard.finished).stderr, "");
   });
 
-  test(`watchdog under ${name}: the countdown ends what ignores TERM, and what is stopped`, async () => {
+  test(`watchdog under ${name}: the countdown kills suspended processes and those that ignore SIGTERM`, async () => {
     const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM);
     await command.shows(/^\d+\n\d+\n/);
     process.kill(-command.pid, "SIGSTOP");
@@ -95,7 +95,7 @@ for (const shell of SHELLS) {
   test(`watchdog under ${name}: a countdown leaves no sleep behind`, async () => {
     const { command, guard } = guarded(shell, "group", "sleep 90");
     for (let at = 0; at < 10; at++) input(guard.child).write("200 5\n");
-    // 10 lines, 1 countdown: the guard, its countdown and that one's sleep.
+    // Ten lines leave one countdown: the watchdog, its countdown process and one sleep.
     await until(() => groupSize(guard.pid) === 3, "one countdown is left");
     process.kill(-guard.pid, "SIGKILL");
     await guard.finished;

@@ -1,4 +1,4 @@
-/** An interactive shell with job control on a terminal of its own, made by script(1) of util-linux. */
+/** An interactive shell with job control on its own terminal, created by script(1) of util-linux. */
 import { spawn } from "node:child_process";
 import { setTimeout } from "node:timers/promises";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -6,7 +6,7 @@ import { findProgram } from "../../servers/programs.ts";
 import { UnavailableError } from "../../servers/unavailable.ts";
 import { cleanEnvironment, MAIN, Running } from "./command-line.ts";
 
-/** The words that start the command line in a shell. */
+/** The shell command that starts the CLI. */
 export const HOLDFAST = `'${process.execPath}' '${MAIN}'`;
 
 export function requireScript(): void {

@@ -85,7 +85,7 @@ test("every option, long and short, before and after NAME", () => {
   assert.equal(options(["x", "--", "c"], true).foreground, true, "a terminal on standard input means --foreground");
 });
 
-test("--once TIME is -n --at-least TIME -E 0, and says nothing when busy", () => {
+test("--once TIME equals -n --at-least TIME -E 0, and is silent when busy", () => {
   const once = options(["x", "--once", "10m", "--", "c"]);
   assert.equal(once.waitMs, 0);
   assert.equal(once.atLeastMs, 600_000);
@@ -209,7 +209,7 @@ test("durations in messages", () => {
   assert.equal(describeMs(600_000), "10 min");
 });
 
-test("words for a shell, and names for a terminal", () => {
+test("quoting for shells and escaping for terminals", () => {
   assert.equal(shellQuote("a b"), "'a b'");
   assert.equal(shellQuote(""), "''");
   assert.equal(printable("a\x1b[2Jb\n\u202ec é"), "a\\x1b[2Jb\\x0a\\u{202e}c é");
@@ -230,7 +230,7 @@ test("every code of the library's errors has an exit code", () => {
   assert.equal(exitCodeOf(new Error("a defect")), 1);
 });
 
-test("--help lists every option, --version tells the version", async () => {
+test("--help lists every option, and --version prints the version", async () => {
   for (const command of COMMANDS) {
     const { stdout, code } = await holdfast(["help", command.name]).finished;
     assert.doesNotMatch(stdout, /.{81}/);
@@ -244,7 +244,7 @@ test("--help lists every option, --version tells the version", async () => {
   assert.match(bare.stdout, /holdfast run NAME/);
 });
 
-test("a Node that is too old: exit 78, and which one is needed", async () => {
+test("an unsupported Node.js version exits with 78 and names the required one", async () => {
   const older = 'Object.defineProperty(process,"versions",{value:{...process.versions,node:"22.12.0"}})';
   const given = process.env["NODE_OPTIONS"] ?? "";
   const env = { NODE_OPTIONS: `${given} --import=data:text/javascript,${encodeURIComponent(older)}` };

@@ -9,7 +9,7 @@ import { folder, holdfast, lives, until } from "./command-line.ts";
 
 requireFacility("posix");
 
-/** The path of a directory of its own; removed when this program ends. */
+/** Creates a private directory, which is removed when this program exits. */
 async function newFolder(): Promise<string> {
   return (await folder("which-lock")).path;
 }
@@ -79,7 +79,7 @@ test("--permits and --also: invalid combinations are usage errors", async () => 
   assert.equal((await inner.finished).code, 64);
 });
 
-test("lead: COMMAND's end resigns, with its exit code", async () => {
+test("lead: resigns when COMMAND exits, and passes on its exit code", async () => {
   const { code, stdout } = await holdfast(["lead", "e", "-c", "echo leads; exit 7"]).finished;
   assert.deepEqual([code, stdout], [7, "leads\n"]);
 });
