@@ -10,15 +10,15 @@ export const ENGINES: readonly string[] = [
   ...new Set(SCHEMES.map((scheme) => scheme.replace(/\+.*/, "")).map((each) => ENGINE_OF[each] ?? each)),
 ];
 
-/** How an engine is put under test; importing it starts nothing. */
+/** The test subject of an engine. Importing it starts nothing. */
 export async function subjectsOf(engine: string): Promise<readonly Subject[]> {
   const { subjects } = (await import(`./subjects/${engine}.ts`)) as { subjects: readonly Subject[] };
   return subjects;
 }
 
 /**
- * The first deployment in the short run (`npm test`), all of them in the long one (`npm run test:all`). What is left for
- * the long run is said by name.
+ * Returns the first deployment for `npm test`, and all of them for `npm run test:all`. Omitted deployments are reported
+ * by name.
  */
 export function covered(subjects: readonly Subject[]): readonly Subject[] {
   if (process.env["HOLDFAST_ALL"] === "1") return subjects;

@@ -1,7 +1,7 @@
 /**
- * The matrix of promises and engines has no hole: every engine of the registry is under test, and every promise, option
- * and part of the interface is asked of each of them, or refused by it. `subjects/NAME.ts` says how an engine is put
- * under test (importing it starts nothing), `NAME.test.ts` runs the kit on it.
+ * Checks that the conformance matrix is complete: every registered engine is tested, and each either passes or rejects
+ * every guarantee, option and API area. `subjects/NAME.ts` defines an engine's subject, and `NAME.test.ts` runs the kit
+ * on it.
  */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
@@ -19,12 +19,12 @@ const FOLDERS = join(HERE, "../../src/engines");
 const folders = readdirSync(FOLDERS, { withFileTypes: true }).filter((each) => each.isDirectory());
 const inRegistry = folders.map((each) => each.name).filter((name) => ENGINES.includes(name));
 
-test("every engine of the registry has a folder", () => {
+test("every registered engine has a directory", () => {
   assert.deepEqual(inRegistry.sort(), [...ENGINES].sort());
 });
 
 for (const engine of ENGINES) {
-  test(`${engine}: is under test`, async () => {
+  test(`${engine}: has a conformance test`, async () => {
     const subjects = await subjectsOf(engine);
     assert.ok(subjects.length > 0);
     assert.ok(subjects.every((each) => each.traits.engine === engine));
@@ -33,7 +33,7 @@ for (const engine of ENGINES) {
     assert.ok(program.includes(`"./subjects/${engine}.ts"`), `${engine}.test.ts does not run its subjects`);
   });
 
-  test(`${engine}: every promise, option and part of the interface is asked or refused`, async () => {
+  test(`${engine}: every guarantee, option and API area is tested or rejected`, async () => {
     for (const subject of await subjectsOf(engine)) {
       const cases = conformanceCases(subject);
       const asked = new Set(cases.filter((each) => !each.status.startsWith("not")).map((each) => each.promise));
@@ -42,7 +42,7 @@ for (const engine of ENGINES) {
     }
   });
 
-  test(`${engine}: what cannot be asked has a reason`, async () => {
+  test(`${engine}: every skipped case has a reason`, async () => {
     for (const subject of await subjectsOf(engine)) {
       const silent = HOOKS.filter((hook) => subject.hooks?.[hook] === undefined && !subject.whyNot?.[hook]);
       assert.deepEqual(silent, [], `${subject.name} has no ${silent.join(", ")} and does not say why`);
@@ -51,12 +51,12 @@ for (const engine of ENGINES) {
   });
 }
 
-test("the ids of the cases are different", () => {
+test("case IDs are unique", () => {
   const ids = CASES.map((each) => each.id);
   assert.equal(new Set(ids).size, ids.length);
 });
 
-test("every promise has several cases", () => {
+test("every guarantee has several cases", () => {
   for (const promise of PROMISES.filter((each) => each !== "S3")) {
     const count = CASES.filter((each) => each.id.startsWith(`${promise}/`)).length;
     assert.ok(count >= 2, `${promise} has ${count} case`);

@@ -46,7 +46,7 @@ for (const engine of NETWORK_ENGINES) {
         ),
       );
       await holds(2);
-      // The replies must arrive too: a first request that is cut off fails.
+      // The replies must arrive too, because a first request that is interrupted fails.
       await pause(1_000);
       for (const proxy of proxies) {
         proxy.set({ refuse: true });

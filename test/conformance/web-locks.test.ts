@@ -1,12 +1,13 @@
 /**
- * Random programs run on Node's own Web Locks (`navigator.locks`, in Node since 24) and on ours: who is granted, in which
- * order, who is refused and with what, has to be the same after every step.
+ * Runs random programs on Node's Web Locks (`navigator.locks`, since Node 24) and on Holdfast. Grants, their order and
+ * rejections must match after every step.
  *
- * Where we differ on purpose: a victim of `steal` rejects when its callback has settled, theirs at once; and its error
- * is a LockLostError. Known defects of Node's: `query()` lists held locks in no order, and only this thread's; an aborted
- * signal is looked at before the other arguments, where the specification has it the other way round; and a pending
- * request that was aborted keeps its place, and holds up readers, until it comes to the front. So programs that abort
- * pending requests are compared with exclusive ones only, where that makes no difference.
+ * Intended differences: a victim of `steal` rejects only when its callback has settled, and with LockLostError.
+ *
+ * Known defects in Node: `query()` lists held locks unordered and only for this thread; an aborted signal is checked
+ * before the other arguments, contrary to the specification; and an aborted pending request blocks readers until it
+ * reaches the front of the queue. Programs that abort pending requests therefore use only exclusive locks, where that
+ * has no effect.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +21,7 @@ interface Snapshot {
   readonly pending?: readonly { readonly name?: string; readonly mode?: string }[];
 }
 
-/** What both have in common. */
+/** The API that both implementations share. */
 interface WebLocks {
   request(name: string, options: object, callback: (lock: object | null) => unknown): Promise<unknown>;
   query(): Promise<Snapshot>;
@@ -34,7 +35,7 @@ type Step =
       readonly name: string;
       readonly mode: Mode;
       readonly kind: "wait" | "ifAvailable" | "steal" | "signal" | "aborted";
-      /** A combination that is refused: the option of another kind on top. */
+      /** Adds a conflicting option, so that the request is rejected. */
       readonly also?: "ifAvailable" | "steal" | "signal";
     }
   | { readonly do: "finish"; readonly which: number; readonly how: "return" | "throw" }
@@ -75,11 +76,11 @@ interface Running {
   readonly abort: AbortController;
   pending: boolean;
   finish: ((how: "return" | "throw") => void) | undefined;
-  /** Held when it was stolen: from then on only the end counts. */
+  /** The lock was stolen, so only the final outcome is compared. */
   stolen: boolean;
 }
 
-/** Runs a program and tells, step by step, what happened. */
+/** Runs a program and returns its events for each step. */
 class Run {
   readonly #locks: WebLocks;
   readonly #prefix: string;
@@ -102,7 +103,7 @@ class Run {
       this.#take(step);
       story.push(await this.#told());
     }
-    // To the end: whoever still holds finishes, until nobody is left.
+    // Finishes the remaining holders until the queues are empty.
     while (this.#requests.some((each) => each.finish !== undefined)) {
       for (const each of this.#requests) each.finish?.("return");
       story.push(await this.#told());
@@ -163,7 +164,7 @@ class Run {
 
   #settle(running: Running, what: string): void {
     running.pending = false;
-    // Told with another error and at another time; that it does reject is checked here.
+    // The error and its timing differ by design, so only the rejection is checked.
     if (running.stolen) assert.match(what, /rejected (AbortError|LockLostError)/);
     else this.#event(this.#settled, what);
   }
@@ -173,7 +174,7 @@ class Run {
     this.#events++;
   }
 
-  /** Waits until nothing happens any more; then what happened and how things stand. */
+  /** Waits until no more events occur, then records them and the current state. */
   async #told(): Promise<unknown> {
     for (let quiet = 0, seen = this.#events; quiet < 3; quiet++) {
       await turn();
@@ -185,11 +186,11 @@ class Run {
     const line = ({ name = "", mode }: { readonly name?: string; readonly mode?: string }): string =>
       `${name.slice(this.#prefix.length)} ${mode}`;
     const told = {
-      // Several in one step are readers that come in together: their callbacks may run in any order.
+      // Several grants in one step are concurrent readers, whose callbacks may run in any order.
       granted: this.#granted.sort(),
       settled: this.#settled.sort(),
       held: held.filter(own).map(line).sort(),
-      // In order for each name; which name comes first means nothing.
+      // Order matters within a name, but not across names.
       pending: this.#abortsPending
         ? "ghosts"
         : names.map((name) => pending.filter((each) => own(each) && each.name === this.#prefix + name).map(line)),
@@ -200,7 +201,7 @@ class Run {
   }
 }
 
-/** An error as far as both tell the same: the abort's reason, the callback's own, or the name of a refusal. */
+/** The comparable part of an error: the abort's reason, the callback's error, or the name of a rejection. */
 function described(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const ofTheProgram = /^(abort|aborted|error) \d+$/.test(error.message);
@@ -224,19 +225,15 @@ if (oracle === undefined) {
     await ours.close();
   };
 
-  void test("the same as Node's Web Locks, step by step: readers and writers", { timeout: 120_000 }, async () => {
+  void test("matches Node's Web Locks step by step for readers and writers", { timeout: 120_000 }, async () => {
     await compare(programs("exclusive", "shared"), false);
   });
 
-  void test(
-    "the same as Node's Web Locks, step by step: aborts of pending requests",
-    { timeout: 120_000 },
-    async () => {
-      await compare(programs("exclusive"), true);
-    },
-  );
+  void test("matches Node's Web Locks step by step for aborts of pending requests", { timeout: 120_000 }, async () => {
+    await compare(programs("exclusive"), true);
+  });
 
-  void test("the checks of the arguments reject with the same names", async () => {
+  void test("invalid arguments reject with the same error names", async () => {
     const ours = await connect("memory:");
     const { signal } = new AbortController();
     const calls: unknown[][] = [

@@ -1,4 +1,4 @@
-/** The kit is itself under test: injected bugs have to be caught, by the right cases. */
+/** Tests the kit itself: each injected bug must be caught by the expected cases. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
@@ -12,12 +12,12 @@ import { BEYOND_MEMORY, WRONG_INCIDENTS } from "./wrong-incidents.ts";
 
 const ALL = [...WRONG_ENGINES, ...WRONG_INCIDENTS, ...WRONG_COMBINATIONS];
 
-/** Wrong engines hang where right ones answer. */
+/** A faulty engine may hang where a correct one responds. */
 const PATIENCE_MS = 3_000;
 
-/** What the case says of the engine; nothing when it passes. */
+/** Returns the case's failure, or undefined if it passes. */
 async function verdict(wrong: WrongEngine, id: string, scale: number): Promise<string | undefined> {
-  // A subject for each case: what a failed one leaves behind must not be what the next one stumbles over.
+  // Each case gets its own subject, so that a failed case's leftovers do not affect the next one.
   const subject = { ...memorySubject(wrong), ttlMs: scale * 1_000, patienceMs: PATIENCE_MS };
   const found = conformanceCases(subject).find((each) => each.id === id);
   assert.ok(found?.status === "runs", `there is no case ${id}`);
@@ -27,7 +27,7 @@ async function verdict(wrong: WrongEngine, id: string, scale: number): Promise<s
   );
 }
 
-void describe("engines with planted mistakes are caught", { concurrency: 12 }, () => {
+void describe("engines with injected bugs are caught", { concurrency: 12 }, () => {
   for (const wrong of ALL) {
     void test(
       `${wrong.mistake}: ${wrong.caughtBy.join(", ")}`,
@@ -42,13 +42,13 @@ void describe("engines with planted mistakes are caught", { concurrency: 12 }, (
   }
 });
 
-void test("every promise has a planted mistake that its cases catch", () => {
+void test("every guarantee has an injected bug that its cases catch", () => {
   const covered = new Set(ALL.flatMap((each) => each.caughtBy.map((id) => id.slice(0, 2))));
   for (const promise of ["S1", "S2", "S3", "S4", "S5", "L1", "L2", "L3", "L4", "L5"])
     assert.ok(covered.has(promise), promise);
 });
 
-void test("every case with the number of an incident has a planted mistake that it catches", () => {
+void test("every case with an incident number catches an injected bug", () => {
   const catching = new Set(ALL.flatMap((each) => each.caughtBy));
   const numbered = CASES.filter((each) => (each.incidents ?? []).length > 0).map((each) => each.id as string);
   const unproven = numbered.filter((id) => !catching.has(id) && !(id in BEYOND_MEMORY));

@@ -1,7 +1,4 @@
-/**
- * Engines that break the model on purpose, each in one way in which real locks have been wrong. The kit has to catch
- * every one of them, by the cases that are named here.
- */
+/** Engines with one injected bug each, modeled on bugs in real locks. The cases named here must catch them. */
 import { instant, sleep, systemClock } from "../../src/runtime/clock.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../src/core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
@@ -14,7 +11,7 @@ export interface WrongEngine extends Alteration {
   readonly caughtBy: readonly string[];
 }
 
-/** A store that hands everything on; the wrong ones override what they get wrong. */
+/** A store that delegates every call. Faulty stores override individual methods. */
 export class Through implements LeaseStore {
   protected readonly store: LeaseStore;
 
@@ -67,7 +64,7 @@ export class Through implements LeaseStore {
   }
 }
 
-/** Every answer and every grant passes through here. */
+/** Intercepts every response and every grant. */
 abstract class OtherTokens extends Through {
   protected abstract other(token: bigint): bigint;
 
@@ -141,7 +138,7 @@ class WritersShare extends Through {
   }
 }
 
-/** Deletes the lock whoever holds it, as a plain DEL does. */
+/** Deletes the lock regardless of its holder, as a plain DEL does. */
 class ReleasesAnybody extends Through {
   override async release(name: string, requestId: string, token: bigint): Promise<void> {
     await this.store.release(name, requestId, token);
@@ -159,7 +156,7 @@ class ReleasesAnybody extends Through {
   }
 }
 
-/** Sets a new time to live on the key without asking whose it is. */
+/** Extends the key's TTL without checking its owner. */
 class RenewsAnybody extends Through {
   readonly #tokens = new Map<string, bigint>();
 
@@ -180,14 +177,14 @@ class RenewsAnybody extends Through {
   }
 }
 
-/** Keys without a time to live: another store would have to remove those of crashed processes. */
+/** Keys have no TTL, so the locks of crashed processes are never freed. */
 class NeverExpires extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     return this.store.request({ ...ask, ttlMs: 1e9, pendingTtlMs: 1e9 });
   }
 }
 
-/** A waiter learns of its grant from the wake-up or not at all. */
+/** A waiter learns of its grant only from the wake-up. */
 class WakeupsOnly extends Through {
   readonly #told = new Set<string>();
 
@@ -227,14 +224,14 @@ function hurried(answer: Answer): Answer {
   return answer.state === "pending" ? { ...answer, recheckMs: 20 } : answer;
 }
 
-/** No wake-up at all, and nobody is told when to ask again before the keep-alive is due. */
+/** Sends no wake-ups, and no hint to retry before the next keep-alive. */
 class WithoutWakeups extends Through {
   override open(): Promise<void> {
     return this.store.open({ granted: () => {}, check: () => {}, checkAll: () => {} });
   }
 }
 
-/** A request that gave up stays in the queue, kept alive by somebody. */
+/** A canceled request stays in the queue and is still renewed. */
 class Orphans extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     return this.store.request({ ...ask, pendingTtlMs: 1e9 });
@@ -243,7 +240,7 @@ class Orphans extends Through {
   override async withdraw(): Promise<void> {}
 }
 
-/** A second try is a second request. */
+/** A retry creates a second request. */
 class NewOwnerEachTime extends Through {
   readonly #latest = new Map<string, string>();
   #tries = 0;
@@ -271,7 +268,7 @@ class NewOwnerEachTime extends Through {
   }
 }
 
-/** Everybody tries again and again; whoever comes at the right moment has it. */
+/** All waiters poll, and the first to find the lock free acquires it. */
 class Polls extends Through {
   readonly #asks = new Map<string, LeaseRequest>();
 
@@ -353,7 +350,7 @@ class ListsBackwards extends Through {
   }
 }
 
-/** An engine that hands everything on. */
+/** An engine that delegates every call. */
 export function engineThrough(engine: Engine, request: Engine["request"]): Engine {
   return {
     traits: engine.traits,

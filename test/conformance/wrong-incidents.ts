@@ -5,7 +5,7 @@ import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../src/core/
 import { EngineUnavailableError } from "../../src/index.ts";
 import { granting, grantThrough, storing, Through, type WrongEngine } from "./wrong-engines.ts";
 
-/** Request ids that anybody could guess. */
+/** Predictable request IDs. */
 class GuessableIds extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     return this.store.request({ ...ask, requestId: "0.5" });
@@ -44,10 +44,10 @@ class TokensOfPositions extends Through {
   }
 }
 
-/** Whoever has asked for a name, on any connection: as a key that all of them share would know. */
+/** The requests for each name on all connections, as a shared key would record them. */
 const askedFor = new Map<string, Set<string>>();
 
-/** A watchdog renews the key of the name, and so whoever stands in it. */
+/** A watchdog renews the name's key, regardless of its holder. */
 class RenewsAllOfAName extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     askedFor.set(ask.name, (askedFor.get(ask.name) ?? new Set()).add(ask.requestId));
@@ -63,7 +63,7 @@ class RenewsAllOfAName extends Through {
   }
 }
 
-/** Who holds is asked before the release; a failure is taken for an answer. */
+/** Checks ownership before releasing, and treats a failed check as a result. */
 class ForgetsFailedReleases extends Through {
   override async release(name: string, requestId: string, token: bigint): Promise<void> {
     try {
@@ -83,7 +83,7 @@ class NeverWithdraws extends Through {
   override async withdraw(): Promise<void> {}
 }
 
-/** A renewal sets the key again when it is not there. It comes a moment late. */
+/** A slightly delayed renewal recreates a missing key. */
 class RenewsAnew extends Through {
   readonly #asks = new Map<string, LeaseRequest>();
 
@@ -102,7 +102,7 @@ class RenewsAnew extends Through {
   }
 }
 
-/** The watchdog starts when the lock has been released already. */
+/** The watchdog starts after the lock has been released. */
 class RenewsReleased extends Through {
   override async release(name: string, requestId: string, token: bigint): Promise<void> {
     await this.store.release(name, requestId, token);
@@ -117,7 +117,7 @@ class RenewsReleased extends Through {
   }
 }
 
-/** A waiter that has lapsed hears nothing of it until it is its turn. */
+/** An expired waiter is not notified until its turn. */
 class LapsedWaitersWait extends Through {
   override async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
     const answers = await this.store.renew(renewals);
@@ -128,7 +128,7 @@ class LapsedWaitersWait extends Through {
   }
 }
 
-/** Permits come free one by one, and who waits waits for all of them. */
+/** Permits are freed one at a time, but a waiter waits for all of them. */
 class WaitsForAllPermits extends Through {
   override async request(ask: LeaseRequest): Promise<Answer> {
     const answer = await this.store.request({ ...ask, wait: false });
@@ -143,7 +143,7 @@ class KeepsNoMinimumHold extends Through {
   }
 }
 
-/** The lease of the first hold of a name serves for all later ones. */
+/** The lease of a name's first hold is reused for all later holds. */
 function oneLeaseForAll(): NonNullable<WrongEngine["engine"]> {
   const leases = new Map<string, Lease>();
   return granting((grant, { name }) => {
@@ -153,10 +153,10 @@ function oneLeaseForAll(): NonNullable<WrongEngine["engine"]> {
   });
 }
 
-/** Which token each lock that was handed over has got. */
+/** The token of each transferred lock. */
 const takenOver = new Map<bigint, bigint>();
 
-/** Whoever knows the lock goes on with it. */
+/** Any client that has the transfer string takes the lock over. */
 class TakenOverByAll extends Through {
   override async takeOver(ask: LeaseRequest, token: bigint): Promise<Answer> {
     const answer = await super.takeOver(ask, token);
@@ -241,7 +241,7 @@ export const WRONG_INCIDENTS: readonly WrongEngine[] = [
   { mistake: "the lease belongs to the name", engine: oneLeaseForAll(), caughtBy: ["handle/of-its-own"] },
 ];
 
-/** Cases with the number of an incident that no engine in memory can fail, and why. */
+/** Cases with an incident number that no in-memory engine can fail, with the reason. */
 export const BEYOND_MEMORY: Readonly<Record<string, string>> = {
   "S1/blocked-event-loop": "it looks at a process of its own",
   "process/held-lets-go": "it looks at a process of its own",

@@ -31,14 +31,14 @@ export const REDIS_TRAITS: Traits = {
   survivesClockJump: false,
 };
 
-/** Servers that run, and how to reach them. */
+/** A running deployment and its addresses. */
 interface Deployment {
   readonly url: string;
-  /** All of them, for faults. */
+  /** All servers, for fault injection. */
   readonly servers: readonly RedisServer[];
   readonly proxy?: FaultProxy;
   readonly hand: (library: Library) => Promise<UserClient>;
-  /** Resolves when they serve (again). */
+  /** Resolves when the servers accept requests. */
   readonly serving?: () => Promise<void>;
   stop(): Promise<void>;
 }
@@ -63,7 +63,7 @@ async function cluster(): Promise<Deployment> {
 }
 
 async function sentinel(): Promise<Deployment> {
-  // The kit freezes the master; a failover is another test's.
+  // The kit freezes the master. Failover is tested elsewhere.
   const group = await startSentinelRedis({ durable: true, downAfterMs: 120_000 });
   const ports = group.sentinels.map(({ port }) => port);
   const url = `redis+sentinel://${REDIS_AUTH}${ports.map((port) => `127.0.0.1:${port}`).join(",")}/${group.masterName}`;
@@ -153,7 +153,7 @@ async function loseReplies({ proxy }: Deployment): Promise<() => Promise<void>> 
   proxy?.set({ toClient: "drop" });
   return async () => {
     proxy?.set({ toClient: "pass" });
-    // A connection that missed a reply would take the next one for it.
+    // A connection that lost a reply would mistake the next reply for it.
     proxy?.reset();
   };
 }
@@ -183,7 +183,7 @@ function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
 
 const [ioredis6, ioredis5, redis6, redis5] = LIBRARIES as [Library, Library, Library, Library];
 
-/** By deployment: each is a file of its own, for the time that it takes. */
+/** Keyed by deployment. Each has its own test file, because they are slow. */
 export const SINGLE: readonly Subject[] = [
   redisSubject("redis, one server, by URL through ioredis", single, "ioredis"),
   redisSubject("redis, one server, by URL through redis", single, "redis"),

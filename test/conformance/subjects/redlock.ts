@@ -8,7 +8,7 @@ import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.t
 import { freePort } from "../../../servers/free-port.ts";
 import { REDIS_AUTH, REDIS_LOGIN, startRedis, type RedisServer } from "../../../servers/redis.ts";
 
-/** A server, and the proxy through which everybody reaches it. */
+/** A server and the proxy through which all clients reach it. */
 interface Node {
   readonly server: RedisServer;
   readonly proxy: FaultProxy;
@@ -32,7 +32,7 @@ export function redlockSubject(count: number, library: "ioredis" | "redis", node
   return {
     name: `redlock on ${count} servers through ${library}`,
     traits: REDLOCK_TRAITS,
-    // A lease lasts longer on the nodes than its holder counts on, by the clock step that may go unnoticed.
+    // The nodes keep a lease longer than its holder relies on it, by the largest undetected clock step.
     roundingMs: 500,
     start: async () => {
       nodes = await Promise.all(Array.from({ length: count }, startNode));
@@ -55,7 +55,8 @@ export function redlockSubject(count: number, library: "ioredis" | "redis", node
       freezeServer: async () => void (await all(({ server }) => server.freeze())),
       thawServer: async () => void (await all(({ server }) => server.thaw())),
       cutConnections: async () => void (await all(({ proxy }) => proxy.reset())),
-      // One of them, and without its data: the others carry the lock. Always the same, whose vote is missing from then on.
+      // Restarts one node without its data, while the others keep the lock. It is always the same node, because it
+      // cannot vote afterwards.
       restartServer: async () => await nodes[0]?.server.restartEmpty(),
       dropWakeups: async () => {
         await all(async ({ server }) => {
@@ -70,7 +71,7 @@ export function redlockSubject(count: number, library: "ioredis" | "redis", node
         return async () => {
           await all(({ proxy }) => {
             proxy.set({ toClient: "pass" });
-            // What was lost stays lost: a reply that belongs to an earlier command must not be taken for a later one's.
+            // Resets the connections, so that a later reply is not mistaken for a lost one.
             proxy.reset();
           });
         };
