@@ -1,4 +1,4 @@
-/** A change of the public interface is seen in a diff, and made on purpose. The reference is what the docstrings say now. */
+/** API changes must be deliberate and visible in a diff, and the reference must match the docstrings. */
 import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import { before, test } from "node:test";

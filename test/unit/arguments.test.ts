@@ -1,4 +1,4 @@
-/** Arguments that TypeScript would refuse: a program in JavaScript is told at once, the same on every engine. */
+/** Arguments that TypeScript would reject. JavaScript callers get the same immediate error on every engine. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -16,7 +16,7 @@ import { connect, diagnose } from "../../src/index.ts";
 const directory = mkdtempSync(join(tmpdir(), "holdfast-arguments-"));
 after(() => rmSync(directory, { recursive: true }));
 
-test("a URL whose password is not percent-encoded: the error says how, and shows no part of it", async () => {
+test("the error for an unencoded password explains the encoding and shows no part of the password", async () => {
   const logins = [
     "postgres://app:half/way@127.0.0.1:1/db",
     "postgres://app:h@lf#way@127.0.0.1:1/db",
@@ -44,7 +44,7 @@ test("a misspelled option of an engine is refused", () => {
 });
 
 for (const url of ["memory:", `sqlite:${join(directory, "locks.db")}`]) {
-  test(`${url.slice(0, 6)}: wrong arguments`, async () => {
+  test(`${url.slice(0, 6)}: invalid arguments`, async () => {
     const locks = await connect(url);
     const wrong = (value: unknown): never => value as never;
     const run = (): void => {};

@@ -1,4 +1,4 @@
-/** The diagnostics channels: which events a lock has, in which order, and what they do not tell. */
+/** The diagnostics channels: a lock's events, their order, and the data that they omit. */
 import assert from "node:assert/strict";
 import { subscribe, tracingChannel, unsubscribe } from "node:diagnostics_channel";
 import { after, before, beforeEach, test } from "node:test";
@@ -38,7 +38,7 @@ beforeEach(() => {
   events = [];
 });
 
-test("a callback under a lock: one object for the held lock, and neither results nor request ids", async () => {
+test("a callback's events share one hold object and contain neither results nor request IDs", async () => {
   await locks.request("a", () => "secret");
   assert.deepEqual(told(), ["acquire:start", "held", "acquire:asyncEnd", "run:start", "run:asyncEnd", "released"]);
   const hold = eventOf("held");
@@ -49,7 +49,7 @@ test("a callback under a lock: one object for the held lock, and neither results
   assert.deepEqual({ ...eventOf("run:asyncEnd") }, { hold, result: undefined });
 });
 
-test("a request that is not granted: busy, or an error", async () => {
+test("a request that is not granted is published as busy or failed", async () => {
   const lock = await locks.acquire("b");
   events = [];
   assert.equal(await locks.tryAcquire("b"), null);

@@ -1,4 +1,4 @@
-/** Closing: with time to finish, and while the engine does not answer. */
+/** Closing gracefully, and closing while the engine does not respond. */
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
@@ -30,7 +30,7 @@ test("close ends after two seconds though the server never answers, and the sign
   await closing;
 });
 
-test("a release that the server refuses is given up when the manager closes", async () => {
+test("a release that the server rejects is abandoned when the manager closes", async () => {
   const clock = new ManualClock();
   const store = new MemoryStore(new MemorySpace(), clock);
   const locks = await connect(new LeaseEngine(store, clock), { ttlMs: 600_000 });
@@ -49,7 +49,7 @@ test("a release that the server refuses is given up when the manager closes", as
   assert.equal(clock.keptAliveBy, 0, "the process may end");
 });
 
-test("finishMs: what runs finishes, also with another lock; what waits or comes later ends at once", async () => {
+test("finishMs: running callbacks finish and may acquire other locks; waiting and new requests reject immediately", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }), { ttlMs: 1_000 });
   const halfway = Promise.withResolvers<void>();
@@ -114,7 +114,7 @@ test("finishMs: work that ends after its signal has aborted, and before the peri
   await closing;
 });
 
-test("finishMs: a second close() ends the time, and a longer one does not lengthen it", async () => {
+test("finishMs: a second close() can shorten the period but not extend it", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }));
   const lock = await locks.acquire("report");

@@ -1,4 +1,4 @@
-/** A grant that a failover has undone before its caller got it. */
+/** A grant that a failover loses before it is delivered. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EngineUnavailableError } from "../../src/runtime/errors.ts";
@@ -53,10 +53,10 @@ test("a waiter whose grant was lost before it was confirmed queues again, and is
   const waiting = locks.acquire("report").then((granted) => (lock = granted));
   await clock.advance(0);
 
-  ours.down = true; // its keep-alives are lost, so that the wake-up finds a lease that is nearly over
+  ours.down = true; // its keep-alives are lost, so the lease has nearly expired when the wake-up arrives
   await clock.advance(25_000);
   ours.down = false;
-  ours.promoted = true; // the one who has taken over knows nothing of the grant
+  ours.promoted = true; // the new primary does not have the grant
   await held.release();
   await clock.advance(60_000);
 

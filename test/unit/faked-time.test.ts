@@ -1,4 +1,4 @@
-/** Tests of users' programs fake the time; locks go on in the real one. */
+/** Locks keep using real time when an application's tests fake the clock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../src/index.ts";
@@ -14,7 +14,7 @@ test("a lock is held although Date is faked", async (t) => {
   await locks.close();
 });
 
-test("a wait ends in its time although timers are faked", async (t) => {
+test("a wait times out on schedule although timers are faked", async (t) => {
   t.mock.timers.enable();
   const locks = await connect("memory:");
   const lock = await locks.acquire("a");

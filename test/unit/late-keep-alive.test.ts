@@ -1,4 +1,4 @@
-/** The answer to a keep-alive that was under way when the request was granted. */
+/** The response to a keep-alive that was in flight when the request was granted. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseEngine } from "../../src/core/lease/lease-engine.ts";
@@ -13,7 +13,7 @@ const TTL_MS = 10_000;
 /** By then a waiter has sent its first keep-alive: its pending lease is 10 s. */
 const KEEP_ALIVE_SENT_MS = 3_100;
 
-/** A store that loses the hint that a request was stolen, and whose renewals arrive when the test says so. */
+/** A store that drops the notification of a steal, and whose renewals the test delivers manually. */
 class LateStore extends MemoryStore {
   arrive: (() => void) | undefined;
 
@@ -31,7 +31,7 @@ interface Scene {
   readonly clock: ManualClock;
   readonly store: LateStore;
   readonly other: LockManager;
-  /** Granted while its keep-alive is under way. */
+  /** The request is granted while its keep-alive is in flight. */
   readonly lock: HeldLock;
 }
 
@@ -62,7 +62,7 @@ test("a late keep-alive that answers 'stolen' ends the lock at once, not at its 
   });
 });
 
-test("a late keep-alive that answers 'held' leaves the lock as it is", async () => {
+test("a late keep-alive that answers 'held' does not affect the lock", async () => {
   const { clock, store, lock } = await grantedDuringKeepAlive();
   store.arrive?.();
   await clock.settle();

@@ -1,4 +1,4 @@
-/** From when a lease counts, and what becomes of a request that lapsed before it was handed over. */
+/** When a lease starts, and the handling of a request that expires before it is delivered. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { instant, sleep } from "../../src/runtime/clock.ts";
@@ -34,7 +34,7 @@ class SlowStore extends MemoryStore {
   }
 }
 
-test("a lease counts from when the store says that it began, however long the command had to wait", async () => {
+test("a lease starts when the store reports that it began, however long the command waited", async () => {
   const clock = new ManualClock();
   const store = new SlowStore(clock);
   const locks = await connect(new LeaseEngine(store, clock), { ttlMs: TTL_MS });
@@ -48,7 +48,7 @@ test("a lease counts from when the store says that it began, however long the co
   await locks.close();
 });
 
-test("a request that lapses before it is handed over is withdrawn before the next one waits behind it", async () => {
+test("a request that expires before delivery is withdrawn before its replacement queues", async () => {
   const clock = new ManualClock();
   const store = new MemoryStore(new MemorySpace(), clock);
   const requested: string[] = [];

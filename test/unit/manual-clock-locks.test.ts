@@ -1,4 +1,4 @@
-/** Locks on a clock that stands still: what the guide on testing shows, and what no real clock could show so exactly. */
+/** Locks on a manual clock, which allows exact assertions about time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { memory } from "../../src/engines/memory/index.ts";
@@ -15,7 +15,7 @@ async function still(defaults?: LeaseOptions): Promise<Still> {
   return { clock, locks: await connect(memory({ clock }), defaults) };
 }
 
-void test("the example of the guide: the longest hold ends to the millisecond", async () => {
+void test("maxHoldMs ends a lock to the millisecond", async () => {
   const { clock, locks } = await still();
   const lock = await locks.acquire("report", { maxHoldMs: 60_000 });
   await clock.advance(59_999);
@@ -51,7 +51,7 @@ void test("a lock is held for a day, renewed throughout, and released without le
   assert.equal(clock.timers, 0, "a timer stayed behind");
 });
 
-void test("a minimum hold ends to the millisecond, and the waiter has the lock then", async () => {
+void test("a minimum hold ends to the millisecond, and the waiter is then granted", async () => {
   const { clock, locks } = await still();
   const lock = await locks.acquire("tick", { minHoldMs: 10_000 });
   await lock.release();
@@ -63,7 +63,7 @@ void test("a minimum hold ends to the millisecond, and the waiter has the lock t
   assert.equal(granted, true);
 });
 
-void test("an event loop blocked for longer than the lease: not held before any timer has run, then lost", async () => {
+void test("after a block longer than the lease, the lock is not held even before a timer runs, and is then lost", async () => {
   const { clock, locks } = await still({ ttlMs: 1_000 });
   const lock = await locks.acquire("blocked");
   const { signal } = lock;
@@ -77,7 +77,7 @@ void test("an event loop blocked for longer than the lease: not held before any 
   assert.match(String(signal.reason.cause), /: this process was paused, or its event loop blocked, for \d+ ms$/);
 });
 
-void test("a suspended machine: uncertain at once, confirmed by a renewal", async () => {
+void test("after a suspend, the lock is uncertain until a renewal confirms it", async () => {
   const { clock, locks } = await still({ ttlMs: 60_000 });
   const lock = await locks.acquire("suspended");
   clock.jumpWall(3_600_000);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { sleep } from "../../src/runtime/clock.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
-test("timers fire in the order of their times, each at its own", async () => {
+test("timers fire in order, each at its own time", async () => {
   const clock = new ManualClock();
   const fired: [string, number][] = [];
   const note = (what: string) => () => fired.push([what, clock.monotonicMs()]);
@@ -64,7 +64,7 @@ test("a blocked event loop: timers fire late", async () => {
   assert.equal(firedAt, 1_000);
 });
 
-test("the wall clock moves along, and jumps alone", async () => {
+test("the wall clock advances with the monotonic clock, and can jump independently", async () => {
   const clock = new ManualClock({ wallMs: 5_000 });
   await clock.advance(100);
   clock.jumpWall(-1_000);
@@ -73,7 +73,7 @@ test("the wall clock moves along, and jumps alone", async () => {
   await assert.rejects(clock.advance(-1), RangeError);
 });
 
-test("randomness is the seed's", () => {
+test("the seed determines the random numbers", () => {
   const draw = (seed: number): unknown[] => {
     const clock = new ManualClock({ seed });
     return [clock.random(), [...clock.randomBytes(16)], clock.random()];
@@ -86,7 +86,7 @@ test("randomness is the seed's", () => {
   assert.equal(new Set(numbers).size, 1_000);
 });
 
-test("what keeps the process alive is counted", () => {
+test("keep-alive references are counted", () => {
   const clock = new ManualClock();
   const first = clock.stayAlive();
   clock.stayAlive();

@@ -12,7 +12,7 @@ async function shares(first: string | Engine, second: string | Engine): Promise<
   return other === null;
 }
 
-test("memory: is one space for the whole process; names and memory() make others", async () => {
+test("memory: is shared by the whole process, and names and memory() create separate stores", async () => {
   assert.equal(await shares("memory:", "memory:"), true);
   assert.equal(await shares("memory:a", "memory:a"), true);
   assert.equal(await shares("memory:", "memory:a"), false);

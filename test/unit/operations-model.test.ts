@@ -14,7 +14,7 @@ class Model {
   readonly world = createWorld();
   readonly clients = [];
   readonly errors: unknown[] = [];
-  /** `isRevoked`: evicted or stolen, so it may overlap its successor until it is told. */
+  /** With `isRevoked`, the lock was evicted or stolen, so it may overlap its successor until it is notified. */
   holds = [];
   transfers = [];
   lastToken = 0n;

@@ -1,4 +1,6 @@
-/** The rule of the queue against a naive restatement of it, and what a waiter may rely on when it watches those ahead. */
+/**
+ * Checks the queue rule against a naive implementation, and the guarantees for a waiter that watches its predecessors.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
@@ -20,12 +22,15 @@ const wish = fc.oneof(
 );
 const queues = fc.array(wish, { maxLength: 12 });
 
-/** Shared requests alone: the part of the rule where limits meet. */
+/** Only shared requests, which exercise the interaction of limits. */
 const sharedQueues = fc.array(fc.oneof(fc.constant(reader), fc.integer({ min: 1, max: 5 }).map(permit)), {
   maxLength: 12,
 });
 
-/** The rule as the design states it, word by word: the first pending request joins the prefix, as often as one can. */
+/**
+ * A literal implementation of the design's rule: the first pending request joins the held prefix for as long as one
+ * can.
+ */
 function naivePrefix(queue: readonly Wish[], held: number): number {
   const prefix = queue.slice(0, held);
   for (const first of queue.slice(held)) {
@@ -62,7 +67,7 @@ test("a mutex, readers, and a semaphore of three permits", () => {
   assert.equal(heldPrefix([permit(5), permit(5), permit(2), permit(5)]), 2, "the own limit counts; nobody overtakes");
 });
 
-test("the held prefix is what the naive restatement says", () => {
+test("the held prefix matches the naive implementation", () => {
   const started = queues.chain((queue) =>
     fc.record({ queue: fc.constant(queue), held: fc.nat({ max: queue.length }) }),
   );
@@ -84,7 +89,7 @@ test("liveness: the head is always held", () => {
   );
 });
 
-test("a request that leaves never takes the lock from another", () => {
+test("removing a request never revokes another's lock", () => {
   check(queueAndIndex, ({ queue, index }) => {
     const before = heldPrefix(queue);
     const after = heldPrefix(queue.toSpliced(index, 1));
@@ -92,7 +97,7 @@ test("a request that leaves never takes the lock from another", () => {
   });
 });
 
-test("a request that comes never takes the lock from another, and never changes who is held before it", () => {
+test("appending a request never changes which earlier requests are held", () => {
   check(fc.record({ queue: queues, wish }), ({ queue, wish }) => {
     const before = heldPrefix(queue);
     const after = heldPrefix([...queue, wish]);
@@ -100,11 +105,11 @@ test("a request that comes never takes the lock from another, and never changes 
   });
 });
 
-test("mayHold asks the same of one request", () => {
+test("mayHold applies the same rule to one request", () => {
   check(queueAndIndex, ({ queue, index }) => assert.equal(mayHold(queue, index), index < heldPrefix(queue)));
 });
 
-test("the answer costs no more than its own length", () => {
+test("the cost is proportional to the length of the result", () => {
   const lookedAt: Wish[] = [];
   function* long(): Iterable<Wish> {
     for (let each = 0; each < 100_000; each++) {
@@ -129,7 +134,7 @@ test("watched: positions ahead, nearest first, none twice; none exactly when the
   });
 });
 
-test("watched: a mutex watches the one just ahead, a reader the nearest exclusive one", () => {
+test("watched: a mutex watches its predecessor, and a reader the nearest exclusive request", () => {
   assert.deepEqual(watched([mutex, reader, reader, mutex], 3), [2]);
   assert.deepEqual(watched([mutex, reader, mutex, reader, reader], 4), [2]);
   assert.deepEqual(watched([mutex, reader], 1), [0]);
@@ -137,14 +142,14 @@ test("watched: a mutex watches the one just ahead, a reader the nearest exclusiv
   assert.deepEqual(watched([], 0), []);
 });
 
-test("watched: never more than the smallest limit in question", () => {
+test("watched: never more positions than the smallest applicable limit", () => {
   check(queueAndIndex, ({ queue, index }) => {
     const limits = queue.slice(0, index + 1).map((each) => (each.mode === "exclusive" ? 1 : each.limit));
     assert.ok(watched(queue, index).length <= Math.min(...limits));
   });
 });
 
-test("watched: while all those watched are there, no others that leave make it grantable", () => {
+test("watched: a request cannot become grantable while all watched requests remain", () => {
   const cases = queueAndIndex.chain(({ queue, index }) =>
     fc.record({
       queue: fc.constant(queue),
@@ -173,7 +178,7 @@ test("watched: a waiter that wakes only for those it watches is granted exactly 
     }),
   );
   check(cases, ({ queue, order }) => {
-    // Everybody keeps its original position as a name; positions in the shrinking queue are computed from it.
+    // Each request is identified by its original position, from which its current position is computed.
     let present = queue.map((wish, name) => ({ wish, name }));
     const wishes = (): Wish[] => present.map((each) => each.wish);
     const watching = (): Set<number | undefined> =>

@@ -1,10 +1,10 @@
-/** What a person sees of a broken promise. */
+/** The rendering of a violation. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkHistory } from "../../../engine-kit/history/index.ts";
 import { Story } from "./story.ts";
 
-void test("a violation is drawn as a time line", () => {
+void test("a violation is drawn as a timeline", () => {
   const told = new Story().disturbed(12, 22).tell("judge", 30, { kind: "stopped", victim: "a" });
   told.holds("a", [10, 60], { ask: 0, token: 17 }).holds("b", [40, 90], { token: 18, ask: 5 });
   told.writes("b", 50, "w1", true).tell("judge", 70, { kind: "resumed", victim: "a" });

@@ -1,4 +1,4 @@
-/** Valid histories pass; each single mutation of one is caught, by the promise that it breaks. */
+/** Valid histories pass, and each single mutation is reported under the guarantee that it violates. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { assemble } from "../../../engine-kit/history/assemble.ts";
@@ -34,7 +34,7 @@ void test("valid histories pass", () => {
   assert.ok(grants > SEEDS * 50 && writes > SEEDS * 20, `${grants} grants, ${writes} writes`);
 });
 
-/** Changes `events` in one place; undefined: this history has no such place. */
+/** Mutates `events` in one place. Returns undefined if the history has no suitable place. */
 type Mutation = (events: HistoryEvent[], operations: readonly Operation[]) => HistoryEvent[] | undefined;
 
 const excludes = (left: Operation, right: Operation): boolean =>
@@ -51,7 +51,7 @@ const grantOf =
   (event: HistoryEvent): boolean =>
     event.kind === "granted" && event.id === operation?.id;
 
-/** Two that exclude each other, the second granted while the history says that it waited for the first. */
+/** Finds two conflicting holds, of which the second waited for the first. */
 function pair(operations: readonly Operation[]): readonly [Operation, Operation] | undefined {
   for (const first of operations) {
     const { grantedAtMs = Infinity } = first;

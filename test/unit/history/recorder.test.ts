@@ -1,4 +1,4 @@
-/** The recorder: nothing told is lost by a kill, and processes of one machine share its clock. */
+/** The recorder loses no event in a kill, and processes on one machine share its clock. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,7 +16,7 @@ import {
   readHistory,
 } from "../../../engine-kit/history/index.ts";
 
-void test("SIGKILL loses nothing that was told; times of two processes compare", async () => {
+void test("SIGKILL loses no recorded event, and the times of two processes are comparable", async () => {
   const directory = await mkdtemp(join(tmpdir(), "holdfast-history-"));
   try {
     const [childFile, ownFile] = [join(directory, "child.jsonl"), join(directory, "own.jsonl")];
@@ -38,7 +38,7 @@ void test("SIGKILL loses nothing that was told; times of two processes compare",
   }
 });
 
-void test("records locks as they are, and they pass", async () => {
+void test("a recording of real locks passes the checker", async () => {
   const events: HistoryEvent[] = [];
   const recorder = new HistoryRecorder("p", historyArray(events));
   const locks = await connect("memory:");

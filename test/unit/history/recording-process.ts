@@ -1,4 +1,4 @@
-/** Records a request and its grant into the file that it is given, says so, and waits to be killed in the middle of a line. */
+/** Records a request and its grant to the given file, reports that, and waits to be killed in the middle of a line. */
 import { appendFileSync } from "node:fs";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 

@@ -1,11 +1,11 @@
-/** Long histories are decided in a moment. */
+/** Long histories are checked quickly. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HistoryEvent } from "../../../engine-kit/history/event.ts";
 import { checkHistory } from "../../../engine-kit/history/index.ts";
 import { ValidWorld } from "./world.ts";
 
-void test("a history of 200,000 events, one name after the other crowded", () => {
+void test("checks a history of 200,000 events with contention on successive names", () => {
   const piece = new ValidWorld(7, 20_000).events.filter(({ kind }) => kind !== "applied");
   const spanMs = (piece.at(-1)?.atMs ?? 0) + 5_000;
   const events: HistoryEvent[] = [];

@@ -1,4 +1,4 @@
-/** Histories written by hand: short sentences, times in ms. */
+/** A builder for explicit histories. Times are in ms. */
 import type { AnyEvent, HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
 import { checkHistory, countByPromise, type HistoryOptions } from "../../../engine-kit/history/index.ts";
 
@@ -10,7 +10,10 @@ export class Story {
     return this;
   }
 
-  /** `process` asks at `askMs`, is granted at `from`, with a deadline at `until`. The id is the process's name. */
+  /**
+   * `process` requests the lock at `askMs` and is granted at `from`, with a deadline at `until`. The ID is the
+   * process's name.
+   */
   holds(
     process: string,
     [from, until]: readonly [number, number | null],
@@ -45,7 +48,7 @@ export class Story {
     return this.tell(process, confirmedMs, { kind: "released", id });
   }
 
-  /** A write at `atMs`, answered 1 ms later; `accepted` undefined: no answer. */
+  /** A write at `atMs` that is answered 1 ms later, or never if `accepted` is undefined. */
   writes(process: string, atMs: number, write: string, accepted?: boolean): this {
     this.tell(process, atMs, { kind: "writing", id: process, write, resource: "r" });
     return accepted === undefined ? this : this.tell(process, atMs + 1, { kind: "written", write, accepted });
@@ -62,7 +65,7 @@ export class Story {
     return this.tell("judge", toMs, { kind: "calmed", fault });
   }
 
-  /** The history goes on to `atMs`. */
+  /** Extends the history to `atMs`. */
   until(atMs: number): this {
     return this.tell("judge", atMs, { kind: "ended" });
   }
@@ -71,7 +74,7 @@ export class Story {
     return this.events.toSorted((left, right) => left.atMs - right.atMs);
   }
 
-  /** How many violations of each promise the checker finds. */
+  /** Counts the checker's violations per guarantee. */
   verdict(options: HistoryOptions = { passesOnWithinMs: 1_000, complete: true }): Record<string, number> {
     return countByPromise(checkHistory(this.history, options).violations);
   }

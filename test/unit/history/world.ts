@@ -1,4 +1,7 @@
-/** Valid histories by the thousand: the queue rule on a made-up clock, with processes that wait, pause and are killed. */
+/**
+ * Generates valid histories by applying the queue rule on a virtual clock, with processes that wait, pause and are
+ * killed.
+ */
 import { heldPrefix, type LockMode } from "../../../src/core/contract/queue.ts";
 import type { HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
 import { Dice } from "../../faults/suite/dice.ts";
@@ -80,7 +83,7 @@ export class ValidWorld {
     if (mode === "exclusive") this.#write(process, id, token);
     if (dice < 0.05) this.#kill(name, queued);
     else if (dice < 0.15) {
-      // Paused past its lease: a late write, a loss, a release that harms nobody.
+      // The holder was paused past its lease: it writes late, learns of the loss, and releases without effect.
       this.#tell("judge", { kind: "stopped", victim: process });
       this.#after(TTL_MS * 2, () => {
         this.#tell("judge", { kind: "resumed", victim: process });

@@ -1,4 +1,4 @@
-/** `closeOnSignal`: the signal stays the program's own. */
+/** `closeOnSignal` preserves the program's own signal handling. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,7 +15,9 @@ interface Ending {
   readonly lines: readonly string[];
 }
 
-/** Starts the program, sends it the signals once its work has begun, half a second and more apart, and waits for its end. */
+/**
+ * Starts the program, sends the signals at least half a second apart once its work has begun, and waits for its exit.
+ */
 async function run(also: readonly string[], signals: readonly NodeJS.Signals[], managers = 2): Promise<Ending> {
   requireFacility("posix");
   const program = spawn(process.execPath, [...process.execArgv, PROGRAM, ...also], {
@@ -40,7 +42,7 @@ async function run(also: readonly string[], signals: readonly NodeJS.Signals[], 
 const BOTH = ["begin", "begin", "end", "end"];
 
 test(
-  "when nobody else listens, the signal ends the process once all managers have closed",
+  "without other listeners, the signal ends the process once all managers have closed",
   { concurrency: 3 },
   async (t) => {
     await Promise.all([
@@ -48,7 +50,7 @@ test(
         assert.deepEqual(await run([], ["SIGTERM"]), { code: null, signal: "SIGTERM", lines: BOTH });
       }),
       t.test(
-        "incident 112: SIGINT, beside the package signal-exit, which waits for others to end the process",
+        "incident 112: SIGINT with the signal-exit package, which leaves the exit to other listeners",
         async () => {
           const lines = [...BOTH, "signal-exit"];
           assert.deepEqual(await run(["signal-exit"], ["SIGINT"]), { code: null, signal: "SIGINT", lines });
@@ -70,18 +72,18 @@ test("a program with its own listener receives the signal once, and decides when
   });
 });
 
-test("a second signal ends the time to finish", async () => {
+test("a second signal cuts finishMs short", async () => {
   const lines = ["begin", "begin"];
   assert.deepEqual(await run(["endless"], ["SIGINT", "SIGINT"]), { code: null, signal: "SIGINT", lines });
 });
 
-test("incident 133: a program that listens to SIGINT alone is ended by a SIGTERM that comes while its locks close", async () => {
+test("incident 133: a SIGTERM during the shutdown ends a program that listens only for SIGINT", async () => {
   const lines = ["begin", "begin", "told"];
   const ending = await run(["endless", "listens-to-sigint"], ["SIGINT", "SIGTERM"]);
   assert.deepEqual(ending, { code: null, signal: "SIGTERM", lines });
 });
 
-test("no listener stays behind the last manager that closes", async () => {
+test("no listener remains after the last manager closes", async () => {
   const before = [process.listeners("SIGTERM"), process.listeners("SIGINT")];
   const managers = [await connect("memory:"), await connect("memory:")];
   for (const locks of managers) locks.closeOnSignal();

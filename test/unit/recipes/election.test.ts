@@ -8,7 +8,7 @@ import { ManualClock } from "../../../src/testing/manual-clock.ts";
 
 const soon = () => new Promise((resolve) => setTimeout(resolve, 10));
 
-test("campaign waits its turn; leader() tells who leads, with its value and its term", async () => {
+test("campaign waits its turn, and leader() reports the leader's value and term", async () => {
   const locks = await connect("memory:");
   const election = locks.election("e");
   assert.equal(await election.leader(), null);
@@ -89,7 +89,7 @@ test("lead: the signal ends a candidacy and a term; term.signal aborts with it",
   await locks.close();
 });
 
-test("lead: an error that has nothing to do with the abort is not swallowed", async () => {
+test("lead: an error unrelated to the abort is rethrown", async () => {
   const locks = await connect("memory:");
   const stop = new AbortController();
   const leading = locks.election("e").lead(
@@ -139,7 +139,7 @@ test("grace: the signal aborts before the deadline, and no successor is elected 
   await second.close();
 });
 
-test("observe: the leader now, then each change, woken by the engine", async () => {
+test("observe: yields the current leader and then each change, on the engine's notifications", async () => {
   const locks = await connect("memory:");
   const election = locks.election("e");
   const seen: (string | null)[] = [];

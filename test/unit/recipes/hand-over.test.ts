@@ -1,4 +1,6 @@
-/** `handOver` and `takeOver` when something goes wrong on the way. `engine-kit/cases/hand-over.ts` has what every engine does. */
+/**
+ * Failures during `handOver` and `takeOver`. `engine-kit/cases/hand-over.ts` covers normal operation on every engine.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
@@ -19,7 +21,7 @@ async function start() {
 
 const away = (): Promise<never> => Promise.reject(new EngineUnavailableError("the server is away"));
 
-test("incident 130: the answer to a hand-over is lost, and the server away for longer than the lease: then the lock is free", async () => {
+test("incident 130: the lock is freed if a transfer's response is lost and the outage outlasts the lease", async () => {
   const { clock, store, locks } = await start();
   const lock = await locks.acquire("video");
   const evict = store.evict.bind(store);
@@ -58,7 +60,7 @@ test("incident 130: a callback that continues after a failed transfer rejects wi
   await locks.close();
 });
 
-test("a lock that is handed over in its last moments is handed over: request resolves to the text", async () => {
+test("a transfer just before the deadline succeeds, and request resolves to its string", async () => {
   const { clock, locks } = await start();
   const handing = locks.request("video", { maxHoldMs: 5_000, graceMs: 1_000 }, async (lock) => {
     const { signal } = lock;

@@ -1,4 +1,7 @@
-/** `acquireAll`: all or none, in one order, with one time-out and one signal; lost as soon as one is lost. */
+/**
+ * `acquireAll` acquires all names or none, in a fixed order, with one timeout and one signal. Losing one lock loses the
+ * set.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
@@ -10,8 +13,8 @@ import { inByteOrder } from "../../../src/core/locks/lock-set.ts";
 import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 
-test("names are taken once each, in the order of their bytes", async () => {
-  // UTF-16 would put the last two the other way round.
+test("each name is acquired once, in byte order", async () => {
+  // UTF-16 order would swap the last two.
   assert.deepEqual(inByteOrder(["b", "\u{1F512}", "a", "\uFF5E", "b", "B"]), ["B", "a", "b", "\uFF5E", "\u{1F512}"]);
   const locks = await connect("memory:");
   const set = await locks.acquireAll(["b", "a", "b"]);
@@ -58,7 +61,7 @@ test("if one name is busy, the set times out and leaves nothing behind, not even
   await locks.close();
 });
 
-test("an abort withdraws what is pending and gives back what is held", async () => {
+test("an abort withdraws the pending request and releases the held locks", async () => {
   const locks = await connect("memory:");
   const busy = await locks.acquire("b");
   const controller = new AbortController();
@@ -71,7 +74,7 @@ test("an abort withdraws what is pending and gives back what is held", async () 
   await locks.close();
 });
 
-test("incident 20: two that want the same names in opposite orders never wait in a circle", async () => {
+test("incident 20: requests for the same names in opposite orders never deadlock", async () => {
   const locks = await connect("memory:");
   let rounds = 0;
   const worker = async (names: string[]) => {
@@ -87,7 +90,7 @@ test("incident 20: two that want the same names in opposite orders never wait in
   await locks.close();
 });
 
-test("lost as soon as one is lost; the others are held until released", async () => {
+test("the set is lost with its first lock, and the others stay held until released", async () => {
   const locks = await connect("memory:");
   const set = await locks.acquireAll(["a", "b"]);
   assert.equal(set.signal.aborted, false);
@@ -103,7 +106,7 @@ test("lost as soon as one is lost; the others are held until released", async ()
   await locks.close();
 });
 
-test("one that is lost while the others are awaited ends the wait", async () => {
+test("losing one lock while waiting for the others ends the wait", async () => {
   const locks = await connect("memory:");
   const busy = await locks.acquire("b");
   const all = locks.acquireAll(["a", "b"]);
@@ -118,7 +121,7 @@ test("one that is lost while the others are awaited ends the wait", async () => 
   await locks.close();
 });
 
-test("shared sets share; wrong names are refused before anything is taken", async () => {
+test("shared sets coexist, and invalid names are rejected before anything is acquired", async () => {
   const locks = await connect("memory:");
   const one = await locks.acquireAll(["a", "b"], { mode: "shared" });
   const two = await locks.acquireAll(["b", "a"], { mode: "shared" });

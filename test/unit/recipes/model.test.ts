@@ -1,4 +1,6 @@
-/** The recipes on the memory engine against the pure rule, in programs that fast-check draws and shrinks. */
+/**
+ * Checks the recipes on the memory engine against the queue rule, with programs that fast-check generates and shrinks.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
@@ -19,7 +21,7 @@ type Step =
   /** A number is a semaphore's permits. */
   | { readonly do: "ask"; readonly kind: Kind }
   | { readonly do: "try"; readonly kind: Kind }
-  /** The one in the queue (held or pending) at this place, modulo its length. */
+  /** Selects the held or pending request at this position, modulo the queue's length. */
   | { readonly do: "leave"; readonly at: number }
   | { readonly do: "evict"; readonly at: number }
   | { readonly do: "wait"; readonly ms: number };
@@ -52,7 +54,7 @@ function recipe(locks: LockManager, kind: Kind): ReturnType<LockManager["mutex"]
   return locks.readWriteLock("name")[kind];
 }
 
-/** The queue as the rule has it, beside the one in the engine. */
+/** The model's queue, which is compared with the engine's. */
 class Program {
   readonly clock: ManualClock = new ManualClock();
   readonly queue: Asked[] = [];
@@ -90,14 +92,14 @@ class Program {
     recipe(locks, kind)
       .acquire({ signal: asked.abort.signal })
       .then((lock) => {
-        // Grants come one after the other, in the order of the queue, each with a higher token.
+        // Grants follow queue order, with increasing tokens.
         assert.equal(this.queue.filter((other) => other.lock !== undefined).length, this.queue.indexOf(asked));
         assert.ok(lock.token > this.lastToken);
         this.lastToken = lock.token;
         asked.lock = lock;
       })
       .catch((error: unknown) => {
-        // Whatever still waits at the end of the program is told that the manager is closed.
+        // Requests that are still waiting at the end reject because the manager closes.
         if (!asked.abort.signal.aborted && !(error instanceof ClosedError)) throw error;
       });
   }
@@ -139,7 +141,7 @@ test("mutexes, readers, writers and semaphores of one name are held exactly as t
   await fc.assert(property, { numRuns: RUNS });
 });
 
-test("sets: no two that overlap are held at once, and every one is had in the end", async () => {
+test("sets: overlapping sets are never held together, and every set is eventually granted", async () => {
   const names = fc.array(fc.constantFrom("a", "b", "c", "d"), { minLength: 1, maxLength: 4 });
   const mode = fc.constantFrom("exclusive" as const, "shared" as const);
   const wants = fc.array(fc.record({ names, mode, holdMs: fc.nat(50) }), { maxLength: 12 });
@@ -169,7 +171,7 @@ test("sets: no two that overlap are held at once, and every one is had in the en
   await fc.assert(property, { numRuns: RUNS });
 });
 
-/** What a callback does: a pause, or requests of its own, side by side or one after the other. */
+/** The body of a callback: a pause, or nested requests that run concurrently or in sequence. */
 interface Branch {
   readonly pauseMs: number;
   readonly together: boolean;
@@ -189,7 +191,7 @@ test("reentrancy: concurrent branches never overlap, one token for all, and the 
     const clock = new ManualClock();
     const locks = await connect(memory({ clock }));
     const mutex = locks.mutex("name", { reentrant: true });
-    /** The chain of callbacks that are inside now; a new one may only be put on top of its own parent. */
+    /** The stack of running callbacks. A new one may start only on top of its parent. */
     const stack: symbol[] = [];
     const enter = (each: Branch, parent: symbol | undefined, token: bigint | undefined): Promise<void> =>
       mutex.request(async (lock) => {

@@ -1,4 +1,4 @@
-/** `mutex`: the manager's verbs without the name, and its defaults. */
+/** `mutex`: the manager's operations bound to a name and defaults. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
@@ -21,7 +21,7 @@ test("request, acquire and tryAcquire lock the same name as the manager does", a
   await locks.close();
 });
 
-test("defaults fill in, the call decides, and the connection's come last", async () => {
+test("a call's options override the mutex's defaults, which override the connection's", async () => {
   const locks = await connect("memory:", { ttlMs: 100_000 });
   const mutex = locks.mutex("m", { ttlMs: 500_000, waitMs: 20 });
   const held = await mutex.acquire();
@@ -45,7 +45,7 @@ test("a timeout says when this process itself holds the lock, and a lock can be 
   await locks.close();
 });
 
-test("a recipe's label is that of its requests", async () => {
+test("a recipe's label applies to its requests", async () => {
   const locks = await connect("memory:", { label: "connection" });
   const label = "billing";
   await locks.mutex("m", { label }).acquire();
@@ -59,7 +59,7 @@ test("a recipe's label is that of its requests", async () => {
   await locks.close();
 });
 
-test("a default waitMs or signal is no obstacle to tryAcquire, ifAvailable and steal", async () => {
+test("tryAcquire, ifAvailable and steal ignore a default waitMs or signal", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { waitMs: 1_000, signal: new AbortController().signal });
   const held = await mutex.acquire();
@@ -74,7 +74,7 @@ test("a default waitMs or signal is no obstacle to tryAcquire, ifAvailable and s
   await locks.close();
 });
 
-test("wrong defaults and wrong calls are refused with an error that says what", async () => {
+test("invalid defaults and arguments are rejected with a specific error", async () => {
   const locks = await connect("memory:");
   assert.throws(() => locks.mutex(""), { code: "CONFIG" });
   assert.throws(() => locks.mutex("m", { ttlMs: 5 }), { code: "CONFIG" });

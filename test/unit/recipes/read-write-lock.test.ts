@@ -1,9 +1,9 @@
-/** `readWriteLock`: readers share, a writer is alone, nobody overtakes. */
+/** `readWriteLock`: readers share the lock, a writer excludes all others, and requests are served in order. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/index.ts";
 
-test("readers share, a writer is alone", async () => {
+test("readers share the lock, and a writer excludes all others", async () => {
   const locks = await connect("memory:");
   const { read, write } = locks.readWriteLock("r");
   const readers = [await read.acquire(), await read.acquire(), await read.acquire()];
@@ -16,7 +16,7 @@ test("readers share, a writer is alone", async () => {
   await locks.close();
 });
 
-test("a waiting writer does not starve: readers that come later wait behind it, and then share", async () => {
+test("a waiting writer does not starve: later readers queue behind it, and then share the lock", async () => {
   const locks = await connect("memory:");
   const { read, write } = locks.readWriteLock("r");
   const order: string[] = [];

@@ -1,4 +1,4 @@
-/** `{ reentrant: true }`: the scoped form enters its own hold again, as the async context tells. */
+/** With `{ reentrant: true }`, a nested `request` reuses the hold of its async context. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -23,7 +23,7 @@ test("a nested request runs under the same hold, and the hold ends with the oute
   await locks.close();
 });
 
-test("incident 22: another task, another mutex and a plain request are kept out", async () => {
+test("incident 22: another task, another mutex and a plain request are excluded", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   const order: string[] = [];
@@ -138,7 +138,7 @@ test("a loss reaches every level", async () => {
   await locks.close();
 });
 
-test("an error of a nested callback passes through and harms no sibling", async () => {
+test("a nested callback's error propagates without affecting its siblings", async () => {
   const locks = await connect("memory:");
   const mutex = locks.mutex("m", { reentrant: true });
   await mutex.request(async (outer) => {
@@ -153,7 +153,7 @@ test("an error of a nested callback passes through and harms no sibling", async 
   await locks.close();
 });
 
-test("a scope leaves out those around it that have closed: self-starting callbacks grow no chain", async () => {
+test("a scope drops closed ancestors, so callbacks that restart themselves build no chain", async () => {
   const scope = (around?: Scope) => new Scope({} as Hold, {} as HeldLock, false, around);
   const outer = scope();
   const first = scope(outer);

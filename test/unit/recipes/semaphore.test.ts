@@ -1,11 +1,11 @@
-/** `semaphore`: at most so many, each with a lease of its own; the number may change while in use. */
+/** `semaphore`: a limited number of holders, each with its own lease. The limit may change while it is in use. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/index.ts";
 import { memory } from "../../../src/engines/memory/index.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 
-test("so many at once and not one more, in order", async () => {
+test("admits exactly the permitted number of holders, in order", async () => {
   const locks = await connect("memory:");
   const semaphore = locks.semaphore("s", { permits: 3 });
   let inside = 0;
@@ -28,7 +28,7 @@ test("so many at once and not one more, in order", async () => {
   await locks.close();
 });
 
-test("permits changed while in use: the smallest of those held and the own one counts", async () => {
+test("when permits change while in use, the smallest limit among the holders and the request applies", async () => {
   const locks = await connect("memory:");
   const permits = (count: number) => locks.semaphore("s", { permits: count });
   const first = await permits(3).acquire();
@@ -44,7 +44,7 @@ test("permits changed while in use: the smallest of those held and the own one c
   await locks.close();
 });
 
-test("each permit has a lease of its own, and a token of its own", async () => {
+test("each permit has its own lease and token", async () => {
   const clock = new ManualClock();
   const locks = await connect(memory({ clock }));
   const semaphore = locks.semaphore("s", { permits: 2 });
@@ -74,7 +74,7 @@ test("permits with a minimum hold are a rate limit", async () => {
   await locks.close();
 });
 
-test("permits are an integer from 1", async () => {
+test("permits must be a positive integer", async () => {
   const locks = await connect("memory:");
   for (const permits of [0, -1, 1.5, Number.NaN, Infinity, "3", undefined]) {
     assert.throws(() => locks.semaphore("s", { permits } as never), { code: "CONFIG" }, String(permits));

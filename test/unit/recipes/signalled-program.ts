@@ -1,4 +1,4 @@
-/** A program that closes its locks at a signal. Arguments say what else it does. Prints a line for each thing that happens. */
+/** A program that closes its manager on a signal and prints a line per event. Arguments select additional behavior. */
 import { createRequire } from "node:module";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../../src/index.ts";
@@ -6,7 +6,7 @@ import type * as lockManager from "../../../src/core/locks/lock-manager.ts";
 
 const also = new Set(process.argv.slice(2));
 const print = (line: string): void => void process.stdout.write(`${line}\n`);
-setInterval(() => {}, 60_000); // like a server: it does not end by itself
+setInterval(() => {}, 60_000); // keeps running, like a server
 
 if (also.has("signal-exit")) {
   const fromLockfile = createRequire(createRequire(import.meta.url).resolve("proper-lockfile"));
@@ -20,7 +20,7 @@ if (also.has("listens")) {
     print("told");
     await locks.close({ finishMs: 60_000 });
     await work;
-    await sleep(50); // more to do after the locks
+    await sleep(50); // further cleanup after the locks
     print("done");
     process.exit(7);
   };
