@@ -8,18 +8,21 @@ const TTL_MS = 4_500;
 const HANG_MS = 60_000;
 
 export interface Loss {
-  /** Connected before the loss, and all through it. */
+  /** Connected before the loss and throughout it. */
   readonly clients: readonly LockManager[];
-  /** Called while the name is held and waited for. The returned function loses all data, or brings those of that moment back. */
+  /**
+   * Called while the name has a holder and a waiter. The returned function deletes all data, or restores the data of
+   * that moment.
+   */
   readonly prepare: () => Promise<() => Promise<void>>;
 }
 
-/** The holder is told, everybody who waits is served, and tokens grow. */
+/** Checks that the holder is notified, all waiters are served, and tokens increase. */
 export async function loseData({ clients, prepare }: Loss): Promise<void> {
   const [first] = clients;
   assert.ok(first);
   const pending = async (): Promise<number> => (await first.query({ name: "name" })).pending.length;
-  // A backup has this holder and this waiter, whose requests are over when it comes back.
+  // The backup contains this holder and this waiter, whose requests have ended by the time it is restored.
   const old = await first.acquire("name", { ttlMs: TTL_MS });
   const oldWaiter = first.acquire("name", { ttlMs: TTL_MS });
   await eventually(HANG_MS, "it waits", async () => (await pending()) === 1);
@@ -53,7 +56,7 @@ export async function loseData({ clients, prepare }: Loss): Promise<void> {
   assert.deepEqual(await first.query(), { held: [], pending: [] });
 }
 
-/** Somebody "clears" a lock by deleting the row of its name, while its holder lives and another one waits. */
+/** An operator "clears" a lock by deleting its name's row, while it has a holder and a waiter. */
 export async function deleteName(clients: readonly LockManager[], deleteRow: () => Promise<void>): Promise<void> {
   const [first, second, newcomer] = clients;
   assert.ok(first && second && newcomer);

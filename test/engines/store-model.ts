@@ -1,4 +1,7 @@
-/** Lease stores against the rule in TypeScript: the same random commands to the store and to a memory store, the same answers and queues. */
+/**
+ * Checks a lease store against the TypeScript queue rule: it and a memory store receive the same random commands, and
+ * must have the same responses and queues.
+ */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { systemClock } from "../../src/runtime/clock.ts";
@@ -7,10 +10,10 @@ import { newRequestId } from "../../src/core/contract/name.ts";
 import { MemorySpace } from "../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 
-/** So that no lease ends while the commands run, however slow the machine is. */
+/** Long enough that no lease expires during the test, however slow the machine is. */
 const HOUR_MS = 3_600_000;
 
-/** A request as an engine hands it to its store. */
+/** A request as an engine passes it to its store. */
 export function leaseRequest(name: string, changes: Partial<LeaseRequest> = {}): LeaseRequest {
   return {
     name,
@@ -27,7 +30,7 @@ export function leaseRequest(name: string, changes: Partial<LeaseRequest> = {}):
   };
 }
 
-/** Small, seeded, good enough to shuffle commands. */
+/** A small seeded generator, sufficient for shuffling commands. */
 function generator(seed: number): (below: number) => number {
   let state = seed;
   return (below) => {
@@ -44,7 +47,7 @@ function randomRequest(name: string, random: (below: number) => number): LeaseRe
   return leaseRequest(name, { steal: random(2) === 0, minHoldMs: HOUR_MS });
 }
 
-/** What can be compared: tokens and times are each store's own. */
+/** The comparable part of a state. Tokens and times differ between stores. */
 function shape(answer: Answer | undefined): string {
   if (answer === undefined) return "nothing";
   if (answer.state === "gone") return `gone, ${answer.reason}`;
@@ -113,7 +116,7 @@ export async function compareWithModel(store: LeaseStore, seed: number, count: n
   await model.close();
 }
 
-/** The command that takes a lock over comes twice, as after a lost reply: alone in its queue, and with somebody behind it. */
+/** Sends a takeover twice, as after a lost reply: once alone in its queue, and once with a waiter behind it. */
 export async function repeatTakeOver(store: LeaseStore): Promise<void> {
   for (const waiting of [0, 1]) {
     const name = `taken over, ${waiting} waiting`;

@@ -74,7 +74,7 @@ void test("release and close settle while the server is dead, and when the user'
   assert.ok((await within(60_000, "the waiter", waiting)) instanceof Error);
 });
 
-void test("sessions that were given up leave no socket behind, also while the server is frozen", async (t) => {
+void test("abandoned sessions leave no socket behind, even while the server is frozen", async (t) => {
   const mariadb = await server();
   const locks = await locksOn(t, mariadb, { commandTimeoutMs: 200 });
   const sockets = openedSockets(t);

@@ -20,7 +20,7 @@ async function refused(url: string): Promise<HoldfastError> {
   return error;
 }
 
-/** A database of its own, and a user with these privileges on its tables. */
+/** Creates a separate database, and a user with these privileges on its tables. */
 async function databaseFor(name: string, privileges: Record<string, string>): Promise<string> {
   const running = await server();
   await running.query(`CREATE DATABASE ${name}; CREATE USER ${name}@'%' IDENTIFIED BY 'top-secret'`);

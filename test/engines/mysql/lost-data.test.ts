@@ -1,4 +1,4 @@
-/** A database that loses its tables, or gets older ones back, while its clients stay connected. */
+/** A database that loses its tables, or is restored from a backup, while its clients stay connected. */
 import assert from "node:assert/strict";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { test, type TestContext } from "node:test";
@@ -15,13 +15,13 @@ async function clients(t: TestContext): Promise<LockManager[]> {
   return await Promise.all(Array.from({ length: 4 }, () => locksOn(t, mariadb)));
 }
 
-void test("incident 76: the database was made anew: its holder is told, waiters are served, tokens grow", async (t) => {
+void test("incident 76: after the database is recreated, the holder is notified, waiters are served and tokens increase", async (t) => {
   const mariadb = await server();
   const lose = async () => void (await mariadb.query("DROP DATABASE holdfast; CREATE DATABASE holdfast; USE holdfast"));
   await loseData({ clients: await clients(t), prepare: async () => lose });
 });
 
-void test("incident 76: an older backup came back: its holder is told, waiters are served, tokens grow", async (t) => {
+void test("incident 76: after a backup is restored, the holder is notified, waiters are served and tokens increase", async (t) => {
   const mariadb = await server();
   const prepare = async () => {
     for (const table of TABLES) await mariadb.query(`CREATE TABLE old_${table} AS SELECT * FROM ${table}`);
@@ -31,7 +31,7 @@ void test("incident 76: an older backup came back: its holder is told, waiters a
   await loseData({ clients: await clients(t), prepare });
 });
 
-void test("incident 120: the row of a name was deleted by hand: everybody who waits or comes later is served", async (t) => {
+void test("incident 120: after a name's row is deleted manually, waiters and later requests are served", async (t) => {
   const mariadb = await server();
   await deleteName(await clients(t), async () => void (await mariadb.query("DELETE FROM holdfast_names")));
 });

@@ -119,7 +119,7 @@ for (const [driver, optionsFor] of Object.entries(DRIVERS)) {
     assert.equal(proxy.connections, 0);
   });
 
-  test(`${driver}: behind PgBouncer an evicted holder is told, and the shared session is left unchanged`, async (t) => {
+  test(`${driver}: behind PgBouncer an evicted holder is notified, and the shared session is left unchanged`, async (t) => {
     const running = await server();
     const pooler = await startPgbouncer(running, 1);
     const application = await clientOn(t, `${pooler.url}?application_name=application`);

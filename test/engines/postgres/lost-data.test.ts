@@ -1,4 +1,4 @@
-/** A database that loses its tables, or gets older ones back, while its clients stay connected. */
+/** A database that loses its tables, or is restored from a backup, while its clients stay connected. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { aborted, eventually, rejectsWith, within } from "../../../engine-kit/expect.ts";
@@ -17,13 +17,13 @@ async function clients(t: TestContext): Promise<LockManager[]> {
   return await Promise.all(Array.from({ length: 4 }, () => locksOn(t, postgres)));
 }
 
-void test("incident 76: the database was made anew: its holder is told, waiters are served, tokens grow", async (t) => {
+void test("incident 76: after the database is recreated, the holder is notified, waiters are served and tokens increase", async (t) => {
   const postgres = await server();
   const lose = async () => void (await postgres.query("DROP SCHEMA holdfast CASCADE"));
   await loseData({ clients: await clients(t), prepare: async () => lose });
 });
 
-void test("incident 76: an older backup came back: its holder is told, waiters are served, tokens grow", async (t) => {
+void test("incident 76: after a backup is restored, the holder is notified, waiters are served and tokens increase", async (t) => {
   const postgres = await server();
   const prepare = async () => {
     await postgres.query("CREATE SCHEMA old");
@@ -36,7 +36,7 @@ void test("incident 76: an older backup came back: its holder is told, waiters a
   await loseData({ clients: await clients(t), prepare });
 });
 
-void test("incident 120: the row of a name was deleted by hand: everybody who waits or comes later is served", async (t) => {
+void test("incident 120: after a name's row is deleted manually, waiters and later requests are served", async (t) => {
   const postgres = await server();
   await deleteName(await clients(t), async () => void (await postgres.query("DELETE FROM holdfast.names")));
 });
@@ -48,7 +48,7 @@ for (const [tool, statement] of [
   ["orm", "DROP SCHEMA holdfast CASCADE"],
   ["pg_restore", "DROP SCHEMA holdfast CASCADE"],
 ] as const) {
-  void test(`after ${statement} by ${tool}, the holder is told and no client creates anything`, async (t) => {
+  void test(`after ${statement} by ${tool}, the holder is notified and no client creates anything`, async (t) => {
     const postgres = await server();
     const url = await newDatabase(postgres);
     const warnings = warningsOf(t);
@@ -111,7 +111,7 @@ for (const schema of ["holdfast", "My locks"]) {
 }
 
 for (const tables of [TABLES, ["names"], ["requests"]]) {
-  void test(`after TRUNCATE ${tables.join()}, holders are told and only their names stay reserved`, async (t) => {
+  void test(`after TRUNCATE ${tables.join()}, holders are notified and only their names stay reserved`, async (t) => {
     const postgres = await server();
     const schema = tables.join("_");
     const locks = await locksOn(t, postgres, { schema }, { ttlMs: 600_000 });

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { startRelay } from "./relay.ts";
 import { aborted, eventually, incident, locksOn, locksOver, pending, scriptCalls, server, within } from "./stage.ts";
 
-/** No keep-alive, renewal or command timeout comes to the rescue within a test. */
+/** Long enough that no keep-alive, renewal or command timeout can hide a failure. */
 const HOUR = { ttlMs: 3_600_000 };
 
 /** `driver` is a library of test/redis/clients.ts, or the name of a package for a URL. */

@@ -149,7 +149,7 @@ test(
     );
     await next.release();
 
-    // What was confirmed survives: the promoted replica knows the holder.
+    // The confirmed grant survives: the promoted replica has the holder.
     const kept = await locks.acquire("kept");
     const counts = await Promise.all(group.replicas.map((replica) => replica.command("EXISTS", "holdfast:{kept}")));
     assert.ok(counts.includes(1));
@@ -201,7 +201,7 @@ test(
 );
 
 test(
-  "incidents 47, 49: in a Cluster every name has one slot; first requests may come all at once",
+  "incidents 47, 49: in a Cluster every name has one slot, and its first requests may be concurrent",
   incident(async (t) => {
     const cluster = await startRedisCluster();
     t.after(() => cluster.stop());

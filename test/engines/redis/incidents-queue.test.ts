@@ -1,4 +1,4 @@
-/** Failure modes: what clients do to each other's requests. The numbers are those of docs/incidents.md. */
+/** Failure modes in which clients affect each other's requests. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { test } from "node:test";
@@ -328,7 +328,7 @@ test(
     program.kill("SIGSTOP");
     await sleep(100);
     const released = performance.now();
-    await holder.release(); // to a process that hears and does not wake
+    await holder.release(); // to a process that is subscribed but paused
     // Their leases of 3 s all expire within 3 s of the stop; the waiter behind them checks then, or at its next renewal.
     const lock = await within("the waiter behind them", behind);
     t.diagnostic(`served ${Math.round(performance.now() - released)} ms after the release`);

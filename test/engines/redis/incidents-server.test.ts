@@ -1,4 +1,4 @@
-/** Failure modes: what a server does to its locks. The numbers are those of docs/incidents.md. */
+/** Failure modes that the server causes. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Redis } from "ioredis";

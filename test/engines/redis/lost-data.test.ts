@@ -1,4 +1,4 @@
-/** A server that loses its data, or gets older data back, while its clients stay connected. */
+/** A server that loses its data, or is restored from a backup, while its clients stay connected. */
 import { test, type TestContext } from "node:test";
 import type { RedisServer } from "../../../servers/redis.ts";
 import type { LockManager } from "../../../src/index.ts";
@@ -10,7 +10,7 @@ function clientsOf(t: TestContext, redis: RedisServer): Promise<LockManager[]> {
 }
 
 test(
-  "incident 76: a server comes back empty: its holder is notified, waiters are served, and tokens increase",
+  "incident 76: after a restart without data, the holder is notified, waiters are served and tokens increase",
   { timeout: 60_000 },
   incident(async (t) => {
     const redis = await server(t, { durable: true });
@@ -19,7 +19,7 @@ test(
 );
 
 test(
-  "incident 76: a server comes back with an older backup: its holder is notified, waiters are served, and tokens increase",
+  "incident 76: after a backup is restored, the holder is notified, waiters are served and tokens increase",
   { timeout: 60_000 },
   incident(async (t) => {
     const redis = await server(t, { durable: true });

@@ -41,14 +41,14 @@ test(
 );
 
 test(
-  "incident 135: the first waiter comes, and the second holder, while the slot of the lock moves",
+  "incident 135: a first waiter and a second holder arrive while the lock's slot moves",
   incident(async (t) => {
     const { cluster, first, second } = await startCluster(t);
     const [name = "", pool = ""] = namesInSlots(1, 2);
     const [one, two] = await Promise.all(["ioredis", "redis"].map((library) => locksOn(t, urlOf(cluster, library))));
     assert.ok(one && two);
     const held = [await one.acquire(name), await one.semaphore(pool, { permits: 2 }).acquire()];
-    // The keys stay where they are until moveSlot comes to them.
+    // The keys stay on their node until moveSlot reaches them.
     await second.command("CLUSTER", "SETSLOT", 0, "IMPORTING", String(await first.command("CLUSTER", "MYID")));
     await first.command("CLUSTER", "SETSLOT", 0, "MIGRATING", String(await second.command("CLUSTER", "MYID")));
 
@@ -72,7 +72,7 @@ test(
   incident(async (t) => {
     const { first, second } = await startCluster(t);
     const [name = "", pool = ""] = namesInSlots(1, 2);
-    // To such a client the node is a server like any other.
+    // Such a client treats the node as a standalone server.
     const locks = await locksOn(t, first);
     const held = [await locks.acquire(name), await locks.semaphore(pool, { permits: 2 }).acquire()];
     await first.command("CLUSTER", "SETSLOT", 0, "MIGRATING", String(await second.command("CLUSTER", "MYID")));
@@ -129,7 +129,7 @@ function namesInSlots(end: number, count: number): string[] {
   return names;
 }
 
-/** Several clients lock `names` all the time until `happen` has ended. Then their history is checked. */
+/** Several clients lock `names` continuously until `happen` has ended. Then their history is checked. */
 async function useDuring(
   t: TestContext,
   cluster: RedisCluster,

@@ -9,7 +9,7 @@ import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
 
-/** Time moves in steps of this; every lease ends half-way between two steps, so that real time makes no difference. */
+/** Time advances in steps of this size. Every lease expires halfway between two steps, so real time has no effect. */
 const STEP_MS = 210_000;
 const HALF_MS = STEP_MS / 2;
 const OPTIONS = { clock: systemClock, commandTimeoutMs: 60_000, connectTimeoutMs: 60_000 };
@@ -64,7 +64,7 @@ interface Played {
   readonly theirs: unknown;
 }
 
-/** One turn after the other; the operations of one turn go to one store, which executes them in order. */
+/** Runs the turns in sequence. The operations of one turn go to one store, which executes them in order. */
 async function play(names: string[], draw: (below: number) => number, turns: number, most: number): Promise<void> {
   const table = new Table(names, draw);
   await server.setClockOffset(0);
@@ -90,7 +90,7 @@ async function play(names: string[], draw: (below: number) => number, turns: num
 interface Holder {
   /** Undefined for a hold that only `minHoldMs` keeps. */
   readonly request: LeaseRequest | undefined;
-  /** Its token with us, and with the reference. */
+  /** Its token in the store and in the reference. */
   readonly ours: bigint;
   readonly theirs: bigint;
 }
@@ -247,8 +247,8 @@ function randomRequest(name: string, n: number, draw: (below: number) => number)
 }
 
 /**
- * What has to be equal. `recheckMs` may be too small (what is too large costs liveness, which the conformance kit sees);
- * the reason of an end is remembered for different times.
+ * The part that must be equal. `recheckMs` may be too small; the conformance kit detects one that is too large. The two
+ * stores keep a loss reason for different times.
  */
 function plain(answer: Answer): unknown {
   if (answer.state === "held") return { state: "held", ttlMs: answer.ttlMs };

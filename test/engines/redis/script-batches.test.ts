@@ -1,4 +1,4 @@
-/** Many calls in one turn of the event loop share a few runs of a script, and none pays for another. */
+/** Calls in one turn of the event loop share a few script runs, and one call's failure does not affect the others. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { redis } from "../../../src/engines/redis/index.ts";
@@ -56,7 +56,7 @@ test(
 );
 
 test(
-  "each call of a run has its own answer: held, pending, busy, shared, stolen",
+  "each call of a batch gets its own result: held, pending, busy, shared or stolen",
   incident(async (t) => {
     const running = await server(t);
     const [locks, others] = [await locksOn(t, running), await locksOn(t, running)];

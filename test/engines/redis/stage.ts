@@ -1,4 +1,6 @@
-/** What the incident tests need: a private server, connections that are closed afterwards, and a way to look inside. */
+/**
+ * Fixtures for the incident tests: a private server, connections that are closed afterwards, and inspection helpers.
+ */
 import type { TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as expect from "../../../engine-kit/expect.ts";
@@ -68,7 +70,7 @@ export async function oneNodeCluster(t, settings = []) {
 
 const closers = new WeakMap<TestContext, (() => Promise<void>)[]>();
 
-/** `after` hooks run in the order in which they were added; what is opened last has to be closed first. */
+/** `after` hooks run in the order in which they were added, but resources must close in reverse order. */
 function closing(t: TestContext, close: () => Promise<void>): void {
   const list = closers.get(t);
   if (list === undefined) closers.set(t, [close]);
@@ -101,7 +103,7 @@ export function within(what, promise) {
 
 export const { aborted } = expect;
 
-/** Script calls that the server has carried out so far. */
+/** The number of script calls that the server has executed. */
 export async function scriptCalls(of: RedisServer): Promise<number> {
   const stats = String(await of.command("INFO", "commandstats"));
   const calls = stats.matchAll(/^cmdstat_eval(?:sha)?:calls=(\d+)/gm);

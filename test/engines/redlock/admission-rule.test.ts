@@ -19,7 +19,7 @@ const EMPTY: NodeRecord = {
 };
 const LIST = firstList(["a", "b", "c"].map((id) => ({ id, address: `${id}:1` })));
 
-/** A server in a process of its own. */
+/** A server with its own run ID. */
 const server = (address: string, record: Partial<NodeRecord> = {}, run = `run of ${record.id}`): NodeView => ({
   connected: true,
   address: `${address}:1`,
@@ -136,7 +136,7 @@ test("a server at an unknown address requires the replaces option", () => {
   const list = withMember(LIST, 2, "d", "d:1");
   const step = next([voter("a"), voter("b"), server("d", { id: "d" })], replacing);
   assert.deepEqual(step, { kind: "write-list", nodes: [0, 1], members: textOf(list) });
-  // Replaced already: saying it again changes nothing.
+  // Repeating a completed replacement has no effect.
   assert.deepEqual(next([voter("a", list), voter("b", list), voter("d", list)], replacing), { kind: "none" });
 });
 

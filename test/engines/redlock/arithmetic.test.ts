@@ -33,7 +33,7 @@ test("a holder's deadline passes before its lease on any node, with clocks that 
     const deadlineMs = (ttlMs - marginMs(ttlMs)) * 1.01; // our clock is slow
     const nodeEndMs = (nodeLeaseMs(ttlMs, settings) - settings.maxClockSkewMs) * 0.99; // the node's clock is fast
     assert.ok(deadlineMs < nodeEndMs, `${deadlineMs} ${nodeEndMs}`);
-    // What a holder may count on is over before a node that has forgotten its vote votes again.
+    // A holder's deadline passes before a node that has lost its vote votes again.
     assert.ok(deadlineMs < quarantineMs({ ...settings, maxTtlMs: ttlMs }) * 0.99 + marginMs(ttlMs));
     assert.ok(Math.abs(holderLeftMs(nodeLeaseMs(ttlMs, settings), settings) - ttlMs) < 1);
   }

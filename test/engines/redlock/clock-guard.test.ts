@@ -4,7 +4,7 @@ import { ClockGuard } from "../../../src/engines/redlock/clock-guard.ts";
 
 const QUARANTINE_MS = 60_000;
 
-/** A guard, and nodes whose clocks are their offset from ours; each reply takes 2 ms. */
+/** A guard, and nodes whose clocks have a fixed offset from the client's. Each reply takes 2 ms. */
 function guarded(offsets: readonly number[]) {
   const guard = new ClockGuard({ maxSkewMs: 250, quarantineMs: QUARANTINE_MS });
   const clocks = [...offsets];
@@ -12,7 +12,7 @@ function guarded(offsets: readonly number[]) {
   return {
     guard,
     clocks,
-    /** Samples all nodes every second for so long. */
+    /** Samples all nodes once per second for the given duration. */
     watch: (ms: number, asked = clocks.map((_, node) => node)) => {
       for (const endMs = nowMs + ms; nowMs < endMs; nowMs += 1_000) {
         for (const node of asked) guard.sample(node, nowMs, nowMs + 2, nowMs + 1 + (clocks[node] ?? 0));
@@ -22,7 +22,7 @@ function guarded(offsets: readonly number[]) {
   };
 }
 
-test("clocks in step are trusted, whatever time they show", () => {
+test("synchronized clocks are trusted, whatever time they show", () => {
   const { watch, trusted } = guarded([1e12, 1e12 + 100, 1e12 - 100]);
   watch(1_000);
   assert.deepEqual(trusted(), [0, 1, 2]);
@@ -40,13 +40,13 @@ for (const [name, stepMs] of [
   ["forward", 5_000],
   ["back", -5_000],
 ] as const) {
-  test(`a clock that jumps ${name} loses its vote until it has been in step for the whole quarantine`, () => {
+  test(`a clock that jumps ${name} loses its vote until it has been synchronized for the whole quarantine`, () => {
     const { watch, clocks, trusted } = guarded([0, 0, 0, 0, 0]);
     watch(10_000);
     clocks[2] = stepMs;
     watch(1_000);
     assert.deepEqual(trusted(), [0, 1, 3, 4]);
-    // It stays out while it differs from the others, however long.
+    // It stays quarantined for as long as it differs from the others.
     watch(200_000);
     assert.deepEqual(trusted(), [0, 1, 3, 4]);
     clocks[2] = 0;
@@ -77,9 +77,9 @@ test("small steps that add up within the quarantine are noticed", () => {
   assert.deepEqual(trusted(), [0, 2]);
 });
 
-test("a rate that differs by 500 ppm is no step, for hours", () => {
+test("a rate difference of 500 ppm is not treated as a jump, even after hours", () => {
   const { watch, clocks, trusted } = guarded([0, 0, 0]);
-  // All drift together: what is compared between them stays, what is compared with us moves slowly.
+  // All nodes drift together, so they agree with each other and move slowly relative to the client.
   for (let second = 0; second < 3_600; second++) {
     for (const node of [0, 1, 2]) clocks[node] = second * 0.5;
     watch(1_000);
@@ -87,7 +87,7 @@ test("a rate that differs by 500 ppm is no step, for hours", () => {
   assert.deepEqual(trusted(), [0, 1, 2]);
 });
 
-test("a client that has just started sees a clock that is off from the others", () => {
+test("a new client detects a clock that differs from the others", () => {
   const { watch, trusted, guard } = guarded([0, 0, 60_000, 0, 0]);
   watch(1_000);
   assert.deepEqual(trusted(), [0, 1, 3, 4]);
@@ -110,7 +110,7 @@ test("when all clocks move at once, none is trusted: the client may have been su
   assert.deepEqual(trusted(), [0, 1, 2]);
 });
 
-test("a slow reply is not taken for a jump, and does not hide one for long", () => {
+test("a slow reply is not mistaken for a jump, and does not hide one for long", () => {
   const { guard, clocks, watch, trusted } = guarded([0, 0, 0]);
   watch(5_000);
   guard.sample(1, 5_000, 6_500, 5_010);
@@ -133,7 +133,7 @@ test("replies that are read late cause no quarantine", () => {
 test("a jump that exceeds the delay of the replies is detected", () => {
   const { guard, trusted } = guarded([0, 0, 0]);
   for (const node of [0, 1]) guard.sample(node, 0, 800, 400);
-  // A client that has just started: it has nothing to compare with but the other nodes.
+  // A new client has no history, so it can only compare the nodes with each other.
   guard.sample(2, 0, 800, 400 + 1_100);
   assert.deepEqual(trusted(), [0, 1]);
 });

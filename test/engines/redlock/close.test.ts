@@ -1,4 +1,4 @@
-/** What a manager that closes leaves behind on the nodes: nothing. Through the library that drops what is not written yet. */
+/** A closed manager leaves nothing on the nodes. These tests use the driver that discards unwritten commands. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { redlock } from "../../../src/engines/redlock/index.ts";

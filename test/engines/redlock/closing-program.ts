@@ -1,6 +1,6 @@
 /**
- * Holds, waits and releases on three servers that are gone, or through clients that were closed first; then closes. A program of
- * its own, to see that it ends by itself: `node closing-program.ts HOW PORT PORT PORT PID PID PID`.
+ * Holds, waits and releases while its three servers are down or its clients are closed, and then closes. It is a
+ * separate program, to check that it exits: `node closing-program.ts HOW PORT PORT PORT PID PID PID`.
  */
 import { Redis } from "ioredis";
 import { redlock } from "../../../src/engines/redlock/index.ts";

@@ -53,7 +53,7 @@ describe("degraded operation", { concurrency: 3 }, () => {
     assert.doesNotMatch((await record(server)) ?? "", /\|/);
   });
 
-  test("with a node down, a competitor's single vote is not taken for a holder", async (t) => {
+  test("with a node down, a competitor's single vote is not mistaken for a holder", async (t) => {
     const deployment = await threeNodes(t, LONG);
     const [free, taken, down] = deployment.servers;
     await down.kill();

@@ -1,16 +1,16 @@
-/** Five (or three) real Redis servers, and clients of redlock on them, for the tests beside this file. */
+/** Three or five real Redis servers and their Redlock clients, for the tests in this directory. */
 import { redlock, type RedlockOptions } from "../../../src/engines/redlock/index.ts";
 import { connect, type LockManager } from "../../../src/index.ts";
 import type { TestContext } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { REDIS_AUTH, startRedis, type RedisServer } from "../../../servers/redis.ts";
 
-/** Short, so that a quarantine can be waited for; and patient, for a busy machine. */
+/** A quarantine that is short enough to wait for, and timeouts that suit a busy machine. */
 export const SETTINGS = { maxTtlMs: 4_000, nodeTimeoutMs: 1_000, maxClockSkewMs: 300 };
 
 export interface Deployment {
   readonly servers: readonly RedisServer[];
-  /** A client of its own. Closed by `stop`. */
+  /** Opens a separate client, which `stop` closes. */
   connect(options?: Partial<RedlockOptions>, ttlMs?: number): Promise<LockManager>;
   /** A client that can reach only the servers with these numbers: the others refuse its connections. */
   connectTo(numbers: readonly number[], options?: Partial<RedlockOptions>): Promise<LockManager>;

@@ -1,4 +1,6 @@
-/** Public incidents: what a client does to its nodes, and what it is told about them. The numbers are those of docs/incidents.md. */
+/**
+ * Failure modes that involve the client: load, credentials and shutdown. The numbers are those of docs/incidents.md.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -51,7 +53,7 @@ test("incident 82: a node with a wrong password is reported at once; a majority 
   assert.ok([error.message, ...warnings].every((text) => !text.includes("wrong-one")));
 });
 
-test("a lease of a fraction of a millisecond more", async (t) => {
+test("a lease may include a fraction of a millisecond", async (t) => {
   const deployment = await threeNodes(t);
   const locks = await deployment.connect();
   const lock = await locks.acquire("fraction", { ttlMs: 100_000 / 3 });

@@ -1,4 +1,4 @@
-/** Public incidents: what nodes forget, scripts and counters and all. The numbers are those of docs/incidents.md. */
+/** Failure modes in which nodes lose scripts or counters. The numbers are those of docs/incidents.md. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
@@ -9,7 +9,7 @@ import { eventually, pause, rejectsWith, within } from "../../../engine-kit/expe
 import { mayVote, startDeployment, SETTINGS, type Deployment } from "./deployment.ts";
 
 const SOON_MS = 40_000;
-/** So that a node that was restarted has its vote again soon. */
+/** Short, so that a restarted node soon votes again. */
 const BRIEF = { maxTtlMs: 2_000 };
 
 describe("scripts", () => {
@@ -85,7 +85,7 @@ describe("nodes", { concurrency: true }, () => {
       await lock.release();
       return lock.token;
     };
-    // Half an hour ahead: no later proposal reaches this token by itself.
+    // Half an hour ahead, so no later proposal reaches this token unaided.
     const high = (Date.now() + 1_800_000) * 1_000;
     await Promise.all(servers.map((server) => server.command("HSET", "holdfast:redlock:node", "high", high)));
     const locks = await deployment.connect({}, 500);

@@ -142,7 +142,7 @@ describe("nodes that die", () => {
   after(async () => await deployment.stop());
 
   test(
-    "incidents 46, 48: two of five dead are no error; one that comes back joins a held lock again",
+    "incidents 46, 48: two of five nodes may be down, and a held lock is restored on one that returns",
     timingSensitive("the lease cannot be longer than the quarantine that the test waits for", async (t, scale) => {
       const own = await startDeployment(5, { settings: { maxTtlMs: 3_000 * scale } });
       t.after(() => own.stop());
@@ -156,7 +156,7 @@ describe("nodes that die", () => {
     }),
   );
 
-  test("incidents 5, 11: all servers killed: the signal at the deadline, and nothing unhandled", async () => {
+  test("incidents 5, 11: when all servers are killed, the signal aborts at the deadline and no error is unhandled", async () => {
     const unhandled: unknown[] = [];
     const note = (error: unknown): void => void unhandled.push(error);
     process.on("unhandledRejection", note);
@@ -173,7 +173,7 @@ describe("nodes that die", () => {
       assert.match(error.message, /3 of 5 nodes are required/);
       return true;
     });
-    // Incident 6: with the work ended, nothing of ours keeps the process alive.
+    // Incident 6: once the work has ended, Holdfast does not keep the process alive.
     await locks.close();
     await pause(50);
     process.off("unhandledRejection", note);

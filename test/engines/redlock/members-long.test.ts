@@ -1,4 +1,4 @@
-/** Which servers belong to a deployment, while some of its clients know the old list and some the new one. Real servers. */
+/** Membership on real servers, while some clients have the old node list and others the new one. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
@@ -16,8 +16,8 @@ const SLOWEST_MACHINE_MS = 60_000;
 const FEWEST_GRANTS = 50;
 
 /**
- * Locks one name again and again with all of these, and checks that nobody meets anybody: while the nodes change, which takes some times
- * `maxTtlMs`, and on a slow machine for as long as it takes until `changed` says that they have, and until there were enough grants.
+ * Locks one name repeatedly with all of these clients, and checks mutual exclusion. Runs for several times `maxTtlMs`,
+ * and further until `changed` reports the change and there were enough grants.
  */
 async function compete(clients: readonly LockManager[], changed: () => Promise<boolean>): Promise<void> {
   let inside = 0;
@@ -86,7 +86,7 @@ describe("a node is replaced", () => {
     await compete([...old, ...renewed], async () => warnings.some((text) => text.includes(replaced)));
   });
 
-  test("the new node votes: the others may fail now; the old one comes back and has no vote", async () => {
+  test("the new node votes, so another may fail, and the old one has no vote when it returns", async () => {
     const [old, renewed] = await Promise.all([open([A, B, C]), open([A, B, D])]);
     await servers[C]?.restart();
     await servers[A]?.kill();
@@ -95,7 +95,7 @@ describe("a node is replaced", () => {
     assert.match(error.message, new RegExp(`${addressOf(C)} was replaced`));
     await lock.release();
     await servers[A]?.restart();
-    // Its data is there, but nobody said that it is durable: it votes after a wait.
+    // It has its data but is not declared durable, so it votes only after the quarantine.
     await eventually(SOON_MS, "the old client has A and B again", async () => {
       // Only a client that knows a majority can admit A, and only while it is in use.
       await renewed.query();
@@ -106,9 +106,9 @@ describe("a node is replaced", () => {
   });
 });
 
-test("an address that leads to another server now, while old clients are still connected to the former one", async (t) => {
+test("an address moves to another server while old clients are still connected to the former one", async (t) => {
   const [a, b, former, next] = await Promise.all([startRedis(), startRedis(), startRedis(), startRedis()]);
-  // Like a name of the DNS that is moved to another server.
+  // Like a DNS name that is moved to another server.
   const movable = await startFaultProxy(former.port);
   const urls = [a.url, b.url, `redis://${REDIS_AUTH}127.0.0.1:${movable.port}`];
   const managers: LockManager[] = [];

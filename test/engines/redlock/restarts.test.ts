@@ -1,4 +1,4 @@
-/** Nodes that are restarted one after the other, or all at once, with their data or without, while clients stay connected. */
+/** Nodes that restart in turn or all at once, with or without their data, while clients stay connected. */
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
@@ -65,7 +65,7 @@ describe("restarts", { concurrency: true }, () => {
     await after.release();
   });
 
-  test("a rolling restart of durable nodes costs a held lock nothing", async (t) => {
+  test("a held lock survives a rolling restart of durable nodes", async (t) => {
     const { servers, open } = await startNodes(t, true, 60_000);
     const locks = await open({ durableNodes: true });
     const lock = await locks.acquire("durable");
@@ -86,7 +86,7 @@ describe("restarts", { concurrency: true }, () => {
     await lock.release();
   });
 
-  test("all nodes come back empty while clients hold and wait: the holder is notified and the waiter is granted the lock", async (t) => {
+  test("after all nodes restart empty, the holder is notified and the waiter is granted the lock", async (t) => {
     const { servers, open } = await startNodes(t, false);
     const [left, right] = [await open(), await open()];
     const held = await left.acquire("forgotten");

@@ -111,7 +111,7 @@ async function leaseMs(): Promise<number> {
   return Number((await server.command("GET", lockKey("a"))).split("|")[5]);
 }
 
-test("acquire: one vote at a time, and the counter goes up by one, or to the proposal", async () => {
+test("acquire: one vote at a time, and the counter increases by one or to the proposal", async () => {
   assert.deepEqual(await acquire("x.1"), ["vote", 1]);
   await server.setClockOffset(30_000);
   const [verdict, ageMs, channel] = await acquire("y.1");
@@ -174,7 +174,7 @@ test("acquire: a counter in microseconds keeps every digit", async () => {
   assert.ok((await highest()) > proposal);
 });
 
-test("raise: only the request's own running lock, and only from below", async () => {
+test("raise: applies only to the request's own unexpired lock, and only to a lower counter", async () => {
   await acquire("x.1");
   assert.equal(await raise("y.1", 9), "refused");
   assert.equal(await raise("x.1", 9, "key-2"), "refused");
@@ -188,7 +188,7 @@ test("raise: only the request's own running lock, and only from below", async ()
   assert.deepEqual(await acquire("y.1"), ["vote", 9_000_001]);
 });
 
-test("renew: prolongs an own lock and never makes it shorter", async () => {
+test("renew: extends the request's own lock and never shortens it", async () => {
   await acquire("x.1", { leaseMs: 60_000 });
   assert.deepEqual(await renew("x.1", 1, 100), ["ok", "held"]);
   assert.equal(await leaseMs(), 60_000);
@@ -197,7 +197,7 @@ test("renew: prolongs an own lock and never makes it shorter", async () => {
   assert.deepEqual(await renew("x.1", 1, 1_000, "key-2"), ["no-vote"]);
 });
 
-test("renew: a lock that is missing is set again as a vote with the token or more, if it is asked for", async () => {
+test("renew: on request, a missing lock is restored as a vote with at least its token", async () => {
   assert.deepEqual(await renew("x.1", "0"), ["ok", "missing"]);
   assert.deepEqual(await renew("x.1", 50), ["ok", "joined"]);
   assert.deepEqual(await renew("x.1", 50), ["ok", "held"]);
@@ -209,7 +209,7 @@ test("renew: a lock that is missing is set again as a vote with the token or mor
   assert.ok((await highest()) >= 9_000_000);
 });
 
-test("release: only the request's own lock, twice is harmless, and the counter stays", async () => {
+test("release: removes only the request's own lock, is idempotent, and keeps the counter", async () => {
   await acquire("x.1", { proposal: 41 });
   assert.equal(await release("y.1"), false);
   assert.equal((await acquire("y.1"))[0], "busy");
@@ -218,7 +218,7 @@ test("release: only the request's own lock, twice is harmless, and the counter s
   assert.deepEqual(await acquire("y.1"), ["vote", 42]);
 });
 
-test("votes and releases of one run are carried out in order", async () => {
+test("votes and releases of one run are executed in order", async () => {
   const names = [lockKey("a"), lockKey("a"), lockKey("a"), lockKey("b")];
   const calls = [asking("x.1", 1_000, 7), ["x.1|", "wake"], asking("y.1"), asking("y.1", 60_000, 9)];
   assert.deepEqual(await vote(names, KEY, calls), [digits(7), "1", digits(8), digits(9)]);
@@ -315,7 +315,7 @@ test("admit: a server that is no longer a member loses its id", async () => {
   assert.deepEqual(await acquire("x.1"), ["no-vote"]);
 });
 
-test("incident 21: a name that was forgotten starts above its last counter", async () => {
+test("incident 21: a deleted name starts above its last counter", async () => {
   const rememberMs = 60_000;
   const proposal = (Date.now() + 900) * 1_000;
   await acquire("x.1", { proposal, rememberMs, leaseMs: 100 });

@@ -138,7 +138,7 @@ test("in the same PID namespace, an expired lease does not release the lock of a
   assert.equal((await other.store.request(file.ask({ wait: false }))).state, "busy");
   killGroup(command.pid);
   await once(command, "exit");
-  // The shell is gone; what it started may take a moment longer.
+  // The shell has exited, but its children may take slightly longer.
   const untilMs = monotonicMs() + 30_000;
   let answer = await other.store.request(file.ask({ wait: false }));
   while (answer.state === "busy" && monotonicMs() < untilMs) {

@@ -12,7 +12,7 @@ import { monotonicMs, startProcess, temporaryFolder, type WorkerProcess } from "
 requireFacility("namespaces");
 
 const REPOSITORY = join(import.meta.dirname, "../../..");
-/** Where each container sees the shared folder. */
+/** The mount point of the shared directory in each container. */
 const INSIDE = "/mnt/locks.db";
 /** The private /tmp is created elsewhere first, so that a repository below /tmp can be mounted into it. */
 const ENTER = `

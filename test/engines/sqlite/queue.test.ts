@@ -92,7 +92,7 @@ test("a holder's renewal overtakes a backlog of requests and keep-alives", async
   await Promise.all(backlog);
 });
 
-test("an evicted holder is told without its socket, and cannot transfer the lock", async (t) => {
+test("an evicted holder is notified without its socket, and cannot transfer the lock", async (t) => {
   const file = new LockFile(t);
   const [holder, other] = [await file.open(), await file.open()];
   const request = file.ask();

@@ -1,4 +1,4 @@
-/** Real processes and threads that lock on command, and a temporary folder for their lock file. */
+/** Real processes and threads that lock on command, and a temporary directory for their lock file. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
