@@ -1,4 +1,4 @@
-/** A private certificate authority and one server certificate for 127.0.0.1 and localhost, made by openssl. */
+/** A private CA and one server certificate for 127.0.0.1 and localhost, created with openssl. */
 import { execFile } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { requireProgram } from "./programs.ts";
 const run = promisify(execFile);
 
 export interface Certificate {
-  /** PEM of the authority: what a client has to trust. */
+  /** The CA certificate that clients must trust, as PEM. */
   readonly authority: string;
   /** Paths, for the server's settings. */
   readonly authorityFile: string;

@@ -20,11 +20,14 @@ export interface ClockShim {
   setOffset(offsetMs: number): Promise<void>;
 }
 
-/** Puts the shim into `directory`; the first call compiles it (about 0.1 s). Linux with glibc and gcc only; installs gcc where it may. */
+/**
+ * Copies the shim into `directory`. The first call compiles it (about 0.1 s). Requires Linux with glibc, and installs
+ * gcc if permitted.
+ */
 export async function createClockShim(directory: string): Promise<ClockShim> {
   requireFacility("linux");
   if (!isCompiled()) await compile(`${COMPILED}.${basename(directory)}`);
-  // A copy: the server may be a user who cannot read our folders.
+  // Copied, because the server may run as a user who cannot read the project's directories.
   const library = join(directory, "clockshim.so");
   await copyFile(COMPILED, library);
   const file = join(directory, "clock-offset");
@@ -39,7 +42,7 @@ function isCompiled(): boolean {
   return existsSync(COMPILED) && statSync(COMPILED).mtimeMs > statSync(SOURCE).mtimeMs;
 }
 
-/** Renamed when it is complete: other processes may want it at the same moment. */
+/** Renamed once complete, because other processes may be compiling it concurrently. */
 async function compile(library: string): Promise<void> {
   await mkdir(CACHE, { recursive: true });
   const gcc = await requireProgram("gcc", { debian: ["gcc", "libc6-dev"] });
@@ -47,7 +50,7 @@ async function compile(library: string): Promise<void> {
   await rename(library, COMPILED);
 }
 
-/** Eight bytes in one write into the file as it is: the process has it mapped. */
+/** One 8-byte write in place, because the process has the file mapped. */
 async function write(file: string, offsetMs: number): Promise<void> {
   const bytes = Buffer.alloc(8);
   bytes.writeBigInt64LE(BigInt(Math.round(offsetMs * 1e6)));

@@ -1,4 +1,4 @@
-/** New data of database servers: made once, then copied, which takes a fraction of the time. */
+/** Caches the initial data directories of database servers. Copying one is much faster than initializing it. */
 import { execFile } from "node:child_process";
 import { createHash, randomUUID } from "node:crypto";
 import { existsSync, statSync } from "node:fs";
@@ -10,7 +10,10 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 const CACHE = fileURLToPath(new URL("../node_modules/.cache", import.meta.url));
 
-/** Fills the folder `data` with what `make` has made there before for the same version of `program` and the same `variant`, or lets it do so now. */
+/**
+ * Fills the directory `data` from the cache for this version of `program` and this `variant`. On a cache miss, `make`
+ * creates it.
+ */
 export async function makeOrCopyData(
   data: string,
   program: string,
@@ -30,7 +33,7 @@ export async function makeOrCopyData(
   await rename(fresh, kept).catch(() => rm(fresh, { recursive: true }));
 }
 
-/** With owners and modes: PostgreSQL insists on both. */
+/** Preserves owners and modes, which PostgreSQL checks. */
 async function copy(from: string, to: string): Promise<void> {
   await mkdir(to, { recursive: true });
   if (process.platform === "win32") await cp(from, to, { recursive: true });

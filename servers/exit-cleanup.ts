@@ -9,7 +9,7 @@ const children = new Set<ChildProcess>();
 const directories = new Set<string>();
 let installed = false;
 
-/** Kills `child` when this program exits. Returns a function that takes that back. */
+/** Kills `child` when this program exits. Returns a function that cancels this. */
 export function killAtExit(child: ChildProcess): () => void {
   install();
   children.add(child);

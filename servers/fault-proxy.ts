@@ -1,11 +1,13 @@
-/** A TCP proxy in front of one server that makes the network misbehave: latency, stalls, lost directions, resets, cuts. */
+/**
+ * A TCP proxy that injects network faults in front of one server: latency, stalls, one-way loss, resets and partitions.
+ */
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { freePort } from "./free-port.ts";
 
 export interface Faults {
   /** The treatment of bytes sent to the server: "drop" discards them, and "stall" delays them until "pass". */
   readonly toServer?: "pass" | "drop" | "stall";
-  /** The same on the way back: with "drop" a request is applied and its reply lost. */
+  /** The same for bytes from the server. With "drop", a request is applied and its reply is lost. */
   readonly toClient?: "pass" | "drop" | "stall";
   /** Added to each direction, in ms. */
   readonly delayMs?: number;
@@ -28,9 +30,9 @@ export interface Faults {
 export interface FaultProxy {
   readonly port: number;
   readonly address: string;
-  /** Changes what is named; the rest stays as it is. "pass" also lets go what was stalled. */
+  /** Changes the given settings and keeps the others. "pass" also delivers stalled bytes. */
   set(faults: Faults): void;
-  /** New connections go to another server; those that stand stay with the former one. */
+  /** Sends new connections to another server. Existing ones stay with the former server. */
   moveTo(targetPort: number): void;
   /**
    * Stalls both directions of the existing connections, or of the marked ones, while new connections work. The returned
@@ -39,7 +41,7 @@ export interface FaultProxy {
   isolate(which: "all" | "marked"): () => void;
   /** Resets every connection. */
   reset(): void;
-  /** Connections there are now. */
+  /** The number of open connections. */
   readonly connections: number;
   close(): Promise<void>;
 }
@@ -144,7 +146,7 @@ class TcpFaultProxy implements FaultProxy {
   }
 }
 
-/** On its way, in order: bytes, or undefined for the end of the stream. */
+/** The chunks in flight, in order. Undefined marks the end of the stream. */
 interface Parcel {
   readonly dueMs: number;
   readonly bytes: Buffer | undefined;
@@ -198,7 +200,7 @@ class Pair {
     }
   }
 
-  /** A dropped direction swallows the end as well: the other side sees a connection that is half open. */
+  /** A dropped direction also discards the end of the stream, so the peer sees a half-open connection. */
   #pass(direction: Direction, bytes: Buffer | undefined): void {
     const settings = this.#settings();
     const { from, to } = this.#sockets[direction];
@@ -217,7 +219,7 @@ class Pair {
     else this.#cut(to, bytes.subarray(0, Math.max(left, 0)));
   }
 
-  /** Late or not, everything arrives in the order in which it was sent: a TCP connection knows no other. */
+  /** Delayed chunks must still arrive in order, as on a TCP connection. */
   #send(direction: Direction, bytes: Buffer | undefined, delayMs: number): void {
     const late = this.#late[direction];
     if (delayMs === 0 && late.length === 0) {
@@ -250,7 +252,7 @@ class Pair {
     else to.write(bytes);
   }
 
-  /** The last bytes arrive, then nothing: a graceful end here, a reset there. */
+  /** Delivers the last bytes, then closes this side gracefully and resets the other. */
   #cut(to: Socket, last: Buffer): void {
     for (const { from } of Object.values(this.#sockets)) from.pause();
     to.end(last, () => setTimeout(() => this.reset(), 20));

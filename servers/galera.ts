@@ -1,4 +1,4 @@
-/** A private Galera cluster of two MariaDB nodes on 127.0.0.1: what one commits, the other has a moment later. Ready in about four seconds. */
+/** A private Galera cluster of two MariaDB nodes on 127.0.0.1. It starts in about four seconds. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startMariadb, type MariadbServer } from "./mariadb.ts";
 import { freePort } from "./free-port.ts";
@@ -6,7 +6,9 @@ import { requireFile } from "./programs.ts";
 
 const CLUSTER = "6f1b5a3e-0000-11ee-be56-0242ac120002";
 
-/** A node that is frozen for some seconds stays a member: there is no state transfer that could bring it back. */
+/**
+ * A node that is frozen for a few seconds must remain a member, because no state transfer is configured to restore it.
+ */
 const PATIENCE = "evs.suspect_timeout=PT60S;evs.inactive_timeout=PT120S";
 
 export interface Galera {
@@ -19,7 +21,7 @@ export async function startGalera(): Promise<Galera> {
   const first = await startNode(firstPort, "", 0);
   try {
     await synced(first);
-    // The second node's arrival is the next event of the cluster, so that it has nothing to fetch: no state transfer.
+    // The second node joins before any other cluster event, so that it needs no state transfer.
     const [committed] = await first.query("SHOW STATUS LIKE 'wsrep_last_committed'");
     const second = await startNode(await freePort(), `127.0.0.1:${firstPort}`, Number(committed?.["Value"]));
     await synced(second);

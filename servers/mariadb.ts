@@ -21,17 +21,20 @@ const run = promisify(execFile);
 export interface MariadbServerOptions {
   /** Starts MySQL instead of MariaDB. For long tests only, because it may have to be downloaded. */
   readonly mysql?: boolean | undefined;
-  /** The zone that the server lives in, for example "Europe/Berlin". Default: UTC. */
+  /** The server's time zone, for example "Europe/Berlin". Default: UTC. */
   readonly timeZone?: string | undefined;
-  /** Refuses connections without TLS; the certificate is of a private authority. Default: no. */
+  /** Requires TLS, with a certificate from a private CA. Default: false. */
   readonly tls?: boolean | undefined;
-  /** Makes `setClockOffset` work. Default: no. */
+  /** Enables `setClockOffset`. Default: false. */
   readonly clock?: boolean | undefined;
-  /** Keeps the data on the disk of temporary files. Default: in memory where there is /dev/shm, which survives a kill as well. */
+  /**
+   * Stores the data in the temporary directory on disk. By default it is in /dev/shm if that exists, which also
+   * survives a kill.
+   */
   readonly disk?: boolean | undefined;
-  /** Further lines of the configuration file, section [server]. */
+  /** Additional lines for the [server] section of the configuration file. */
   readonly settings?: readonly string[] | undefined;
-  /** A file that is there, in the folder of the data, before the server starts for the first time. */
+  /** A file to create in the data directory before the first start. */
   readonly dataFile?: { readonly name: string; readonly text: string } | undefined;
 }
 
@@ -44,7 +47,7 @@ export interface MariadbServer {
   readonly adminUrl: string;
   readonly isMysql: boolean;
   readonly socketPath: string;
-  /** With `tls`: what a client has to trust. */
+  /** With `tls`, the CA certificate that clients must trust. */
   readonly certificate: Certificate | undefined;
   /** The server's log output. */
   output(): string;
@@ -54,14 +57,14 @@ export interface MariadbServer {
   urlFor(user: string, password: string, database?: string): string;
   /** SIGKILL. */
   kill(): Promise<void>;
-  /** SIGSTOP: connections stay open, nothing answers. */
+  /** Sends SIGSTOP. Connections stay open, but the server does not respond. */
   freeze(): void;
   thaw(): void;
-  /** SIGKILL if it runs, then starts again on the same port with its data. */
+  /** Kills the server if it is running, and restarts it on the same port with its data. */
   restart(): Promise<void>;
-  /** Moves the server's wall clock to this far from the true one. Needs `clock: true`. */
+  /** Offsets the server's wall clock from the real time. Requires `clock: true`. */
   setClockOffset(offsetMs: number): Promise<void>;
-  /** Ends the server and removes its directory. */
+  /** Stops the server and removes its directory. */
   stop(): Promise<void>;
 }
 
@@ -206,7 +209,7 @@ class PrivateMariadb implements MariadbServer {
 
   async stop(): Promise<void> {
     this.#disconnect();
-    await this.#process?.kill(); // nothing here is worth a graceful end
+    await this.#process?.kill(); // the data is discarded, so a clean shutdown is unnecessary
     await this.#directory.remove();
   }
 
@@ -246,7 +249,7 @@ class PrivateMariadb implements MariadbServer {
       `socket=${this.socketPath}`,
       `init-file=${this.#initFile}`,
       `pid-file=${join(this.#directory.path, "pid")}`,
-      // A server that starts removes what another one has in the same folder.
+      // A starting server deletes other servers' temporary files in a shared directory.
       `tmpdir=${this.#directory.path}`,
       "bind-address=127.0.0.1",
       `port=${this.port}`,
@@ -254,7 +257,7 @@ class PrivateMariadb implements MariadbServer {
       "skip-log-bin",
       "performance-schema=OFF",
       "innodb-buffer-pool-size=16M",
-      // MySQL knows other options; what is loose may be unknown.
+      // MySQL has different options. The `loose` prefix lets a server ignore an unknown one.
       "loose-innodb-log-file-size=16M",
       "loose-innodb-redo-log-capacity=16M",
       "loose-mysqlx=OFF",
@@ -268,7 +271,7 @@ class PrivateMariadb implements MariadbServer {
     return [...lines, ...(this.#options.settings ?? [])];
   }
 
-  /** Run at every start, before the first connection; one statement a line. */
+  /** Runs at every start, before the first connection. One statement per line. */
   #users(): string[] {
     return [
       `CREATE DATABASE IF NOT EXISTS ${USER};`,

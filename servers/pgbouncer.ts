@@ -10,7 +10,7 @@ import { freePort, startProcess, temporaryDirectory } from "./server-process.ts"
 const NOBODY = 65_534;
 
 export interface PgbouncerServer {
-  /** Like the URL of the server behind it. */
+  /** The URL of the upstream server, with PgBouncer's port. */
   readonly url: string;
   stop(): Promise<void>;
 }

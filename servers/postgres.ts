@@ -1,4 +1,7 @@
-/** One private PostgreSQL server on 127.0.0.1, for tests, faults and benchmarks. Ready in about two seconds; never a service of the system. */
+/**
+ * A private PostgreSQL server on 127.0.0.1, for tests and benchmarks. It starts in about two seconds and never uses a
+ * system service.
+ */
 import { execFile, spawnSync } from "node:child_process";
 import { existsSync, readdirSync, readFileSync, realpathSync } from "node:fs";
 import { chmod, chown, copyFile, writeFile } from "node:fs/promises";
@@ -25,15 +28,18 @@ export interface PostgresServerOptions {
   /** Settings of postgresql.conf. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
   /**
-   * The directory with `initdb` and `postgres`. Default: that of the environment variable HOLDFAST_POSTGRES, the newest version that Debian has
-   * put there, or one on the PATH.
+   * The directory with `initdb` and `postgres`. Default: HOLDFAST_POSTGRES, the newest Debian installation, or the
+   * PATH.
    */
   readonly programs?: string | undefined;
-  /** Offers TLS, with a certificate of a private authority. Default: no. */
+  /** Offers TLS, with a certificate from a private CA. Default: false. */
   readonly tls?: boolean | undefined;
-  /** Makes `setClockOffset` work. Default: no. */
+  /** Enables `setClockOffset`. Default: false. */
   readonly clock?: boolean | undefined;
-  /** Keeps the data on the disk of temporary files. Default: in memory where there is /dev/shm, which survives a kill as well. */
+  /**
+   * Stores the data in the temporary directory on disk. By default it is in /dev/shm if that exists, which also
+   * survives a kill.
+   */
   readonly disk?: boolean | undefined;
   /** Copies this running server and follows it as a replica. */
   readonly replicaOf?: PostgresServer | undefined;
@@ -46,7 +52,7 @@ export interface PostgresServer {
   readonly url: string;
   /** The superuser. */
   readonly adminUrl: string;
-  /** With `tls`: what a client has to trust. */
+  /** With `tls`, the CA certificate that clients must trust. */
   readonly certificate: Certificate | undefined;
   /** The server's log output. */
   output(): string;
@@ -54,16 +60,16 @@ export interface PostgresServer {
   query(sql: string): Promise<Record<string, unknown>[]>;
   /** SIGKILL to all its processes. */
   kill(): Promise<void>;
-  /** SIGSTOP to all its processes: connections stay open, nothing answers. */
+  /** Sends SIGSTOP to all its processes. Connections stay open, but the server does not respond. */
   freeze(): void;
   thaw(): void;
-  /** Kills it if it runs, then starts it again on the same port with its data. */
+  /** Kills the server if it is running, and restarts it on the same port with its data. */
   restart(): Promise<void>;
-  /** Makes a replica the one that writes. */
+  /** Promotes a replica to primary. */
   promote(): Promise<void>;
-  /** Moves the server's wall clock to this far from the true one. Needs `clock: true`. */
+  /** Offsets the server's wall clock from the real time. Requires `clock: true`. */
   setClockOffset(offsetMs: number): Promise<void>;
-  /** Ends the server and removes its directory. */
+  /** Stops the server and removes its directory. */
   stop(): Promise<void>;
 }
 
@@ -97,7 +103,7 @@ export async function postgresPrograms(): Promise<string> {
   return process.env["HOLDFAST_POSTGRES"] ?? dirname(realpathSync(await requireProgram("postgres", source)));
 }
 
-/** PostgreSQL refuses to run as root: then it runs as the user that Debian's package has made. */
+/** PostgreSQL refuses to run as root, so root runs it as the user that Debian's package creates. */
 async function user(): Promise<{
   readonly prefix: readonly string[];
   readonly ids: readonly [number, number] | undefined;
@@ -225,7 +231,7 @@ class PrivatePostgres implements PostgresServer {
   }
 
   async stop(): Promise<void> {
-    if (this.#process?.running === true) await this.kill(); // nothing here is worth a graceful end
+    if (this.#process?.running === true) await this.kill(); // the data is discarded, so a clean shutdown is unnecessary
     await this.#directory.remove();
   }
 
@@ -276,7 +282,7 @@ class PrivatePostgres implements PostgresServer {
       max_connections: "300",
     };
     if (this.certificate !== undefined) {
-      // The server takes no key that others own or may read.
+      // The server rejects a key that another user owns or can read.
       const keyFile = join(this.#directory.path, "postgres.key");
       await copyFile(this.certificate.keyFile, keyFile);
       await chmod(keyFile, 0o600);
@@ -311,7 +317,7 @@ function parentOf(pid: number): number | undefined {
     const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
     return Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[1]);
   } catch {
-    return undefined; // it has ended
+    return undefined; // already exited
   }
 }
 
@@ -319,6 +325,6 @@ function signal(pid: number, name: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, name);
   } catch {
-    return false; // It has ended.
+    return false; // The process has exited.
   }
 }

@@ -1,7 +1,7 @@
 /**
- * A network of several machines inside this one: a Linux network namespace for each host, all on one bridge, and links
- * between hosts that can be cut. The program must itself run in a namespace made by `unshare` (see `PRIVATE_NETWORK`): the
- * addresses exist nowhere else, and the kernel removes everything with the last process, however that ends.
+ * A virtual network with one Linux network namespace per host, a common bridge, and links that can be partitioned. The
+ * program must itself run in a namespace created by `unshare` (see `PRIVATE_NETWORK`), so the addresses exist nowhere
+ * else and the kernel removes everything when the last process exits.
  */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
@@ -12,11 +12,11 @@ const run = promisify(execFile);
 export const PRIVATE_NETWORK: readonly string[] = ["unshare", "--net", "--mount", "--"];
 
 export interface Host {
-  /** Reached from this program and from the other hosts. */
+  /** Reachable from this program and from the other hosts. */
   readonly address: string;
   /** The prefix that runs a command in this namespace. */
   readonly enter: readonly string[];
-  /** Drops every packet between this host and `others`, both ways, from now on. This program still reaches all. */
+  /** Drops all packets between this host and `others`, in both directions. This program can still reach every host. */
   cutFrom(others: readonly Host[]): Promise<void>;
 }
 
@@ -28,7 +28,7 @@ export async function startNetwork(size: number): Promise<Host[]> {
   const { stdout } = await run("ip", ["-json", "address"]);
   if (stdout.includes('"local":'))
     throw new Error(`not in a namespace of its own: run it with ${PRIVATE_NETWORK.join(" ")}`);
-  // Names of namespaces are files; here they are seen by this program and its children alone.
+  // Namespaces are named by files. This mount makes them visible only to this program and its children.
   await run("mount", ["-t", "tmpfs", "tmpfs", "/run"]);
   await ip("link set lo up");
   await ip(`link add ${BRIDGE} type bridge`);

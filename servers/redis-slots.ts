@@ -9,8 +9,8 @@ const MIGRATE_TIMEOUT_MS = 5_000;
 const KEYS_AT_ONCE = 100;
 
 /**
- * Moves one slot key by key, waiting `pauseMs` before each and before the end: all that time its keys stand on two nodes.
- * `nodes` are all masters.
+ * Moves one slot key by key, waiting `pauseMs` before each key and before finishing. Meanwhile the slot is split
+ * between two nodes. `nodes` lists all masters.
  */
 export async function moveSlot(
   nodes: readonly RedisServer[],
@@ -35,8 +35,8 @@ export async function moveSlot(
 }
 
 /**
- * Moves the lowest `count` slots of a node with `redis-cli --cluster reshard`, as operators do. Rejects with what it wrote
- * when it gives up.
+ * Moves the lowest `count` slots of a node with `redis-cli --cluster reshard`, as operators do. Rejects with its output
+ * if it fails.
  */
 export async function reshard(from: RedisServer, to: RedisServer, count: number): Promise<void> {
   const [fromId, toId] = [await from.command("CLUSTER", "MYID"), await to.command("CLUSTER", "MYID")].map(String);

@@ -1,4 +1,4 @@
-/** Several private Redis servers that belong together: a master with replicas, Sentinel, a Cluster. */
+/** Groups of private Redis servers: a master with replicas, Sentinel, or a Cluster. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { freePort } from "./server-process.ts";
 import { adminPassword, startRedis, type RedisServer, type RedisServerOptions } from "./redis.ts";
@@ -9,7 +9,7 @@ export interface ReplicatedRedis {
   stop(): Promise<void>;
 }
 
-/** A master and its replicas, all in step. About 0.3 s. */
+/** Starts a master and its synchronized replicas, in about 0.3 s. */
 export async function startReplicatedRedis(replicas = 2, options: RedisServerOptions = {}): Promise<ReplicatedRedis> {
   return together(async (start) => {
     const master = await start(options);
@@ -26,15 +26,15 @@ export async function startReplicatedRedis(replicas = 2, options: RedisServerOpt
 export interface SentinelRedis extends ReplicatedRedis {
   readonly masterName: string;
   readonly sentinels: readonly RedisServer[];
-  /** The port of the server that the Sentinels take for the master now. */
+  /** The port of the current master according to the Sentinels. */
   masterPort(): Promise<number>;
   /** Promotes a replica in place of the current master, and resolves to it. */
   failOver(): Promise<RedisServer>;
 }
 
 /**
- * A master, two replicas and three Sentinels that fail over once the master is gone for `downAfterMs`.
- * By default they only do so on `failOver()`, because a loaded machine looks like a failure.
+ * A master, two replicas and three Sentinels that fail over once the master has been down for `downAfterMs`. By default
+ * they fail over only on `failOver()`, because a loaded machine looks like a failure.
  */
 export async function startSentinelRedis({
   downAfterMs = 600_000,
@@ -99,7 +99,7 @@ export interface RedisCluster {
   stop(): Promise<void>;
 }
 
-/** A Cluster of three masters (no replicas unless `replicas` is given, which each get). About a second. */
+/** Starts a Cluster of three masters, each with `replicas` replicas (default: none), in about a second. */
 export async function startRedisCluster(
   options: RedisServerOptions & { replicas?: number; nodeTimeoutMs?: number } = {},
 ): Promise<RedisCluster> {
@@ -142,7 +142,7 @@ export async function startRedisCluster(
         const infos = await Promise.all(nodes.map((node) => node.command("CLUSTER", "INFO")));
         return infos.every((info) => String(info).includes("cluster_state:ok"));
       });
-    // The short timeout speeds up the gossip above. From here on it would take a loaded machine for a failure.
+    // The short timeout speeds up the gossip above. From here on, it would mistake a loaded machine for a failure.
     for (const { node } of all) await node.command("CONFIG", "SET", "cluster-node-timeout", nodeTimeoutMs);
     await serving();
     return { nodes, replicas: followers.map(({ node }) => node), serving };
@@ -155,7 +155,7 @@ interface Starter {
   adopt(stop: () => Promise<void>): void;
 }
 
-/** Starts several servers; when one fails, or on `stop()`, all end. */
+/** Starts several servers, and stops all of them if one fails to start or on `stop()`. */
 async function together<T extends object>(
   build: (start: Starter) => Promise<T>,
 ): Promise<T & { stop(): Promise<void> }> {

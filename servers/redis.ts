@@ -10,7 +10,7 @@ import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
 
 /** The least-privilege account that `url` logs in to. */
 export const REDIS_LOGIN = { username: "holdfast", password: "lock-s3cret" } as const;
-/** The password of the default user, who may do everything. */
+/** The password of the default user, who has all permissions. */
 export const REDIS_ADMIN_PASSWORD = "admin-s3cret";
 /** The credentials, for building a URL such as `redis://${REDIS_AUTH}${proxy.address}`. */
 export const REDIS_AUTH: string = `${REDIS_LOGIN.username}:${REDIS_LOGIN.password}@`;
@@ -27,23 +27,23 @@ const PRIVILEGES = [
 ].join(" ");
 
 export interface RedisServerOptions {
-  /** Requires no login, for benchmarks and other libraries. `url` then has no credentials. Default: no. */
+  /** Requires no login, for benchmarks and other libraries. `url` then has no credentials. Default: false. */
   readonly open?: boolean | undefined;
-  /** Further ACL rules for the account in `url`, for example `+config|get ~app:*`. */
+  /** Additional ACL rules for the account in `url`, for example `+config|get ~app:*`. */
   readonly privileges?: string | undefined;
   /** The path of another server program, such as valkey-server. */
   readonly program?: string | undefined;
-  /** Append-only file, written through at every command: a restart keeps everything acknowledged. Default: no. */
+  /** Syncs an append-only file after every command, so that a restart keeps all acknowledged writes. Default: false. */
   readonly durable?: boolean | undefined;
   /** Password of the default user. Default: `REDIS_ADMIN_PASSWORD`. */
   readonly password?: string | undefined;
-  /** Further users: name -> the rules of an `ACL SETUSER`, for example `on >secret ~holdfast:* +evalsha`. */
+  /** Additional users, mapped to their `ACL SETUSER` rules, for example `on >secret ~holdfast:* +evalsha`. */
   readonly users?: Readonly<Record<string, string>> | undefined;
-  /** Speaks TLS only, with a certificate of a private authority. Default: no. */
+  /** Requires TLS, with a certificate from a private CA. Default: false. */
   readonly tls?: boolean | undefined;
-  /** Makes `setClockOffset` work. Default: no. */
+  /** Enables `setClockOffset`. Default: false. */
   readonly clock?: boolean | undefined;
-  /** Further lines of the configuration file. */
+  /** Additional lines for the configuration file. */
   readonly settings?: readonly string[] | undefined;
   /** Starts as a Sentinel instead of a server. */
   readonly sentinel?: boolean | undefined;
@@ -58,7 +58,7 @@ export interface RedisServer {
   readonly adminUrl: string;
   /** The same without credentials. */
   readonly bareUrl: string;
-  /** With `tls`: what a client has to trust. */
+  /** With `tls`, the CA certificate that clients must trust. */
   readonly certificate: Certificate | undefined;
   /** The server's log output. */
   output(): string;
@@ -66,20 +66,20 @@ export interface RedisServer {
   command(...args: readonly (string | number)[]): Promise<unknown>;
   /** SIGKILL. */
   kill(): Promise<void>;
-  /** SIGSTOP: connections stay open, nothing answers. */
+  /** Sends SIGSTOP. Connections stay open, but the server does not respond. */
   freeze(): void;
   thaw(): void;
-  /** SIGKILL if it runs, then starts again on the same port: with its data if it is durable, otherwise empty. */
+  /** Kills the server if it is running, and restarts it on the same port. Only a durable server keeps its data. */
   restart(): Promise<void>;
   /** The same without any data. */
   restartEmpty(): Promise<void>;
   /** Copies the data of a durable server. The returned function restarts the server with that copy. */
   backup(): Promise<() => Promise<void>>;
-  /** Makes a replica a master. */
+  /** Promotes a replica to master. */
   promote(): Promise<void>;
-  /** Moves the server's wall clock to this far from the true one. Needs `clock: true`. */
+  /** Offsets the server's wall clock from the real time. Requires `clock: true`. */
   setClockOffset(offsetMs: number): Promise<void>;
-  /** Ends the server and removes its directory. */
+  /** Stops the server and removes its directory. */
   stop(): Promise<void>;
 }
 
@@ -212,7 +212,7 @@ class PrivateRedis implements RedisServer {
 
   async stop(): Promise<void> {
     this.#disconnect();
-    await this.#process?.kill(); // nothing here is worth a graceful end
+    await this.#process?.kill(); // the data is discarded, so a clean shutdown is unnecessary
     await this.#directory.remove();
   }
 
@@ -258,7 +258,7 @@ class PrivateRedis implements RedisServer {
       retryStrategy: null,
       maxRetriesPerRequest: 0,
     });
-    admin.on("error", () => {}); // every command that fails says so itself
+    admin.on("error", () => {}); // each failed command reports its own error
     admin.once("end", () => {
       if (this.#admin === admin) this.#admin = undefined;
     });

@@ -1,7 +1,7 @@
 /**
- * One private server process: started, watched, frozen, killed and restarted by tests, faults and benchmarks.
- * Nothing outlives the program that started it: processes and directories are removed on `stop()`, on exit, on a
- * signal, and (where `setpriv` exists) even when the program itself is killed.
+ * A private server process that tests and benchmarks can start, freeze, kill and restart. Its processes and directories
+ * are removed on `stop()`, on exit and on a signal. Where `setpriv` exists, the server also ends when this program is
+ * killed.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
@@ -33,15 +33,18 @@ export interface ServerProcess {
   readonly running: boolean;
   /** The last 64 KiB that the process wrote to standard output and standard error. */
   output(): string;
-  /** SIGKILL, then waits until the process is gone. */
+  /** Sends SIGKILL and waits for the process to exit. */
   kill(): Promise<void>;
-  /** SIGSTOP. Returns once every thread has stopped: one in the middle of a write may answer before it does. */
+  /** Sends SIGSTOP and waits until every thread has stopped, because a thread that is writing could still respond. */
   freeze(): void;
   /** SIGCONT. */
   thaw(): void;
-  /** Kills the process if it runs, calls `between` (to remove data, to rewrite settings), and starts it again. */
+  /**
+   * Kills the process if it is running, calls `between` (for example to delete data or change settings), and restarts
+   * it.
+   */
   restart(between?: () => Promise<void> | void): Promise<void>;
-  /** SIGTERM, after 5 s SIGKILL; waits until the process is gone. */
+  /** Sends SIGTERM, and SIGKILL after 5 s. Waits for the process to exit. */
   stop(): Promise<void>;
 }
 
@@ -163,11 +166,11 @@ function hasStopped(pid: number): boolean {
   try {
     return readdirSync(tasks).every((task) => /^[TtZX]/.test(stateOf(readFileSync(`${tasks}/${task}/stat`, "utf8"))));
   } catch {
-    return !existsSync(tasks); // a thread that ended while we looked: look again
+    return !existsSync(tasks); // a thread exited during the check, so check again
   }
 }
 
-/** The letter behind the name, which stands in parentheses and may have any characters. */
+/** The state follows the process name, which is in parentheses and may contain any character. */
 function stateOf(stat: string): string {
   return stat.slice(stat.lastIndexOf(")") + 2);
 }

@@ -9,12 +9,12 @@ export interface ZooKeeperEnsemble {
   readonly addresses: string;
   /** Waits until some running server is the leader, 30 s at most. */
   leader(): Promise<ZooKeeperServer>;
-  /** Those that follow it now. */
+  /** The current followers. */
   followers(): Promise<ZooKeeperServer[]>;
   stop(): Promise<void>;
 }
 
-/** Serving after about 1.5 s. */
+/** The ensemble serves requests after about 1.5 s. */
 export async function startEnsemble(options: ZooKeeperServerOptions = {}, size = 3): Promise<ZooKeeperEnsemble> {
   const ids = Array.from({ length: size }, (_, index) => index + 1);
   const lines: string[] = [];

@@ -36,7 +36,10 @@ export function zookeeperUrl(addresses: string): string {
   return `zookeeper://${USER}:${PASSWORD}@${addresses}${ROOT}`;
 }
 
-/** Ends a client's session from outside. The client may take the session back in between, so this repeats until it is gone. */
+/**
+ * Expires a client's session from another connection. The client may reconnect to it in between, so this repeats until
+ * it has expired.
+ */
 export async function endSession(addresses: string, client: ZooKeeper): Promise<void> {
   try {
     for (;;) await (await ZooKeeper.connect(addresses, { auth: ZOOKEEPER_AUTH, session: client.session })).close();
@@ -52,19 +55,19 @@ export interface ZooKeeperServerOptions {
   readonly anonymous?: boolean | undefined;
   /** Passwords by user name. The server then requires SASL DIGEST-MD5 instead of digest authentication. */
   readonly saslUsers?: Readonly<Record<string, string>> | undefined;
-  /** Default 500 ms; sessions last 2 … 120 ticks. */
+  /** Default: 500 ms. Session timeouts range from 2 to 120 ticks. */
   readonly tickTimeMs?: number | undefined;
-  /** After how many ticks a follower without a leader gives up, and the other way round. Default 10. */
+  /** The number of ticks after which a leader and a follower give up on each other. Default: 10. */
   readonly syncLimit?: number | undefined;
-  /** Also listens with TLS, with a certificate of a private authority. Default: no. */
+  /** Also listens with TLS, with a certificate from a private CA. Default: false. */
   readonly tls?: boolean | undefined;
-  /** Starts with a node whose sequence counter stands at some number. */
+  /** Starts with a node whose sequence counter has the given value. */
   readonly snapshot?: CounterSnapshot | undefined;
   /** Starts with a copy of this data directory. */
   readonly data?: string | undefined;
-  /** Further settings, for `zoo.cfg`. */
+  /** Additional settings for `zoo.cfg`. */
   readonly settings?: Readonly<Record<string, string | number>> | undefined;
-  /** Further options of the virtual machine: `-Dzookeeper.forceSync=no`. */
+  /** Additional JVM options, such as `-Dzookeeper.forceSync=no`. */
   readonly java?: readonly string[] | undefined;
 }
 
@@ -82,26 +85,28 @@ export interface ZooKeeperServer {
   readonly pid: number;
   readonly running: boolean;
   output(): string;
-  /** Undefined while it does not serve. */
+  /** Undefined while the server is not serving requests. */
   mode(): Promise<ZooKeeperMode | undefined>;
-  /** Asks a "four letter word": `srvr`, `mntr`, `cons` … */
+  /** Sends a four-letter command, such as `srvr`, `mntr` or `cons`. */
   ask(word: string): Promise<string>;
   /** SIGKILL. */
   kill(): Promise<void>;
-  /** SIGSTOP: connections stay open and new ones are accepted, nothing answers. */
+  /** Sends SIGSTOP. Connections stay open and new ones are accepted, but the server does not respond. */
   freeze(): void;
   thaw(): void;
-  /** SIGKILL if it runs, then starts again on the same port with its data, and waits until it serves. */
+  /**
+   * Kills the server if it is running, restarts it on the same port with its data, and waits until it serves requests.
+   */
   restart(): Promise<void>;
   /** Changes settings of `zoo.cfg`, with effect from the next restart. */
   configure(settings: Readonly<Record<string, string | number>>): void;
   /** The same as `restart`, without any data. */
   restartEmpty(): Promise<void>;
-  /** Keeps a copy of the data as they are now. */
+  /** Copies the current data. */
   backUp(directory?: string): Promise<void>;
   /** Restarts with the data of the last `backUp`. */
   restartFromBackup(): Promise<void>;
-  /** Ends the server and removes its directory. */
+  /** Stops the server and removes its directory. */
   stop(): Promise<void>;
 }
 
@@ -201,7 +206,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
       args,
       cwd: this.#directory.path,
       ready: async () => (await this.mode()) !== undefined,
-      readyTimeoutMs: 90_000, // an election between three machines that start on two busy cores
+      readyTimeoutMs: 90_000, // allows for an election among three servers that start on two busy cores
     });
   }
 
@@ -282,7 +287,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
   }
 
   async stop(): Promise<void> {
-    await this.#process?.kill(); // nothing to be kept, and it takes no time
+    await this.#process?.kill(); // the data is discarded, and this is faster
     await this.#directory.remove();
   }
 
@@ -335,7 +340,8 @@ class PrivateZooKeeper implements ZooKeeperServer {
       "-XX:-UsePerfData",
       "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
       "-Dznode.container.checkIntervalMs=500",
-      // Members that start together miss each other's first votes; by default they repeat them less and less often.
+      // Members that start together miss each other's first votes, and by default they repeat them with exponential
+      // backoff.
       "-Dzookeeper.fastleader.maxNotificationInterval=400",
       ...(this.#options.saslUsers ? [`-Djava.security.auth.login.config=${this.#jaasFile}`] : []),
       ...(this.#options.java ?? []),
