@@ -1,6 +1,6 @@
 /**
- * Writes every exported signature of every entry point to `docs/api.txt`, with the types that they mention, so that a change
- * of the public interface is a visible diff: `npm run api`. `test/unit/api-report.test.ts` compares.
+ * `npm run api` writes every exported signature, with the types that it mentions, to `docs/api.txt`, so that an API
+ * change shows as a diff. `test/unit/api-report.test.ts` checks that the file is current.
  */
 import { writeFileSync } from "node:fs";
 import { publicInterface, withoutDocs } from "./public-interface.ts";

@@ -10,7 +10,7 @@ async function passes(script: string): Promise<boolean> {
   const from = performance.now();
   const child = spawn(...npmCommand(["run", "--silent", script]), {
     stdio: ["ignore", "pipe", "pipe"],
-    // They share the processors, and a second thread that checks types does much of what the first one does.
+    // The checks share the CPUs, and a second type-checking thread would repeat much of the first one's work.
     env: { ...process.env, GOMAXPROCS: "1" },
   });
   const ended = new Promise<number | null>((resolve, reject) => child.on("close", resolve).on("error", reject));
@@ -22,6 +22,6 @@ async function passes(script: string): Promise<boolean> {
 
 const outcomes = await Promise.all(CHECKS.map(passes));
 if (outcomes.includes(false)) process.exit(1);
-// The check of the package has built it.
+// The package check has already built it.
 const env = { ...process.env, HOLDFAST_BUILT: "1" };
 spawn(...npmCommand(["test"]), { stdio: "inherit", env }).on("close", (code) => process.exit(code ?? 1));

@@ -7,8 +7,9 @@ import { pathToFileURL } from "node:url";
 const SOURCES = ["src/**/*.ts", "engine-kit/peer-process.ts"];
 
 /**
- * Strips and compiles `files` and everything that they import in one process. Otherwise each process would load the stripper for what nobody
- * has loaded before, such as its own test file. Nothing of the modules is run: all are loaded before the first one, which ends the process.
+ * Strips and compiles `files` and their imports in one process. Otherwise each process would load the type stripper for
+ * any uncached module, such as its own test file. No module runs, because the first one to be evaluated ends the
+ * process.
  */
 export function fillCompileCache(files: readonly string[]): void {
   const modules = [...globSync(SOURCES), ...files].filter((file) => !file.endsWith(".d.ts"));

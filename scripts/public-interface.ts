@@ -24,7 +24,7 @@ export interface Declaration {
 interface Module {
   readonly exported: Set<string>;
   readonly declared: Map<string, Declaration>;
-  /** Names of other modules, imported or exported again. */
+  /** Names that are imported or re-exported from other modules. */
   readonly foreign: Map<string, { readonly path: string; readonly name: string }>;
 }
 
@@ -79,7 +79,7 @@ function parse(path: string): Module {
       // Overloads of a function are several statements.
       const first = module.declared.get(own[1]);
       const code = (first?.code ?? "") + statement.replace(/^export /, "");
-      // The comment of a file stands above its first statement, and that one's own below.
+      // A file's header comment precedes the comment of its first statement.
       module.declared.set(own[1], { name: own[1], docs: first?.docs ?? docs.at(-1) ?? "", code });
       if (statement.startsWith("export ")) module.exported.add(own[1]);
     } else if (!/^(import|export \{\})/.test(statement)) {
@@ -89,13 +89,13 @@ function parse(path: string): Module {
   return module;
 }
 
-/** The declarations that the names of an entry point lead to, each once. */
+/** The distinct declarations that an entry point's names refer to. */
 class Surface {
   readonly #modules = new Map<string, Module>();
   readonly #found = new Map<string, Declaration>();
 
   entry(name: string, path: string, source: string): Entry {
-    // The compiler leaves it out where the import below it is not needed for the types.
+    // The compiler omits the header if the types do not need the import that follows it.
     const docs = /^\/\*\*[\s\S]*?\*\/\n/.exec(readFileSync(source, "utf8"))?.[0] ?? "";
     const exports = [...this.#module(path).exported]
       .filter((each) => each !== "default")

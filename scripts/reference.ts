@@ -10,7 +10,7 @@ import { format } from "prettier";
 import { type Declaration, type Entry, publicInterface, withoutDocs } from "./public-interface.ts";
 
 export const REFERENCE = "docs/reference";
-/** Above an example that uses `locks` without connecting. */
+/** Marks an example that uses `locks` without connecting. */
 const CONNECTED = "<!-- example: connected -->";
 
 interface Docs {
@@ -106,7 +106,7 @@ function section(declaration: Declaration): string {
 /** `holdfast/engines/redis` -> `engines-redis.md` */
 const pageOf = (entry: string): string => `${entry.replace(/^holdfast\//, "").replaceAll("/", "-")}.md`;
 
-/** The comment of the file, without the name that the heading has. */
+/** The file's header comment, without the name that the heading already shows. */
 const aboutOf = (entry: Entry): string =>
   docsOf(entry.docs).text.replace(/^`holdfast[^`]*`: (\w)/, (_, letter: string) => letter.toUpperCase());
 

@@ -1,4 +1,7 @@
-/** Runs test files concurrently. Most files mainly wait for servers and leases, so another one starts whenever the processors have idle time. */
+/**
+ * Runs test files concurrently. Most files mainly wait for servers and leases, so another one starts whenever the CPUs
+ * have idle time.
+ */
 import { cpus } from "node:os";
 import { setTimeout } from "node:timers/promises";
 
