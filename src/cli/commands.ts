@@ -22,7 +22,7 @@ export interface OptionGroup {
 
 export interface CommandSpec {
   readonly name: string;
-  /** After `holdfast `, one line each. */
+  /** The usage lines, each without the leading `holdfast `. */
   readonly usage: readonly string[];
   readonly summary: string;
   readonly groups: readonly OptionGroup[];

@@ -1,9 +1,9 @@
 /** Completion for zsh. */
 import { COMMANDS, type CommandSpec, optionsOf, type OptionSpec } from "./commands.ts";
 
-/** Inside single quotes of the shell. */
+/** Escapes text for the shell's single quotes. */
 const quoted = (text: string): string => text.replaceAll("'", `'\\''`);
-/** Inside the brackets and between the colons of _arguments. */
+/** Escapes text for the brackets and colon-separated fields of _arguments. */
 const described = (text: string): string => quoted(text.replaceAll(/[[\]:\\]/g, "\\$&"));
 
 export function zshCompletion(): string {

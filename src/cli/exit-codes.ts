@@ -13,7 +13,7 @@ export const EXIT = {
   maxHold: 124,
   cannotExecute: 126,
   notFound: 127,
-  /** + the number of the signal. */
+  /** The signal number is added to this code. */
   signal: 128,
 } as const;
 

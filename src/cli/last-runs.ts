@@ -32,7 +32,7 @@ export function recordRun(store: Store, run: FinishedRun): void {
     }
     if (statSync(path).size > MAX_FILE_BYTES) renameSync(path, path + OLD);
   } catch {
-    // No home, a read-only or a full disk.
+    // The user has no home directory, or the disk is read-only or full.
   }
 }
 

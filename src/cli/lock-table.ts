@@ -5,7 +5,7 @@ import type { Look } from "./output.ts";
 import { printable } from "./shell-words.ts";
 import { alignedLines, type Row } from "./table.ts";
 
-/** By name; of one name the held ones first, then the pending ones in the order of the queue. */
+/** Sorts by name, then holders before waiters, and waiters in queue order. */
 export function inOrder({ held, pending }: QueryResult): LockInfo[] {
   const names = new Map<string, LockInfo[]>();
   for (const info of [...held, ...pending]) {
@@ -47,7 +47,7 @@ const SHRINK_ORDER = [
   ["NAME", 4],
 ] as const;
 
-/** The lines of the table; none without locks. */
+/** Returns the lines of the table, or none if there are no locks. */
 export function tableOf(infos: readonly LockInfo[], nowMs: number, look: Look): string[] {
   return infos.length === 0
     ? []
@@ -80,7 +80,7 @@ function modeOf({ mode, limit, weight = 1 }: LockInfo): string {
   return limit === 1 ? "1 permit" : `${limit} permits`;
 }
 
-/** Its label: "web-1:4711" unless it was given one. */
+/** The request's label, by default host and pid, as in "web-1:4711". */
 export function holderOf({ label }: LockInfo): string {
   return printable(label);
 }

@@ -48,7 +48,7 @@ async function main(words: readonly string[]): Promise<number> {
   return await handler(given);
 }
 
-/** Resolves to the exit code, once the error, if there is one, has been printed. */
+/** Resolves to the exit code, after printing any error. */
 async function outcome(): Promise<number> {
   try {
     return await main(process.argv.slice(2));
@@ -59,5 +59,5 @@ async function outcome(): Promise<number> {
   }
 }
 
-// No `await` out here: the bundle is CommonJS.
+// No top-level `await`, because the bundle is CommonJS.
 void outcome().then(exitProcess);

@@ -1,4 +1,4 @@
-/** Standard output of the commands that show something. */
+/** Writes the commands' standard output. */
 import { isatty } from "node:tty";
 import { withoutSecrets } from "./secrets.ts";
 import { printable, UNPRINTABLE } from "./shell-words.ts";
@@ -34,7 +34,7 @@ export async function printJson(value: readonly unknown[]): Promise<void> {
 
 export interface Look {
   readonly color: boolean;
-  /** The width of the terminal. Undefined: lines are not cut. */
+  /** The terminal's width. If undefined, lines are not truncated. */
   readonly columns: number | undefined;
 }
 

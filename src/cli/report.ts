@@ -1,7 +1,7 @@
 /**
- * Lines on standard error. Writing must never block: with a full pipe, or a terminal after Ctrl-S, the lock would not be
- * renewed. Nor may the pipe become non-blocking for COMMAND, which has the same one. So holdfast opens pipes and
- * terminals once more, non-blocking, and drops a line for which there is no room.
+ * Writes messages to standard error. A blocking write, to a full pipe or to a terminal after Ctrl-S, would stop
+ * renewals. The descriptor cannot be made non-blocking, because COMMAND shares it. Pipes and terminals are therefore
+ * reopened in non-blocking mode, and a line that does not fit is dropped.
  */
 import { closeSync, constants, fstatSync, openSync, writeSync } from "node:fs";
 import { Writable } from "node:stream";
@@ -42,8 +42,8 @@ function writeRaw(text: string): boolean {
 }
 
 /**
- * Node makes a stream for standard error at the first use of `process.stderr`, and makes the pipe non-blocking, also for
- * COMMAND. Node's own sockets use it. So another stream takes its place before the first use.
+ * On the first use of `process.stderr`, Node makes the pipe non-blocking, which also affects COMMAND. Node's own
+ * sockets use that stream, so it is replaced before its first use.
  */
 export function leaveStderrAlone(): void {
   const stderr = new Writable({

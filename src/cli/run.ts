@@ -89,7 +89,7 @@ export async function runOnce(prepared: Prepared, signals: Signals): Promise<num
   }
 }
 
-/** `--store-wait`. Never tries again once COMMAND has begun: it must not run twice. */
+/** Implements `--store-wait`. It never retries once COMMAND has started, because COMMAND must not run twice. */
 async function tryUntilStoreWorks(run: Run): Promise<number> {
   const { options, signals, launched } = run;
   const untilMs = systemClock.monotonicMs() + options.storeWaitMs;
@@ -146,7 +146,7 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
   }
 }
 
-/** Resolves to the exit code, or to why COMMAND was stopped. */
+/** Resolves to the exit code, or to the reason why COMMAND was stopped. */
 async function runCommand(holding: Holding, run: Run): Promise<number | Failure> {
   const { options, store, signals, launched } = run;
   if (options.verbose) say(`acquired ${options.name}, token ${holding.token}${scopeOf(store)}`);
@@ -178,7 +178,7 @@ function requestOptions({ options, signals, launched }: Run): Omit<AcquireOption
     waitMs,
     ttlMs,
     label: labelFor(launched.pid),
-    // Time for TERM and KILL before the lease ends. It begins a little before the watchdog would act.
+    // The time for SIGTERM and SIGKILL before the lease expires. It starts shortly before the watchdog would act.
     graceMs: killAfterMs + 2 * slackMs,
     signal: AbortSignal.any([signals.waiting, endedEarly.signal]),
   };

@@ -18,7 +18,7 @@ export interface Store {
   readonly file?: string | undefined;
   /** Without credentials. */
   readonly shown: string;
-  /** No URL was given: the locks are this user's, on this machine. */
+  /** No URL was given, so the locks are local to this user and host. */
   readonly isDefault: boolean;
   /** SQLite, where a process releases its locks by exiting. */
   readonly isEmbedded: boolean;
@@ -108,8 +108,8 @@ export function scopeOf(store: Store): string {
 }
 
 /**
- * Connects, runs `work` and closes. `embedded` is for SQLite alone: the process that keeps the locks taken while it runs, and
- * whether this process ends when the locks are closed.
+ * Connects, runs `work` and closes. `embedded` applies only to SQLite: it names the process that keeps the locks held
+ * while it runs, and says whether this process exits after closing.
  */
 export async function withLocks<T>(
   store: Store,
@@ -121,7 +121,8 @@ export async function withLocks<T>(
   try {
     return await work(locks);
   } catch (error) {
-    // A lock file that cannot be written (a full disk) cannot be tidied up either. The end of this process has to do.
+    // Cleanup cannot succeed on an unwritable lock file, as on a full disk. The exit of this process releases the locks
+    // instead.
     isUseless = store.isEmbedded && error instanceof EngineUnavailableError;
     throw error;
   } finally {
@@ -154,7 +155,7 @@ async function withoutExperimentWarning<T>(load: () => Promise<T>): Promise<T> {
   }
 }
 
-/** The users of daemons often have a home that does not exist. */
+/** Service accounts often have a home directory that does not exist. */
 function makeStateDirectory(path: string): void {
   try {
     makeDirectories(path);
@@ -164,7 +165,7 @@ function makeStateDirectory(path: string): void {
   }
 }
 
-/** `mkdir -p`. Node's own never returns where the kernel answers ENOENT for a parent that exists, as in /proc. */
+/** Like `mkdir -p`. Node's version never returns if the kernel reports ENOENT under an existing parent, as in /proc. */
 export function makeDirectories(path: string): void {
   try {
     mkdirSync(path, { mode: 0o700 });

@@ -1,10 +1,13 @@
-/** HOLDFAST_HELD: the names that this run and the runs around it hold. It keeps a run inside a run from waiting for itself. */
+/**
+ * HOLDFAST_HELD lists the names that this run and its enclosing runs hold, so that a nested run does not wait for its
+ * parent.
+ */
 import type { LockManager } from "../../index.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
 
 export const HELD_VARIABLE = "HOLDFAST_HELD";
 
-/** Name to token, the outermost run first. */
+/** Maps names to tokens, outermost run first. */
 export type HeldNames = ReadonlyMap<string, string>;
 
 /** Reads HOLDFAST_HELD. Throws `Failure` 78 if it is malformed. */
@@ -21,7 +24,7 @@ export function readHeldNames(text: string | undefined): HeldNames {
   throw new Failure(EXIT.config, `${HELD_VARIABLE} must be the JSON object that holdfast run sets. Unset it.`);
 }
 
-/** The JSON for COMMAND. One line: JSON escapes line ends. */
+/** Returns the value for COMMAND. It is one line, because JSON escapes line breaks. */
 export function writeHeldNames(outer: HeldNames, tokens: ReadonlyMap<string, bigint>): string {
   const own = [...tokens].map(([name, token]) => [name, String(token)] as const);
   return JSON.stringify(Object.fromEntries([...outer, ...own]));

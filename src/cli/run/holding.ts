@@ -7,14 +7,14 @@ export interface Holding {
   readonly signal: AbortSignal;
   /** The token of NAME: HOLDFAST_TOKEN. */
   readonly token: bigint;
-  /** From name to token, for every name that is held. */
+  /** Maps each held name to its token. */
   readonly tokens: ReadonlyMap<string, bigint>;
   isHeld(): boolean;
   remainingMs(): number;
   renew(): Promise<void>;
 }
 
-/** Waits, runs `work`, releases. Errors: as `LockManager.request`; after a loss `LockLostError`. */
+/** Acquires the lock, runs `work` and releases. Errors: those of `LockManager.request`, including `LockLostError`. */
 export async function holdWhile<T>(
   locks: LockManager,
   { name, also, permits, weight }: RunOptions,

@@ -14,16 +14,16 @@ export interface RunOptions {
   /** The exit code if the period is already used up. */
   readonly doneCode: number;
   readonly shared: boolean;
-  /** Absent: one at a time. */
+  /** If absent, the lock is exclusive. */
   readonly permits: number | undefined;
   /** How many of the permits COMMAND occupies. */
   readonly weight: number | undefined;
-  /** Further names, held all or none. */
+  /** Additional names, acquired all or none. */
   readonly also: readonly string[];
   /** 0: do not wait. Absent: forever, or for one period of a scheduled job. */
   readonly waitMs: number | undefined;
   readonly busyCode: number;
-  /** How long to keep trying while the store cannot be used. */
+  /** How long to retry while the store is unavailable. */
   readonly storeWaitMs: number;
   readonly ttlMs: number;
   readonly atLeastMs: number;
@@ -44,7 +44,7 @@ const MIN_TTL_MS = 100;
 const MAX_TTL_MS = 86_400_000;
 const MAX_PERMITS = 1_000_000;
 const DEFAULT_KILL_AFTER_MS = 5_000;
-/** `slackMs`: a share of the lease, within bounds. */
+/** `slackMs` is this fraction of the lease, within bounds. */
 const SLACK_SHARE = 0.02;
 const MIN_SLACK_MS = 5;
 const MAX_SLACK_MS = 250;
@@ -105,7 +105,7 @@ function readWait(given: Arguments): WaitOptions {
   };
 }
 
-/** How long NAME stays taken at least. */
+/** The minimum hold. */
 function readHold(given: Arguments, option: "once" | "at-least"): number {
   const ms = given.time(option) ?? 0;
   if (ms <= MAX_TTL_MS) return ms;

@@ -20,7 +20,7 @@ export function signalNumber(signal: NodeJS.Signals): number {
 
 /** The events that the supervisor handles. */
 export interface SignalListener {
-  /** COMMAND was sent a signal that asks it to end. */
+  /** COMMAND was sent a termination signal. */
   endRequested(): void;
   /** This process has resumed after Ctrl-Z, and the lease may have expired. Without --foreground, COMMAND is still stopped. */
   continued(): void;
@@ -74,7 +74,7 @@ export class Signals {
     this.#running = { launched, listener };
   }
 
-  /** COMMAND has ended: the next signal calls `exit`, and so does the end of `withinMs`. */
+  /** Called after COMMAND has exited. The next signal, or the end of `withinMs`, calls `exit`. */
   exitWith(exit: () => void, withinMs: number | undefined): void {
     this.#running = undefined;
     this.#exit = exit;

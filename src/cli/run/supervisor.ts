@@ -1,4 +1,4 @@
-/** Watches COMMAND while it runs: stops it before the lease ends, and leaves none of its processes behind after a stop. */
+/** Supervises COMMAND: stops it before the lease expires, and leaves none of its processes running after a stop. */
 import { setImmediate } from "node:timers/promises";
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";

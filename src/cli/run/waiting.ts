@@ -8,9 +8,9 @@ import type { RunOptions } from "./options.ts";
 import { printable } from "../shell-words.ts";
 import { scopeOf, type Store } from "../store.ts";
 
-/** On a terminal a wait that lasts longer than this is explained. */
+/** On a terminal, a longer wait is reported. */
 const EXPLAIN_AFTER_MS = 1_000;
-/** How many holders and waiters to ask for. */
+/** The number of holders and waiters to query. */
 const LISTED = 100;
 
 /** Reports the holder after a second. Returns a function that cancels the report. */
@@ -38,7 +38,10 @@ export async function busyOr(error: unknown, locks: LockManager, options: RunOpt
   return new Failure(options.busyCode, `${printable(error.lockName)} is busy${described}${scopeOf(store)}`);
 }
 
-/** "held by web-1:4711 since 2026-01-31T03:00:00Z"; undefined when the lock is free by now, or the store does not answer. */
+/**
+ * Returns "held by web-1:4711 since 2026-01-31T03:00:00Z", or undefined if the lock is now free or the store does not
+ * respond.
+ */
 async function describeHolder(locks: LockManager, name: string): Promise<string | undefined> {
   const { held, pending } = await locks.query({ name, limit: LISTED }).catch(() => ({ held: [], pending: [] }));
   const [first] = held;

@@ -1,7 +1,7 @@
 /**
- * The watchdog is a small process that stops COMMAND when holdfast cannot. Holdfast is the only writer of its standard input:
- * when holdfast is killed, the input ends. When holdfast is stopped or blocked, no line comes, and the watchdog's countdown to
- * the end of the lease runs out. Every renewed lease restarts the countdown.
+ * The watchdog is a small process that stops COMMAND when Holdfast cannot. Holdfast is the only writer of its standard
+ * input, so the input ends if Holdfast is killed. Each renewal sends a line that restarts a countdown to the end of the
+ * lease, so the countdown expires if Holdfast is suspended or blocked.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -70,7 +70,7 @@ export class ShellWatchdog implements Watchdog {
       cwd: "/",
     });
     this.#child = child;
-    // Both are missing when it could not be started.
+    // Both are missing if the process could not be started.
     child.stdin?.on("error", () => {}); // the "exit" event reports this
     child.stdout?.once("data", () => (this.#hasActed = true));
     child.once("error", () => this.#restartLater());
@@ -92,7 +92,8 @@ export class ShellWatchdog implements Watchdog {
 
   #tell(): void {
     const pipe: Writable | null | undefined = this.#child?.stdin;
-    // A stopped watchdog does not read. Lines for it must not fill our memory; it gets the next one when it reads again.
+    // A suspended watchdog does not read, so updates are dropped instead of buffered. It receives the next one when it
+    // resumes.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
     pipe.write(countdownLine(this.#leaseEndsMs - systemClock.monotonicMs(), this.#options));
   }
