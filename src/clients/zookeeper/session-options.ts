@@ -23,7 +23,7 @@ export interface SessionIdentity {
 export interface SessionOptions {
   readonly hosts: readonly Host[];
   readonly tls: TlsOptions | undefined;
-  /** Undefined: Node's sockets. */
+  /** If undefined, Node's sockets are used. */
   readonly openSocket: OpenSocket | undefined;
   readonly clock: Clock;
   readonly sessionTimeoutMs: number;
