@@ -13,8 +13,8 @@ export function hasFileModes(): boolean {
 }
 
 /**
- * The permissions of a new lock file. A directory that is writable for its group and hands that group on to new files
- * (`install -d -m 2770 -g GROUP`) is meant to be shared; any other is not.
+ * The permissions of a new lock file. It is shared only in a group-writable setgid directory (`install -d -m 2770 -g
+ * GROUP`).
  */
 export function newFileMode(directory: string): number {
   const { mode } = statSync(directory);
@@ -36,7 +36,10 @@ export function shareAs(lockFile: string, path: string): void {
   if ((made.mode & 0o7777) !== wanted) chmodSync(path, wanted);
 }
 
-/** Why this user may not use an existing lock file, and what to do; undefined when its permissions are not the reason. */
+/**
+ * Explains why this user cannot use an existing lock file, with advice. Returns undefined if permissions are not the
+ * cause.
+ */
 export function accessProblem(lockFile: string): string | undefined {
   for (const path of ["", "-wal", "-shm"].map((suffix) => lockFile + suffix)) {
     const file = statSync(path, { throwIfNoEntry: false });

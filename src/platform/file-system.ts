@@ -1,4 +1,4 @@
-/** Recognises file systems on which SQLite's locks do not work between machines. */
+/** Detects file systems on which SQLite's locks do not work between machines. */
 import { readFileSync, realpathSync, statfsSync } from "node:fs";
 import { ConfigError } from "../runtime/errors.ts";
 
@@ -20,14 +20,14 @@ const NETWORK_TYPES: ReadonlyMap<number, string> = new Map([
   [0xbacbacbc, "a VMware shared folder"],
 ]);
 const FUSE_TYPE = 0x65735546;
-/** File systems in user space that keep their data on this machine and pass locks on to its kernel. */
+/** FUSE file systems that store their data locally and pass locks to the local kernel. */
 const LOCAL_FUSE = new Set(["fuse.fuse-overlayfs", "fuseblk"]);
 
-/** What is known of the file system of a directory; a seam for tests, which cannot mount them all. */
+/** Describes a directory's file system. Tests inject it, because they cannot mount every type. */
 export interface FileSystemFacts {
   /** `f_type` of statfs. */
   type(directory: string): number;
-  /** The lines of /proc/self/mountinfo; empty where there is none. */
+  /** The contents of /proc/self/mountinfo, or empty if it does not exist. */
   mounts(): string;
 }
 
@@ -56,7 +56,7 @@ export function withoutSlashesBeforeDrive(path: string): string {
   return process.platform === "win32" ? path.replace(/^\/+(?=[a-z](:|%3A))/i, "") : path;
 }
 
-/** Throws `ConfigError` when `directory` is on a network or shared file system, as far as that can be seen. */
+/** Throws `ConfigError` if `directory` is on a detectable network or shared file system. */
 export function refuseNetworkFileSystem(directory: string, facts: FileSystemFacts = SYSTEM): void {
   const type = facts.type(directory);
   let kind = NETWORK_TYPES.get(type);
@@ -71,7 +71,7 @@ export function refuseNetworkFileSystem(directory: string, facts: FileSystemFact
   );
 }
 
-/** The type of the mount that holds `directory`: the longest mount point that is a prefix of it, the last one mounted. */
+/** The type of the mount that contains `directory`: the longest matching mount point, and among equals the latest. */
 function mountedType(directory: string, mounts: string): string {
   let longest = -1;
   let found = "";

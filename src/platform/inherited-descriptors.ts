@@ -1,6 +1,6 @@
 /**
- * The open files that our parent gave us besides standard input, output and error (`exec 3<file`, the sockets of systemd).
- * Node closes them for every process that it starts, so `launch` hands them to COMMAND by number.
+ * File descriptors above 2 that the parent passed to this process (`exec 3<file`, systemd's sockets). Node closes them
+ * in every child, so `launch` passes them to COMMAND explicitly.
  */
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 
@@ -11,24 +11,24 @@ const CLOSED_ON_EXEC = 0o2000000;
 
 interface Descriptor {
   readonly number: number;
-  /** What it is open on: a path, `pipe:[4711]`, `socket:[4711]`, `anon_inode:[eventpoll]`. */
+  /** The descriptor's target: a path, `pipe:[4711]`, `socket:[4711]` or `anon_inode:[eventpoll]`. */
   readonly target: string;
   readonly flags: number;
 }
 
 /**
- * Their numbers, in order. To be asked before this process opens anything itself. Linux only: elsewhere nobody can tell
- * them from Node's own, and none are handed on.
+ * Returns the inherited descriptors in ascending order. Call it before this process opens any file. Outside Linux they
+ * cannot be distinguished from Node's own, so none are returned.
  */
 export function inheritedDescriptors(): readonly number[] {
   const all = openDescriptors();
-  // Node's first own one took the lowest free number, so whatever stands below was there before.
+  // Node's first descriptor got the lowest free number, so all lower ones were inherited.
   const firstOwn = Math.min(
     ...all.filter(({ target }) => target.startsWith("anon_inode:")).map(({ number }) => number),
   );
   return all
     .filter((each) => each.number < firstOwn || !isOfNode(each, all))
-    .filter(({ flags }) => (flags & CLOSED_ON_EXEC) !== 0) // the others reach COMMAND by themselves
+    .filter(({ flags }) => (flags & CLOSED_ON_EXEC) !== 0) // COMMAND inherits the others automatically
     .map(({ number }) => number);
 }
 
@@ -58,6 +58,6 @@ function describe(number: number): Descriptor | undefined {
     const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(info)?.[1] ?? "0", 8);
     return { number, target: readlinkSync(`/proc/self/fd/${number}`), flags };
   } catch {
-    return undefined; // the one with which the folder was read
+    return undefined; // the descriptor that was used to read the directory
   }
 }

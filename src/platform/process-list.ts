@@ -1,4 +1,4 @@
-/** Other processes, as the system lists them. */
+/** Lists other processes. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 
@@ -12,11 +12,11 @@ export interface ProcessEntry {
   readonly terminalGroup: number;
   /** The start time in a system-specific form. It distinguishes processes that had the same id. */
   readonly start: string;
-  /** R, S, D: runs or sleeps; T: stopped; Z: zombie. */
+  /** R, S or D: running or sleeping. T: stopped. Z: zombie. */
   readonly state: string;
 }
 
-/** All processes. Cost: one small file each on Linux, one run of `ps` elsewhere. */
+/** Lists all processes. This reads one small file per process on Linux, and runs `ps` once elsewhere. */
 export function allProcesses(): ProcessEntry[] {
   const folders = entriesOfProc();
   if (folders === undefined) return fromPs();
@@ -58,7 +58,8 @@ function entriesOfProc(): string[] | undefined {
 export function fromProc(pid: number): ProcessEntry | undefined {
   try {
     const text = readFileSync(`/proc/${pid}/stat`, "utf8");
-    // After the command in parentheses, which may hold anything: state, parent, group, … and the start as the 20th field.
+    // The command is in parentheses and may contain any character. State, parent and group follow, and the start time
+    // is the 20th field after it.
     const fields = text.slice(text.lastIndexOf(")") + 2).split(" ");
     const [state = "", parent, group, session] = fields;
     return {
