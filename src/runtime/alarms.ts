@@ -1,14 +1,14 @@
 /**
- * Many alarms on one timer: a binary heap by time. All alarms that are due run in the same turn of the event loop, so that
- * the renewals they start travel in one batch. Setting and cancelling cost O(log n). A lock that is taken and released
- * before the next alarm is due sets no timer of the system at all.
+ * Schedules many alarms on one timer, with a binary heap. Alarms that are due run in the same turn of the event loop,
+ * so their renewals are sent in one batch. Setting and canceling cost O(log n). A lock that is acquired and released
+ * before the next alarm is due sets no system timer.
  */
 import type { Clock, Timer } from "./clock.ts";
 
 export interface Alarm {
   /** Monotonic. */
   readonly atMs: number;
-  /** Harmless when it has run or was cancelled. */
+  /** Has no effect if the alarm has run or was canceled. */
   cancel(): void;
 }
 

@@ -35,8 +35,8 @@ const MAX_TIMER_MS = 2 ** 31 - 1;
 const RANDOM_POOL_BYTES = 4096;
 
 /**
- * The kernel's generator, read as a file where it is one: loading node:crypto takes longer than the first lock of a
- * short program.
+ * Reads the kernel's generator as a file where possible, because loading node:crypto takes longer than a short
+ * program's first lock.
  */
 function fillRandom(bytes: Buffer): Buffer {
   try {
@@ -53,8 +53,8 @@ function fillRandom(bytes: Buffer): Buffer {
 }
 
 /**
- * Kept from the moment at which this module is loaded. A test of a user's program that fakes `Date` or the timers later would
- * otherwise tear the clocks apart: a held lock would look like one of a suspended machine.
+ * Captured when this module is loaded. Otherwise a test that fakes `Date` or the timers later would make the two clocks
+ * diverge, which looks like a system suspend.
  */
 const { Date, setTimeout, clearTimeout, setInterval } = globalThis;
 /** Jest fakes these as well. */
@@ -120,7 +120,7 @@ class SystemClock implements Clock {
 /** The clocks, timers and randomness of this machine. */
 export const systemClock: Clock = new SystemClock();
 
-/** Reads of both clocks that are further apart than this are made again. */
+/** The clocks are read again if the two reads were further apart than this. */
 const READ_TOGETHER_MS = 1;
 const READ_TRIES = 5;
 

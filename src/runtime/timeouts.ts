@@ -1,7 +1,7 @@
 /** Timeouts for I/O. They share one timer, and a blocked event loop does not count as a silent server. */
 import type { Clock, Timer } from "./clock.ts";
 
-/** One awaited reply. It is an entry of a linked list itself, so that adding and removing it costs a few assignments. */
+/** A pending reply. It is its own linked-list entry, so adding and removing it costs only a few assignments. */
 export class AwaitedReply {
   readonly untilMs: number;
   readonly expire: () => void;
@@ -18,9 +18,9 @@ export class AwaitedReply {
   }
 }
 
-/** A timer that fires later than this after its time shows that the event loop was blocked. */
+/** A timer that fires this late indicates a blocked event loop. */
 const LATE_MS = 5;
-/** How long we wait for replies after a blocked event loop, at most. */
+/** The maximum additional wait for replies after the event loop was blocked. */
 const MAX_EXTENSION_MS = 1_000;
 
 export class Timeouts {
@@ -35,7 +35,10 @@ export class Timeouts {
     this.#clock = clock;
   }
 
-  /** Calls `expire` in `timeoutMs`, unless the reply is removed before. `nowMs`: for a caller that has just read the clock. */
+  /**
+   * Calls `expire` after `timeoutMs`, unless the reply is removed first. A caller that has just read the clock can pass
+   * `nowMs`.
+   */
   add(timeoutMs: number, expire: () => void, nowMs: number = this.#clock.monotonicMs()): AwaitedReply {
     const reply = new AwaitedReply(nowMs + timeoutMs, expire);
     reply.listed = true;
@@ -47,7 +50,7 @@ export class Timeouts {
     return reply;
   }
 
-  /** The reply came. Returns false when it has expired already. */
+  /** Removes a reply that has arrived. Returns false if it has already expired. */
   remove(reply: AwaitedReply): boolean {
     if (!reply.listed) return false;
     reply.listed = false;
@@ -83,7 +86,7 @@ export class Timeouts {
       this.#expireDue(nowMs);
       return;
     }
-    // The event loop was blocked, and runs timers before it reads what the server has answered meanwhile.
+    // After a block, the event loop runs timers before it reads the responses that arrived meanwhile.
     this.#timer = this.#clock.after(Math.min(lateMs, MAX_EXTENSION_MS), () => this.#expireDue(nowMs));
   }
 

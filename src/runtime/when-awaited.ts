@@ -1,4 +1,4 @@
-/** Tells a caller that awaits a promise from one that only attaches handlers to it. */
+/** Distinguishes a caller that awaits a promise from one that only attaches handlers to it. */
 
 /** Settles like `promise`. Calls `onAwait` when the result, or a promise chained to it, is awaited or adopted by another. */
 export function whenAwaited<T>(promise: Promise<T>, onAwait: () => void): Promise<T> {
