@@ -1,4 +1,4 @@
-/** Durations as people write them: `500ms`, `10min`, `1h30m`, `2 days`. */
+/** Parses durations such as `500ms`, `10min`, `1h30m` and `2 days`. */
 
 const UNITS: readonly (readonly [RegExp, number])[] = [
   [/^(ms|msecs?|milliseconds?)$/i, 1],

@@ -1,14 +1,17 @@
-/** A misspelled option is refused: ignored, `{ timeout: 5_000 }` would wait forever, and `{ minReplica: 1 }` for no replica. */
+/**
+ * Rejects misspelled options. If they were ignored, `{ timeout: 5_000 }` would wait forever, and `{ minReplica: 1 }`
+ * would wait for no replica.
+ */
 import { ConfigError } from "../runtime/errors.ts";
 import { warnOnce } from "../runtime/warning.ts";
 
-/** Throws `ConfigError` for an option that is not one of `known`. Options that are undefined count as left out. */
+/** Throws `ConfigError` for an option that is not in `known`. Undefined options count as absent. */
 export function checkKnown(options: object | null, known: readonly string[]): void {
   const problem = unknownOption(options, known);
   if (problem !== undefined) throw new ConfigError(problem);
 }
 
-/** For functions that released versions let pass with unknown options, so that an error would break working programs. */
+/** For functions that accepted unknown options in earlier releases, where an error would break working programs. */
 export function warnUnknown(options: object | null, known: readonly string[], functionName: string): void {
   const problem = unknownOption(options, known);
   if (problem !== undefined) warnOnce("HOLDFAST_UNKNOWN_OPTION", `${functionName}() ignores an option: ${problem}`);

@@ -1,6 +1,6 @@
-/** Finds the word that was probably meant. */
+/** Suggests the intended word for a misspelled one. */
 
-/** The candidate that differs from `word` by at most a third of its letters; undefined when none is near. */
+/** Returns the candidate that differs from `word` by at most a third of its letters, or undefined if there is none. */
 export function nearest(word: string, candidates: readonly string[]): string | undefined {
   let best: string | undefined;
   let least = Math.floor(word.length / 3) + 1;
@@ -14,7 +14,7 @@ export function nearest(word: string, candidates: readonly string[]): string | u
   return best;
 }
 
-/** Insertions, deletions and replacements from one to the other (Levenshtein). */
+/** The Levenshtein distance. */
 export function editDistance(left: string, right: string): number {
   let above = Array.from({ length: right.length + 1 }, (_, at) => at);
   for (let row = 1; row <= left.length; row++) {
