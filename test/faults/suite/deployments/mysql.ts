@@ -90,7 +90,9 @@ export async function mysqlDeployment(dice: Dice, scenario: Scenario): Promise<D
 /** Two servers behind one address, as with a DNS name. A demoted server stays up, read-only and detached. */
 async function primaryAndStandby(): Promise<Deployment> {
   const start = (id: number) =>
-    startMariadb({ settings: [`server-id=${id}`, "log-bin=binlog", "binlog-format=ROW", "skip-slave-start"] });
+    startMariadb({
+      settings: [`server-id=${id}`, "log-bin=binlog", "binlog-format=ROW", "sync-binlog=1", "skip-slave-start"],
+    });
   const servers = await Promise.all([start(1), start(2)]);
   let [primary, standby] = servers;
   const demote = async (): Promise<void> => {
