@@ -6,7 +6,7 @@ import { frameOf, picture } from "./page/picture/index.ts";
 import { EN } from "./page/texts/en.ts";
 import { storyOf } from "./page/texts/index.ts";
 import { failed, sign, verdictOf } from "./page/verdict.ts";
-import { normalSettings, play, type Run, type Scenario, SCENARIOS } from "./play.ts";
+import { defaultSettings, play, type Run, type Scenario, SCENARIOS } from "./play.ts";
 
 const WIDTH = 420;
 const GAP = 28;
@@ -15,7 +15,7 @@ const HEAD = 66;
 const LINE = 17;
 
 function styles(): string {
-  const files = ["colours.css", "picture.css"].map((name) =>
+  const files = ["colors.css", "picture.css"].map((name) =>
     readFileSync(new URL(`./page/picture/${name}`, import.meta.url), "utf8"),
   );
   return transformSync(files.join(""), { loader: "css", minify: true }).code.trim();
@@ -45,7 +45,7 @@ export async function drawBoth(scenario: Scenario): Promise<string> {
 
 /** The verdict, split into one sentence per line if it does not fit on one. */
 function linesOf(run: Run, scenario: Scenario): string[] {
-  const [first = "", ...others] = verdictOf(run, scenario, normalSettings(scenario), EN.say);
+  const [first = "", ...others] = verdictOf(run, scenario, defaultSettings(scenario), EN.say);
   const lines = [`${sign(run)} ${first}`, ...others];
   const line = lines.join(" ");
   return widthOf(line) > WIDTH ? lines : [line];

@@ -1,7 +1,7 @@
 /** Holdfast as an application uses it, on any engine. */
 import type { Engine, HeldLock } from "../src/index.ts";
 import { openLockManager } from "../src/core/locks/lock-manager.ts";
-import type { Lock } from "./addition.ts";
+import type { Lock } from "./increment.ts";
 
 export async function holdfastLock(engine: Engine, ttlMs: number): Promise<Lock> {
   // Equivalent to `connect(engine)`, but without the engine registry, which browsers cannot load.

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { bundleForBrowsers } from "./browser/bundle.ts";
 
-const STYLES = ["picture/colours.css", "picture/picture.css", "style.css"];
+const STYLES = ["picture/colors.css", "picture/picture.css", "style.css"];
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, path), "utf8");
 

@@ -1,23 +1,23 @@
 /** Plays a scenario with one of the two locks. */
 import { SimulatedProcess, World } from "../engine-kit/simulation/world.ts";
-import { addOne, Counter } from "./addition.ts";
-import { judge } from "./judgement.ts";
+import { increment, Counter } from "./increment.ts";
+import { judge } from "./checks.ts";
 import { Recording } from "./recording.ts";
 import type { Fault, Run } from "./run.ts";
-import { normalSettings, type Scenario, type Servers, type Settings } from "./scenario.ts";
+import { defaultSettings, type Scenario, type Servers, type Settings } from "./scenario.ts";
 
 /** The world's time at which the run starts. All clients connect before it. */
 const CONNECT_MS = 1_000;
-const LONGEST_MS = 30_000;
+const MAX_RUN_MS = 30_000;
 const SLICE_MS = 50;
 
 export async function playLock(scenario: Scenario, lock: Run["lock"], given: Settings, seed: number): Promise<Run> {
-  const settings = { ...normalSettings(scenario), ...given };
+  const settings = { ...defaultSettings(scenario), ...given };
   const world = new World(seed);
   const recording = new Recording(world, CONNECT_MS);
   const counter = new Counter(recording);
   const servers = scenario.setUp(lock, recording, settings);
-  const { clients, faults, untilMs = LONGEST_MS } = scenario.plan(new World(seed), settings);
+  const { clients, faults, untilMs = MAX_RUN_MS } = scenario.plan(new World(seed), settings);
   const processes = new Map((servers.monitors ?? []).map((process) => [process.name, process]));
   const busy = new Set<string>();
   let additions = 0;
@@ -28,7 +28,7 @@ export async function playLock(scenario: Scenario, lock: Run["lock"], given: Set
     busy.add(name);
     const connected = servers.lockFor(process);
     const add = async (): Promise<void> => {
-      await addOne(process, await connected, counter, recording, workMs);
+      await increment(process, await connected, counter, recording, workMs);
       busy.delete(name);
       additions++;
     };

@@ -5,7 +5,7 @@ import type { Settings } from "./scenario.ts";
 import { SCENARIOS } from "./scenarios/index.ts";
 
 export type { DataChange, Fault, Measures, Message, Run, ServerState, Violation } from "./run.ts";
-export { normalSettings, type Range, type Scenario, type Settings } from "./scenario.ts";
+export { defaultSettings, type Range, type Scenario, type Settings } from "./scenario.ts";
 export { SCENARIOS } from "./scenarios/index.ts";
 
 export interface Runs {

@@ -1,7 +1,7 @@
 /** The types that describe a scenario. */
 import type { SimulatedProcess, World } from "../engine-kit/simulation/world.ts";
-import type { Lock } from "./addition.ts";
-import type { Limits } from "./judgement.ts";
+import type { Lock } from "./increment.ts";
+import type { Limits } from "./checks.ts";
 import type { Recording } from "./recording.ts";
 import type { Fault, Run } from "./run.ts";
 
@@ -54,7 +54,7 @@ export interface Scenario<Name extends string = string> {
 
 export type Settings = Readonly<Record<string, number>>;
 
-export function normalSettings({ settings }: Scenario): Settings {
+export function defaultSettings({ settings }: Scenario): Settings {
   return Object.fromEntries(Object.entries(settings).map(([name, { normal }]) => [name, normal]));
 }
 

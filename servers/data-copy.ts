@@ -14,7 +14,7 @@ const CACHE = fileURLToPath(new URL("../node_modules/.cache", import.meta.url));
  * Fills the directory `data` from the cache for this version of `program` and this `variant`. On a cache miss, `make`
  * creates it.
  */
-export async function makeOrCopyData(
+export async function createOrCopyData(
   data: string,
   program: string,
   make: () => Promise<unknown>,

@@ -107,7 +107,7 @@ class TcpFaultProxy implements FaultProxy {
 
   set(faults: Faults): void {
     this.#settings = { ...this.#settings, ...faults };
-    for (const pair of this.#pairs) pair.letGo();
+    for (const pair of this.#pairs) pair.deliverStalled();
   }
 
   moveTo(targetPort: number): void {
@@ -120,7 +120,7 @@ class TcpFaultProxy implements FaultProxy {
     return () => {
       for (const pair of pairs) {
         pair.isIsolated = false;
-        pair.letGo();
+        pair.deliverStalled();
       }
     };
   }
@@ -147,7 +147,7 @@ class TcpFaultProxy implements FaultProxy {
 }
 
 /** The chunks in flight, in order. Undefined marks the end of the stream. */
-interface Parcel {
+interface Chunk {
   readonly dueMs: number;
   readonly bytes: Buffer | undefined;
 }
@@ -163,7 +163,7 @@ class Pair {
   readonly #sockets: Readonly<Record<Direction, { from: Socket; to: Socket }>>;
   readonly #settings: () => Settings;
   readonly #kept: Record<Direction, (Buffer | undefined)[]> = { toServer: [], toClient: [] };
-  readonly #late: Record<Direction, Parcel[]> = { toServer: [], toClient: [] };
+  readonly #late: Record<Direction, Chunk[]> = { toServer: [], toClient: [] };
   readonly #passed: Record<Direction, number> = { toServer: 0, toClient: 0 };
   #ended: (() => void) | undefined;
 
@@ -192,7 +192,7 @@ class Pair {
     this.#ended?.();
   }
 
-  letGo(): void {
+  deliverStalled(): void {
     for (const direction of ["toServer", "toClient"] as const) {
       if (this.isIsolated || this.#settings()[direction] === "stall") continue;
       for (const bytes of this.#kept[direction].splice(0)) this.#pass(direction, bytes);

@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { createConnection, type Connection } from "mysql2/promise";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
-import { makeOrCopyData } from "./data-copy.ts";
+import { createOrCopyData } from "./data-copy.ts";
 import { requireProgram } from "./programs.ts";
 import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
 import type { ServerProcess, TemporaryDirectory } from "./server-process.ts";
@@ -149,7 +149,7 @@ class PrivateMariadb implements MariadbServer {
     const install = (): Promise<void> => this.#install(`--defaults-file=${file}`);
     // Data may depend on settings.
     if (this.#options.settings !== undefined && !this.isMysql) await install();
-    else await makeOrCopyData(this.#data, this.#program, install);
+    else await createOrCopyData(this.#data, this.#program, install);
     const { dataFile } = this.#options;
     if (dataFile !== undefined) await writeFile(join(this.#data, dataFile.name), dataFile.text);
     this.#process = await startProcess({

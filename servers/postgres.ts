@@ -11,7 +11,7 @@ import { promisify } from "node:util";
 import { Client } from "pg";
 import { createCertificate, type Certificate } from "./certificate.ts";
 import { createClockShim, type ClockShim } from "./clock-shim.ts";
-import { makeOrCopyData } from "./data-copy.ts";
+import { createOrCopyData } from "./data-copy.ts";
 import { requireFacility } from "./facilities.ts";
 import { requireProgram } from "./programs.ts";
 import { freePort, startProcess, temporaryDirectory } from "./server-process.ts";
@@ -154,10 +154,10 @@ class PrivatePostgres implements PostgresServer {
       await chmod(this.#directory.path, 0o700);
     }
     await writeFile(join(this.#directory.path, "password"), ADMIN_PASSWORD);
-    const [first = "", ...others] = [...prefix, ...this.#makeData()];
+    const [first = "", ...others] = [...prefix, ...this.#createData()];
     const make = (): Promise<unknown> => run(first, others, { cwd: this.#directory.path });
     if (this.#options.replicaOf !== undefined) await make();
-    else await makeOrCopyData(this.#data, join(this.#programs, "initdb"), make, "scram");
+    else await createOrCopyData(this.#data, join(this.#programs, "initdb"), make, "scram");
     const server = [...prefix, join(this.#programs, "postgres"), "-D", this.#data, "-p", String(this.port)];
     for (const [name, value] of Object.entries(await this.#settings(ids))) server.push("-c", `${name}=${value}`);
     const [command = "postgres", ...args] = server;
@@ -244,7 +244,7 @@ class PrivatePostgres implements PostgresServer {
     return join(this.#directory.path, "data");
   }
 
-  #makeData(): readonly string[] {
+  #createData(): readonly string[] {
     const { replicaOf } = this.#options;
     if (replicaOf !== undefined) {
       return [

@@ -6,7 +6,7 @@ import { requireProgram } from "./programs.ts";
 import { REDIS_ADMIN_PASSWORD, REDIS_PACKAGE, type RedisServer } from "./redis.ts";
 
 const MIGRATE_TIMEOUT_MS = 5_000;
-const KEYS_AT_ONCE = 100;
+const KEYS_PER_BATCH = 100;
 
 /**
  * Moves one slot key by key, waiting `pauseMs` before each key and before finishing. Meanwhile the slot is split
@@ -23,7 +23,7 @@ export async function moveSlot(
   await to.command("CLUSTER", "SETSLOT", slot, "IMPORTING", fromId ?? "");
   await from.command("CLUSTER", "SETSLOT", slot, "MIGRATING", toId ?? "");
   for (;;) {
-    const keys = (await from.command("CLUSTER", "GETKEYSINSLOT", slot, KEYS_AT_ONCE)) as string[];
+    const keys = (await from.command("CLUSTER", "GETKEYSINSLOT", slot, KEYS_PER_BATCH)) as string[];
     for (const key of keys) {
       await sleep(pauseMs);
       await from.command("MIGRATE", "127.0.0.1", to.port, key, 0, MIGRATE_TIMEOUT_MS, "AUTH", REDIS_ADMIN_PASSWORD);

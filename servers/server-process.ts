@@ -56,7 +56,7 @@ export async function startProcess(options: ProcessOptions): Promise<ServerProce
 }
 
 const OUTPUT_LIMIT = 64 * 1024;
-const FREEZE_PATIENCE_MS = 30_000;
+const FREEZE_TIMEOUT_MS = 30_000;
 /** Makes the kernel kill the server when this program dies without a chance to clean up. */
 const SETPRIV = findProgram("setpriv");
 
@@ -117,7 +117,7 @@ class RunningProcess implements ServerProcess {
     requireFacility("posix");
     if (!this.running) return;
     this.#signal("SIGSTOP");
-    const until = performance.now() + FREEZE_PATIENCE_MS;
+    const until = performance.now() + FREEZE_TIMEOUT_MS;
     while (this.running && !hasStopped(this.pid) && performance.now() < until) pause(1);
   }
 

@@ -1,5 +1,5 @@
 /** A naive lock in a MySQL table: the client that writes its name into the free field has the lock. */
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 
 export interface TableClient {
   readonly name: string;

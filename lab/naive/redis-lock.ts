@@ -1,5 +1,5 @@
 /** A naive lock on one Redis: a key with a timeout. */
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 
 export interface Client {
   readonly name: string;

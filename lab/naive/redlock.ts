@@ -1,5 +1,5 @@
 /** The five steps of a naive Redlock. */
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 
 export interface Node {
   send(command: [string, ...string[]]): Promise<unknown>;

@@ -1,6 +1,6 @@
 /** A naive ZooKeeper lock: every client tries to create the same node, and watches it while it exists. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 
 export function zookeeperLock(zk: ZooKeeper, name: string): Lock {
   const create = (): Promise<boolean> =>

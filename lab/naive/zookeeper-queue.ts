@@ -1,6 +1,6 @@
 /** A naive ZooKeeper lock with sequential nodes. The lowest holds the lock, and each client watches its predecessor. */
 import type { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 
 export function zookeeperQueue(zk: ZooKeeper): Lock {
   let own = "";

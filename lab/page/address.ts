@@ -1,7 +1,7 @@
 /**
  * The page's URL encodes the scenario, its settings, the current time and the language, so that a view can be shared.
  */
-import { normalSettings, type Scenario, SCENARIOS, type Settings } from "../play.ts";
+import { defaultSettings, type Scenario, SCENARIOS, type Settings } from "../play.ts";
 import { LANGUAGES } from "./texts/index.ts";
 
 export interface View {
@@ -13,14 +13,14 @@ export interface View {
   readonly atMs: number | undefined;
 }
 
-export const LARGEST_SEED = 99_999;
+export const MAX_SEED = 99_999;
 
 export function readAddress(): View {
   const given = new URLSearchParams(location.hash.slice(1));
   const named = (name: string | null): Scenario | undefined => SCENARIOS.find(({ id }) => id === name);
   const scenario = named(given.get("problem")) ?? named("redis-pause");
   if (scenario === undefined) throw new Error("the laboratory has no problem");
-  const settings = { ...normalSettings(scenario) };
+  const settings = { ...defaultSettings(scenario) };
   for (const [name, { least, most }] of Object.entries(scenario.settings))
     settings[name] = within(given.get(name), least, most) ?? settings[name] ?? least;
   const own = navigator.language.startsWith("zh") ? "zh" : "en";
@@ -36,7 +36,7 @@ export function readAddress(): View {
 
 /** Undefined if the URL has no such parameter. */
 export function seedIn(text: string | null): number | undefined {
-  return within(text, 1, LARGEST_SEED);
+  return within(text, 1, MAX_SEED);
 }
 
 function within(text: string | null, least: number, most: number): number | undefined {

@@ -10,20 +10,20 @@ export interface Moment {
   readonly text: string;
 }
 
-export const TOGETHER_MS = 60;
+export const SIMULTANEOUS_MS = 60;
 
 export function momentsOf(run: Run, say: Sentences): Moment[] {
   const spans = spansOf(run);
   const found = [
     ...writesOf(run, spans, say),
-    ...run.history.flatMap((event) => said(event, run, spans, say).map((text) => ({ atMs: event.atMs, text }))),
+    ...run.history.flatMap((event) => sentencesOf(event, run, spans, say).map((text) => ({ atMs: event.atMs, text }))),
     ...joinFaults(run.faults).map((fault) => ({ atMs: fault.atMs, text: say.sentence(say.fault(fault)) })),
     ...leaseEnds(run, spans, say),
   ].sort((left, right) => left.atMs - right.atMs);
   const joined: Moment[] = [];
   for (const moment of found) {
     const last = joined.at(-1);
-    if (last === undefined || moment.atMs > last.atMs + TOGETHER_MS) joined.push(moment);
+    if (last === undefined || moment.atMs > last.atMs + SIMULTANEOUS_MS) joined.push(moment);
     else joined[joined.length - 1] = { atMs: last.atMs, text: joinSentences([last.text, moment.text]) };
   }
   return joined;
@@ -43,7 +43,7 @@ function writesOf({ data }: Run, { tokenNumber }: Spans, say: Sentences): Moment
   return found;
 }
 
-function said(event: HistoryEvent, run: Run, { holds, leases, tokenNumber }: Spans, say: Sentences): string[] {
+function sentencesOf(event: HistoryEvent, run: Run, { holds, leases, tokenNumber }: Spans, say: Sentences): string[] {
   const { atMs, process: who } = event;
   if (event.kind === "requested") return [say.asks(who)];
   if (event.kind === "granted") {
@@ -60,7 +60,7 @@ function said(event: HistoryEvent, run: Run, { holds, leases, tokenNumber }: Spa
   }
   if (event.kind !== "released") return [];
   const own = holds.some(
-    ({ client, agreedMs, toMs }) => client === who && agreedMs === toMs && Math.abs(toMs - atMs) < TOGETHER_MS,
+    ({ client, agreedMs, toMs }) => client === who && agreedMs === toMs && Math.abs(toMs - atMs) < SIMULTANEOUS_MS,
   );
   // Without tokens, a release removes the lock of the current holder, even if that is another client.
   const others = leases.find(
@@ -83,7 +83,7 @@ function leaseEnds({ history }: Run, { servers, leases, holds }: Spans, say: Sen
     // A deletion by another client is reported separately.
     if (history.some(({ kind, atMs }) => kind === "released" && Math.abs(atMs - toMs) < 10)) return [];
     const holdsOn = holds.some(
-      (hold) => hold.client === client && hold.fromMs < toMs && hold.toMs > toMs + TOGETHER_MS,
+      (hold) => hold.client === client && hold.fromMs < toMs && hold.toMs > toMs + SIMULTANEOUS_MS,
     );
     return holdsOn ? [{ atMs: toMs, text: say.taken(client) }] : [];
   });

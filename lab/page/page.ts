@@ -1,10 +1,10 @@
 /** The page's entry point. Every change of the settings simulates both locks again in the browser. */
-import { normalSettings, play, type Runs, SCENARIOS } from "../play.ts";
+import { defaultSettings, play, type Runs, SCENARIOS } from "../play.ts";
 import { readAddress, seedIn, type View, writeAddress } from "./address.ts";
 import { listenForDrags } from "./drag.ts";
 import { field, find } from "./elements.ts";
 import { legendOf } from "./legend.ts";
-import { coloured, Panel } from "./panel.ts";
+import { colored, Panel } from "./panel.ts";
 import { frameOf } from "./picture/index.ts";
 import { Player } from "./player.ts";
 import { drawSettings } from "./settings.ts";
@@ -32,7 +32,7 @@ function change(changes: Partial<View>): void {
 
 let isPlaying = false;
 /** Simulations run one at a time. While a setting is dragged, only its latest value is simulated next. */
-async function playAgain(): Promise<void> {
+async function replay(): Promise<void> {
   drawSettings(view, textsIn(view.language));
   if (isPlaying) return;
   isPlaying = true;
@@ -60,7 +60,7 @@ function draw(): void {
   document.documentElement.lang = language;
   document.title = `${story.title} · Holdfast`;
   find("h1").textContent = story.title;
-  find(".lead").innerHTML = coloured(story.naive);
+  find(".lead").innerHTML = colored(story.naive);
   for (const each of document.querySelectorAll<HTMLElement>("[data-label]"))
     each.textContent = labels[each.dataset["label"] as Label];
   for (const each of document.querySelectorAll<HTMLElement>("[data-language]"))
@@ -87,19 +87,19 @@ find("form").addEventListener("input", () => {
   if (scenario !== view.scenario) {
     runs = undefined;
     player.moveTo(undefined);
-    change({ scenario, settings: normalSettings(scenario) });
+    change({ scenario, settings: defaultSettings(scenario) });
   } else {
     const settings = Object.fromEntries(
       Object.keys(scenario.settings).map((name) => [name, Number(field(name).value)]),
     );
     change({ settings, seed: seedIn(field("seed").value) ?? view.seed });
   }
-  void playAgain();
+  void replay();
 });
 find("form").addEventListener("click", (event) => {
   if ((event.target as HTMLButtonElement).name !== "another") return;
   change({ seed: 1 + Math.floor(Math.random() * 9_999) });
-  void playAgain();
+  void replay();
 });
 for (const each of document.querySelectorAll<HTMLElement>("[data-language]"))
   each.addEventListener("click", () => {
@@ -116,12 +116,12 @@ for (const { figure } of panels)
       dragsPause = true;
       const pauseMs = Math.min(range.most, Math.max(range.least, Math.round(ms / range.step) * range.step));
       change({ settings: { ...view.settings, pauseMs } });
-      void playAgain();
+      void replay();
     },
     dropped: () => {
       if (!dragsPause) return;
       dragsPause = false;
-      void playAgain();
+      void replay();
     },
   });
 addEventListener("resize", draw);
@@ -129,8 +129,8 @@ addEventListener("hashchange", () => {
   runs = undefined;
   view = readAddress();
   player.nowMs = view.atMs;
-  void playAgain();
+  void replay();
 });
 player.nowMs = view.atMs;
 draw();
-await playAgain();
+await replay();

@@ -3,11 +3,11 @@ import type { Run } from "../play.ts";
 import type { View } from "./address.ts";
 import { escaped, find } from "./elements.ts";
 import { type Moment, momentsOf } from "./moments.ts";
-import { colourOf, type Frame, picture, scaleOf } from "./picture/index.ts";
+import { colorOf, type Frame, picture, scaleOf } from "./picture/index.ts";
 import { joinSentences, storyOf, type Texts } from "./texts/index.ts";
 import { failed, sign, verdictOf } from "./verdict.ts";
 
-const NARROWEST = 240;
+const MIN_WIDTH = 240;
 
 export class Panel {
   readonly lock: Run["lock"];
@@ -24,7 +24,7 @@ export class Panel {
 
   /** A page that is not shown yet has no width. */
   get width(): number {
-    return Math.max(NARROWEST, Math.floor(this.figure.clientWidth));
+    return Math.max(MIN_WIDTH, Math.floor(this.figure.clientWidth));
   }
 
   draw(run: Run, { scenario, settings }: View, { endMs, leaseMs }: Omit<Frame, "width">, texts: Texts): void {
@@ -43,7 +43,7 @@ export class Panel {
         : failed(run)
           ? labels.defect
           : story.holdfast;
-    find(".story", this.#element).innerHTML = coloured(words);
+    find(".story", this.#element).innerHTML = colored(words);
     this.figure.setAttribute("aria-label", verdict);
     const canvas = picture(run, { width: this.width, endMs, leaseMs }, texts, scenario.servers);
     const { axis } = canvas.layout;
@@ -64,7 +64,7 @@ export class Panel {
     for (const each of figure.querySelectorAll<SVGElement>("[data-from]"))
       each.style.display = Number(each.dataset["from"]) <= (nowMs ?? Infinity) ? "" : "none";
     const last = this.moments.findLast(({ atMs }) => atMs <= (nowMs ?? Infinity));
-    const words = last === undefined ? "" : `<time>${secondsOf(last.atMs)}</time>${coloured(last.text)}`;
+    const words = last === undefined ? "" : `<time>${secondsOf(last.atMs)}</time>${colored(last.text)}`;
     const now = find(".now", this.#element);
     // A screen reader reads every change.
     if (now.dataset["words"] !== words) now.innerHTML = now.dataset["words"] = words;
@@ -73,7 +73,7 @@ export class Panel {
   /** A text alternative to the picture. */
   table({ labels }: Texts): string {
     const rows = this.moments.map(
-      ({ atMs, text }) => `<tr><th scope="row">${secondsOf(atMs)}</th><td>${coloured(text)}</td></tr>`,
+      ({ atMs, text }) => `<tr><th scope="row">${secondsOf(atMs)}</th><td>${colored(text)}</td></tr>`,
     );
     const title = this.lock === "naive" ? labels.naiveLock : "Holdfast";
     return `<table><caption>${title}</caption><thead><tr><th scope="col">${labels.time}</th><th scope="col">${labels.event}</th></tr></thead><tbody>${rows.join("")}</tbody></table>`;
@@ -85,6 +85,6 @@ export function secondsOf(ms: number): string {
 }
 
 /** Colors the clients' names. No text uses "A" as an ordinary word. */
-export function coloured(words: string): string {
-  return escaped(words).replaceAll(/\b[A-Z]\b/g, (name) => `<b class="ink-${colourOf(name)}">${name}</b>`);
+export function colored(words: string): string {
+  return escaped(words).replaceAll(/\b[A-Z]\b/g, (name) => `<b class="ink-${colorOf(name)}">${name}</b>`);
 }

@@ -1,7 +1,7 @@
 /** Controls the current time of both runs: playback, stepping between events and seeking. */
 import { field, find } from "./elements.ts";
 import { type Panel, secondsOf } from "./panel.ts";
-import { TOGETHER_MS } from "./moments.ts";
+import { SIMULTANEOUS_MS } from "./moments.ts";
 import type { Texts } from "./texts/index.ts";
 
 /** Playback is faster than real time, so that a ten-second run stays watchable. */
@@ -75,8 +75,8 @@ export class Player {
     const times = this.#panels.flatMap(({ moments }) => moments.map(({ atMs }) => atMs)).sort((a, b) => a - b);
     const hereMs = this.nowMs ?? (by === 1 ? -1 : this.#endMs);
     const next =
-      by === 1 ? times.find((atMs) => atMs > hereMs) : times.findLast((atMs) => atMs < hereMs - TOGETHER_MS - 1);
+      by === 1 ? times.find((atMs) => atMs > hereMs) : times.findLast((atMs) => atMs < hereMs - SIMULTANEOUS_MS - 1);
     // Skips to the last of several simultaneous events.
-    this.moveTo(next === undefined ? (by === 1 ? undefined : 0) : next + TOGETHER_MS);
+    this.moveTo(next === undefined ? (by === 1 ? undefined : 0) : next + SIMULTANEOUS_MS);
   }
 }

@@ -1,6 +1,6 @@
 /** The form for the scenario, its settings and the seed. It is rebuilt from each scenario's ranges. */
 import { type Range, type Scenario, SCENARIOS } from "../play.ts";
-import { LARGEST_SEED, type View } from "./address.ts";
+import { MAX_SEED, type View } from "./address.ts";
 import { escaped, field, find } from "./elements.ts";
 import { storyOf, type Texts } from "./texts/index.ts";
 
@@ -43,7 +43,7 @@ function formOf({ settings }: Scenario, texts: Texts): string {
   const sliders = Object.entries(settings).map(([name, range]) => slider(name, range, texts.settings[name] ?? name));
   return `<select name="problem" aria-label="${labels.problem}">${groups.join("")}</select>
     ${sliders.join("")}
-    <label><span>${labels.seed}</span><input name="seed" type="number" min="1" max="${LARGEST_SEED}" />
+    <label><span>${labels.seed}</span><input name="seed" type="number" min="1" max="${MAX_SEED}" />
     <button type="button" name="another" aria-label="${labels.another}" title="${labels.another}">↻</button></label>`;
 }
 

@@ -25,7 +25,7 @@ export interface MySqlSettings {
 }
 
 const NAME = "MySQL";
-const SLOWEST_MS = 5;
+const MAX_DELAY_MS = 5;
 
 export function mysqlServers(lock: Run["lock"], recording: Recording, settings: MySqlSettings): Servers {
   const { pollMs, timeoutMs, leaseMs } = settings;
@@ -51,9 +51,9 @@ function roundTrip<T>(
   return new Promise((resolve, reject) => {
     const arrive = async (): Promise<void> => {
       const answer = await work();
-      world.after(world.between(0, SLOWEST_MS), () => process.deliver(() => resolve(answer)));
+      world.after(world.between(0, MAX_DELAY_MS), () => process.deliver(() => resolve(answer)));
     };
-    world.after(world.between(0, SLOWEST_MS), () => void arrive().catch(reject));
+    world.after(world.between(0, MAX_DELAY_MS), () => void arrive().catch(reject));
   });
 }
 
@@ -71,12 +71,12 @@ class Table {
     return {
       name: process.name,
       query: (sql, value = "") =>
-        roundTrip(this.#recording, process, sql.replace("?", String(value)), () => this.#carryOut(sql, value)),
+        roundTrip(this.#recording, process, sql.replace("?", String(value)), () => this.#execute(sql, value)),
       sleep: (ms) => new Promise((resolve) => process.after(ms, resolve)),
     };
   }
 
-  #carryOut(sql: string, value: string | number): string | number | null {
+  #execute(sql: string, value: string | number): string | number | null {
     switch (sql) {
       case "SELECT owner FROM locks":
         return this.#owner;
@@ -118,13 +118,13 @@ class Queue {
     const recording = this.#recording;
     const inner = new MemoryStore(this.#space, this.#server);
     const call = <T>(text: string, work: () => Promise<T>): Promise<T> =>
-      roundTrip(recording, process, text, () => work().finally(() => this.#look()));
+      roundTrip(recording, process, text, () => work().finally(() => this.#recordState()));
     const wake = (tell: () => void): void => {
       const arrive = (): void => {
         recording.wakeUp(NAME, process.name);
         tell();
       };
-      recording.world.after(recording.world.between(0, SLOWEST_MS), () => process.deliver(arrive));
+      recording.world.after(recording.world.between(0, MAX_DELAY_MS), () => process.deliver(arrive));
     };
     return {
       traits: { ...inner.traits, engine: "mysql", scope: "network" },
@@ -148,7 +148,7 @@ class Queue {
     };
   }
 
-  #look(): void {
+  #recordState(): void {
     const now = { monoMs: this.#server.monotonicMs(), wallMs: this.#server.wallMs() };
     const [first] = this.#space.list("lock", now);
     const held = first?.token === undefined ? undefined : first;

@@ -18,13 +18,13 @@ const LOCK_COMMAND = /^(eval|evalsha|set|del)$/i;
  * Reads a server's lock directly, without a message. Returns an argument of the command that acquired it, and its
  * remaining lease.
  */
-export type Look = (
+export type LockReader = (
   ask: (words: Command) => unknown,
   wallMs: number,
 ) => { readonly holder: string | null; readonly leftMs: number };
 
 /** For the naive locks: a plain key with a timeout. */
-export const lookAtKey: Look = (ask) => ({
+export const readKey: LockReader = (ask) => ({
   holder: ask(["GET", "lock"]) as string | null,
   leftMs: Number(ask(["PTTL", "lock"])),
 });
@@ -40,12 +40,12 @@ export class RecordedRedis extends SimulatedRedis {
    */
   readonly #senders = new Map<string, string>();
   readonly #recording: Recording;
-  readonly #look: Look;
+  readonly #recordState: LockReader;
 
-  constructor(name: string, recording: Recording, look: Look) {
+  constructor(name: string, recording: Recording, look: LockReader) {
     super(recording.world, name, 0);
     this.#recording = recording;
-    this.#look = look;
+    this.#recordState = look;
   }
 
   get name(): string {
@@ -70,7 +70,7 @@ export class RecordedRedis extends SimulatedRedis {
   }
 
   look(): void {
-    const { holder, leftMs } = this.#look((ask) => super.command(ask), this.process.wallMs());
+    const { holder, leftMs } = this.#recordState((ask) => super.command(ask), this.process.wallMs());
     const endsMs = holder === null ? null : this.#recording.nowMs + leftMs;
     const name = holder === null ? null : (this.#senders.get(holder) ?? holder);
     this.#recording.server({ server: this.name, holder: name, endsMs });

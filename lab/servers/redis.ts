@@ -9,8 +9,8 @@ import { redisLock } from "../naive/redis-lock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
 import {
-  type Look,
-  lookAtKey,
+  type LockReader,
+  readKey,
   reconnecting,
   RecordedRedis,
   recordedSource,
@@ -32,7 +32,7 @@ const TIMEOUT_MS = 1_000;
 const REPLICA_TIMEOUT_MS = 3_000;
 
 export function redisServers(lock: Run["lock"], recording: Recording, { leaseMs, lagMs }: RedisSettings): Servers {
-  const look = lock === "naive" ? lookAtKey : lookAtQueue;
+  const look = lock === "naive" ? readKey : readQueue;
   const server = (name: string): RecordedRedis => new RecordedRedis(name, recording, look);
   if (lagMs === undefined) {
     const only = server("Redis");
@@ -94,7 +94,7 @@ function sourceOfMaster(process: SimulatedProcess, replicated: ReplicatedRedis, 
   return { ...current(), open, openSubscriber: open, openDedicated: open };
 }
 
-const lookAtQueue: Look = (ask) => {
+const readQueue: LockReader = (ask) => {
   const { source, sha } = REDIS_SCRIPTS.inspect;
   const inspect = (verb: string, script: string): string[][] =>
     ask([verb, script, "1", keyOf(PREFIX, "lock"), "nobody", "q"]) as string[][];

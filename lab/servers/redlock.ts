@@ -4,11 +4,11 @@ import { RedlockEngine } from "../../src/engines/redlock/engine.ts";
 import { firstList, textOf, voteKey } from "../../src/engines/redlock/members.ts";
 import { lockKey, NODE_KEY, VOTE_KEY } from "../../src/engines/redlock/scripts.ts";
 import { type Settings, settingsOf } from "../../src/engines/redlock/options.ts";
-import type { Lock } from "../addition.ts";
+import type { Lock } from "../increment.ts";
 import { redlock } from "../naive/redlock.ts";
 import { holdfastLock } from "../holdfast-lock.ts";
 import type { Recording } from "../recording.ts";
-import { type Look, lookAtKey, reconnecting, RecordedRedis, recordedSource } from "./redis-recording.ts";
+import { type LockReader, readKey, reconnecting, RecordedRedis, recordedSource } from "./redis-recording.ts";
 import type { Fault, Run } from "../run.ts";
 import type { Servers } from "../scenario.ts";
 
@@ -29,7 +29,7 @@ export function redlockServers(
   recording: Recording,
   { leaseMs, releases = "all" }: RedlockSettings,
 ): Servers {
-  const look = lock === "naive" ? lookAtKey : lookAtRecord;
+  const look = lock === "naive" ? readKey : readRecord;
   const nodes = Array.from({ length: NODES }, (_, index) => new RecordedRedis(nodeName(index + 1), recording, look));
   const settings = settingsOf(NODES, { maxTtlMs: leaseMs });
   if (lock === "holdfast") initialize(nodes, settings);
@@ -99,7 +99,7 @@ function engineLock(
   return holdfastLock(new RedlockEngine(settings, process, async () => servers), settings.maxTtlMs);
 }
 
-const lookAtRecord: Look = (ask, wallMs) => {
+const readRecord: LockReader = (ask, wallMs) => {
   const [requestId = "", , , s = "0", us = "0", leaseMs = "0"] = (
     (ask(["GET", lockKey("lock")]) ?? "") as string
   ).split("|");

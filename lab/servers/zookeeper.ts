@@ -27,7 +27,7 @@ const NAME = "ZooKeeper";
 const ADDRESS = "server:2181";
 const ROOT = "/locks";
 const CALM: Weather = { lost: 0, doubled: 0, lostWakeups: 0, slow: 0, slowMs: 0 };
-const LARGEST_PACKET = 1_048_576;
+const MAX_PACKET_BYTES = 1_048_576;
 
 export function zookeeperServers(
   lock: Run["lock"],
@@ -70,7 +70,9 @@ function ownerOf({ tree }: SimulatedZooKeeper, path: string): bigint | undefined
   return first === undefined ? undefined : tree.find(`${path}/${first}`)?.owner;
 }
 
-const VERBS = new Map<number, string>(Object.entries(OpCode).map(([verb, code]) => [code, verb.replace(/\d$/, "")]));
+const OPERATIONS = new Map<number, string>(
+  Object.entries(OpCode).map(([verb, code]) => [code, verb.replace(/\d$/, "")]),
+);
 
 /** Decodes a socket's traffic: requests, wake-ups, and the session ID in the first response. */
 function recorded(
@@ -79,13 +81,13 @@ function recorded(
   recording: Recording,
   owners: Map<bigint, string>,
 ): ClientSocket {
-  const [sent, received] = [new FrameReader(LARGEST_PACKET), new FrameReader(LARGEST_PACKET)];
+  const [sent, received] = [new FrameReader(MAX_PACKET_BYTES), new FrameReader(MAX_PACKET_BYTES)];
   let [asked, answered] = [false, false];
   const write = (bytes: Buffer): void => {
     for (const body of sent.frames(Buffer.from(bytes))) {
       const reader = new JuteReader(body);
       const xid = reader.int32();
-      if (asked && xid > 0) recording.send(name, NAME, VERBS.get(reader.int32()) ?? "");
+      if (asked && xid > 0) recording.send(name, NAME, OPERATIONS.get(reader.int32()) ?? "");
       asked = true;
     }
     socket.write(bytes);

@@ -53,7 +53,8 @@ export function healthToJson(job: JobSummary): Record<string, unknown> {
 }
 
 export function jobTable(jobs: readonly JobSummary[], nowMs: number, look: Look): string[] {
-  const ago = (ms: number | null | undefined): string => (typeof ms === "number" ? `${roughly(nowMs - ms)} ago` : "-");
+  const ago = (ms: number | null | undefined): string =>
+    typeof ms === "number" ? `${formatApproximate(nowMs - ms)} ago` : "-";
   const rows = jobs.map((job) => {
     const { schedule, lastRun: run, nextMs } = job;
     return [
@@ -66,7 +67,7 @@ export function jobTable(jobs: readonly JobSummary[], nowMs: number, look: Look)
       typeof run?.durationMs === "number" ? describeMs(run.durationMs) : "-",
       run?.by.label ?? "-",
       ago(job.lastSuccessMs),
-      nextMs === null ? "-" : `in ${roughly(nextMs - nowMs)}`,
+      nextMs === null ? "-" : `in ${formatApproximate(nextMs - nowMs)}`,
     ].map(printable);
   });
   return alignedLines([HEADER, ...rows], SHRINK_ORDER, look);
@@ -105,7 +106,7 @@ function resultOf({ lastRun: run, isRunning }: JobSummary): string {
 }
 
 /** "45 s", "12 min", "8 h", "3 d". */
-function roughly(ms: number): string {
+function formatApproximate(ms: number): string {
   const units = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000 });
   const [unit, unitMs] = units.find(([, size]) => ms >= 2 * size) ?? ["s", 1_000];
   return `${Math.round(Math.max(0, ms) / unitMs)} ${unit}`;

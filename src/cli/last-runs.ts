@@ -4,7 +4,7 @@ import { dirname, join, resolve } from "node:path";
 import { stateDirectory } from "../platform/state-directory.ts";
 import { describeMs } from "./duration.ts";
 import { isoTime } from "./lock-table.ts";
-import { makeDirectories, type Store } from "./store.ts";
+import { createDirectories, type Store } from "./store.ts";
 
 /** The size at which the file is rotated. One old file is kept. */
 const MAX_FILE_BYTES = 1_000_000;
@@ -27,7 +27,7 @@ export function recordRun(store: Store, run: FinishedRun): void {
     try {
       appendFileSync(path, line, { mode: 0o600 });
     } catch {
-      makeDirectories(dirname(path));
+      createDirectories(dirname(path));
       appendFileSync(path, line, { mode: 0o600 });
     }
     if (statSync(path).size > MAX_FILE_BYTES) renameSync(path, path + OLD);

@@ -45,7 +45,7 @@ function writeRaw(text: string): boolean {
  * On the first use of `process.stderr`, Node makes the pipe non-blocking, which also affects COMMAND. Node's own
  * sockets use that stream, so it is replaced before its first use.
  */
-export function leaveStderrAlone(): void {
+export function keepStderrBlocking(): void {
   const stderr = new Writable({
     decodeStrings: false,
     write(chunk: unknown, _encoding, done) {

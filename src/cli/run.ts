@@ -13,7 +13,7 @@ import { describeMs } from "./duration.ts";
 import { Failure } from "./exit-codes.ts";
 import { exitProcess } from "./exit-signal.ts";
 import { recordRun } from "./last-runs.ts";
-import { leaveStderrAlone, say } from "./report.ts";
+import { keepStderrBlocking, say } from "./report.ts";
 import { EndedEarly, endOf, lostFailure } from "./run/command-end.ts";
 import { type ResolvedCommand, resolveCommand } from "./run/executable.ts";
 import { checkNotHeld, HELD_VARIABLE, type HeldNames, readHeldNames, writeHeldNames } from "./run/held-names.ts";
@@ -77,12 +77,12 @@ export function prepareRun(given: Arguments): Prepared {
 
 /** Waits for the lock and runs COMMAND. Resolves to the exit code. */
 export async function runOnce(prepared: Prepared, signals: Signals): Promise<number> {
-  leaveStderrAlone();
+  keepStderrBlocking();
   const { options, resolved, descriptors } = prepared;
   const launch = process.platform === "win32" ? launchWindows : launchPosix;
   const launched = await launch({ ...options, ...resolved, descriptors });
   try {
-    return await tryUntilStoreWorks({ ...prepared, signals, launched });
+    return await retryWhileUnavailable({ ...prepared, signals, launched });
   } finally {
     launched.cancel();
     launched.watchdog.dismiss();
@@ -90,7 +90,7 @@ export async function runOnce(prepared: Prepared, signals: Signals): Promise<num
 }
 
 /** Implements `--store-wait`. It never retries once COMMAND has started, because COMMAND must not run twice. */
-async function tryUntilStoreWorks(run: Run): Promise<number> {
+async function retryWhileUnavailable(run: Run): Promise<number> {
   const { options, signals, launched } = run;
   const untilMs = systemClock.monotonicMs() + options.storeWaitMs;
   const backoff = new Backoff(systemClock, FIRST_RETRY_MS, MAX_RETRY_MS);
@@ -110,12 +110,12 @@ async function tryUntilStoreWorks(run: Run): Promise<number> {
 
 async function runLocked(run: Run): Promise<number> {
   const { store, launched } = run;
-  const embedded = { guardedPid: launched.pid, endsWithProcess: leavesNothing(run) };
+  const embedded = { guardedPid: launched.pid, endsWithProcess: canSkipCheckpoint(run) };
   return await withLocks(store, async (locks) => await runHolding(locks, run), embedded);
 }
 
 /** Whether this process exits after the run and leaves no minimum hold or job record that must reach the disk first. */
-function leavesNothing({ isLast, options }: Run): boolean {
+function canSkipCheckpoint({ isLast, options }: Run): boolean {
   return isLast && options.atLeastMs === 0 && options.schedule === undefined;
 }
 
@@ -166,7 +166,7 @@ async function runCommand(holding: Holding, run: Run): Promise<number | Failure>
     exitProcess(exitCode);
   };
   // On SQLite, exiting also releases the lock, so there is no need to wait for a file that cannot be written.
-  signals.exitWith(exitNow, store.isEmbedded && leavesNothing(run) ? RELEASE_MS : undefined);
+  signals.exitWith(exitNow, store.isEmbedded && canSkipCheckpoint(run) ? RELEASE_MS : undefined);
   return end;
 }
 

@@ -136,7 +136,7 @@ export async function engineOf(store: Store, embedded: Omit<SqliteOptions, "path
   useProjectDrivers();
   for (const specifier of store.imports) await importModule(specifier);
   if (!store.isEmbedded) return currentUrl(store);
-  if (store.isDefault) makeStateDirectory(dirname(store.shown));
+  if (store.isDefault) createStateDirectory(dirname(store.shown));
   const { fromUrl } = await withoutExperimentWarning(() => import("../engines/sqlite/index.ts"));
   return fromUrl(store.url, embedded);
 }
@@ -156,9 +156,9 @@ async function withoutExperimentWarning<T>(load: () => Promise<T>): Promise<T> {
 }
 
 /** Service accounts often have a home directory that does not exist. */
-function makeStateDirectory(path: string): void {
+function createStateDirectory(path: string): void {
   try {
-    makeDirectories(path);
+    createDirectories(path);
   } catch (cause) {
     const problem = `cannot create ${path} for the default store (${codeOf(cause)})`;
     throw new Failure(EXIT.config, `${problem}. ${ELSEWHERE}`, { cause });
@@ -166,15 +166,15 @@ function makeStateDirectory(path: string): void {
 }
 
 /** Like `mkdir -p`. Node's version never returns if the kernel reports ENOENT under an existing parent, as in /proc. */
-export function makeDirectories(path: string): void {
+export function createDirectories(path: string): void {
   try {
     mkdirSync(path, { mode: 0o700 });
   } catch (error) {
     if (statSync(path, { throwIfNoEntry: false })?.isDirectory()) return;
     const parent = dirname(path);
     if (codeOf(error) !== "ENOENT" || parent === path || existsSync(parent)) throw error;
-    makeDirectories(parent);
-    makeDirectories(path);
+    createDirectories(parent);
+    createDirectories(path);
   }
 }
 

@@ -27,13 +27,13 @@ export function inheritedDescriptors(): readonly number[] {
     ...all.filter(({ target }) => target.startsWith("anon_inode:")).map(({ number }) => number),
   );
   return all
-    .filter((each) => each.number < firstOwn || !isOfNode(each, all))
+    .filter((each) => each.number < firstOwn || !isNodeDescriptor(each, all))
     .filter(({ flags }) => (flags & CLOSED_ON_EXEC) !== 0) // COMMAND inherits the others automatically
     .map(({ number }) => number);
 }
 
 /** Node has event queues, pipes to itself, and /dev/null open for reading. */
-function isOfNode({ number, target, flags }: Descriptor, all: readonly Descriptor[]): boolean {
+function isNodeDescriptor({ number, target, flags }: Descriptor, all: readonly Descriptor[]): boolean {
   if (target.startsWith("anon_inode:")) return true;
   if (target === "/dev/null") return (flags & ACCESS_MODE) === 0;
   return target.startsWith("pipe:") && all.some((other) => other.target === target && other.number !== number);

@@ -23,7 +23,7 @@ export function describeGroup(pid: number): ProcessGroup {
 }
 
 /** Whether a process of the group, or of the session that its leader started, still runs. Only for groups of this process's own PID namespace, of this boot. */
-export function groupRuns(group: ProcessGroup): boolean {
+export function isGroupRunning(group: ProcessGroup): boolean {
   // Windows has no process groups: libuv passes the id to OpenProcess.
   if (process.platform === "win32") return exists(group.pid);
   if (process.platform !== "linux") return exists(-group.pid) || exists(group.pid);

@@ -5,7 +5,7 @@ export interface CommandProcesses {
   /** Sends a signal to all of them. Never throws: they may have exited. */
   signal(signal: NodeJS.Signals): void;
   /** Whether all have exited. */
-  areGone(): boolean;
+  haveExited(): boolean;
 }
 
 /** Signals whose meaning is up to COMMAND. They would terminate a helper such as timeout(1) and leave its child behind. */
@@ -35,7 +35,7 @@ export class ProcessSession implements CommandProcesses {
     for (const group of groups) kill(-group, signal);
   }
 
-  areGone(): boolean {
+  haveExited(): boolean {
     return this.#running().length === 0;
   }
 
@@ -66,7 +66,7 @@ export class ProcessTree implements CommandProcesses {
    * Also includes the processes of this session that inherited `variable` (NAME=VALUE). Ctrl-C can end COMMAND before its
    * descendants were ever listed, and does not reach those in other process groups.
    */
-  includeHeirs(variable: string): void {
+  includeInheritors(variable: string): void {
     this.#variable = variable;
   }
 
@@ -74,7 +74,7 @@ export class ProcessTree implements CommandProcesses {
     for (const { pid } of this.runningIn(allProcesses())) kill(pid, signal);
   }
 
-  areGone(): boolean {
+  haveExited(): boolean {
     return this.runningIn(allProcesses()).length === 0;
   }
 
@@ -83,12 +83,12 @@ export class ProcessTree implements CommandProcesses {
       const root = all.find((entry) => entry.pid === this.#pid);
       if (root !== undefined) this.#known.set(root.pid, root.start);
     }
-    this.#addHeirs(all);
+    this.#addInheritors(all);
     this.#addDescendants(all);
     return all.filter((entry) => this.#known.get(entry.pid) === entry.start && entry.state !== "Z");
   }
 
-  #addHeirs(all: readonly ProcessEntry[]): void {
+  #addInheritors(all: readonly ProcessEntry[]): void {
     const own = all.find(({ pid }) => pid === process.pid);
     if (this.#variable === undefined || own?.session === undefined) return;
     for (const { pid, session, start } of all) {

@@ -121,8 +121,8 @@ class SystemClock implements Clock {
 export const systemClock: Clock = new SystemClock();
 
 /** The clocks are read again if the two reads were further apart than this. */
-const READ_TOGETHER_MS = 1;
-const READ_TRIES = 5;
+const MAX_READ_GAP_MS = 1;
+const MAX_READ_ATTEMPTS = 5;
 
 /** Both clocks at one moment: a process that is preempted between the two reads would look like a suspended machine. */
 export function instant(clock: Clock): Instant {
@@ -130,7 +130,7 @@ export function instant(clock: Clock): Instant {
   for (let tries = 1; ; tries++) {
     const wallMs = clock.wallMs();
     const afterMs = clock.monotonicMs();
-    if (afterMs - monoMs < READ_TOGETHER_MS || tries === READ_TRIES) return { monoMs, wallMs };
+    if (afterMs - monoMs < MAX_READ_GAP_MS || tries === MAX_READ_ATTEMPTS) return { monoMs, wallMs };
     monoMs = afterMs;
   }
 }

@@ -13,7 +13,7 @@ test("a group that contains only zombies is considered gone", async () => {
   const leader = await parent.commandPid();
   await until(() => stateOf(leader) === "Z", "the leader is a zombie");
   assert(process.kill(-leader, 0), "the system still lists the group");
-  assert(new ProcessSession(leader).areGone());
+  assert(new ProcessSession(leader).haveExited());
   parent.child.kill("SIGKILL");
   await parent.finished;
 });
@@ -22,9 +22,9 @@ test("a group with a running member is not considered gone", async () => {
   const parent = start("/bin/sh", ["-c", 'setsid sh -c "echo \\$\\$; exec sleep 60" & exec sleep 60']);
   const leader = await parent.commandPid();
   const group = new ProcessSession(leader);
-  assert(!group.areGone());
+  assert(!group.haveExited());
   group.signal("SIGKILL");
-  await until(() => group.areGone(), "the group is gone");
+  await until(() => group.haveExited(), "the group is gone");
   parent.child.kill("SIGKILL");
   await parent.finished;
 });

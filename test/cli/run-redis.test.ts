@@ -33,7 +33,7 @@ const OBEDIENT = "echo $$; exec sleep 90";
 const STUBBORN = "trap '' TERM; echo $$; while :; do sleep 0.05; done";
 
 /** Whether the process is still running. A zombie, which a suspended holdfast cannot reap, does not count. */
-function besideOrAlone(pid: number): string {
+function reportOverlap(pid: number): string {
   return `case $(cut -d ' ' -f 3 /proc/${pid}/stat 2>/dev/null) in '' | Z) echo alone ;; *) echo beside ;; esac`;
 }
 
@@ -55,7 +55,7 @@ test("incident 60: killing holdfast stops its command long before the lease expi
   const holder = run("killed", "--ttl", "10s", "-k", "100ms", "-c", STUBBORN);
   const command = await holder.commandPid();
   holder.child.kill("SIGKILL");
-  const next = run("killed", "-c", besideOrAlone(command));
+  const next = run("killed", "-c", reportOverlap(command));
   assert.equal((await next.finished).stdout, "alone\n");
   assert(!lives(command));
 });
@@ -64,7 +64,7 @@ test("incident 60: if holdfast is suspended past its lease, the next run does no
   const holder = run("stopped", "--ttl", "10s", "-c", OBEDIENT);
   const command = await holder.commandPid();
   holder.child.kill("SIGSTOP");
-  const next = run("stopped", "-c", besideOrAlone(command));
+  const next = run("stopped", "-c", reportOverlap(command));
   assert.equal((await next.finished).stdout, "alone\n");
   holder.child.kill("SIGCONT");
   assert.equal((await holder.finished).code, 70);
@@ -74,7 +74,7 @@ test("incident 100: an evicted COMMAND has stopped before the next one begins", 
   const holder = run("evicted", "-c", `trap 'sleep 1; exit' TERM; echo $$; while :; do sleep 0.05; done`);
   const command = await holder.commandPid();
   const [row] = JSON.parse((await ask("show", "evicted", "--json")).stdout) as { readonly token: string }[];
-  const next = run("evicted", "-c", besideOrAlone(command));
+  const next = run("evicted", "-c", reportOverlap(command));
   assert.equal((await ask("evict", "evicted", row?.token ?? "")).code, 0);
   assert.equal((await next.finished).stdout, "alone\n");
   assert.equal((await holder.finished).code, 70);

@@ -3,9 +3,9 @@ import { instant, sleep, systemClock } from "../../src/runtime/clock.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../src/core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../src/core/contract/lease-store.ts";
 import { LONG_TTL_MS } from "../../engine-kit/stage.ts";
-import type { Alteration } from "./subjects/memory.ts";
+import type { BugInjection } from "./subjects/memory.ts";
 
-export interface WrongEngine extends Alteration {
+export interface WrongEngine extends BugInjection {
   readonly mistake: string;
   /** Each of these cases fails on it. */
   readonly caughtBy: readonly string[];
@@ -103,7 +103,7 @@ class SameToken extends OtherTokens {
   }
 }
 
-class FallingTokens extends OtherTokens {
+class DecreasingTokens extends OtherTokens {
   protected other(token: bigint): bigint {
     return 2n ** 62n - token;
   }
@@ -139,7 +139,7 @@ class WritersShare extends Through {
 }
 
 /** Deletes the lock regardless of its holder, as a plain DEL does. */
-class ReleasesAnybody extends Through {
+class ReleasesAnyHolder extends Through {
   override async release(name: string, requestId: string, token: bigint): Promise<void> {
     await this.store.release(name, requestId, token);
     await this.#clear(name);
@@ -157,7 +157,7 @@ class ReleasesAnybody extends Through {
 }
 
 /** Extends the key's TTL without checking its owner. */
-class RenewsAnybody extends Through {
+class RenewsAnyHolder extends Through {
   readonly #tokens = new Map<string, bigint>();
 
   override async request(ask: LeaseRequest): Promise<Answer> {
@@ -210,17 +210,17 @@ class WakeupsOnly extends Through {
   }
 }
 
-class AsksAllTheTime extends Through {
+class PollsConstantly extends Through {
   override async request(ask: LeaseRequest): Promise<Answer> {
-    return hurried(await this.store.request(ask));
+    return withShortRecheck(await this.store.request(ask));
   }
 
   override async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    return (await this.store.renew(renewals)).map(hurried);
+    return (await this.store.renew(renewals)).map(withShortRecheck);
   }
 }
 
-function hurried(answer: Answer): Answer {
+function withShortRecheck(answer: Answer): Answer {
   return answer.state === "pending" ? { ...answer, recheckMs: 20 } : answer;
 }
 
@@ -317,7 +317,7 @@ class TriesWait extends Through {
   }
 }
 
-class StealsPolitely extends Through {
+class StealWaits extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     return this.store.request({ ...ask, steal: false });
   }
@@ -337,7 +337,7 @@ class NamesWithoutCase extends Through {
   }
 }
 
-class EvictsAnybody extends Through {
+class EvictsAnyHolder extends Through {
   override async evict(name: string): Promise<boolean> {
     const [head] = await this.store.inspect(name);
     return head?.token != null && (await this.store.evict(name, head.token));
@@ -411,15 +411,15 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     caughtBy: ["S1/stopped-holder", "loss/evicted", "loss/scoped", "loss/frozen-engine"],
   },
   { mistake: "one token for all", store: storing(SameToken), caughtBy: ["S2/grant-order", "S2/readers"] },
-  { mistake: "tokens fall", store: storing(FallingTokens), caughtBy: ["S2/again-and-again", "S3/late-write"] },
+  { mistake: "tokens fall", store: storing(DecreasingTokens), caughtBy: ["S2/again-and-again", "S3/late-write"] },
   {
     mistake: "release without a look at the request id",
-    store: storing(ReleasesAnybody),
+    store: storing(ReleasesAnyHolder),
     caughtBy: ["S4/release-crosses-eviction", "L4/lost-reply-to-a-release"],
   },
   {
     mistake: "renewal without a look at the request id",
-    store: storing(RenewsAnybody),
+    store: storing(RenewsAnyHolder),
     caughtBy: ["S4/renew-after-loss"],
   },
   {
@@ -436,7 +436,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     caughtBy: ["L1/killed-holder", "L1/killed-waiter"],
   },
   { mistake: "grants are told by wake-ups alone", store: storing(WakeupsOnly), caughtBy: ["L2/lost-wakeups"] },
-  { mistake: "waiters ask all the time", store: storing(AsksAllTheTime), caughtBy: ["L2/no-polling"] },
+  { mistake: "waiters ask all the time", store: storing(PollsConstantly), caughtBy: ["L2/no-polling"] },
   { mistake: "no wake-ups", store: storing(WithoutWakeups), caughtBy: ["L2/prompt", "evict/notified-within-grace"] },
   {
     mistake: "a request that gave up stays in the queue",
@@ -475,10 +475,10 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   },
   {
     mistake: "a request that steals waits its turn",
-    store: storing(StealsPolitely),
+    store: storing(StealWaits),
     caughtBy: ["steal/all-holders", "steal/front-of-the-queue"],
   },
   { mistake: "names differ by letters only", store: storing(NamesWithoutCase), caughtBy: ["names/apart"] },
-  { mistake: "any token evicts", store: storing(EvictsAnybody), caughtBy: ["evict/holder"] },
+  { mistake: "any token evicts", store: storing(EvictsAnyHolder), caughtBy: ["evict/holder"] },
   { mistake: "the queue is listed backwards", store: storing(ListsBackwards), caughtBy: ["query/held-and-pending"] },
 ];

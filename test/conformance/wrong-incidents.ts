@@ -6,7 +6,7 @@ import { EngineUnavailableError } from "../../src/index.ts";
 import { granting, grantThrough, storing, Through, type WrongEngine } from "./wrong-engines.ts";
 
 /** Predictable request IDs. */
-class GuessableIds extends Through {
+class PredictableIds extends Through {
   override request(ask: LeaseRequest): Promise<Answer> {
     return this.store.request({ ...ask, requestId: "0.5" });
   }
@@ -64,7 +64,7 @@ class RenewsAllOfAName extends Through {
 }
 
 /** Checks ownership before releasing, and treats a failed check as a result. */
-class ForgetsFailedReleases extends Through {
+class DropsFailedReleases extends Through {
   override async release(name: string, requestId: string, token: bigint): Promise<void> {
     try {
       await this.store.inspect(name);
@@ -84,7 +84,7 @@ class NeverWithdraws extends Through {
 }
 
 /** A slightly delayed renewal recreates a missing key. */
-class RenewsAnew extends Through {
+class RecreatesOnRenewal extends Through {
   readonly #asks = new Map<string, LeaseRequest>();
 
   override request(ask: LeaseRequest): Promise<Answer> {
@@ -118,7 +118,7 @@ class RenewsReleased extends Through {
 }
 
 /** An expired waiter is not notified until its turn. */
-class LapsedWaitersWait extends Through {
+class KeepsExpiredWaiters extends Through {
   override async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
     const answers = await this.store.renew(renewals);
     return answers.map((answer, index) => {
@@ -167,7 +167,7 @@ class TakenOverByAll extends Through {
 }
 
 export const WRONG_INCIDENTS: readonly WrongEngine[] = [
-  { mistake: "request ids that can be drawn twice", store: storing(GuessableIds), caughtBy: ["S4/request-ids"] },
+  { mistake: "request ids that can be drawn twice", store: storing(PredictableIds), caughtBy: ["S4/request-ids"] },
   {
     mistake: "the token is given with the position in the queue",
     store: storing(TokensOfPositions),
@@ -176,14 +176,18 @@ export const WRONG_INCIDENTS: readonly WrongEngine[] = [
   { mistake: "a reader renews all readers", store: storing(RenewsAllOfAName), caughtBy: ["L1/killed-reader"] },
   {
     mistake: "a release that fails is forgotten",
-    store: storing(ForgetsFailedReleases),
+    store: storing(DropsFailedReleases),
     caughtBy: ["L4/cut-releases"],
   },
   { mistake: "a release that does nothing", store: storing(NeverReleases), caughtBy: ["maxHoldMs/lost"] },
   { mistake: "a grant that nobody takes is kept", store: storing(NeverWithdraws), caughtBy: ["handOver/closing"] },
-  { mistake: "a late renewal queues the request again", store: storing(RenewsAnew), caughtBy: ["handle/late-renewal"] },
+  {
+    mistake: "a late renewal queues the request again",
+    store: storing(RecreatesOnRenewal),
+    caughtBy: ["handle/late-renewal"],
+  },
   { mistake: "renewals go on after the release", store: storing(RenewsReleased), caughtBy: ["handle/renewals-end"] },
-  { mistake: "a lapsed waiter is not told", store: storing(LapsedWaitersWait), caughtBy: ["L5/lapsed-waiter"] },
+  { mistake: "a lapsed waiter is not told", store: storing(KeepsExpiredWaiters), caughtBy: ["L5/lapsed-waiter"] },
   {
     mistake: "a semaphore's waiter waits for all holders",
     store: storing(WaitsForAllPermits),

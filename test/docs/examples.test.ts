@@ -16,7 +16,7 @@ import { addressed, allExamples, asProgram, needsUsing, ROOT, type Example } fro
 
 const execute = promisify(execFile);
 /** An example that takes longer hangs. */
-const LONGEST_RUN_MS = 60_000;
+const RUN_TIMEOUT_MS = 60_000;
 const HAS_USING = Number(process.versions.node.split(".")[0]) >= 24;
 
 const examples = allExamples();
@@ -97,7 +97,7 @@ test("every example compiles, strictly", () => {
 
 void describe("every example runs to its end", { concurrency: 2 }, () => {
   for (const example of examples) {
-    void test(example.where, { timeout: 2 * LONGEST_RUN_MS }, async (context) => {
+    void test(example.where, { timeout: 2 * RUN_TIMEOUT_MS }, async (context) => {
       if (example.treatment !== "run") {
         context.diagnostic(`${example.where} is not run (${example.treatment}): ${example.reason}`);
         return;
@@ -111,7 +111,7 @@ void describe("every example runs to its end", { concurrency: 2 }, () => {
       const [command, file] =
         example.language === "ts" ? [process.execPath, fileOf(example, "js")] : ["sh", fileOf(example)];
       const env = { ...process.env, PATH: `${directory}:${process.env["PATH"]}`, XDG_STATE_HOME: cwd };
-      const run = execute(command, [file], { cwd, env, timeout: LONGEST_RUN_MS, killSignal: "SIGKILL" });
+      const run = execute(command, [file], { cwd, env, timeout: RUN_TIMEOUT_MS, killSignal: "SIGKILL" });
       const outcome = await run.catch((error: Error & { stderr?: string; stdout?: string }) => error);
       const failed = outcome instanceof Error;
       assert.ok(!failed, failed ? `${outcome.message}\n${outcome.stdout ?? ""}${outcome.stderr ?? ""}` : "");

@@ -9,7 +9,7 @@ import { MAIN } from "../built.ts";
 import { asProgram, ROOT } from "./examples.ts";
 
 const execute = promisify(execFile);
-const LONGEST_RUN_MS = 60_000;
+const RUN_TIMEOUT_MS = 60_000;
 
 const programs = globSync("examples/*.{mjs,sh}", { cwd: ROOT }).sort();
 mkdirSync(join(ROOT, ".examples"), { recursive: true });
@@ -45,7 +45,7 @@ void describe("they print what they say", { concurrency: 2 }, () => {
       const [, promised = ""] = readFileSync(join(ROOT, program), "utf8").split(/^(?:\/\/|#) Prints:\n/m);
       const cwd = mkdtempSync(join(directory, "cwd-"));
       const command = program.endsWith(".sh") ? "sh" : process.execPath;
-      const { stdout } = await execute(command, [join(directory, basename(program))], { cwd, timeout: LONGEST_RUN_MS });
+      const { stdout } = await execute(command, [join(directory, basename(program))], { cwd, timeout: RUN_TIMEOUT_MS });
       assert.equal(stdout, promised.replaceAll(/^(?:\/\/|#) /gm, ""));
     });
   }

@@ -4,13 +4,13 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Check } from "../../engine-kit/history/index.ts";
 import { ConfigError, EngineUnavailableError, type Engine } from "../../src/index.ts";
-import type { Alteration } from "../conformance/subjects/memory.ts";
+import type { BugInjection } from "../conformance/subjects/memory.ts";
 import { engineThrough, granting, grantThrough, Through } from "../conformance/wrong-engines.ts";
 import { memoryDeployment } from "./suite/deployments/memory.ts";
 import { details } from "./suite/report.ts";
 import { runFaults } from "./suite/run.ts";
 
-interface Bug extends Alteration {
+interface Bug extends BugInjection {
   readonly what: string;
   readonly workloads: readonly string[];
   readonly ttlMs?: number;

@@ -20,9 +20,9 @@ test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(leaseWorld(), SEEDS
 test("the same seed gives the same history", () => assertDeterministic(leaseWorld()));
 
 const BUGS: readonly [what: string, plant: plants.Plant, check: RegExp, focus: Focus][] = [
-  ["renews what is gone", plants.renewsWhatIsGone(), /^S[12]/, { ...SHORT, workloads: ["lock", "evict"] }],
-  ["promises a longer lease than it keeps", plants.promisesTooMuch, /^S1/, SHORT],
-  ["forgets to release", plants.forgetsToRelease(), /^L1/, SHORT],
+  ["renews what is gone", plants.renewsLostLocks(), /^S[12]/, { ...SHORT, workloads: ["lock", "evict"] }],
+  ["promises a longer lease than it keeps", plants.overstatesLease, /^S1/, SHORT],
+  ["forgets to release", plants.dropsReleases(), /^L1/, SHORT],
   ["gives one permit too many", plants.givesOnePermitTooMany, /^S1/, SHORT],
   ["lets writers in as readers", plants.letsWritersShare, /^S1/, SHORT],
   ["lets two clients take a lock over", plants.takesOverTwice(), /^S1/, only("transfer")],
@@ -49,7 +49,7 @@ test("injected bug: a store that releases another client's lock", async () => {
     { ...reader, atMs: 100, client: 0, holdMs: 50 },
     { ...reader, atMs: 120, client: 1, holdMs: 400 },
   ];
-  const kind = leaseWorld({ plant: plants.releasesWhoeverHolds() });
+  const kind = leaseWorld({ plant: plants.releasesAnyHolder() });
   const { complaints } = await play({ seed: 1, weather: FAIR_WEATHER, steps }, kind);
   assert.equal(complaints[0]?.check, "S4");
 });

@@ -31,7 +31,7 @@ function sleep(process: SimulatedProcess, ms: number): Promise<void> {
 }
 
 /** Renews a lock that has already been lost, like a watchdog that checks the key but not its owner. */
-export function renewsWhatIsGone(): Plant {
+export function renewsLostLocks(): Plant {
   const lastToken = new Map<string, bigint>();
   return (store) =>
     altered(store, {
@@ -52,7 +52,7 @@ export function renewsWhatIsGone(): Plant {
 }
 
 /** Reports a lease twice as long as the one that it stores. */
-export const promisesTooMuch: Plant = (store) =>
+export const overstatesLease: Plant = (store) =>
   altered(store, {
     request: (ask) => store.request({ ...ask, ttlMs: ask.ttlMs / 2 }).then(doubled),
     renew: (renewals) =>
@@ -64,7 +64,7 @@ function doubled(answer: Answer): Answer {
 }
 
 /** Drops every third release, so an orphaned watchdog keeps renewing. */
-export function forgetsToRelease(): Plant {
+export function dropsReleases(): Plant {
   let calls = 0;
   return (store) =>
     altered(store, {
@@ -89,7 +89,7 @@ export const letsWritersShare: Plant = (store) =>
   });
 
 /** Releases by name alone, which removes the current holder's lock. */
-export function releasesWhoeverHolds(): Plant {
+export function releasesAnyHolder(): Plant {
   const holders = new Map<string, string>();
   return (store) =>
     altered(store, {

@@ -70,7 +70,7 @@ function programs(size: number): fc.Arbitrary<Program> {
   return fc.record({ seed: fc.integer({ min: 1, max: 2 ** 30 }), weather, steps });
 }
 
-function keepsPromises(world: () => SettingKind, size: number): fc.IAsyncProperty<[Program]> {
+function keepsGuarantees(world: () => SettingKind, size: number): fc.IAsyncProperty<[Program]> {
   return fc.asyncProperty(programs(size), async (each) => {
     const { complaints } = await play(each, world());
     assert.equal(complaints[0], undefined, complaints.map(({ text, draw }) => draw?.() ?? text).join("\n\n"));
@@ -78,7 +78,7 @@ function keepsPromises(world: () => SettingKind, size: number): fc.IAsyncPropert
 }
 
 test("recipes keep their guarantees over an unreliable network", async () => {
-  await fc.assert(keepsPromises(leaseWorld, 60), { numRuns: RUNS, reporter });
+  await fc.assert(keepsGuarantees(leaseWorld, 60), { numRuns: RUNS, reporter });
 });
 
 function reporter(details: fc.RunDetails<[Program]>): void {
@@ -89,7 +89,7 @@ function reporter(details: fc.RunDetails<[Program]>): void {
 }
 
 test("injected bug: a semaphore with one permit too many is found and shrunk", async () => {
-  const property = keepsPromises(() => leaseWorld({ plant: plants.givesOnePermitTooMany }), 12);
+  const property = keepsGuarantees(() => leaseWorld({ plant: plants.givesOnePermitTooMany }), 12);
   const details = await fc.check(property, { numRuns: 500, seed: 1 });
   assert.ok(details.failed, `${details.numRuns} programs found nothing`);
   const [shortest] = details.counterexample ?? [];

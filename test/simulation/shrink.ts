@@ -3,19 +3,19 @@ import type { Program, Step } from "./program.ts";
 
 /**
  * Removes as many steps as possible while `fails` holds: first halves, then smaller pieces, then single steps. Source:
- * delta debugging ("ddmin") by A. Zeller and R. Hildebrandt. Makes at most `mostRuns` runs.
+ * delta debugging ("ddmin") by A. Zeller and R. Hildebrandt. Makes at most `maxRuns` runs.
  */
 export async function shrink(
   program: Program,
   fails: (program: Program) => Promise<boolean>,
-  mostRuns = 400,
+  maxRuns = 400,
 ): Promise<Program> {
   let { steps } = program;
   let pieces = 2;
-  for (let runs = 0; steps.length > 1 && runs < mostRuns;) {
+  for (let runs = 0; steps.length > 1 && runs < maxRuns;) {
     const size = Math.ceil(steps.length / pieces);
     let shorter: readonly Step[] | undefined;
-    for (let at = 0; at < steps.length && runs < mostRuns; at += size, runs++) {
+    for (let at = 0; at < steps.length && runs < maxRuns; at += size, runs++) {
       const rest = [...steps.slice(0, at), ...steps.slice(at + size)];
       if (!(await fails({ ...program, steps: rest }))) continue;
       shorter = rest;

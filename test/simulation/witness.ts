@@ -1,7 +1,7 @@
 /** Observes a queue on the server and checks every change against the queue rule. */
 import { heldPrefix, type Wish } from "../../src/core/contract/queue.ts";
 
-export interface Standing extends Wish {
+export interface QueueEntry extends Wish {
   readonly requestId: string;
   readonly token: bigint | undefined;
   /** The end of its lease, on the server's clock. */
@@ -12,7 +12,7 @@ export interface Standing extends Wish {
 export const keptId = (token: bigint | undefined): string => `kept ${token}`;
 
 interface Before {
-  readonly queue: readonly Standing[];
+  readonly queue: readonly QueueEntry[];
   readonly lastToken: bigint;
 }
 
@@ -20,7 +20,7 @@ export class Witness {
   readonly #before = new Map<string, Before>();
 
   /** Checks the state of `name` one operation after the previous check. Returns the violations of the rule. */
-  look(name: string, queue: readonly Standing[], nowMs: number): string[] {
+  look(name: string, queue: readonly QueueEntry[], nowMs: number): string[] {
     const before = this.#before.get(name) ?? { queue: [], lastToken: 0n };
     const wrong = [...compare(before, queue, nowMs)].map((text) => `${text} in ${name}`);
     const tokens = queue.map(({ token }) => token ?? 0n);
@@ -30,7 +30,11 @@ export class Witness {
   }
 }
 
-function* compare({ queue: earlier, lastToken }: Before, queue: readonly Standing[], nowMs: number): Generator<string> {
+function* compare(
+  { queue: earlier, lastToken }: Before,
+  queue: readonly QueueEntry[],
+  nowMs: number,
+): Generator<string> {
   // An expired request that reappears has queued again, possibly through a late duplicate.
   const alive = (position: number): boolean => (earlier[position]?.expiresAtMs ?? -Infinity) > nowMs;
   const positions = new Map(

@@ -27,7 +27,7 @@ class LateStore extends MemoryStore {
   }
 }
 
-interface Scene {
+interface Fixture {
   readonly clock: ManualClock;
   readonly store: LateStore;
   readonly other: LockManager;
@@ -35,7 +35,7 @@ interface Scene {
   readonly lock: HeldLock;
 }
 
-async function grantedDuringKeepAlive(): Promise<Scene> {
+async function grantedDuringKeepAlive(): Promise<Fixture> {
   const clock = new ManualClock();
   const space = new MemorySpace();
   const store = new LateStore(space, clock);

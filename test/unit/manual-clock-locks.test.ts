@@ -5,12 +5,12 @@ import { memory } from "../../src/engines/memory/index.ts";
 import { connect, LockLostError, type LeaseOptions, type LockManager } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
-interface Still {
+interface Fixture {
   readonly clock: ManualClock;
   readonly locks: LockManager;
 }
 
-async function still(defaults?: LeaseOptions): Promise<Still> {
+async function still(defaults?: LeaseOptions): Promise<Fixture> {
   const clock = new ManualClock();
   return { clock, locks: await connect(memory({ clock }), defaults) };
 }

@@ -5,12 +5,12 @@ import { FrameReader, packet } from "../../src/clients/zookeeper/frames.ts";
 import { JuteReader } from "../../src/clients/zookeeper/jute.ts";
 import { type ClientSocket, ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 
-const LARGEST_PACKET = 1_048_576;
+const MAX_PACKET_BYTES = 1_048_576;
 
 /** Accepts the session and responds only on command. Records the request numbers of each write. */
 class RecordingSocket implements ClientSocket {
   readonly writes: number[][] = [];
-  readonly #frames = new FrameReader(LARGEST_PACKET);
+  readonly #frames = new FrameReader(MAX_PACKET_BYTES);
   #opened = false;
   #onData: (chunk: Buffer) => void = () => {};
 

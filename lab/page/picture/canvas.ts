@@ -45,7 +45,7 @@ export function scaleOf({ width, endMs }: Pick<Frame, "width" | "endMs">): {
 }
 
 /** Clients cycle through four colors. Their names are drawn next to their lanes. */
-export function colourOf(client: string): string {
+export function colorOf(client: string): string {
   return /^[A-Z]$/.test(client) ? ("ABCD"[(client.charCodeAt(0) - 65) % 4] ?? "A") : "other";
 }
 

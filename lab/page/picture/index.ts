@@ -7,7 +7,7 @@ import { drawCounter } from "./counter.ts";
 import { drawLanes } from "./lanes.ts";
 import { drawLease, drawNodes, drawServerFaults } from "./servers.ts";
 
-export { colourOf, type Frame, scaleOf } from "./canvas.ts";
+export { colorOf, type Frame, scaleOf } from "./canvas.ts";
 
 /**
  * A common scale for runs that are compared. It changes in steps, so that it stays stable while a setting is dragged.

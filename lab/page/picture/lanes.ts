@@ -2,30 +2,30 @@
 import type { Run } from "../../run.ts";
 import type { Hold, Spans } from "../spans.ts";
 import type { Texts } from "../texts/index.ts";
-import { type Canvas, colourOf, text, vertical, widthOf } from "./canvas.ts";
+import { type Canvas, colorOf, text, vertical, widthOf } from "./canvas.ts";
 
 /** An engine's auxiliary requests, such as clock readings and health checks. */
 const BACKGROUND = /^(?:TIME|INFO|HMGET|PING|inspect|script)/;
 /** The minimum height of a bar with a label. */
-const ROOM_FOR_WORDS = 20;
+const MIN_LABELED_HEIGHT = 20;
 
 export function drawLanes(canvas: Canvas, run: Run, spans: Spans, texts: Texts): void {
   const { x, layout } = canvas;
   const { labels } = texts;
   for (const client of spans.clients)
-    canvas.put(text(`name ink-${colourOf(client)}`, 0, layout.lane(client) + layout.bar / 2 + 6, client));
+    canvas.put(text(`name ink-${colorOf(client)}`, 0, layout.lane(client) + layout.bar / 2 + 6, client));
   drawOverlaps(canvas, spans, texts);
   for (const client of spans.clients) {
     const y = layout.lane(client) - 7;
     const ticks = run.messages
       .filter(({ from, to, text: words }) => (from === client || to === client) && !BACKGROUND.test(words))
       .map(({ sentMs }) => `M${x(sentMs)} ${y}v6`);
-    canvas.put(`<path class="message line-${colourOf(client)}" d="${[...new Set(ticks)].join("")}"/>`);
+    canvas.put(`<path class="message line-${colorOf(client)}" d="${[...new Set(ticks)].join("")}"/>`);
   }
   for (const { client, fromMs, toMs, answered } of spans.waits) {
     const y = layout.lane(client) + layout.bar / 2;
     if (x(toMs) - x(fromMs) > 3)
-      canvas.put(`<path class="wait line-${colourOf(client)}" d="M${x(fromMs)} ${y}H${x(toMs)}"/>`);
+      canvas.put(`<path class="wait line-${colorOf(client)}" d="M${x(fromMs)} ${y}H${x(toMs)}"/>`);
     if (!answered && run.violations.some(({ promise }) => promise === "L5"))
       canvas.label(toMs, text("small alarm-note end", x(toMs), y + 20, labels.forEver));
   }
@@ -55,11 +55,11 @@ export function drawLanes(canvas: Canvas, run: Run, spans: Spans, texts: Texts):
 function drawHold(canvas: Canvas, { client, fromMs, toMs, agreedMs, token }: Hold, { labels }: Texts): void {
   const { x, layout } = canvas;
   const { bar } = layout;
-  const [y, colour] = [layout.lane(client), colourOf(client)];
+  const [y, colour] = [layout.lane(client), colorOf(client)];
   if (toMs > agreedMs) canvas.span(`belief line-${colour}`, agreedMs, toMs, y + 1, bar - 2);
   canvas.span(`fill-${colour}`, fromMs, agreedMs, y, bar, ` rx="3"`);
   const room = x(agreedMs) - x(fromMs);
-  if (bar < ROOM_FOR_WORDS) {
+  if (bar < MIN_LABELED_HEIGHT) {
     if (token !== undefined && room > widthOf(String(token)) + 6)
       canvas.put(text(`tight on-${colour}`, x(fromMs) + 4, y + 12, token));
     return;

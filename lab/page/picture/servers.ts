@@ -3,7 +3,7 @@ import type { Run } from "../../run.ts";
 import { joinFaults } from "../faults.ts";
 import type { Lease, Spans } from "../spans.ts";
 import type { Texts } from "../texts/index.ts";
-import { type Canvas, colourOf, LEFT, text, TOP, vertical, widthOf } from "./canvas.ts";
+import { type Canvas, colorOf, LEFT, text, TOP, vertical, widthOf } from "./canvas.ts";
 
 const HEIGHT = 40;
 const ROW = 10;
@@ -22,7 +22,7 @@ export function drawLease(canvas: Canvas, { leases }: Spans, title: string): voi
   for (const { client, fromMs, toMs, endsMs } of leases) {
     const [from, to] = [x(fromMs), x(toMs)];
     const outline = `M${from} ${bottom}V${y(endsMs - fromMs)}L${to} ${y(endsMs - toMs)}V${bottom}`;
-    canvas.put(`<path class="lease fill-${colourOf(client)}" d="${outline}"/>`);
+    canvas.put(`<path class="lease fill-${colorOf(client)}" d="${outline}"/>`);
   }
 }
 
@@ -35,7 +35,7 @@ export function drawNodes(canvas: Canvas, { servers, leases }: Spans, { labels }
     canvas.put(text("tiny end", LEFT - 6, rowOf(servers, server) + 7, index + 1));
   }
   for (const { server, client, fromMs, toMs } of joined(leases))
-    canvas.span(`fill-${colourOf(client)}`, fromMs, toMs, rowOf(servers, server), ROW - 3);
+    canvas.span(`fill-${colorOf(client)}`, fromMs, toMs, rowOf(servers, server), ROW - 3);
 }
 
 /** Draws the faults of servers and of processes that have no lane. */

@@ -31,7 +31,7 @@ export interface Watchdog {
   /** Whether its countdown expired, so that it stopped the command. */
   readonly hasActed: boolean;
   /** Restarts the countdown. */
-  leaseEndsIn(remainingMs: number): void;
+  setRemainingLease(remainingMs: number): void;
   /** Ends the watchdog after the command has exited. */
   dismiss(): void;
 }

@@ -132,7 +132,7 @@ export class Signals {
     if (!this.#foreground) {
       // A process group whose parent is in another session ignores TSTP. It cannot ignore STOP.
       launched?.processes.signal("SIGSTOP");
-    } else if (launched !== undefined && !(await stopsSoon(launched.pid))) {
+    } else if (launched !== undefined && !(await becomesSuspended(launched.pid))) {
       // COMMAND also received SIGTSTP but keeps running, as an editor or a shell may. This process must keep renewing the
       // lease.
       return;
@@ -141,7 +141,7 @@ export class Signals {
   }
 }
 
-async function stopsSoon(pid: number): Promise<boolean> {
+async function becomesSuspended(pid: number): Promise<boolean> {
   for (const delayMs of STOP_CHECK_DELAYS_MS) {
     await new Promise((done) => setTimeout(done, delayMs));
     if (isStopped(pid)) return true;

@@ -76,7 +76,7 @@ export class Supervisor implements SignalListener {
   async #continue(): Promise<void> {
     await this.#lock.renew().catch(() => {}); // without confirmation, the remaining lease decides
     if (this.#lock.isHeld()) {
-      this.#tellWatchdog();
+      this.#updateWatchdog();
       this.#launched.processes.signal("SIGCONT");
     } else {
       this.#launched.processes.signal("SIGKILL");
@@ -84,18 +84,18 @@ export class Supervisor implements SignalListener {
   }
 
   #watchLease(): void {
-    this.#tellWatchdog();
+    this.#updateWatchdog();
     const everyMs = Math.max(MIN_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
-    this.#timers.add(setInterval(() => this.#tellWatchdog(), everyMs));
+    this.#timers.add(setInterval(() => this.#updateWatchdog(), everyMs));
   }
 
-  #tellWatchdog(): void {
+  #updateWatchdog(): void {
     const remainingMs = this.#lock.remainingMs();
     const untilMs = systemClock.monotonicMs() + remainingMs;
     // The watchdog keeps its own countdown, so it needs an update only after a renewal.
     if (untilMs < this.#watchdogKnowsUntilMs + 5) return;
     this.#watchdogKnowsUntilMs = untilMs;
-    this.#watchdog.leaseEndsIn(remainingMs);
+    this.#watchdog.setRemainingLease(remainingMs);
   }
 
   #watchMaxHold(): void {
@@ -127,12 +127,12 @@ export class Supervisor implements SignalListener {
       processes.signal("SIGTERM");
       processes.signal("SIGCONT"); // a stopped process handles SIGTERM only after it resumes
     }
-    while (this.#untilKillMs(killAtMs) > 0 && !processes.areGone()) await pause(POLL_MS);
+    while (this.#untilKillMs(killAtMs) > 0 && !processes.haveExited()) await pause(POLL_MS);
     const untilMs = systemClock.monotonicMs() + AFTER_KILL_MS;
     // Repeated, because a process may start another group between the listing and the signal.
     for (
       processes.signal("SIGKILL");
-      systemClock.monotonicMs() < untilMs && !processes.areGone();
+      systemClock.monotonicMs() < untilMs && !processes.haveExited();
       processes.signal("SIGKILL")
     ) {
       await pause(POLL_MS);

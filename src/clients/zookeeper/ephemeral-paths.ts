@@ -8,7 +8,7 @@ import { ZooKeeperError } from "./errors.ts";
 /** The length prefix of a string, and the ten digits of a sequential node. */
 const EXTRA_BYTES = 4 + 10;
 /** The paths are counted again after this share of the limit has been added. */
-const COUNT_AGAIN_SHARE = 1 / 8;
+const RECOUNT_FRACTION = 1 / 8;
 
 export class EphemeralPaths {
   #limitBytes: number;
@@ -33,7 +33,7 @@ export class EphemeralPaths {
   add(path: string): void {
     const bytes = Buffer.byteLength(path) + EXTRA_BYTES;
     const full = this.#bytes + bytes > this.#limitBytes;
-    const many = this.#bytes > this.#limitBytes / 2 && this.#newBytes > this.#limitBytes * COUNT_AGAIN_SHARE;
+    const many = this.#bytes > this.#limitBytes / 2 && this.#newBytes > this.#limitBytes * RECOUNT_FRACTION;
     if (full || many) void this.count();
     if (full) {
       throw new ZooKeeperError(

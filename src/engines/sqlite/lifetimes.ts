@@ -2,7 +2,7 @@
 import type { Instant } from "../../runtime/clock.ts";
 import type { LockMode, QueueRequest } from "../../core/contract/queue.ts";
 import type { Peers } from "./peers.ts";
-import { groupRuns } from "../../platform/process-group.ts";
+import { isGroupRunning } from "../../platform/process-group.ts";
 import { uptimeMs } from "../../platform/boot.ts";
 import type { Observations } from "./observations.ts";
 
@@ -77,7 +77,7 @@ export class Lifetimes {
     // After a reboot, the process id belongs to an unrelated process.
     if (peer.boot !== this.#peers.bootId && now.wallMs - peer.openedWallMs > (uptimeMs() ?? 0)) return leaseMs;
     const group = { pid: peer.guardPid, startedAt: peer.guardStarted ?? "", pidSpace: this.#pidSpace };
-    return groupRuns(group) ? GUARD_RECHECK_MS : 0;
+    return isGroupRunning(group) ? GUARD_RECHECK_MS : 0;
   }
 
   /**

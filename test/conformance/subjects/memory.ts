@@ -10,13 +10,13 @@ import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 
 /** Hooks for injected bugs; see wrong-engines.ts. */
-export interface Alteration {
+export interface BugInjection {
   readonly store?: (store: LeaseStore) => LeaseStore;
   readonly engine?: (engine: Engine) => Engine;
 }
 
 /** A private memory space and its fault hooks. */
-export function memorySubject({ store = (own) => own, engine = (own) => own }: Alteration = {}): Subject {
+export function memorySubject({ store = (own) => own, engine = (own) => own }: BugInjection = {}): Subject {
   const space = new MemorySpace();
   const faults = new Faults();
   const open = (clock: Clock, defaults?: LeaseOptions, roundTripMs = 0): Promise<LockManager> => {

@@ -61,7 +61,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
     const store = mysqlStore({ ...reached.options, clock });
     return connect(
       new LeaseEngine(
-        deafWhile(store, () => wakeupsDropped),
+        dropEventsWhile(store, () => wakeupsDropped),
         clock,
       ),
       defaults,
@@ -122,7 +122,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
 }
 
 /** The store, with its events dropped while `deaf` returns true. */
-function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
+function dropEventsWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>
     open({

@@ -82,7 +82,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
     const store = postgresStore({ ...reached.options, clock });
     return connect(
       new LeaseEngine(
-        deafWhile(store, () => wakeupsDropped),
+        dropEventsWhile(store, () => wakeupsDropped),
         clock,
       ),
       defaults,
@@ -141,7 +141,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
 }
 
 /** The store, with its events dropped while `deaf` returns true. */
-function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
+function dropEventsWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>
     open({

@@ -86,7 +86,7 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
     const store = new RedisStore(resolveOptions({ ...options(), clock }));
     return connect(
       new LeaseEngine(
-        deafWhile(store, () => deaf),
+        dropEventsWhile(store, () => deaf),
         clock,
       ),
       defaults,
@@ -169,7 +169,7 @@ async function scriptCalls(server: RedisServer): Promise<number> {
 }
 
 /** The store, with its wake-ups discarded while `deaf` returns true. */
-function deafWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
+function dropEventsWhile(store: LeaseStore, deaf: () => boolean): LeaseStore {
   const open = store.open.bind(store);
   store.open = (events) =>
     open({

@@ -22,7 +22,7 @@ const SYNC_LIMIT = 5;
 /** The sync limit, which is subtracted from the lease in an ensemble. */
 const LAG_MS = (SYNC_LIMIT + 1) * TICK_MS;
 const LEASE_MS = 3_000;
-const LONGEST_SESSION_MS = 120 * TICK_MS;
+const MAX_SESSION_MS = 120 * TICK_MS;
 
 export function zookeeperTraits(fair: boolean): Traits {
   return {
@@ -43,7 +43,7 @@ export function zookeeperTraits(fair: boolean): Traits {
 }
 
 /** The servers, one or three, each behind a proxy. */
-class Stand {
+class Fixture {
   readonly proxies: FaultProxy[] = [];
   wakeupsDropped = false;
   readonly #size: number;
@@ -115,7 +115,7 @@ interface Variant {
 }
 
 function zookeeperSubject({ name, fair, size }: Variant): Subject {
-  const stand = new Stand(size);
+  const stand = new Fixture(size);
   const lagMs = size === 1 ? 0 : LAG_MS;
   const sessionMs = LEASE_MS + lagMs;
   const subpath = fair ? "/queue" : "/race";
@@ -123,7 +123,7 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
   const engines = new WeakMap<LockManager, ZooKeeperEngine>();
   // The lease is that of the session, so a longer lease needs a longer session.
   const sessionFor = ({ ttlMs = 0 }: LeaseOptions = {}): number =>
-    Math.min(Math.max(Number.isFinite(ttlMs) ? ttlMs + lagMs : 0, sessionMs), LONGEST_SESSION_MS);
+    Math.min(Math.max(Number.isFinite(ttlMs) ? ttlMs + lagMs : 0, sessionMs), MAX_SESSION_MS);
   const open = async (clock: Clock, defaults: LeaseOptions = {}): Promise<LockManager> => {
     const sessionTimeoutMs = sessionFor(defaults);
     const engine = zookeeperEngine({ auth, servers: stand.addresses, root, fair, sessionTimeoutMs, clock });

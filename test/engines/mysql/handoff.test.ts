@@ -30,16 +30,16 @@ async function queueOf(
   return opened;
 }
 
-async function questions(): Promise<number> {
+async function statementCount(): Promise<number> {
   return Number((await (await server()).query("SHOW GLOBAL STATUS LIKE 'Questions'"))[0]?.["Value"]);
 }
 
 test("a handoff between exclusive requests is eight statements, and two for the session's timeouts", async (t) => {
   const asks = ["a", "b", "c"].map((id) => asking("short", id));
   const { store, granted } = await queueOf(t, asks);
-  const before = await questions();
+  const before = await statementCount();
   await store.release("short", asks[0]?.requestId ?? "", 1n);
-  assert.equal((await questions()) - before - 1, 10);
+  assert.equal((await statementCount()) - before - 1, 10);
   assert.deepEqual(await states(store, "short"), ["b holds", "c waits"]);
   assert.ok(granted.has(asks[1]?.requestId ?? ""), "the waiter of this process was told");
 });
@@ -112,7 +112,7 @@ test("the last release returns the name to its uncontended state", async (t) => 
   for (const each of asks) await store.release("last", each.requestId, 1n);
   const [row] = await (await server()).query("SELECT has_queue, expires_us FROM holdfast_names WHERE name = 'last'");
   assert.deepEqual({ ...row }, { has_queue: 0, expires_us: 0 });
-  const before = await questions();
+  const before = await statementCount();
   assert.equal((await store.request(asking("last", "c"))).state, "held");
-  assert.ok((await questions()) - before - 1 <= 2, "one statement, and at times one for wake-up locks");
+  assert.ok((await statementCount()) - before - 1 <= 2, "one statement, and at times one for wake-up locks");
 });

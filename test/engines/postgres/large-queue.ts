@@ -14,7 +14,7 @@ export async function checkLargeQueue(
   const random = (below: number) => (state = (state * 48_271) % 2_147_483_647) % below;
   const name = `large ${seed}`;
   const queue: LeaseRequest[] = [];
-  let [held, mostHeld] = [0, 0];
+  let [held, maxHeld] = [0, 0];
   for (let step = 0; step < 250; step++) {
     await beforeStep?.(step);
     if (queue.length < 12 + random(12)) {
@@ -36,12 +36,12 @@ export async function checkLargeQueue(
     const allowed = heldPrefix(queue, held);
     const actual = await store.inspect(name);
     held = beforeStep ? Math.min(allowed, actual.filter(({ token }) => token !== null).length) : allowed;
-    mostHeld = Math.max(mostHeld, held);
+    maxHeld = Math.max(maxHeld, held);
     assert.deepEqual(
       actual.map(({ value, token }) => [value, token !== null]),
       queue.map(({ value }, index) => [value, index < held]),
       `step ${step}`,
     );
   }
-  assert.ok(mostHeld >= 12);
+  assert.ok(maxHeld >= 12);
 }

@@ -33,7 +33,7 @@ before(async () => {
         minReplicas: 0,
         replicaTimeoutMs: 1_000,
       });
-      const events = noteIn(wakeups);
+      const events = recordEventsIn(wakeups);
       await store.open({ ...events, check: (id) => (id === "barrier" ? barriers.pop()() : events.check(id)) });
       return store;
     }),
@@ -58,7 +58,7 @@ for (let round = 0; round < 60; round++) {
 }
 
 /** An operation in flight, and the reference's result for it. */
-interface Played {
+interface PendingOperation {
   readonly what: string;
   readonly ours: Promise<unknown>;
   readonly theirs: unknown;
@@ -140,7 +140,7 @@ class Table {
   }
 
   /** Starts one operation and does not wait for it. */
-  play(store: RedisStore): Played {
+  play(store: RedisStore): PendingOperation {
     const name = this.#names[this.#draw(this.#names.length)] ?? "";
     const request = this.#requests[this.#draw(Math.max(this.#requests.length, 1))];
     const verb = this.#draw(11);
@@ -180,16 +180,16 @@ class Table {
     }
   }
 
-  #request(store: RedisStore, request: LeaseRequest): Played {
+  #request(store: RedisStore, request: LeaseRequest): PendingOperation {
     const { requestId, mode, limit, wait, steal, minHoldMs } = request;
     return {
       what: `request ${request.name} ${requestId} ${mode} ${limit}${wait ? "" : " no wait"}${steal ? " steal" : ""} hold ${minHoldMs}`,
       ours: store.request(request).then(plain),
-      theirs: plain(this.#space.request(request, noteIn(this.wakeups), this.#moment())),
+      theirs: plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
     };
   }
 
-  #renew(store: RedisStore, request: LeaseRequest): Played {
+  #renew(store: RedisStore, request: LeaseRequest): PendingOperation {
     return {
       what: `renew ${request.name} ${request.requestId}`,
       ours: store.renew([request]).then((answers) => answers.map(plain)),
@@ -199,7 +199,7 @@ class Table {
     };
   }
 
-  #leave(store: RedisStore, { name, requestId }: LeaseRequest, keepHold: boolean): Played {
+  #leave(store: RedisStore, { name, requestId }: LeaseRequest, keepHold: boolean): PendingOperation {
     this.#space.release(name, requestId, keepHold, this.#moment());
     return {
       what: `${keepHold ? "release" : "withdraw"} ${name} ${requestId}`,
@@ -208,7 +208,7 @@ class Table {
     };
   }
 
-  #evict(store: RedisStore, name: string): Played {
+  #evict(store: RedisStore, name: string): PendingOperation {
     const holders = this.#holders.get(name) ?? [];
     const index = this.#draw(Math.max(holders.length, 1));
     const { ours, theirs } = holders[index] ?? { ours: 1n, theirs: 1n };
@@ -256,7 +256,7 @@ function plain(answer: Answer): unknown {
   return { state: answer.state };
 }
 
-function noteIn(list: string[]): StoreEvents {
+function recordEventsIn(list: string[]): StoreEvents {
   return {
     granted: (requestId) => list.push(`granted ${requestId}`),
     check: (requestId) => list.push(`check ${requestId}`),

@@ -13,7 +13,7 @@ const [A, B, C, D] = [0, 1, 2, 3];
 const BRIEF = { ...SETTINGS, maxTtlMs: 1_500 };
 const SOON_MS = 15_000;
 const SLOWEST_MACHINE_MS = 60_000;
-const FEWEST_GRANTS = 50;
+const MIN_GRANTS = 50;
 
 /**
  * Locks one name repeatedly with all of these clients, and checks mutual exclusion. Runs for several times `maxTtlMs`,
@@ -39,7 +39,7 @@ async function compete(clients: readonly LockManager[], changed: () => Promise<b
   const watch = async (): Promise<void> => {
     await pause(3 * BRIEF.maxTtlMs);
     await eventually(SLOWEST_MACHINE_MS, "the nodes have changed, and there were enough grants", async () => {
-      return grants > FEWEST_GRANTS && (await changed());
+      return grants > MIN_GRANTS && (await changed());
     });
   };
   await Promise.all([watch().finally(() => over.abort()), ...clients.map(take)]);

@@ -54,7 +54,7 @@ async function admit(id: string, key: string, floor: number): Promise<unknown> {
   return (await run(ADMIT, [NODE_KEY], [id, members ?? "", `run of ${id}`, TTL, "list", key, floor]))[0];
 }
 
-interface Asking {
+interface VoteOptions {
   name?: string;
   key?: string;
   leaseMs?: number;
@@ -75,7 +75,7 @@ function asking(requestId: string, leaseMs = 60_000, proposal = 0, rememberMs = 
 }
 
 /** `["vote", counter]`, `["busy", age, channel]` or another verdict alone. */
-async function acquire(requestId: string, options: Asking = {}): Promise<unknown[]> {
+async function acquire(requestId: string, options: VoteOptions = {}): Promise<unknown[]> {
   const { name = "a", key = KEY, leaseMs, proposal, rememberMs } = options;
   const [answer] = await vote([lockKey(name)], key, [asking(requestId, leaseMs, proposal, rememberMs)]);
   if (/^\d+$/.test(answer ?? "")) return ["vote", Number(answer)];

@@ -9,7 +9,7 @@ import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { eventually } from "../../../engine-kit/expect.ts";
-import { describeGroup, groupRuns, pidSpace } from "../../../src/platform/process-group.ts";
+import { describeGroup, isGroupRunning, pidSpace } from "../../../src/platform/process-group.ts";
 import { ConfigError } from "../../../src/index.ts";
 import { LockFile, tokenOf } from "./stores.ts";
 import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
@@ -87,18 +87,18 @@ test("a group of only zombies counts as exited", async (t) => {
   const pid = Number(output.toString());
   await eventually(30_000, "the exec", () => readFileSync(`/proc/${parent.pid}/comm`, "utf8") === "sleep\n");
   const group = describeGroup(pid);
-  assert.equal(groupRuns(group), true);
+  assert.equal(isGroupRunning(group), true);
   killGroup(pid);
-  await eventually(30_000, "the end of the group", () => !groupRuns(group));
+  await eventually(30_000, "the end of the group", () => !isGroupRunning(group));
   assert.doesNotThrow(() => process.kill(-pid, 0), "the zombie has been reaped, this proves nothing");
-  assert.equal(groupRuns(group), false);
+  assert.equal(isGroupRunning(group), false);
 });
 
 test("a reused process id counts as another group", (t) => {
   const command = startGroup(t, "sleep 600");
   const group = describeGroup(command.pid ?? 0);
-  assert.equal(groupRuns(group), true);
-  assert.equal(groupRuns({ ...group, startedAt: "1" }), false);
+  assert.equal(isGroupRunning(group), true);
+  assert.equal(isGroupRunning({ ...group, startedAt: "1" }), false);
 });
 
 test("a stopped command still counts", async (t) => {
@@ -106,7 +106,7 @@ test("a stopped command still counts", async (t) => {
   const group = describeGroup(command.pid ?? 0);
   process.kill(-group.pid, "SIGSTOP");
   await sleep(50);
-  assert.equal(groupRuns(group), true);
+  assert.equal(isGroupRunning(group), true);
 });
 
 test("guardedPid must be a process group", () => {

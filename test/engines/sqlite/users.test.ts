@@ -26,7 +26,7 @@ function startAs(t: TestContext, id: number, groups: readonly number[] = [GROUP]
   return startProcess(t, [...user, "sh", "-c", 'umask 077; exec "$@"', "sh"]);
 }
 
-function rightsOf(path: string): string {
+function permissionsOf(path: string): string {
   const { mode, gid } = statSync(path);
   return `${(mode & 0o7777).toString(8)} ${gid}`;
 }
@@ -38,10 +38,10 @@ test("incident 97: in a setgid directory, all members of the group share the loc
   await ann.acquire("x", { ttlMs: 600_000 });
   await bob.connect(path);
   assert.equal(await bob.tryAcquire("x"), null);
-  for (const suffix of ["", "-wal", "-shm"]) assert.equal(rightsOf(path + suffix), `660 ${GROUP}`);
+  for (const suffix of ["", "-wal", "-shm"]) assert.equal(permissionsOf(path + suffix), `660 ${GROUP}`);
   const presence = `${path}-presence`;
-  assert.equal(rightsOf(presence), `2770 ${GROUP}`);
-  for (const name of readdirSync(presence)) assert.equal(rightsOf(join(presence, name)), `660 ${GROUP}`, name);
+  assert.equal(permissionsOf(presence), `2770 ${GROUP}`);
+  for (const name of readdirSync(presence)) assert.equal(permissionsOf(join(presence, name)), `660 ${GROUP}`, name);
 
   const granted = bob.acquire("x", { ttlMs: 600_000 });
   await bob.queued();

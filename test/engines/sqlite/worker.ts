@@ -89,7 +89,7 @@ async function hammer(name: string, count: number): Promise<[from: number, to: n
   return spans;
 }
 
-async function obey(command: Command): Promise<unknown> {
+async function execute(command: Command): Promise<unknown> {
   const { name = "x", options, count = 1 } = command;
   switch (command.verb) {
     case "connect": {
@@ -153,7 +153,7 @@ async function obey(command: Command): Promise<unknown> {
 async function answer(command: Command): Promise<void> {
   let reply: Reply;
   try {
-    reply = { id: command.id, value: await obey(command) };
+    reply = { id: command.id, value: await execute(command) };
   } catch (error) {
     const { name, message } = error instanceof Error ? error : new Error(String(error));
     const code = error instanceof Error && "code" in error ? error.code : null;

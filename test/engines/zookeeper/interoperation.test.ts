@@ -53,14 +53,14 @@ function kazoo(name: string, ...patterns: string[]): Kazoo {
   return { lines, release: () => void child.stdin.end("\n"), ended };
 }
 
-async function says(other: Kazoo, line: string): Promise<void> {
+async function expectLine(other: Kazoo, line: string): Promise<void> {
   for (let n = 0; n < 1_500 && !other.lines.includes(line); n++) await sleep(20);
   assert.ok(other.lines.includes(line), `kazoo said ${other.lines.join(", ")}`);
 }
 
 test("Holdfast waits for kazoo's lock in sequence order", async () => {
   const other = kazoo("theirs");
-  await says(other, "has");
+  await expectLine(other, "has");
   assert.equal(await locks.tryAcquire("theirs"), null);
   const waiting = locks.acquire("theirs");
   await sleep(300);
@@ -73,11 +73,11 @@ test("Holdfast waits for kazoo's lock in sequence order", async () => {
 test("kazoo waits for Holdfast's lock with extra_lock_patterns", async () => {
   const lock = await locks.acquire("ours");
   const other = kazoo("ours", "lock-");
-  await says(other, "asks");
+  await expectLine(other, "asks");
   await sleep(500);
   assert.ok(!other.lines.includes("has"));
   await lock.release();
-  await says(other, "has");
+  await expectLine(other, "has");
   other.release();
   await other.ended;
 });
@@ -85,7 +85,7 @@ test("kazoo waits for Holdfast's lock with extra_lock_patterns", async () => {
 test("kazoo ignores Holdfast's lock without extra_lock_patterns", async () => {
   const lock = await locks.acquire("unseen");
   const other = kazoo("unseen");
-  await says(other, "has");
+  await expectLine(other, "has");
   assert.ok(lock.isHeld(), "two hold it: do not share a path");
   other.release();
   await other.ended;

@@ -31,8 +31,8 @@ export interface Exploration {
 
 const CHUNK = 1 << 16;
 
-export function explore(model: Model, mostStates = 5_000_000): Exploration {
-  const seen = new HashSet(mostStates);
+export function explore(model: Model, maxStates = 5_000_000): Exploration {
+  const seen = new HashSet(maxStates);
   const states = new StateList(model.size);
   let violation: string | undefined;
   let current = -1;
@@ -47,7 +47,7 @@ export function explore(model: Model, mostStates = 5_000_000): Exploration {
   emit(model.initial(), 0);
   for (current = 0; current < states.length; current++) {
     if (violation !== undefined) break;
-    if (states.length > mostStates) return { states: states.length, complete: false, violation, trace: [] };
+    if (states.length > maxStates) return { states: states.length, complete: false, violation, trace: [] };
     model.steps(states.get(current), emit);
   }
   return {

@@ -142,7 +142,7 @@ export class LeaseModel implements Model {
         const next = this.#begin(state);
         next[at + PHASE] = HOLDING;
         next[WINNER] = ballot + 1;
-        this.#prolong(next, ballot, left);
+        this.#extend(next, ballot, left);
         emit(next, code(WINS, ballot, 0), this.#twoHolders(next));
       }
     }
@@ -192,7 +192,7 @@ export class LeaseModel implements Model {
     next[at + ROUND] = 0;
     const left = lease - MARGIN - (round - 1);
     if (confirming >= this.#quorum && left > 0) {
-      this.#prolong(next, ballot, Math.max(left, byte(state, at + LEFT)));
+      this.#extend(next, ballot, Math.max(left, byte(state, at + LEFT)));
       if (byte(state, WINNER) !== ballot + 1) {
         emit(next, code(HAS_RENEWED, ballot, 0), "went on holding after another had held in between");
         return;
@@ -206,7 +206,7 @@ export class LeaseModel implements Model {
     const phase = byte(state, this.#ballot(ballot) + PHASE);
     if (byte(state, message + ASK) === SENT) {
       const next = this.#begin(state);
-      const voted = this.#carryOutAsk(next, ballot, node);
+      const voted = this.#applyVote(next, ballot, node);
       next[message + ASK] = phase === OVER ? NONE : SILENT;
       emit(next, code(ASK_LOST, ballot, node));
       // A vote that arrives after the deadline proves nothing about the time before.
@@ -217,7 +217,7 @@ export class LeaseModel implements Model {
     }
     if (byte(state, message + RENEW) === SENT) {
       const next = this.#begin(state);
-      const answer = this.#carryOutRenew(next, ballot, node);
+      const answer = this.#applyRenewal(next, ballot, node);
       const counts = phase === HOLDING && byte(state, this.#ballot(ballot) + ROUND) > 0;
       next[message + RENEW] = counts ? SILENT : NONE;
       emit(next, code(RENEW_LOST, ballot, node));
@@ -259,7 +259,7 @@ export class LeaseModel implements Model {
     }
   }
 
-  #carryOutAsk(next: Uint8Array, ballot: number, node: number): boolean {
+  #applyVote(next: Uint8Array, ballot: number, node: number): boolean {
     const at = this.#node(node);
     const owner = byte(next, at + OWNER);
     if (byte(next, at + QUARANTINE) > 0 || (owner !== 0 && owner !== ballot + 1)) return false;
@@ -268,12 +268,12 @@ export class LeaseModel implements Model {
     return true;
   }
 
-  #carryOutRenew(next: Uint8Array, ballot: number, node: number): number {
+  #applyRenewal(next: Uint8Array, ballot: number, node: number): number {
     const own = byte(next, this.#node(node) + OWNER) === ballot + 1;
-    return this.#carryOutAsk(next, ballot, node) ? (own ? VOTED : JOINED) : SILENT;
+    return this.#applyVote(next, ballot, node) ? (own ? VOTED : JOINED) : SILENT;
   }
 
-  #prolong(next: Uint8Array, ballot: number, left: number): void {
+  #extend(next: Uint8Array, ballot: number, left: number): void {
     const at = this.#ballot(ballot);
     next[at + LEFT] = left;
     next[at + ELAPSED] = 0;

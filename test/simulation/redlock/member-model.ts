@@ -185,7 +185,7 @@ export class MemberModel implements Model {
           if (phase === ASKING || phase === HOLDING) next[at + AWAITED] = byte(next, at + AWAITED) | (1 << request);
         }
         emit(next, code(WAITS, 0, 0, position));
-      } else if (admission === "at-once" || this.#isWaitOver(state, position)) {
+      } else if (admission === "at-once" || this.#hasQuarantineEnded(state, position)) {
         next[server + MAY_VOTE] = 1;
         next[server + KNOWN] = list;
         emit(next, code(ADMITTED, 0, 0, position));
@@ -193,7 +193,7 @@ export class MemberModel implements Model {
     }
   }
 
-  #isWaitOver(state: Uint8Array, position: number): boolean {
+  #hasQuarantineEnded(state: Uint8Array, position: number): boolean {
     const awaited = byte(state, this.#position(position) + AWAITED);
     const isAwaited = (request: number): boolean => ((awaited >> request) & 1) === 1;
     return this.#options.clients.every(

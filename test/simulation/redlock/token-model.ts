@@ -88,7 +88,7 @@ const ACCEPTED = 3;
 const SENT_TO = 4; // the incarnation of the node that it was sent to
 const SENT = 1;
 const DONE = 2;
-const MOST_TOKEN = 15;
+const MAX_TOKEN = 15;
 
 export class TokenModel implements Model {
   readonly size: number;
@@ -185,7 +185,7 @@ export class TokenModel implements Model {
     const ask = byte(state, at + ASK);
     if (ask === SENT) {
       const next = this.#begin(state);
-      const vote = this.#carryOutAsk(next, ballot, node);
+      const vote = this.#applyVote(next, ballot, node);
       next[at + ASK] = DONE;
       emit(next, code(ASK_LOST, ballot, node));
       if (phase === ASKING && vote > 0) {
@@ -195,13 +195,13 @@ export class TokenModel implements Model {
     } else if (ask === DONE && byte(state, REPEATS) > 0) {
       const next = this.#begin(state);
       next[REPEATS] = byte(next, REPEATS) - 1;
-      this.#carryOutAsk(next, ballot, node);
+      this.#applyVote(next, ballot, node);
       emit(next, code(ASKS_AGAIN, ballot, node));
     }
     const raise = byte(state, at + RAISE);
     if (raise === SENT) {
       const next = this.#begin(state);
-      const accepted = this.#carryOutRaise(next, ballot, node);
+      const accepted = this.#applyRaise(next, ballot, node);
       next[at + RAISE] = DONE;
       emit(next, code(RAISE_LOST, ballot, node));
       if (phase === RAISING && accepted) {
@@ -211,7 +211,7 @@ export class TokenModel implements Model {
     } else if (raise === DONE && byte(state, REPEATS) > 0) {
       const next = this.#begin(state);
       next[REPEATS] = byte(next, REPEATS) - 1;
-      this.#carryOutRaise(next, ballot, node);
+      this.#applyRaise(next, ballot, node);
       emit(next, code(RAISES_AGAIN, ballot, node));
     }
     const free = this.#votes(state, node) && byte(state, this.#node(node) + OWNER) === 0;
@@ -239,7 +239,7 @@ export class TokenModel implements Model {
       if (this.#options.readmission === "together") this.#crash(next, (node + 1) % this.#options.nodes);
       emit(next, code(RESTARTED, 0, node));
     }
-    if (byte(state, at + ADMITTED) === 1 || !this.#waitIsOver(state, node)) return;
+    if (byte(state, at + ADMITTED) === 1 || !this.#endQuarantine(state, node)) return;
     if (this.#startAgain(state, emit)) return;
     const read = byte(state, at + READ);
     const needed = this.#options.readmission === "one" ? 1 : this.#quorum;
@@ -265,7 +265,7 @@ export class TokenModel implements Model {
     const nodes = Array.from({ length: this.#options.nodes }, (_, node) => node);
     const waiting = nodes.filter((node) => !this.#votes(state, node));
     if (this.#options.readmission !== "together" || nodes.length - waiting.length >= this.#quorum) return false;
-    if (!waiting.every((node) => this.#waitIsOver(state, node))) return true;
+    if (!waiting.every((node) => this.#endQuarantine(state, node))) return true;
     const next = this.#begin(state);
     const highest = Math.max(...nodes.map((node) => byte(state, this.#node(node) + COUNTER)));
     for (const node of nodes) {
@@ -278,18 +278,18 @@ export class TokenModel implements Model {
   }
 
   /** The acquire script. Returns the counter, or 0 for no vote. */
-  #carryOutAsk(next: Uint8Array, ballot: number, node: number): number {
+  #applyVote(next: Uint8Array, ballot: number, node: number): number {
     const at = this.#node(node);
     const owner = byte(next, at + OWNER);
     if (!this.#reaches(next, ballot, node) || (owner !== 0 && owner !== ballot + 1)) return 0;
     next[at + OWNER] = ballot + 1;
     const proposal = this.#options.proposals[ballot] ?? 0;
-    next[at + COUNTER] = Math.min(MOST_TOKEN, Math.max(byte(next, at + COUNTER) + 1, proposal));
+    next[at + COUNTER] = Math.min(MAX_TOKEN, Math.max(byte(next, at + COUNTER) + 1, proposal));
     return byte(next, at + COUNTER);
   }
 
   /** The raise script. */
-  #carryOutRaise(next: Uint8Array, ballot: number, node: number): boolean {
+  #applyRaise(next: Uint8Array, ballot: number, node: number): boolean {
     const at = this.#node(node);
     const token = byte(next, this.#ballot(ballot) + TOKEN);
     const below = byte(next, at + COUNTER) < token || this.#options.raise === "careless";
@@ -382,7 +382,7 @@ export class TokenModel implements Model {
   }
 
   /** The quarantine outlasts any ballot, so the ballots that were in flight have ended by then. */
-  #waitIsOver(state: Uint8Array, node: number): boolean {
+  #endQuarantine(state: Uint8Array, node: number): boolean {
     if (this.#options.readmission === "early") return true;
     const awaited = byte(state, this.#node(node) + AWAITED);
     for (let ballot = 0; ballot < this.#options.ballots; ballot++) {

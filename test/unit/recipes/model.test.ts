@@ -38,7 +38,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant("wait" as const), ms: fc.nat(40_000) }) },
 );
 
-interface Asked extends Wish {
+interface ModelRequest extends Wish {
   readonly abort: AbortController;
   lock: HeldLock | undefined;
 }
@@ -57,7 +57,7 @@ function recipe(locks: LockManager, kind: Kind): ReturnType<LockManager["mutex"]
 /** The model's queue, which is compared with the engine's. */
 class Program {
   readonly clock: ManualClock = new ManualClock();
-  readonly queue: Asked[] = [];
+  readonly queue: ModelRequest[] = [];
   held = 0;
   lastToken = 0n;
 
@@ -87,7 +87,7 @@ class Program {
   }
 
   #ask(locks: LockManager, kind: Kind): void {
-    const asked: Asked = { ...wishOf(kind), abort: new AbortController(), lock: undefined };
+    const asked: ModelRequest = { ...wishOf(kind), abort: new AbortController(), lock: undefined };
     this.queue.push(asked);
     recipe(locks, kind)
       .acquire({ signal: asked.abort.signal })

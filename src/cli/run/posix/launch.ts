@@ -49,7 +49,7 @@ export async function launchPosix(options: LaunchOptions): Promise<Launched> {
     },
     begin(token, held) {
       hasBegun = true;
-      tree?.includeHeirs(`${HELD_VARIABLE}=${held}`);
+      tree?.includeInheritors(`${HELD_VARIABLE}=${held}`);
       toShell.end(`${token}\n${held}\n`);
     },
     cancel,

@@ -43,9 +43,9 @@ export class ShellWatchdog implements Watchdog {
     return await notStarted(child, SHELL);
   }
 
-  leaseEndsIn(remainingMs: number): void {
+  setRemainingLease(remainingMs: number): void {
     this.#leaseEndsMs = systemClock.monotonicMs() + remainingMs;
-    this.#tell();
+    this.#sendCountdown();
   }
 
   get hasActed(): boolean {
@@ -80,7 +80,7 @@ export class ShellWatchdog implements Watchdog {
       this.#restartLater();
     });
     child.unref();
-    this.#tell();
+    this.#sendCountdown();
     return child;
   }
 
@@ -90,7 +90,7 @@ export class ShellWatchdog implements Watchdog {
     this.#pauseMs = Math.min(MAX_PAUSE_MS, this.#pauseMs * 2 + 20);
   }
 
-  #tell(): void {
+  #sendCountdown(): void {
     const pipe: Writable | null | undefined = this.#child?.stdin;
     // A suspended watchdog does not read, so updates are dropped instead of buffered. It receives the next one when it
     // resumes.

@@ -88,7 +88,7 @@ class WindowsCommand implements Launched, Watchdog, CommandProcesses {
     send(this.#socket, { type: "begin", command, isVerbatim, cwd: process.cwd(), env });
   }
 
-  leaseEndsIn(remainingMs: number): void {
+  setRemainingLease(remainingMs: number): void {
     if (this.#socket.writableNeedDrain) return;
     // There is no SIGTERM, so --kill-after is the time allowed for terminating the tree.
     const { killAfterMs, slackMs } = this.#options;
@@ -99,7 +99,7 @@ class WindowsCommand implements Launched, Watchdog, CommandProcesses {
     if (signal === "SIGTERM" || signal === "SIGKILL") send(this.#socket, { type: "stop" });
   }
 
-  areGone(): boolean {
+  haveExited(): boolean {
     return this.#isGone;
   }
 

@@ -5,12 +5,12 @@ import { LeaseEngine } from "../../../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../../src/engines/memory/store.ts";
 import { Faults, FaultyStore } from "../../../../engine-kit/faulty-store.ts";
-import type { Alteration } from "../../../conformance/subjects/memory.ts";
+import type { BugInjection } from "../../../conformance/subjects/memory.ts";
 import { DEFAULT_TTL_MS, type Deployment, type FaultKind, type Scenario } from "../deployment.ts";
 
 /** With an `alteration` it is another engine: a wrong one, that the suite has to notice. */
 export async function memoryDeployment(
-  { store, engine }: Alteration = {},
+  { store, engine }: BugInjection = {},
   scenario: Scenario = "crashes",
 ): Promise<Deployment> {
   const space = new MemorySpace();

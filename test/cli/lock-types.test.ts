@@ -11,7 +11,7 @@ requireFacility("posix");
 
 /** Creates a private directory, which is removed when this program exits. */
 async function newFolder(): Promise<string> {
-  return (await folder("which-lock")).path;
+  return (await folder("lock-types")).path;
 }
 
 function linesOf(file: string): string[] {

@@ -11,7 +11,7 @@ requireFacility("posix");
 
 let directory: TemporaryDirectory;
 before(async () => {
-  directory = await folder("log-left");
+  directory = await folder("checkpoint");
 });
 after(() => directory.remove());
 

@@ -12,8 +12,8 @@ export interface Lock {
 }
 
 const NETWORK_MS = 2;
-const TRY_AGAIN_MS = 100;
-const LOOK_EVERY_MS = 50;
+const RETRY_MS = 100;
+const CHECK_INTERVAL_MS = 50;
 
 /** A counter in a database. It rejects stale tokens, and always accepts a client without a token. */
 export class Counter {
@@ -31,15 +31,15 @@ export class Counter {
 
   /** Returns null if the token is stale. */
   read(by: string, token: bigint | undefined): number | null {
-    return this.#do(by, "read", this.#value, token);
+    return this.#access(by, "read", this.#value, token);
   }
 
   /** Returns null if the token is stale. */
   write(by: string, value: number, token: bigint | undefined): number | null {
-    return this.#do(by, "write", value, token);
+    return this.#access(by, "write", value, token);
   }
 
-  #do(by: string, kind: "read" | "write", value: number, token: bigint | undefined): number | null {
+  #access(by: string, kind: "read" | "write", value: number, token: bigint | undefined): number | null {
     let accepted = true;
     try {
       if (token !== undefined) this.#fence.enter(token);
@@ -58,7 +58,7 @@ export class Counter {
  * Reads the counter, works for `workMs`, and writes it back incremented. Starts again if the servers are unreachable or
  * the write is rejected.
  */
-export async function addOne(
+export async function increment(
   process: SimulatedProcess,
   lock: Lock,
   counter: Counter,
@@ -75,7 +75,7 @@ export async function addOne(
     } catch (error) {
       if (!(error instanceof EngineUnavailableError)) throw error;
       request.refused(error.message);
-      await sleep(TRY_AGAIN_MS);
+      await sleep(RETRY_MS);
       continue;
     }
     request.granted(grant);
@@ -117,7 +117,7 @@ function watch(
     const nextMs = process.monotonicMs() + grant.remainingMs();
     if (nextMs > untilMs + 1) held(grant);
     untilMs = nextMs;
-    process.after(LOOK_EVERY_MS, look);
+    process.after(CHECK_INTERVAL_MS, look);
   };
   look();
   grant.signal.addEventListener("abort", () => lost("expired"));
