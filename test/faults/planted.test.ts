@@ -1,6 +1,6 @@
 /**
- * Naive locks with known bugs, against real servers: the checker must catch every one. The
- * same scenes with Holdfast on the same servers break nothing.
+ * Runs naive locks with known bugs against real servers. The checker must catch each one, and must find nothing when
+ * Holdfast runs the same scene.
  */
 import assert from "node:assert/strict";
 import { monitorEventLoopDelay } from "node:perf_hooks";
@@ -154,7 +154,7 @@ after(() => Promise.all(started.map((server) => server.stop())));
 
 type MakeLock = (owner: string, doors: Doors) => Promise<PlantedLock>;
 
-/** Plays the scene; the promises that were broken, and their pictures. */
+/** Runs the scene, and returns the violated guarantees with their timelines. */
 async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: boolean, scale = 1) {
   const { nodes, redis: single } = running();
   for (const server of [single, ...nodes]) await server.command("FLUSHALL");
@@ -179,7 +179,7 @@ async function play({ play, monitors }: Planted, makeLock: MakeLock, planted: bo
   }
 }
 
-void describe("planted faults", { concurrency: 1 }, () => {
+void describe("injected bugs", { concurrency: 1 }, () => {
   for (const planted of PLANTED) {
     void test(
       `caught: ${planted.what}`,
@@ -201,7 +201,7 @@ void describe("planted faults", { concurrency: 1 }, () => {
       }),
     );
 
-    void test(`Holdfast in its place: ${planted.what}`, async () => {
+    void test(`Holdfast passes the same scene: ${planted.what}`, async () => {
       const { own } = planted;
       const { drawn } = await play(
         planted,

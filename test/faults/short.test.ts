@@ -6,20 +6,23 @@ import { DEPLOYMENTS } from "./suite/deployments/index.ts";
 import { details } from "./suite/report.ts";
 import { runFaults } from "./suite/run.ts";
 
-/** For the long form: the unconfirmed failover breaks exclusion, which is excused; Galera is slow, and has tests of its own. */
+/**
+ * Left to the long run: an unconfirmed failover violates mutual exclusion, which is excused, and Galera is slow and has
+ * its own tests.
+ */
 const LONG = ["redis-failover-unconfirmed", "mysql-galera"];
-/** Further deployments of an engine, for `npm run test:all`. */
+/** Additional deployments of an engine, for `npm run test:all`. */
 const FURTHER = process.env["HOLDFAST_ALL"] === "1" ? [] : ["redis-cluster", "redis-failover", "redlock-3"];
 const ENGINES = Object.keys(DEPLOYMENTS).filter((engine) => ![...LONG, ...FURTHER].includes(engine));
 const FAULT_SECONDS = 4;
-/** That anything happened. A slow machine grants 30, a fast one hundreds. */
+/** Shows that the workloads ran. A slow machine grants 30 locks, and a fast one hundreds. */
 const FEWEST_GRANTS = 10;
 
 for (const engine of FURTHER) console.log(`only in npm run test:all: faults of ${engine}`);
 
 void describe("faults", { concurrency: 1 }, () => {
   for (const engine of ENGINES) {
-    void test(`${engine}: no promise is broken and nothing is left over`, async (context) => {
+    void test(`${engine}: no guarantee is violated and nothing leaks`, async (context) => {
       const result = await runFaults({ engine, seed: SEED, minutes: FAULT_SECONDS / 60, pace: 2.5 });
       const text = details(result);
       assert.deepEqual(

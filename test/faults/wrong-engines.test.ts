@@ -1,4 +1,4 @@
-/** The suite notices: engines with one planted mistake each, under the same faults and the same judge. */
+/** The suite must detect engines with one injected bug each, under its normal faults and checks. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { runningTime } from "../../engine-kit/expect.ts";
@@ -6,7 +6,7 @@ import { engineThrough, WRONG_ENGINES } from "../conformance/wrong-engines.ts";
 import { memoryDeployment } from "./suite/deployments/memory.ts";
 import { runFaults } from "./suite/run.ts";
 
-/** By the promise that the run must find broken; "complaints": something was left over or did not end. */
+/** Keyed by the guarantee that the run must report as violated. "complaints" means a leak or a hang. */
 const NOTICED: Readonly<Record<string, string>> = {
   "everybody is granted at once": "S1",
   "readers do not see writers": "S1",
@@ -20,7 +20,7 @@ const NOTICED: Readonly<Record<string, string>> = {
 
 const MAX_SEEDS = 30;
 
-void describe("the fault suite notices", { concurrency: 10 }, () => {
+void describe("the fault suite detects", { concurrency: 10 }, () => {
   void test("an engine that stalls during fault injection and then recovers", async () => {
     let requests = 0;
     let stall: Promise<void> | undefined;
@@ -57,7 +57,7 @@ void describe("the fault suite notices", { concurrency: 10 }, () => {
       const wrong = WRONG_ENGINES.find((each) => each.mistake === mistake);
       assert.ok(wrong !== undefined, "there is no such engine any more");
       const start = () => memoryDeployment(wrong);
-      // A few seconds of faults do not touch everything: the next seed may.
+      // A few seconds of faults do not cover everything, so another seed may be needed.
       let found: Readonly<Record<string, number>> = {};
       for (let seed = 42; seed < 42 + MAX_SEEDS && (found[broken] ?? 0) === 0; seed++) {
         const run = { engine: "memory", start, seed, minutes: 0.06, pace: 2.5, calmMs: 8_000 };

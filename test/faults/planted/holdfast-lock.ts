@@ -1,4 +1,4 @@
-/** Holdfast's own lock in the place of a planted one. It dies as a process does that gets no processor any more. */
+/** Holdfast in place of a naive lock. Its crash is simulated by a process that gets no more CPU time. */
 import { connect, type Engine, type HeldLock, type LockManager } from "../../../src/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
 import type { PlantedLock } from "./lock.ts";

@@ -1,20 +1,20 @@
-/** What a planted lock looks like, and the doors at which a test can hold it up. */
+/** The interface of a naive lock, and the points at which a test can pause it. */
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";
 
 export interface PlantedLock {
-  /** Resolves when it is granted; to nothing where the holder simply relies on the lock, as naive locks do. */
+  /** Resolves when the lock is granted. Naive locks resolve to undefined, because they provide no handle. */
   acquire(): Promise<RecordedGrant | undefined>;
   release(): Promise<void>;
-  /** What is left of it when its process is gone. */
+  /** Simulates a crash of the lock's process. */
   die(): void;
   close(): Promise<void>;
 }
 
-/** Places in a lock's code where the world may go on before it does: a pause, a slow network, the scheduler. */
+/** Points in a lock's code at which it can be delayed, as by a pause, a slow network or the scheduler. */
 export class Doors {
   readonly #closed = new Map<string, { readonly opened: Promise<void>; readonly open: () => void; here: () => void }>();
 
-  /** Whoever comes to `door` waits there. Resolves when somebody does. */
+  /** Pauses the next caller that reaches `door`. Resolves when one does. */
   close(door: string): Promise<void> {
     return new Promise((here) => {
       const { promise: opened, resolve: open } = Promise.withResolvers<void>();

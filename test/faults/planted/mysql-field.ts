@@ -12,7 +12,7 @@ async function open(url: string): Promise<Connection> {
   return connection;
 }
 
-/** Before any of the others. */
+/** Call this before the other functions. */
 export async function makeField(url: string): Promise<void> {
   const connection = await open(url);
   await connection.query(TABLE);
@@ -20,7 +20,7 @@ export async function makeField(url: string): Promise<void> {
   connection.destroy();
 }
 
-/** Writes its name into the field when it is free, and takes it out again. A dead one never does. */
+/** Writes its name into the field when it is free, and clears it on release. A crashed holder never clears it. */
 export class FieldLock implements PlantedLock {
   readonly #connection: Connection;
   readonly #owner: string;
@@ -59,7 +59,7 @@ export class FieldLock implements PlantedLock {
   }
 }
 
-/** Frees the field when it has been taken for too long. There may be several, in case one of them dies. */
+/** Clears the field when it has been held for too long. Several monitors may run, for redundancy. */
 export class Monitor {
   readonly #connection: Connection;
   readonly #name: string;

@@ -32,7 +32,7 @@ abstract class RedisLock implements PlantedLock {
   }
 }
 
-/** "Delete the key": whoever's it is by then. The holder itself does respect its deadline. */
+/** Releases by deleting the key, regardless of its current owner. The holder does respect its deadline. */
 export class DeletesAnybodys extends RedisLock {
   async acquire(): Promise<RecordedGrant> {
     for (;;) {
@@ -48,7 +48,7 @@ export class DeletesAnybodys extends RedisLock {
   }
 }
 
-/** Only the owner deletes; but the key's end is not the work's end, and no write says which holder it is from. */
+/** Only the owner deletes the key, but the work may outlast it, and writes carry no token. */
 export class HasNoToken extends RedisLock {
   async acquire(): Promise<undefined> {
     while ((await this.redis.set(KEY, this.owner, "PX", this.ttlMs, "NX")) === null) await sleep(POLL_MS);
@@ -60,7 +60,7 @@ export class HasNoToken extends RedisLock {
   }
 }
 
-/** "First look whether the key is there, then write one's name on it": two may look before one writes. */
+/** Checks for the key and then sets it, so two clients can both pass the check. */
 export class LooksFirst extends RedisLock {
   readonly #doors: Doors;
 

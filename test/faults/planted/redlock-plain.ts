@@ -1,4 +1,4 @@
-/** A naive Redlock, on nodes that come back at once when they have crashed. */
+/** A naive Redlock, on nodes that vote again immediately after a crash. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
 import type { RecordedGrant } from "../../../engine-kit/history/index.ts";

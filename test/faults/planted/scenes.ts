@@ -1,16 +1,16 @@
 /**
- * What happens around a lock in each scene. The same scene is played with a planted lock, which then breaks a promise, and
- * with Holdfast on the same servers, which does not. So no scene relies on the mistake: whoever does not get in waits.
+ * The scenes in which locks are tested. Each runs with a naive lock, which violates a guarantee, and with Holdfast on
+ * the same servers, which does not. No scene depends on the bug: a client that is not granted waits.
  */
 import { runningTime } from "../../../engine-kit/expect.ts";
 import type { Doors } from "./lock.ts";
 import type { User } from "./user.ts";
 
-/** So long a lease, or the patience of a monitor, is in these scenes. */
+/** The lease, or a monitor's timeout, in these scenes. */
 export const TTL_MS = 300;
-/** By then whoever can get in is in. */
+/** The time within which any possible grant has happened. */
 const SOON_MS = 200;
-/** A free place that has not passed on by then never will. */
+/** A free lock that is not granted within this time never will be. */
 export const NEVER_MS = 2_500;
 export const HANG_MS = 30_000;
 
@@ -21,13 +21,13 @@ export interface Cast {
   readonly doors: Doors;
   /** Stretches the waits between the steps. */
   readonly scale: number;
-  /** Scenes with several nodes: what happens to them. */
+  /** The server faults of scenes with several nodes. */
   readonly nodes: readonly { down(): Promise<void>; up(): Promise<void> }[];
 }
 
 export type Play = (cast: Cast) => Promise<void>;
 
-/** A is slow, B gets its lock, A comes back and releases; C asks. */
+/** A is slow, and B acquires its lock. A resumes and releases, and then C requests the lock. */
 export const lateRelease: Play = async ({ a, b, c, scale }) => {
   await a.ask().inside(HANG_MS);
   await b.ask().inside(scale * (TTL_MS + SOON_MS));
@@ -35,7 +35,7 @@ export const lateRelease: Play = async ({ a, b, c, scale }) => {
   await c.ask().inside(scale * (SOON_MS / 2));
 };
 
-/** A is slow, B gets its lock and writes, A comes back and writes as well. */
+/** A is slow, and B acquires its lock and writes. A resumes and writes too. */
 export const lateWrite: Play = async ({ a, b, scale }) => {
   await a.ask().inside(HANG_MS);
   a.write();
@@ -43,7 +43,7 @@ export const lateWrite: Play = async ({ a, b, scale }) => {
   a.write();
 };
 
-/** A has seen that the lock is free and is held up; B comes. */
+/** A is paused after finding the lock free, and B requests it. */
 export const twoLook: Play = async ({ a, b, doors, scale }) => {
   const arrived = doors.close("a has looked");
   a.ask();
@@ -53,7 +53,7 @@ export const twoLook: Play = async ({ a, b, doors, scale }) => {
   await a.inside(scale * SOON_MS);
 };
 
-/** A goes; B and C wake, C too late; while C sets its next watch B goes as well. */
+/** A releases. B and C wake, and B wins. B releases while C is setting its next watch. */
 export const missedWatch: Play = async ({ a, b, c, doors, scale }) => {
   await a.ask().inside(HANG_MS);
   b.ask();
@@ -71,7 +71,7 @@ export const missedWatch: Play = async ({ a, b, c, doors, scale }) => {
   doors.open("c was too late");
 };
 
-/** A holds, B waits behind it, C behind B; B dies. */
+/** A holds the lock, B waits behind it and C behind B. Then B crashes. */
 export const deadWaiter: Play = async ({ a, b, c, scale }) => {
   await a.ask().inside(HANG_MS);
   b.ask();
@@ -82,7 +82,7 @@ export const deadWaiter: Play = async ({ a, b, c, scale }) => {
   await c.inside(scale * SOON_MS);
 };
 
-/** A has a majority without the last node. That comes back, the second one crashes and comes back; B asks. */
+/** A has a majority without the last node. That node returns, the second node restarts, and B requests the lock. */
 export const crashedNode: Play = async ({ a, b, nodes, scale }) => {
   const [, second, last] = nodes;
   await last?.down();
@@ -93,20 +93,23 @@ export const crashedNode: Play = async ({ a, b, nodes, scale }) => {
   await b.ask().inside(scale * (2 * SOON_MS));
 };
 
-/** A works for longer than anybody thought. */
+/** A's work outlasts the timeout. */
 export const slowHolder: Play = async ({ a, b, scale }) => {
   await a.ask().inside(HANG_MS);
   await b.ask().inside(scale * (TTL_MS + SOON_MS));
 };
 
-/** A dies inside; B waits. */
+/** A crashes while holding the lock, and B waits. */
 export const deadHolder: Play = async ({ a, b }) => {
   await a.ask().inside(HANG_MS);
   b.ask();
   a.die();
 };
 
-/** A dies inside; two monitors see it, the second acts late, when B is inside; C asks. */
+/**
+ * A crashes while holding the lock. Two monitors notice, and the second acts only after B is granted. Then C requests
+ * the lock.
+ */
 export const twoMonitors: Play = async ({ a, b, c, doors, scale }) => {
   await a.ask().inside(HANG_MS);
   const seen = [doors.close("first monitor has seen it"), doors.close("second monitor has seen it")];
@@ -118,7 +121,7 @@ export const twoMonitors: Play = async ({ a, b, c, doors, scale }) => {
   await c.ask().inside(scale * SOON_MS);
 };
 
-/** The end of every scene: whoever is inside goes, until nobody wants anything, or nothing happens any more. */
+/** Ends a scene: holders release until no request remains or no more progress is made. */
 export async function curtain({ a, b, c }: Cast, ms: number): Promise<void> {
   await Promise.all([a, b, c].map((user) => user.finish(ms)));
 }

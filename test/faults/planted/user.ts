@@ -1,4 +1,4 @@
-/** Somebody who uses a lock, right or wrong, and a thing that the lock protects; everything is recorded. */
+/** A client of a correct or naive lock, and the resource that the lock protects. All operations are recorded. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { runningTime } from "../../../engine-kit/expect.ts";
 import { memoryFence, StaleTokenError } from "../../../src/fence/index.ts";
@@ -12,10 +12,10 @@ import {
 import type { PlantedLock } from "./lock.ts";
 
 const THING = "thing";
-/** Long enough for a person to see it in a picture. */
+/** Long enough to be visible in a timeline. */
 const STAY_MS = 20;
 
-/** The history of one scene, and the thing. */
+/** The history of one scene, and its protected resource. */
 export class Scene {
   readonly events: HistoryEvent[] = [];
   readonly #judge = this.recorder("judge");
@@ -30,7 +30,7 @@ export class Scene {
     this.#judge.tell({ kind: "killed", victim });
   }
 
-  /** Writers with a token are checked; of the others the thing cannot tell one from another. */
+  /** Writes with a token are fenced. The resource cannot distinguish other writers. */
   write(write: string, token: bigint | undefined): boolean {
     try {
       if (token !== undefined) this.#fence.enter(token);
@@ -86,7 +86,7 @@ export class User {
     return this;
   }
 
-  /** Whether it is inside, at the latest after `ms`. */
+  /** Waits up to `ms` for the grant, and resolves to whether it came. */
   inside(ms: number): Promise<boolean> {
     const settled = new AbortController();
     const timeout = runningTime(ms, settled.signal).then(() => false);
@@ -98,7 +98,7 @@ export class User {
     if (writing !== undefined) writing.done(this.#scene.write(writing.write, this.#grant?.token));
   }
 
-  /** Nothing happens unless it is inside. */
+  /** Has no effect unless the client holds the lock. */
   async leave(): Promise<void> {
     if (this.#left || this.#dead || !(await this.inside(0))) return;
     this.#left = true;
@@ -108,7 +108,7 @@ export class User {
     this.#request?.released();
   }
 
-  /** Resolves when it wants nothing any more, at the latest after `ms`. */
+  /** Waits up to `ms` until the client neither holds nor awaits the lock. */
   async finish(ms: number): Promise<void> {
     if (this.#request === undefined || this.#dead) return;
     await this.inside(ms);

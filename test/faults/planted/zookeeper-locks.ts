@@ -17,7 +17,7 @@ abstract class ZooKeeperLock implements PlantedLock {
   abstract release(): Promise<void>;
 
   die(): void {
-    void this.client.close(); // the session's end, without waiting for its time-out
+    void this.client.close(); // ends the session without waiting for its timeout
   }
 
   async close(): Promise<void> {
@@ -26,8 +26,8 @@ abstract class ZooKeeperLock implements PlantedLock {
 }
 
 /**
- * Way one: everybody races to create one node; who fails watches it, and all wake. "Getting the event and setting the next
- * watch take time": what happens in between is missed when nobody looks again.
+ * All clients race to create one node, and the losers watch it. A deletion between an event and the next watch is
+ * missed, because the client does not check again.
  */
 export class Herd extends ZooKeeperLock {
   readonly #doors: Doors;
@@ -45,7 +45,7 @@ export class Herd extends ZooKeeperLock {
     while (!(await this.#create())) {
       await this.#doors.pass(`${this.owner} was too late`);
       await new Promise<void>((resolve, reject) => {
-        // The answer would say that the node is gone already.
+        // The response would show that the node has already been deleted.
         this.client.exists("/herd", { watch: ({ type }) => type === "deleted" && resolve() }).catch(reject);
       });
       await this.#doors.pass(`${this.owner} is awake`);
@@ -68,8 +68,8 @@ export class Herd extends ZooKeeperLock {
 }
 
 /**
- * Way two: a queue of sequential nodes, each watching the one in front. "As soon as the node in front vanishes (which proves
- * that its work is done), it is our turn": it may have been a waiter that died.
+ * A queue of sequential nodes, each watching its predecessor. A client assumes that it holds the lock when that node is
+ * deleted, although the node may have belonged to a crashed waiter.
  */
 export class TrustsItsPredecessor extends ZooKeeperLock {
   #path = "";

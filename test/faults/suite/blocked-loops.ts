@@ -1,6 +1,6 @@
 /**
- * The blocked-loops scenario: event loops that are blocked for one to three leases, again and again. The clients keep their
- * locks in a thread (`holdfast/thread`), so nothing that they hold may be lost.
+ * The blocked-loops scenario repeatedly blocks event loops for one to three leases. The clients use `holdfast/thread`,
+ * so they must lose no lock.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryEvent } from "../../../engine-kit/history/index.ts";
@@ -52,7 +52,7 @@ export class BlockedLoops implements Injector {
   }
 }
 
-/** What was lost although nothing but event loops stood still. */
+/** The locks that were lost although the only fault was a blocked event loop. */
 export function needlessLosses(events: readonly HistoryEvent[]): string[] {
   return events.flatMap((event) =>
     event.kind === "lost" && event.why !== "evicted" ? [`${event.id} lost its lock: ${event.why}`] : [],

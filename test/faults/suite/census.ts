@@ -1,11 +1,11 @@
-/** What a process holds on to: sockets, timers, listeners. Taken before the first lock and after the last. */
+/** Counts a process's sockets, timers and listeners, before the first lock and after the last. */
 import { subscribe } from "node:diagnostics_channel";
 import type { Socket } from "node:net";
 
 const EVENTS = ["exit", "beforeExit", "SIGINT", "SIGTERM", "SIGHUP", "uncaughtException", "warning"] as const;
 
 const MAX_TIMERS = 5_000;
-/** Node's own mark on a timer that has fired or was cleared. */
+/** Node's flag on a timer that has fired or was cleared. */
 const OVER = "_destroyed";
 
 type CountedTimer = NodeJS.Timeout & { readonly [OVER]: boolean };
@@ -16,7 +16,7 @@ class Census {
   #listeners = listeners();
   readonly #setTimeout = globalThis.setTimeout;
 
-  /** From now on everything is counted. */
+  /** Starts counting. */
   constructor() {
     subscribe("net.client.socket", (message) => {
       const { socket } = message as { socket: Socket };
@@ -37,7 +37,7 @@ class Census {
     return new Promise((resolve) => this.#setTimeout(resolve, ms));
   }
 
-  /** What is there now that was not there when the census began. */
+  /** The resources that exist now but did not at the baseline. */
   left(): string[] {
     this.#forgetOver();
     const now = listeners();
@@ -74,7 +74,7 @@ class Census {
 /** Import this module before Holdfast, which captures the timer functions when it loads. */
 export const census = new Census();
 
-/** Where a timer was made: asked for only when looking for a leak, since it is dear. */
+/** Where a timer was created. Capturing that is expensive, so it is done only when looking for a leak. */
 function origin(): string {
   if (process.env["HOLDFAST_TIMERS"] !== "1") return "";
   return (new Error("timer").stack ?? "").split("\n").slice(3, 9).join(" < ");

@@ -64,7 +64,10 @@ async function begin(): Promise<{ readonly locks: LockManager; readonly worker: 
   return { locks, worker };
 }
 
-/** Who listens to the signal has to end by itself: this program when its work is over, and the judge no longer keeps it alive. */
+/**
+ * A program that listens for the signal must exit on its own. This one does when its work has ended and the controller
+ * has disconnected.
+ */
 function endByItself(): void {
   void ready.then(({ worker }) => worker.finish()).then(() => process.disconnect());
 }
@@ -98,17 +101,17 @@ async function perform(method: string, parameters: readonly unknown[]): Promise<
   }
 }
 
-/** An event loop that is busy with something else. */
+/** Blocks the event loop. */
 function block(ms: number): void {
   recorder.tell({ kind: "stopped", victim: config.name });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
   recorder.tell({ kind: "resumed", victim: config.name });
 }
 
-/** Closes the locks and tells what is left over. Afterwards nothing keeps this process alive but the judge. */
+/** Closes the manager and reports any leaks. Afterwards only the controller keeps this process alive. */
 async function close(locks: LockManager, worker: Worker): Promise<readonly string[]> {
   process.off("SIGTERM", endByItself);
-  // Closed in the middle of everything: what is under way ends with it.
+  // The manager closes in the middle of the workloads, which ends their pending calls.
   const over = worker.finish();
   await locks.close();
   await over;

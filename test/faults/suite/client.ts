@@ -19,11 +19,14 @@ export interface Client {
   readonly waitingSinceMs: number;
   /** Resolves when it has connected. */
   ready(): Promise<void>;
-  /** Ends its lanes, each after what it is at. */
+  /** Ends each of its lanes after the current round. */
   finish(): Promise<void>;
   queueUp(name: string, ahead: number): Promise<void>;
   leave(name: string): Promise<void>;
-  /** Asks for many names at once, from number `first` on, and returns how many it did not get; `keeps`: the others are then held. */
+  /**
+   * Requests many names at once, from number `first` on, and returns how many it did not acquire. With `keeps` it does
+   * not release them.
+   */
   burst(first: number, names: number, keeps: boolean): Promise<number>;
   /** Evicts all holders of the names that lanes use. */
   evict(): Promise<void>;
@@ -31,17 +34,17 @@ export interface Client {
   probe(name: string): Promise<void>;
   /** Reports released locks that remain on the heap. */
   retainedLocks(): Promise<readonly string[]>;
-  /** Blocks its event loop; undefined where that would block everybody's. */
+  /** Blocks its event loop. Undefined for a client that shares this process. */
   readonly block?: (ms: number) => Promise<void>;
   pause(): void;
   resume(): void;
-  /** Ends it without a chance to clean up. */
+  /** Kills it, so that it cannot clean up. */
   kill(): Promise<void>;
-  /** After the run: what is left of a killed one that was no process. */
+  /** After the run, disposes of a killed in-process client. */
   bury?(): Promise<void>;
-  /** Closes its locks; what is left over then, and whether it ended by itself. */
+  /** Closes its manager, and reports any leaks and whether it exited on its own. */
   close(): Promise<readonly string[]>;
-  /** SIGTERM, upon which it closes its locks by itself; undefined for what is no process. */
+  /** Sends SIGTERM, on which it closes its manager. Undefined for an in-process client. */
   readonly terminate?: () => Promise<readonly string[]>;
 }
 
@@ -49,7 +52,7 @@ export interface ClientContext {
   readonly deployment: Deployment;
   readonly directory: string;
   readonly register: Register;
-  /** The wall clock of the machine of all client processes. */
+  /** The wall clock that all client processes share. */
   readonly clock: ClockShim;
   readonly login?: LoginChange | undefined;
 }
@@ -131,7 +134,7 @@ class ClientProcess implements Client {
         resolve(code);
       });
     });
-    this.#child.on("error", () => {}); // a command to a dead client: it rejects through "exit"
+    this.#child.on("error", () => {}); // a command to a dead client is rejected by the "exit" listener
     this.#child.on("message", (message: FromClient) => {
       if (message[0] === "answer") this.#calls.get(message[1])?.(message);
       else if (message[0] === "waiting") this.waitingSinceMs = message[1];
@@ -196,7 +199,7 @@ class ClientProcess implements Client {
   }
 
   readonly terminate = async (): Promise<readonly string[]> => {
-    await this.ready(); // before, the signal just ends it
+    await this.ready(); // an earlier signal would simply terminate it
     this.#child.kill("SIGTERM");
     return await this.#endsByItself();
   };
@@ -227,7 +230,7 @@ class ClientProcess implements Client {
   }
 }
 
-/** Its timers stop as those of a stopped process do; its answers wait in the faulty store. */
+/** Its timers stop like those of a paused process, and its responses wait in the faulty store. */
 async function standIn(
   { deployment, directory, register }: ClientContext,
   name: string,
@@ -244,7 +247,7 @@ async function standIn(
   const { open } = deployment;
   const newEngine = () => open(clock);
   const locks = await product(".").connect(newEngine());
-  // What runs on after its death, until it is buried, must leave no trace in the guarded thing either.
+  // Code that still runs between the kill and the disposal must not write to the fenced resource.
   const registerAlive: Register = async (...write) => !dead && (await register(...write));
   const worker = new Worker({ locks, newEngine, clock, recorder, register: registerAlive, setting });
   worker.start();

@@ -14,9 +14,9 @@ import { QuietPeriods, settleMs } from "./quiet-periods.ts";
 const SERVER_REST_MS = [500, 4_000] as const;
 const CLIENT_REST_MS = [400, 3_000] as const;
 
-/** Names that a client asks for at once. */
+/** The number of names that a client requests in a burst. */
 export const BURST = 300;
-/** Names that a client asks for at once and holds when it is killed. */
+/** The number of names that a client requests at once and holds until it is killed. */
 export const MAX_HELD = 7 * BURST;
 const MANY_REQUESTS = "bursts of requests";
 const MANY_LOCKS = "clients killed with thousands of locks";
@@ -28,13 +28,13 @@ interface ClientFault {
 
 export class Crashes implements Injector {
   readonly counts: Record<string, number> = {};
-  /** What clients did wrong that were closed on the way. */
+  /** Problems with the clients that were closed during the run. */
   readonly complaints: string[] = [];
   readonly #deployment: Deployment;
   readonly #clock: ClockShim;
   readonly #fleet: Fleet;
   readonly #recorder: HistoryRecorder;
-  /** One for each: what happens to clients does not depend on how long a server took. */
+  /** Separate generators, so that client faults do not depend on how long a server fault took. */
   readonly #serverDice: Dice;
   readonly #clientDice: Dice;
   readonly #now = new Set<string>();
@@ -68,18 +68,18 @@ export class Crashes implements Injector {
     return Object.keys(this.counts).some((name) => name === MANY_REQUESTS || name === MANY_LOCKS);
   }
 
-  /** What happens at this moment, in words. */
+  /** A description of the current faults. */
   get now(): string {
     return [...this.#now].join(", ") || "nothing";
   }
 
-  /** Lets faults happen until then, and resolves when the last one has been undone. */
+  /** Injects faults until `endMs`, and resolves when the last one has been undone. */
   async until(endMs: number): Promise<void> {
     await Promise.all([this.#disturbServers(endMs), this.#disturbClients(endMs)]);
     if (this.#deployment.traits.fair) await this.#quiet.finish();
   }
 
-  /** The servers serve again: from now on everybody has to be served in time. */
+  /** The servers have recovered, so from now on every request must be served in time. */
   calmed(): void {
     for (const fault of this.#open) this.#recorder.tell({ kind: "calmed", fault });
     this.#open.clear();
@@ -146,7 +146,7 @@ export class Crashes implements Injector {
       },
     ];
     if (this.#deployment.traits.minHold) {
-      // The engine may be away at that moment.
+      // The engine may be unavailable at that moment.
       faults.push({ name: "holders evicted", run: (client) => client.evict().catch(() => {}) });
     }
     if (terminate !== undefined) {
@@ -155,7 +155,7 @@ export class Crashes implements Injector {
         run: async (client) => void this.complaints.push(...(await this.#fleet.terminate(client))),
       });
     }
-    // Not those that share our process: it would happen to everybody.
+    // Excludes clients that share this process, because the fault would affect all of them.
     if (block !== undefined) {
       faults.push(
         { name: "event loops blocked", run: (_, forMs) => block(forMs) },
@@ -190,7 +190,7 @@ export class Crashes implements Injector {
     }
   }
 
-  /** False when it is over. */
+  /** Resolves to false if the run has ended. */
   async #rested(dice: Dice, [least, most]: readonly [number, number], endMs: number): Promise<boolean> {
     await sleep(Math.min(dice.between(least, most) / this.#pace, Math.max(0, endMs - performance.now())));
     return performance.now() < endMs;

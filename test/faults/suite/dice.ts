@@ -1,10 +1,10 @@
-/** Chance from a seed: the same seed, the same numbers. */
+/** A seeded random number generator. */
 export class Dice {
   #state: number;
 
   constructor(seed: number) {
     this.#state = (seed * 2_654_435_761) >>> 0 || 1;
-    for (let turn = 0; turn < 8; turn++) this.next(); // small seeds begin alike
+    for (let turn = 0; turn < 8; turn++) this.next(); // small seeds start with similar numbers
   }
 
   /** A number in [0, 1): xorshift32, by G. Marsaglia. */

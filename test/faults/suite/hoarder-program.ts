@@ -1,4 +1,4 @@
-/** Takes all the locks that it is told to take, says so, and waits for its end. */
+/** Acquires all the given locks, reports that, and waits to be killed. */
 import type { HeldLock } from "../../../src/index.ts";
 import { engineFor, type EngineSpec } from "./deployment.ts";
 import type { HoarderMessage } from "./hoarder.ts";

@@ -1,4 +1,7 @@
-/** One more client, which takes thousands of locks and is then killed: the engine has to let go of all of them at once. */
+/**
+ * An additional client that acquires thousands of locks and is then killed, so that the engine must free all of them at
+ * once.
+ */
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -9,7 +12,10 @@ export interface HoarderMessage {
   readonly names: readonly string[];
 }
 
-/** `names`: long ones fill a server's limits sooner. The client is killed after `forMs`, with whatever it has by then. */
+/**
+ * Long `names` reach a server's limits sooner. The client is killed after `forMs`, with the locks that it holds by
+ * then.
+ */
 export function hoarderKilled(spec: EngineSpec, names: readonly string[]): FaultKind {
   return {
     name: "clients with thousands of locks killed",
@@ -20,7 +26,7 @@ export function hoarderKilled(spec: EngineSpec, names: readonly string[]): Fault
       const exited = once(child, "exit");
       child.send({ spec, names } satisfies HoarderMessage);
       const late = setTimeout(killNow, TAKES_AT_MOST_MS);
-      // It says when it has all of them.
+      // It prints a line when it holds all of them.
       await Promise.race([once(child, "message"), exited]);
       clearTimeout(late);
       setTimeout(killNow, forMs);

@@ -6,7 +6,7 @@ import { STEADY_MS } from "./procedures.ts";
 
 const NOTHING: Faults = { toServer: "pass", toClient: "pass", delayMs: 0, refuse: false };
 
-/** Each happens to one of `proxies`. */
+/** Each fault affects one of `proxies`. */
 export function networkFaults(proxies: readonly FaultProxy[]): FaultKind[] {
   const during = (
     name: string,
@@ -21,7 +21,7 @@ export function networkFaults(proxies: readonly FaultProxy[]): FaultKind[] {
       if (resetsBefore) proxy.reset();
       await sleep(forMs);
       proxy.set(NOTHING);
-      // A connection that has lost a reply would take the next one for it.
+      // A connection that has lost a reply would mistake the next reply for it.
       if (resetsAfter) proxy.reset();
     },
   });

@@ -32,7 +32,7 @@ export function table(results: readonly RunResult[]): string {
   return lines.map((line) => `| ${line.map(right).join(" | ")} |`).join("\n");
 }
 
-/** What happened, by kind, and everything that was broken. */
+/** The faults of a run by kind, and all its violations. */
 export function details(result: RunResult): string {
   const kinds = Object.entries(result.faults).map(([kind, count]) => `${kind} ×${count}`);
   const excuses = Object.entries(result.excused).map(

@@ -16,9 +16,9 @@ export interface RunResult {
   readonly grants: number;
   readonly writes: number;
   readonly violations: Partial<Readonly<Record<Check, number>>>;
-  /** S1 broken while a fault had broken an assumption, by fault. */
+  /** S1 violations that a fault excuses, by fault. */
   readonly excused: Readonly<Record<string, number>>;
-  /** What was left over, leaked, or went wrong in a way that no promise has a name for. */
+  /** Leftovers, leaks and other problems that no guarantee covers. */
   readonly complaints: readonly string[];
   /** The first examples of each kind of violation, as timelines. */
   readonly pictures: readonly string[];
@@ -34,7 +34,7 @@ export interface SavedResults {
 export const sum = (counts: Readonly<Record<string, number>>): number =>
   Object.values(counts).reduce((all, each) => all + each, 0);
 
-/** Whether a run broke nothing that it may not. */
+/** Whether a run had no unexcused violation. */
 export function isClean({ violations, complaints }: RunResult): boolean {
   return sum(violations) === 0 && complaints.length === 0;
 }

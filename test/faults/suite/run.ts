@@ -204,7 +204,7 @@ class Run {
     return outcome;
   }
 
-  /** Complains about what is still there when every lease must have ended. */
+  /** Reports what remains in the store after every lease must have expired. */
   async #gone(where: string, look: () => Promise<readonly string[]>): Promise<void> {
     const { ttlMs, roundingMs } = this.#deployment;
     const endMs = performance.now() + ttlMs + roundingMs + 5_000;

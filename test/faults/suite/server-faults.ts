@@ -1,4 +1,4 @@
-/** What can go wrong with a server process. */
+/** Faults of a server process. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultKind } from "./deployment.ts";
 import type { Dice } from "./dice.ts";
@@ -10,7 +10,7 @@ export interface FallibleServer {
   restart(): Promise<void>;
 }
 
-/** `choose` says which server it happens to. */
+/** `choose` selects the affected server. */
 export function frozen(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): FaultKind {
   return {
     name,
@@ -48,7 +48,7 @@ export function restarted(name: string, choose: (dice: Dice) => Promise<Fallible
   };
 }
 
-/** A wall clock that is set, forward or back, and set right again some time later. */
+/** Steps a wall clock forward or back, and corrects it later. */
 export function clockJumps(
   name: string,
   mostMs: number,
@@ -66,7 +66,7 @@ export function clockJumps(
   };
 }
 
-/** Waits until `check` says true. */
+/** Waits until `check` returns true. */
 export async function until(what: string, check: () => Promise<boolean>, withinMs = 60_000): Promise<void> {
   const endMs = performance.now() + withinMs;
   while (!(await check().catch(() => false))) {

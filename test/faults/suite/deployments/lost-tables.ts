@@ -1,4 +1,4 @@
-/** A database that is made anew, or gets an older backup back, while its clients stay connected. */
+/** A database that is recreated, or restored from a backup, while its clients stay connected. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultKind } from "../deployment.ts";
 import { until } from "../server-faults.ts";
@@ -8,21 +8,21 @@ export interface Tables {
   readonly query: (sql: string) => Promise<unknown>;
   /** The statements that leave a database without these tables. */
   readonly drop: string;
-  /** Nobody else touches the tables between these two. */
+  /** No other session can access the tables between `lock` and `unlock`. */
   readonly lock: (names: readonly string[]) => string;
   readonly unlock: string;
 }
 
 export function lostTables({ names, query, drop, lock, unlock }: Tables): FaultKind[] {
   const copies = names.map((name) => `${name}_copy`);
-  /** A backup is of one moment, and comes back in one. */
+  /** A backup and a restore must each be atomic. */
   const alone = (statements: readonly string[]): Promise<void> =>
     until("the tables are copied", async () => {
       try {
         await query(`${lock([...names, ...copies])}; ${statements.join("; ")}; ${unlock}`);
         return true;
       } catch {
-        await query(unlock); // a short time-out, with our own transactions in the way
+        await query(unlock); // a short lock timeout expired behind Holdfast's transactions
         return false;
       }
     });

@@ -1,4 +1,4 @@
-/** The memory engine: clients are stand-ins in one process, faults are made between the locks and the store. */
+/** The memory engine. Clients are simulated in one process, and faults are injected between them and the store. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { systemClock } from "../../../../src/runtime/clock.ts";
 import { LeaseEngine } from "../../../../src/core/lease/lease-engine.ts";
@@ -8,7 +8,7 @@ import { Faults, FaultyStore } from "../../../../engine-kit/faulty-store.ts";
 import type { BugInjection } from "../../../conformance/subjects/memory.ts";
 import { DEFAULT_TTL_MS, type Deployment, type FaultKind, type Scenario } from "../deployment.ts";
 
-/** With an `alteration` it is another engine: a wrong one, that the suite has to notice. */
+/** Optionally injects a bug, which the suite must detect. */
 export async function memoryDeployment(
   { store, engine }: BugInjection = {},
   scenario: Scenario = "crashes",

@@ -19,14 +19,14 @@ export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Pro
     return { kind: "mysql", options: { url: url.href, commandTimeoutMs } };
   });
   const first = engineFor(dice.pick(specs));
-  await first.open(); // makes the tables
+  await first.open(); // creates the tables
   await first.close();
   const sessions = (): Promise<Record<string, unknown>[][]> => Promise.all(nodes.map((node) => node.query(OURS)));
   return {
     engine: "mysql-galera",
     what: "two MariaDB nodes in a Galera cluster, clients on both",
     traits: first.traits,
-    /** For each client another draw. */
+    /** Each client gets a random node. */
     get spec() {
       return dice.pick(specs);
     },

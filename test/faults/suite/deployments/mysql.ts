@@ -1,4 +1,7 @@
-/** One MariaDB with settings as administrators choose them. Some seeds take its data away or bring back older data, others move its clock. */
+/**
+ * One MariaDB server with randomly chosen settings. Some seeds delete its data or restore a backup, and others move its
+ * clock.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { dumpMariadb } from "../../../../servers/dumps.ts";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
@@ -21,7 +24,7 @@ import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 const SECOND_USER = "holdfast_2";
 export const OURS = `SELECT id FROM information_schema.processlist WHERE user IN ('holdfast', '${SECOND_USER}')`;
 
-/** Of each line one is drawn. Our sessions must not depend on any of them. */
+/** One value is chosen from each line. Holdfast's sessions must work with all of them. */
 const SETTINGS = [
   ["completion-type=NO_CHAIN", "completion-type=CHAIN"],
   ["autocommit=1", "autocommit=0"],
@@ -50,7 +53,7 @@ export async function mysqlDeployment(dice: Dice, scenario: Scenario): Promise<D
   url.port = String(proxy.port);
   const spec: EngineSpec = { kind: "mysql", options: { url: url.href, commandTimeoutMs: COMMAND_TIMEOUT_MS } };
   const first = engineFor(spec);
-  await first.open(); // makes the tables
+  await first.open(); // creates the tables
   await first.close();
   // Not both in one run: see redis.ts.
   const forgets = dice.chance(0.5);

@@ -1,4 +1,7 @@
-/** One PostgreSQL with settings drawn from a list. Some seeds take its data away or bring back older data, others move its clock. */
+/**
+ * One PostgreSQL server with randomly chosen settings. Some seeds delete its data or restore a backup, and others move
+ * its clock.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { dumpPostgres } from "../../../../servers/dumps.ts";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
@@ -18,7 +21,7 @@ import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 import { lostTables } from "./lost-tables.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
-/** What administrators set for a whole database, and what our transactions must not depend on. */
+/** Database-wide settings. Holdfast's transactions must work with all of them. */
 const SETTINGS = [
   "default_transaction_isolation = 'serializable'",
   "default_transaction_isolation = 'repeatable read'",
@@ -42,7 +45,7 @@ export async function postgresDeployment(dice: Dice, scenario: Scenario): Promis
   url.port = String(proxy.port);
   const spec: EngineSpec = { kind: "postgres", options: { url: url.href, commandTimeoutMs: COMMAND_TIMEOUT_MS } };
   const first = engineFor(spec);
-  await first.open(); // makes the tables
+  await first.open(); // creates the tables
   await first.close();
   // Not both in one run: see redis.ts.
   const forgets = dice.chance(0.5);

@@ -1,4 +1,4 @@
-/** A Cluster of three masters that keep what they acknowledged. The slots of the locks move from one to another. */
+/** A Cluster of three durable masters, between which the locks' slots move. */
 import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
@@ -11,7 +11,7 @@ import { LONG_HOLDS } from "../workloads/elections.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
 import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisLoginProcedures, replicating } from "./redis.ts";
 
-/** A slot has a few keys at most. It stands on two nodes for as many pauses, and one more. */
+/** A slot has only a few keys. It is split between two nodes for one pause per key, plus one. */
 const PAUSES = 3;
 
 export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {

@@ -1,4 +1,4 @@
-/** A master, two replicas, three Sentinels: failovers, with grants that count only once a replica has them, or without. */
+/** Failovers of a master with two replicas and three Sentinels, with or without `minReplicas`. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startSentinelRedis } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
@@ -80,8 +80,8 @@ export async function redisFailoverDeployment(
         },
       },
       {
-        // A restarted master counts its replication from zero. If a failover follows at once, the Sentinels take a replica that has
-        // not followed it yet for the most advanced one, and its data are older than what a replica had confirmed.
+        // A restarted master resets its replication offset. In an immediate failover, the Sentinels therefore prefer a
+        // replica that has not resynchronized yet, whose data is older than a confirmed grant.
         name: "rolling restarts",
         breaksExclusion: true,
         async run() {

@@ -1,7 +1,7 @@
-/** What administrators of Redis set, and what our locks must not depend on. */
+/** Redis settings that administrators change. Locks must work with all of them. */
 import type { Dice } from "../dice.ts";
 
-/** Of each line one is drawn; the first is Redis' own. */
+/** One value is chosen from each line. The first is the default. */
 const SETTINGS = [
   ["timeout 0", "timeout 1"], // seconds; then idle connections are closed
   ["hash-max-listpack-entries 128", "hash-max-listpack-entries 0"],
@@ -14,7 +14,7 @@ export function redisSettings(dice: Dice): string[] {
   return SETTINGS.map((choices) => dice.pick<string>(choices));
 }
 
-/** Those that are not Redis' own, for people. */
+/** Describes the settings that differ from the defaults. */
 export function unusual(settings: readonly string[]): string {
   const named = settings.filter((setting, index) => setting !== SETTINGS[index]?.[0]);
   return named.length === 0 ? "" : `; ${named.join("; ")}`;

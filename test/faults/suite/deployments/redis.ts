@@ -1,4 +1,4 @@
-/** One Redis that keeps what it acknowledged. Some seeds take its data away or bring back older data, others move its clock. */
+/** One durable Redis server. Some seeds delete its data or restore a backup, and others move its clock. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startReplicatedRedis } from "../../../../servers/redis-topologies.ts";
@@ -32,7 +32,7 @@ export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<D
     connectTimeoutMs: 1_000,
   };
   const spec: EngineSpec = { kind: "redis", options };
-  // Not both in one run: a server that has forgotten a name and whose clock went back is the one case in which tokens may repeat.
+  // Never both in one run: tokens may repeat if a server loses a name and its clock also goes back.
   const forgets = dice.chance(0.5);
   const breaking: FaultKind[] = forgets
     ? [

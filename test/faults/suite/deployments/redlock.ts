@@ -26,13 +26,13 @@ const LONG_LEASES = { ttlMs: 10_000, maxTtlMs: 12_000, nodeTimeoutMs: undefined 
 const MAX_EXTRA_SERVERS = 6;
 
 class Nodes {
-  /** Of all servers. */
+  /** The settings of all servers. */
   readonly settings: readonly string[];
-  /** Those in use: all arrays are in the order of the positions. */
+  /** The servers in use. All arrays are ordered by position. */
   readonly servers: RedisServer[] = [];
   readonly proxies: FaultProxy[] = [];
   readonly #former: { stop(): Promise<void> }[] = [];
-  /** When a server was last without its vote, or will be for now. */
+  /** When each server was last unavailable, or Infinity while it is. */
   readonly #awayAtMs = new Map<RedisServer, number>();
   readonly #replaces: string[] = [];
 
@@ -59,7 +59,7 @@ class Nodes {
     await first.close();
   }
 
-  /** What clients are told that are started from now on. */
+  /** The configuration for clients that start from now on. */
   get spec(): EngineSpec & { kind: "redlock" } {
     const urls = this.proxies.map(({ address }) => `redis://${REDIS_AUTH}${address}`);
     const { maxTtlMs, nodeTimeoutMs } = this.leases;
@@ -99,7 +99,7 @@ class Nodes {
     await sleep(Math.max(0, lastMs + this.awayMs - performance.now()));
   }
 
-  /** The documented way: a new server, and a client that is told which one leaves. The former server runs on. */
+  /** The documented procedure: start a new server, and a client with `replaces`. The former server keeps running. */
   async replace(position: number): Promise<void> {
     const server = await this.#newServer();
     const proxy = await startFaultProxy(server.port);
@@ -145,7 +145,7 @@ class Nodes {
 function restarts(nodes: Nodes): FaultKind[] {
   const one = (name: string, restart: (server: RedisServer) => Promise<void>): FaultKind => ({
     name,
-    // With a majority gone, nobody is served until all may vote again: that is a fault of its own.
+    // Losing a majority stops all grants until the quarantine ends, which is a separate fault.
     possible: () => nodes.away < nodes.minority,
     async run(forMs, dice) {
       const server = dice.pick(nodes.voting());

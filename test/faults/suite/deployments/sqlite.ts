@@ -1,4 +1,4 @@
-/** The SQLite engine: no server; others get in the way of the write lock. */
+/** The SQLite engine. It has no server, so the faults are other programs that hold its write lock. */
 import { readdirSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -18,7 +18,7 @@ export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Dep
   await first.close();
   let other = new DatabaseSync(path, { timeout: 20 });
   const presences = (): string[] => readdirSync(`${path}-presence`);
-  /** Everybody else wants the lock too: where it is not to be had meanwhile, nothing is disturbed. */
+  /** The clients compete for the write lock. If it cannot be acquired in time, no fault is injected. */
   const hold = async (forMs: number, how: string): Promise<void> => {
     for (const endMs = performance.now() + forMs; performance.now() < endMs; await sleep(5)) {
       try {

@@ -1,4 +1,7 @@
-/** An ensemble of three ZooKeeper servers: members are killed, frozen, cut off and restarted in turn; some seeds lose all data. */
+/**
+ * An ensemble of three ZooKeeper servers, whose members are killed, frozen, partitioned and restarted in turn. Some
+ * seeds lose all data.
+ */
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startEnsemble } from "../../../../servers/zookeeper-ensemble.ts";
@@ -25,7 +28,10 @@ const DEFAULTS = { tickTimeMs: 2_000, syncLimit: 5, sessionTimeoutMs: 30_000 };
 const SHORT_TICKS = { tickTimeMs: 500, syncLimit: 4, sessionTimeoutMs: 30_000 };
 const ROOT = "/holdfast";
 const LOW_SESSION_LIMIT_MS = 10_000;
-/** 3 MB of paths, with those that wait: no server could read the end of a session with so many again. */
+/**
+ * 3 MB of paths, including the waiters. A server could not read back the transaction that closes a session with so
+ * many.
+ */
 const HOARD = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
 
 export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {
