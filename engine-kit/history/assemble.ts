@@ -1,8 +1,8 @@
-/** Puts events together: one `Operation` per request, with everything that is known of it. */
+/** Assembles events into one `Operation` per request. */
 import type { Abandoned, AnyEvent, Observed, Ran } from "./event.ts";
 import type { Absence, Disturbance, Eviction, History, Operation, Write } from "./operation.ts";
 
-/** `events` in the order of their time, as `readHistory` returns them. Throws for an event of an unknown request. */
+/** `events` must be in time order, as `readHistory` returns them. Throws for an event of an unknown request. */
 export function assemble(events: readonly AnyEvent[]): History {
   const assembly = new Assembly();
   for (const event of events) assembly.add(event);

@@ -1,17 +1,17 @@
-/** A violation as a time line in text: one line per request, time from left to right. */
+/** Renders a violation as a text timeline, with one line per request and time running from left to right. */
 import { endingOf, holdEndMs, pendingEndMs, type Ending, type History, type Operation } from "./operation.ts";
 import type { Check, Violation } from "./violation.ts";
 
 const WIDTH = 72;
 const MAX_LINES = 12;
-/** How much is shown before and after, as a share of what matters. */
+/** The margin shown before and after the violation, as a fraction of its duration. */
 const BORDER = 0.25;
 
 const END_MARKS: Record<Ending, string> = { released: "R", lost: "L", deadline: "D", killed: "K", open: "=" };
 const LEGEND =
   ". waits   [ granted   = relies on it   R releases   D deadline   L lost   K killed   W write   x refused";
 
-/** The picture, the times of what it shows, and what the letters mean. */
+/** Returns the timeline, the times of its events and a legend. */
 export function draw(history: History, violation: Violation<Check>): string {
   const scale = new Scale(violation);
   const operations = shown(history, violation, scale);
@@ -92,7 +92,7 @@ function line(history: History, operation: Operation, scale: Scale): string {
   return canvas.text;
 }
 
-/** Those concerned, and others of the same name at that time. */
+/** The requests involved, and concurrent ones for the same name. */
 function shown(history: History, { operations }: Violation<Check>, scale: Scale): Operation[] {
   const [first] = operations;
   const others = history.operations.filter(
@@ -109,7 +109,7 @@ function label({ process, token, mode }: Operation): string {
   return `${process} ${mode === "shared" ? "shared " : ""}${token === undefined ? "" : `#${token}`}`.trimEnd();
 }
 
-/** The events of one request in words. */
+/** Describes the events of one request. */
 function account(history: History, operation: Operation): string[] {
   const { requestedAtMs, queuedAtMs, grantedAtMs, untilMs, lost, releasingAtMs, releasedAtMs, refused, killedAtMs } =
     operation;
@@ -134,7 +134,7 @@ function account(history: History, operation: Operation): string[] {
   return told.map(([atMs, what]) => `  ${relative(atMs, history).padStart(12)}  ${label(operation)} ${what}`);
 }
 
-/** Ms since the history began. */
+/** Milliseconds since the start of the history. */
 function relative(atMs: number, { startMs }: History): string {
   return Number.isFinite(atMs) ? `${(atMs - startMs).toFixed(1)} ms` : "…";
 }

@@ -1,4 +1,4 @@
-/** Histories of locks: recorded by any number of processes, checked against the promises of the model. */
+/** Lock histories, which any number of processes record and which are checked against the guarantees. */
 export { checkHistory, countByPromise, type HistoryOptions, type HistoryReport } from "./check.ts";
 export type { StrictOptions } from "./strict/evidence.ts";
 export type { HistoryEvent, Impact, StrictEvent } from "./event.ts";

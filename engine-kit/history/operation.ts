@@ -54,11 +54,11 @@ export interface Write {
   readonly resource: string;
   readonly startedAtMs: number;
   answer: { readonly atMs: number; readonly accepted: boolean } | undefined;
-  /** Its position among the writes that the resource remembers; undefined: not there. */
+  /** Its position among the writes that the resource recorded, or undefined if it is absent. */
   position: number | undefined;
 }
 
-/** A span of time in which something was wrong. */
+/** The time span of a fault. */
 export interface Disturbance {
   readonly what: string;
   readonly fromMs: number;
@@ -78,7 +78,7 @@ export interface History {
   readonly writes: readonly Write[];
   /** The resources that reported their applied writes. */
   readonly resources: ReadonlySet<string>;
-  /** Writes that a resource remembers and this history does not have. */
+  /** Writes that a resource recorded but that this history lacks. */
   readonly unknownWrites: readonly string[];
   readonly disturbances: readonly Disturbance[];
   readonly absences: readonly Absence[];
@@ -93,7 +93,7 @@ export interface History {
   readonly endMs: number;
 }
 
-/** Until when the holder relied on the lock: its deadline, its loss, the beginning of its release, its death. */
+/** When the holder stopped relying on the lock: at its deadline, a loss, the start of its release, or a kill. */
 export function holdEndMs({ untilMs, lost, releasingAtMs, killedAtMs, eviction }: Operation): number {
   // An eviction overrides mutual exclusion after its grace period.
   const evictedAtMs = eviction === undefined ? Infinity : eviction.startedAtMs + eviction.graceMs;

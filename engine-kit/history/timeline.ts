@@ -1,8 +1,8 @@
-/** Spans of time that excuse or delay: a small index over disturbances. */
+/** An index of the time spans in which faults excuse or delay operations. */
 import type { Disturbance, Span } from "./operation.ts";
 
 export class Timeline<T extends Span = Disturbance> {
-  /** By their beginning; `latestEndMs[i]` is the latest end among the first i + 1. */
+  /** Sorted by start. `latestEndMs[i]` is the latest end among the first i + 1 spans. */
   readonly #spans: readonly T[];
   readonly #latestEndMs: number[] = [];
 

@@ -9,7 +9,7 @@ interface Edge {
   readonly operation: Operation;
 }
 
-/** A sweep over the beginnings and ends of the holds of one name: O(n log n) for a bounded number of different limits. */
+/** Sweeps over the starts and ends of one name's holds: O(n log n) for a bounded number of different limits. */
 export function* exclusion(operations: readonly Operation[], broken: Timeline): Generator<Violation> {
   const inside = new Inside();
   for (const { begins, operation, atMs } of edges(operations)) {
@@ -28,11 +28,11 @@ function edges(operations: readonly Operation[]): Edge[] {
   for (const operation of operations) {
     const { grantedAtMs } = operation;
     const endMs = holdEndMs(operation);
-    // A grant that its caller never learned of never was a hold.
+    // A grant that was never delivered to its caller is not a hold.
     if (grantedAtMs === undefined || endMs <= grantedAtMs) continue;
     all.push({ atMs: grantedAtMs, begins: true, operation }, { atMs: endMs, begins: false, operation });
   }
-  // At one instant ends come first: a hold lasts up to its end and not longer.
+  // At the same instant, ends come first, because a hold excludes its end time.
   return all.sort((left, right) => left.atMs - right.atMs || Number(left.begins) - Number(right.begins));
 }
 
@@ -50,7 +50,7 @@ function violation(late: Operation, met: Operation, others: number, atMs: number
 class Inside {
   readonly #exclusive = new Set<Operation>();
   readonly #shared = new Set<Operation>();
-  /** How many of those inside came with each limit. */
+  /** The number of current holders with each limit. */
   readonly #limits = new Map<number, number>();
 
   get size(): number {

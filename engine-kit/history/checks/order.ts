@@ -1,4 +1,4 @@
-/** First come, first served. */
+/** FIFO order. */
 import type { Operation } from "../operation.ts";
 import { describe, type Violation } from "../violation.ts";
 

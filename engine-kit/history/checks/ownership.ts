@@ -3,7 +3,7 @@ import type { Operation } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { describe, duration, type Violation } from "../violation.ts";
 
-/** Clocks of one process are read one after the other. */
+/** The tolerance for two consecutive clock readings of one process. */
 const TOLERANCE_MS = 10;
 /** Losses that were meant to happen: the lock was stolen or evicted, or ended by the holder's own options. */
 const WANTED = new Set(["stolen", "evicted", "max-hold", "closed"]);

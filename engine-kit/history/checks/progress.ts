@@ -1,4 +1,4 @@
-/** L1: a free lock passes on in time and no permit is lost. L5: every request gets an answer. */
+/** L1: a free lock is granted in time, and no permit is lost. L5: every request settles. */
 import { groupBy, holdEndMs, pendingEndMs, type Absence, type History, type Operation } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { duration, type Violation } from "../violation.ts";
@@ -82,7 +82,7 @@ export function present(fromMs: number, toMs: number, absences: readonly Absence
   return spans;
 }
 
-/** Requests and releases that never came back although their process lives on to the end. */
+/** Reports requests and releases that never settled although their process survived. */
 export function* settled({ operations, absences, endMs }: History): Generator<Violation> {
   const away = new Set(absences.filter(({ toMs }) => toMs === Infinity).map(({ process }) => process));
   for (const operation of operations) {

@@ -1,4 +1,4 @@
-/** S3: once a later holder has been at the guarded resource, an earlier one can write no more. */
+/** S3: once a later holder has accessed the fenced resource, an earlier one can no longer write. */
 import type { History, Operation, Write } from "../operation.ts";
 import { describe, type Violation } from "../violation.ts";
 
@@ -26,7 +26,7 @@ function precedes(earlier: Operation, later: Operation): boolean {
   return (earlier.grantedAtMs ?? 0) < (later.grantedAtMs ?? 0);
 }
 
-/** No write is accepted that began after one of a later holder had been. */
+/** No write is accepted if it began after a later holder's write was accepted. */
 function* inRealTime(list: readonly Write[]): Generator<Violation> {
   const accepted = list.filter(({ answer }) => answer?.accepted === true);
   const byAnswer = accepted.toSorted((left, right) => (left.answer?.atMs ?? 0) - (right.answer?.atMs ?? 0));
@@ -43,7 +43,7 @@ function* inRealTime(list: readonly Write[]): Generator<Violation> {
   }
 }
 
-/** In what the resource remembers, no holder writes after a later one, and the guard's answers are true. */
+/** In the resource's own record, no holder writes after a later one, and the fence's responses match that record. */
 function* asRemembered(list: readonly Write[], resource: string): Generator<Violation> {
   const applied = list.filter((each) => each.position !== undefined);
   let latest: Write | undefined;
