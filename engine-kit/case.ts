@@ -46,7 +46,7 @@ export type Covered = (typeof PROMISES)[number] | keyof RequestOptions | (typeof
 
 /** A trait that a case needs. An engine without it must refuse the feature or meet a weaker guarantee. */
 export type NeededTrait =
-  "shared" | "limits" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
+  "shared" | "limits" | "weights" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
 
 export interface Needs {
   readonly traits?: readonly NeededTrait[];
@@ -104,6 +104,7 @@ export interface Case {
 const HAS: Record<NeededTrait, (traits: Traits) => boolean> = {
   shared: (traits) => traits.shared,
   limits: (traits) => traits.limits,
+  weights: (traits) => traits.weights ?? false,
   steal: (traits) => traits.steal,
   minHold: (traits) => traits.minHold,
   handOver: (traits) => traits.handOver ?? false,

@@ -10,7 +10,7 @@ import type { AcquireOptions, HeldLock, LockManager, LockMode, LossReason, Named
 import { LockLostError } from "../src/index.ts";
 
 /** The options that can be sent to a peer: all but the signal. `permits` asks for a semaphore. */
-export type PeerOptions = Omit<AcquireOptions, "signal"> & { readonly permits?: number };
+export type PeerOptions = Omit<AcquireOptions, "signal"> & { readonly permits?: number; readonly weight?: number };
 
 /** A snapshot of a handle's state. */
 export interface Look {

@@ -22,6 +22,7 @@ import { SETTLING } from "./settling.ts";
 import { STARVATION } from "./starvation.ts";
 import { TOKENS } from "./tokens.ts";
 import { WEB_LOCKS } from "./web-locks.ts";
+import { WEIGHTS } from "./weights.ts";
 
 export const CASES: readonly CaseDefinition[] = [
   ...EXCLUSION,
@@ -42,6 +43,7 @@ export const CASES: readonly CaseDefinition[] = [
   ...MUTEX,
   ...READ_WRITE_LOCK,
   ...SEMAPHORE,
+  ...WEIGHTS,
   ...LOCK_SET,
   ...ELECTION,
   ...JOBS,
