@@ -182,6 +182,7 @@ function traitsOf(fair: boolean): Traits {
     fair,
     shared: fair,
     limits: fair,
+    weights: fair,
     // A node can neither jump the queue nor outlive its session.
     steal: false,
     minHold: false,

@@ -132,13 +132,13 @@ async function hasRemoved(remove: () => Promise<unknown>): Promise<boolean> {
 /** `sinceMs` is the time of queueing even for a holder, because the server does not record grants. */
 function entryOf(
   session: LockSession,
-  { mode, limit }: QueueRequest,
+  { mode, limit, weight }: QueueRequest,
   { stat }: NodeData,
   held: boolean,
   data: string,
 ): QueueEntry {
   const { value, ...client } = parseClient(data);
   const token = held ? session.tokenOf(stat.czxid) : null;
-  const entry: QueueEntry = { mode, limit, token, client, sinceMs: stat.ctimeMs, remainingMs: null };
+  const entry: QueueEntry = { mode, limit, weight, token, client, sinceMs: stat.ctimeMs, remainingMs: null };
   return value === undefined ? entry : { ...entry, value };
 }

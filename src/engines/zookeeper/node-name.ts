@@ -17,13 +17,15 @@ export interface QueuedRequest extends QueueRequest {
 
 export type Place = Pick<QueuedRequest, "name" | "sequence">;
 
-const OURS = /^([\w-]{22})-(x|r|s([1-9]\d*))-lock-(-?\d+)$/;
+/** The mode is `x` (exclusive), `r` (reader), `s10` (semaphore) or `w6of10` (weighted), which earlier releases treat as exclusive. */
+const OURS = /^([\w-]{22})-(x|r|(?:s|w([1-9]\d*)of)([1-9]\d*))-lock-(-?\d+)$/;
 /** Other libraries' names end in ten digits. A preceding dash is not a sign, as in Curator's `lock-0000000012`. */
 const OTHERS = /(\d{10})$/;
 
 /** The server appends the sequence. */
-export function namePrefix(requestId: string, { mode, limit }: QueueRequest): string {
-  const letter = mode === "exclusive" ? "x" : limit === Infinity ? "r" : `s${limit}`;
+export function namePrefix(requestId: string, { mode, limit, weight }: QueueRequest): string {
+  const permits = weight === undefined ? `s${limit}` : `w${weight}of${limit}`;
+  const letter = mode === "exclusive" ? "x" : limit === Infinity ? "r" : permits;
   return `${requestId}-${letter}-lock-`;
 }
 
@@ -31,10 +33,12 @@ export function namePrefix(requestId: string, { mode, limit }: QueueRequest): st
 export function parseName(name: string): QueuedRequest | undefined {
   const ours = OURS.exec(name);
   if (ours !== null) {
-    const [, requestId, letter, permits, sequence] = ours;
+    const [, requestId, letter, weight, permits, sequence] = ours;
     const exclusive = letter === "x";
     const limit = exclusive ? 1 : permits === undefined ? Infinity : Number(permits);
-    return { name, requestId, mode: exclusive ? "exclusive" : "shared", limit, sequence: Number(sequence) };
+    const mode = exclusive ? "exclusive" : "shared";
+    const request: QueuedRequest = { name, requestId, mode, limit, sequence: Number(sequence) };
+    return weight === undefined ? request : { ...request, weight: Number(weight) };
   }
   const sequence = OTHERS.exec(name)?.[1];
   if (sequence === undefined) return undefined;

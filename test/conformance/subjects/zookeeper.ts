@@ -30,6 +30,7 @@ export function zookeeperTraits(fair: boolean): Traits {
     fair,
     shared: fair,
     limits: fair,
+    weights: fair,
     steal: false,
     minHold: false,
     handOver: false,
