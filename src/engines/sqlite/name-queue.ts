@@ -7,8 +7,9 @@ import { watched, type QueueRequest } from "../../core/contract/queue.ts";
 import type { Connection } from "./connection.ts";
 import { ROUNDING_MS, type Row } from "./lifetimes.ts";
 import { QueueFront } from "./queue-front.ts";
+import { packValue, type StoredRequest, unpack } from "./weights.ts";
 
-interface Ahead extends QueueRequest {
+interface Ahead extends StoredRequest {
   readonly connection: number;
   readonly endsMs: number;
   readonly ttlMs: number;
@@ -50,26 +51,34 @@ export class NameQueue {
     const first = front.holders[0] ?? front.firstWaiter;
     if (request.steal) {
       for (const row of front.holders) this.#end(row, "stolen");
-      return this.#insertHeld((first?.position ?? 0) - 1, request);
+      return this.#insertHeld((first?.position ?? 0) - 1, request, request.limit);
     }
-    if (front.firstWaiter === undefined && front.summary.admits(request)) {
-      return this.#insertHeld(front.lastHeldPosition + 1, request);
+    const isWeighted = request.weight !== undefined;
+    if (!isWeighted && front.firstWaiter === undefined && front.summary.admits(request)) {
+      return this.#insertHeld(front.lastHeldPosition + 1, request, request.limit);
     }
-    if (!request.wait) return { state: "busy", holder: first && clientOf(first) };
+    const busy: Answer = { state: "busy", holder: first && clientOf(first) };
+    if (!request.wait && (!isWeighted || front.firstWaiter !== undefined)) return busy;
     const last = this.#get("last-position").get(this.#name) as { position: number } | undefined;
     const position = (last?.position ?? 0) + 1;
-    this.#insert(position, request, null, request.pendingTtlMs);
-    return this.#pending(position, request, request);
+    // A weighted request starts with the lowest limit, and settling the queue derives its own.
+    this.#insert(position, request, isWeighted ? 1 : request.limit, null, request.pendingTtlMs);
+    if (!isWeighted) return this.#pending(position, request, request);
+    front.settle();
+    if (request.wait || front.firstWaiter === undefined) return this.#renewAt(position, request);
+    this.#get("delete-request").run(this.#name, position);
+    this.#connection.note(request.requestId, undefined);
+    return busy;
   }
 
-  #insertHeld(position: number, request: LeaseRequest): Answer {
+  #insertHeld(position: number, request: LeaseRequest, limit: number): Answer {
     const token = this.#front.nextToken();
-    this.#insert(position, request, token, request.ttlMs);
+    this.#insert(position, request, limit, token, request.ttlMs);
     return { state: "held", token: BigInt(token), ttlMs: request.ttlMs, from: this.#now };
   }
 
-  #insert(position: number, request: LeaseRequest, token: number | null, leaseMs: number): void {
-    const { requestId, mode, limit, minHoldMs, client, value } = request;
+  #insert(position: number, request: LeaseRequest, limit: number, token: number | null, leaseMs: number): void {
+    const { requestId, mode, minHoldMs, client } = request;
     const ttlMs = Math.ceil(leaseMs) + ROUNDING_MS;
     this.#get("insert-request").run(
       this.#name,
@@ -87,7 +96,7 @@ export class NameQueue {
       client.clientId,
       client.host,
       client.pid,
-      value ?? null,
+      packValue(request),
     );
     this.#connection.note(requestId, { position, isHeld: token !== null });
   }
@@ -120,9 +129,11 @@ export class NameQueue {
       position,
       requestId,
       now,
-    ) as (QueueRequest & { readonly token: number | null }) | undefined;
+    ) as (StoredRequest & { readonly token: number | null }) | undefined;
     if (row === undefined) return this.#gone(requestId);
-    if (row.token === null) return this.#pending(position, { requestId, pendingTtlMs }, row);
+    if (row.token === null) return this.#pending(position, { requestId, pendingTtlMs }, unpack(row));
+    // A client of an earlier release may have removed a weighted request without raising the limits behind it.
+    if (!this.#front.isSettled && unpack(row).weight !== undefined) this.#front.settle();
     if (this.#connection.requests.get(requestId)?.isHeld !== true) {
       this.#connection.note(requestId, { position, isHeld: true });
     }
@@ -193,7 +204,7 @@ export class NameQueue {
     if (kept?.requestId !== "") return { state: "gone", reason: "expired" };
     const { position, mode, limit } = kept;
     this.#get("delete-request").run(this.#name, position);
-    const answer = this.#insertHeld(position, { ...request, mode, limit });
+    const answer = this.#insertHeld(position, { ...request, mode }, limit);
     // The next waiter has to watch another process now.
     this.#passOn(position);
     return answer;
@@ -291,7 +302,7 @@ export class NameQueue {
   #watch(requestId: string, waiter: QueueRequest, nearestFirst: readonly Ahead[]): boolean {
     const { peers, wakeups } = this.#connection;
     const queue = nearestFirst.toReversed();
-    const positions = watched([...queue, waiter], queue.length);
+    const positions = watched([...queue.map(unpack), waiter], queue.length);
     const processes = new Set<number>();
     for (const index of positions.length === 0 ? [queue.length - 1] : positions) {
       const each = queue[index];
@@ -326,13 +337,11 @@ function clientOf({ clientId, host, pid }: Row): Client {
 
 function entryOf(row: Row, leftMs: number, value: string | undefined): QueueEntry {
   return {
-    mode: row.mode,
-    limit: row.limit === Number.MAX_SAFE_INTEGER ? Infinity : row.limit,
+    ...unpack({ mode: row.mode, limit: row.limit === Number.MAX_SAFE_INTEGER ? Infinity : row.limit, value }),
     token: row.token === null ? null : BigInt(row.token),
     client: clientOf(row),
     sinceMs: row.sinceWallMs,
     remainingMs: Math.max(0, leftMs - ROUNDING_MS),
     isReleased: row.requestId === "",
-    value,
   };
 }

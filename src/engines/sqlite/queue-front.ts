@@ -4,6 +4,7 @@ import { HolderSummary, type QueueRequest } from "../../core/contract/queue.ts";
 import { type Lifetimes, ROUNDING_MS, type Row } from "./lifetimes.ts";
 import type { Peers } from "./peers.ts";
 import type { Statements } from "./statements.ts";
+import { deriveLimits } from "./weights.ts";
 
 /** Most operations need only the first rows, so pages start small and double. */
 const FIRST_PAGE_ROWS = 3;
@@ -58,11 +59,13 @@ export class QueueFront {
    * waiter, or else `newcomer`, from being granted.
    */
   settle(newcomer?: QueueRequest): void {
-    for (const precision of ["distance", "rows", "leases"] as const) {
-      this.#settle(precision);
-      const next = this.firstWaiter ?? newcomer;
-      if (!this.#isEstimated || next?.mode !== "shared" || this.summary.admits(next)) break;
-    }
+    do {
+      for (const precision of ["distance", "rows", "leases"] as const) {
+        this.#settle(precision);
+        const next = this.firstWaiter ?? newcomer;
+        if (!this.#isEstimated || next?.mode !== "shared" || this.summary.admits(next)) break;
+      }
+    } while (this.holders[0]?.mode === "shared" && deriveLimits(this.#connection.statements, this.#name));
     if (this.#hasChanged) this.notifyFirstWaiter();
   }
 

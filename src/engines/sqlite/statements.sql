@@ -38,7 +38,8 @@ SELECT request.position, request.request_id AS requestId, request.connection, re
 -- The predecessors of a position, nearest first, except those that have expired or crashed.
 -- Arguments: name, position, now, the caller's boot id (leases of other boots are not comparable), maximum rows.
 SELECT request.connection, request.mode, request.max_holders AS "limit", request.ttl_ms AS ttlMs,
-       max(request.ends_ms, request.hold_ends_ms) AS endsMs, connection.boot
+       max(request.ends_ms, request.hold_ends_ms) AS endsMs, connection.boot,
+       iif(request.mode = 'shared', request.value, NULL) AS value
   FROM request LEFT JOIN connection ON connection.id = request.connection
  WHERE request.name = ? AND request.position < ?
    AND (max(request.ends_ms, request.hold_ends_ms) > ? OR connection.boot IS NOT ?)
@@ -54,6 +55,21 @@ SELECT position, token FROM request WHERE name = ? ORDER BY position DESC LIMIT 
 -- Among holders and waiters. The condition matches the index request_limit. Arguments: name.
 SELECT min(max_holders) AS "limit" FROM request INDEXED BY request_limit
  WHERE name = ? AND mode = 'shared' AND max_holders < 9007199254740991
+
+-- name: last-weighted
+-- The condition matches the index request_weighted. Arguments: name.
+SELECT position FROM request INDEXED BY request_weighted
+ WHERE name = ? AND mode = 'shared' AND value > 'holdfast:weight:' AND value < 'holdfast:weight;'
+ ORDER BY position DESC LIMIT 1
+
+-- name: shared-requests
+-- Arguments: name, last position.
+SELECT position, mode, max_holders AS "limit", value FROM request
+ WHERE name = ? AND position <= ? AND mode = 'shared' ORDER BY position
+
+-- name: set-limit
+-- Arguments: limit, name, position.
+UPDATE request SET max_holders = ? WHERE name = ? AND position = ?
 
 -- name: count-rows
 -- Arguments: name, after position, last position.
@@ -96,7 +112,7 @@ UPDATE request
        ttl_ms = max(ends_ms - ?, iif(token IS NULL, ?, ?)),
        renewals = renewals + 1
  WHERE name = ? AND position = ? AND request_id = ? AND ends_ms > ?
-RETURNING token, mode, max_holders AS "limit"
+RETURNING token, mode, max_holders AS "limit", iif(mode = 'shared', value, NULL) AS value
 
 -- name: own-request
 -- Arguments: name, position, request id.

@@ -13,6 +13,7 @@ const TRAITS: Traits = {
   fair: true,
   shared: true,
   limits: true,
+  weights: true,
   steal: true,
   minHold: true,
   handOver: true,
