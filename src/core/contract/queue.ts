@@ -2,6 +2,14 @@
  * The grant rule. Each name has a FIFO queue, and the held requests are always a prefix of it. The memory, SQLite and
  * ZooKeeper engines use this code, and the Lua and SQL versions are tested against it. It follows the Web Locks API and
  * ZooKeeper's lock recipe.
+ *
+ * Clients of earlier releases know no weights, and only compare the number of holders with the lowest limit. The stores in which
+ * they run their own rule (SQLite, Redis and MySQL) therefore record a derived limit for each weighted request:
+ *
+ *     max(1, lowest permits − Σ (weight − 1)), over the shared requests up to and including it
+ *
+ * Counting holders is then exact. When a request leaves, the limits behind it are too low until they are derived again, but never
+ * too high.
  */
 
 export type LockMode = "exclusive" | "shared";

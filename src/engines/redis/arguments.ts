@@ -20,9 +20,9 @@ export class ArgumentEncoder {
   request(request: LeaseRequest): string {
     const { channel } = this.#wakeups;
     if (this.#previous === undefined || channel !== this.#termsChannel || !haveSameTerms(request, this.#previous)) {
-      const { ttlMs, pendingTtlMs, minHoldMs } = request;
+      const { ttlMs, pendingTtlMs, minHoldMs, weight = 1 } = request;
       const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#rememberMs);
-      const limit = request.mode === "exclusive" ? 0 : Math.min(request.limit, NO_LIMIT);
+      const limit = request.mode === "exclusive" ? 0 : Math.min(request.limit - weight + 1, NO_LIMIT);
       const manner = request.steal ? "s" : request.wait ? "w" : "n";
       this.#terms = ["", ttlMs, expiryMs, minHoldMs, limit, pendingTtlMs, manner, this.client(request)].join("\0");
       this.#previous = request;
@@ -35,9 +35,10 @@ export class ArgumentEncoder {
     return `${requestId}\0${keepsMinHold}\0${this.#wakeups.channel}`;
   }
 
-  /** The channel, the client and its published value. */
-  client({ client: { clientId, host, pid }, value }: LeaseRequest): string {
-    return `${this.#wakeups.channel} ${JSON.stringify(value === undefined ? [clientId, host, pid] : [clientId, host, pid, value])}`;
+  /** The channel, the client, its published value and its weight. */
+  client({ client: { clientId, host, pid }, value, weight, limit }: LeaseRequest): string {
+    const rest = weight !== undefined ? [value ?? null, [weight, limit]] : value !== undefined ? [value] : [];
+    return `${this.#wakeups.channel} ${JSON.stringify([clientId, host, pid, ...rest])}`;
   }
 }
 
@@ -51,6 +52,7 @@ function haveSameTerms(left: LeaseRequest, right: LeaseRequest): boolean {
     left.value === right.value &&
     left.mode === right.mode &&
     left.limit === right.limit &&
+    left.weight === right.weight &&
     left.ttlMs === right.ttlMs &&
     left.pendingTtlMs === right.pendingTtlMs &&
     left.minHoldMs === right.minHoldMs &&

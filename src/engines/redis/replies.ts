@@ -50,6 +50,14 @@ export function readAnswers(reply: unknown, count: number, events: StoreEvents):
   return reply.slice(0, count);
 }
 
+type Description = [
+  clientId: string,
+  host: string,
+  pid: number,
+  value?: string | null,
+  weighted?: [weight: number, permits: number],
+];
+
 const FIELDS_PER_REQUEST = 5;
 
 /** The requests of a queue, from the answer of inspect.lua. */
@@ -62,7 +70,7 @@ export function toQueue(fields: readonly unknown[]): QueueEntry[] {
 function toEntry(fields: readonly string[]): QueueEntry {
   const [token = "0", limit = "0", sinceMicros = "0", remainingMs = "0", channelAndClient = ""] = fields;
   const description = channelAndClient.slice(channelAndClient.indexOf(" ") + 1);
-  const [clientId, host, pid, value] = JSON.parse(description) as [string, string, number, string | undefined];
+  const [clientId, host, pid, value, weighted] = JSON.parse(description) as Description;
   return {
     mode: limit === "0" ? "exclusive" : "shared",
     limit: limit === "0" ? 1 : Number(limit) >= NO_LIMIT ? Infinity : Number(limit),
@@ -71,6 +79,7 @@ function toEntry(fields: readonly string[]): QueueEntry {
     sinceMs: Number(sinceMicros) / 1000,
     remainingMs: Number(remainingMs),
     isReleased: channelAndClient.startsWith(" "),
-    ...(value === undefined ? {} : { value }),
+    ...(typeof value === "string" ? { value } : {}),
+    ...(weighted && { weight: weighted[0], limit: weighted[1] }),
   };
 }

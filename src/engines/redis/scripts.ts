@@ -26,6 +26,7 @@ const INSPECT = readFileSync(new URL("./scripts/inspect.lua", import.meta.url), 
 const STORAGE = readFileSync(new URL("./scripts/queue/storage.lua", import.meta.url), "utf8");
 const WAKEUPS = readFileSync(new URL("./scripts/queue/wakeups.lua", import.meta.url), "utf8");
 const FORMAT_1 = readFileSync(new URL("./scripts/queue/format-1.lua", import.meta.url), "utf8");
+const WEIGHTS = readFileSync(new URL("./scripts/queue/weights.lua", import.meta.url), "utf8");
 const RULE = readFileSync(new URL("./scripts/queue/rule.lua", import.meta.url), "utf8");
 
 export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.lua", import.meta.url), "utf8"));
@@ -34,7 +35,7 @@ export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.
 export function loadScripts({ rememberMs, cluster }: ScriptSettings): Scripts {
   // REMEMBER_MS is a string, which Lua takes for a number where it calculates. Redis is slow to write numbers as text.
   const settings = `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n`;
-  const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + RULE;
+  const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + WEIGHTS + RULE;
   const create = (text: string): Script => createScript(settings + text.replace(/-- include: queue$/m, () => queue));
   return {
     request: create(REQUEST),

@@ -48,6 +48,7 @@ export class RedisStore implements LeaseStore {
       fair: true,
       shared: true,
       limits: true,
+      weights: true,
       steal: true,
       minHold: true,
       handOver: true,

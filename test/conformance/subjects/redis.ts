@@ -20,6 +20,7 @@ export const REDIS_TRAITS: Traits = {
   fair: true,
   shared: true,
   limits: true,
+  weights: true,
   steal: true,
   minHold: true,
   handOver: true,

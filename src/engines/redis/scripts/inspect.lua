@@ -18,10 +18,7 @@ local function listRequests()
   for _, request in ipairs(holder and holder.token > 0 and { holder } or allRequests()) do
     if request.token > 0 or request.token == 0 and ARGV[2] == 'q' then list[#list + 1] = request end
   end
-  table.sort(list, function(a, b)
-    if a.token > 0 and b.token > 0 then return a.token < b.token end
-    return a.token > 0 or b.token == 0 and a.position < b.position
-  end)
+  table.sort(list, isAhead)
   for _, r in ipairs(list) do
     for _, number in ipairs({ r.token, r.limit, r.since, math.ceil((endOf(r) - now) / 1000) }) do
       entries[#entries + 1] = string.format('%.0f', number)

@@ -6,7 +6,7 @@
 --            TTL in ms once held
 --            expiry of the key in ms if the name is free
 --            minimum hold in ms
---            limit (0: exclusive)
+--            limit (0: exclusive); for a weighted request, the limit that it has alone
 --            TTL in ms while pending
 --            'w' wait, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
@@ -60,6 +60,11 @@ local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
   if known and known.token >= 0 then return renewRequest(known, ttl, pendingTtl) end
   if manner == 's' then stealLock() end
   if queue.isReadOnly then return (manner == 'n' and 'b' or POLL_READ_ONLY) .. holderText() end
+  if isWeighted(client) then
+    -- A limit of 1 is always safe, and exact behind another such limit. That saves reading a long queue.
+    local last = queue.waiting > 0 and findPending(queue.nextPosition - 1, NEVER)
+    limit = last and last.limit == 1 and isWeighted(last.client) and 1 or deriveLimits(client)
+  end
   local request = {
     id = id, token = 0, ends = now + ttl * 1000, since = now, minHold = minHold, limit = limit, position = 0,
     client = client,
@@ -84,6 +89,7 @@ for _, n in ipairs(others) do
   openQueue(KEYS[n], #KEYS == 1 and state)
   bringUpToDate()
   answers[n] = addRequest(id, client, tonumber(ttl), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner)
+  if queue.hasStaleLimits or isWeighted(client) then grantWaiting() end
   saveQueue()
 end
 return reply(answers)

@@ -71,6 +71,7 @@ end
 -- Grants eligible waiters in order and wakes them. Up to 32 waiters may overtake one whose process is no longer
 -- subscribed. If none of them is subscribed either, the first waiter is granted.
 local function grantWaiting()
+  if queue.hasStaleLimits then deriveLimits() end
   local granted = false
   while queue.waiting > 0 and queue.limit > 0 and not queue.isReadOnly do
     local first = findPending(queue.firstPosition, NEVER)
@@ -85,6 +86,7 @@ local function grantWaiting()
     wake(request, string.format('g%.0f ', request.token) .. request.id)
     granted = true
   end
+  queue.hasStaleLimits = nil -- a grant removes a waiter, but not its weight
   if granted then wakeFirstWaiter() end
 end
 

@@ -18,7 +18,7 @@
 --   limit     the maximum number of concurrent holders; 0: exclusive
 --   position  in the queue, 0 unless pending; below 0: the call of evict.lua that has ended the request
 --   client    the channel of its process, a space, and the description of the client; without the channel when only minHold
---             keeps the hold
+--             keeps the hold. The description of a weighted request ends with `[WEIGHT,PERMITS]]`.
 --
 -- The including script defines `now` and `callerChannel`; REMEMBER_MS and IN_CLUSTER are prepended. The code
 -- has few functions on purpose: a script recreates all of them on every run.
@@ -47,7 +47,18 @@ local function putRequest(request)
   queue.changes[request.id] = request
 end
 
+local function isWeighted(client)
+  return string.byte(client, -2) == 93 -- ']'
+end
+
+-- The order of the queue: holders by their tokens, then waiters.
+local function isAhead(a, b)
+  if a.token > 0 and b.token > 0 then return a.token < b.token end
+  return a.token > 0 or b.token == 0 and a.position < b.position
+end
+
 local function deleteRequest(request)
+  if isWeighted(request.client) then queue.hasStaleLimits = true end
   queue.requests[request.id] = false
   queue.changes[request.id] = false
 end
@@ -90,6 +101,14 @@ local function findPending(from, to)
   end
 end
 
+local function countLimit(limit)
+  if limit < queue.limit then
+    queue.limit, queue.limitHolders = limit, 1
+  elseif limit == queue.limit then
+    queue.limitHolders = queue.limitHolders + 1
+  end
+end
+
 -- Adds a request to the numbers of the queue.
 local function countRequest(request)
   if request.token > 0 then
@@ -98,11 +117,7 @@ local function countRequest(request)
     if string.byte(request.client) == 32 then queue.keptHolds = queue.keptHolds + 1 end
     queue.holderId = request.id
     queue.holder = #request.client < MAX_HOLDER_BYTES and request.client or ''
-    if request.limit < queue.limit then
-      queue.limit, queue.limitHolders = request.limit, 1
-    elseif request.limit == queue.limit then
-      queue.limitHolders = queue.limitHolders + 1
-    end
+    countLimit(request.limit)
     return
   end
   queue.otherEnd = min(queue.otherEnd, request.ends)
