@@ -2,7 +2,7 @@
  * Moves the wall clock of one process, while it runs. Loaded with LD_PRELOAD.
  *
  * CLOCKSHIM_FILE names a file of eight bytes: a native 64-bit count of nanoseconds that is added to CLOCK_REALTIME.
- * The file is mapped, so whoever writes it moves the clock at once. Monotonic clocks stay true.
+ * The file is mapped, so a write to it moves the clock immediately. Monotonic clocks are unaffected.
  *
  * Nothing here may allocate or call the C library's own clock: the allocator of redis-server reads the clock while it
  * sets itself up, which is how general clock fakers deadlock it.

@@ -170,7 +170,7 @@ const inTime: CaseDefinition[] = [
       const count = async (what: string): Promise<number> =>
         (await readFile(file, "utf8").catch(() => "")).split(what).length - 1;
       await peer.workUntilTold(stage.name, file);
-      await eventually(stage.hangMs, "work under way", async () => (await count("end")) > 2);
+      await eventually(stage.hangMs, "running callbacks", async () => (await count("end")) > 2);
       process.kill(peer.pid, "SIGTERM");
       const next = within(stage.hangMs, "the next holder", other.acquire(stage.name));
       assert.equal(await within(stage.hangMs, "the end of the process", peer.exited), null, "a signal ends it");

@@ -48,7 +48,7 @@ export const HANDLE: readonly CaseDefinition[] = [
       const locks = await stage.connect();
       const lock = await locks.acquire(stage.name);
       const releasing = lock.release();
-      assert.equal(lock.isHeld(), false, "held while its release is under way");
+      assert.equal(lock.isHeld(), false, "held while its release is in flight");
       await releasing;
       assert.equal(lock.isHeld(), false);
       assert.equal(lock.remainingMs(), 0);

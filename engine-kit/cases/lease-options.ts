@@ -325,7 +325,7 @@ const minHold: CaseDefinition[] = [
         await releasing;
         if (lock !== null) {
           await lock.release();
-          assert.ok(await left.evict(stage.name, lock.token), "a minimum hold can be evicted by hand");
+          assert.ok(await left.evict(stage.name, lock.token), "a minimum hold can be evicted manually");
         }
         await stage.gone(left, stage.takeoverMs);
       }

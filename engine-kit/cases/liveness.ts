@@ -141,7 +141,7 @@ export const LIVENESS: readonly CaseDefinition[] = [
       const requests = Array.from({ length: 4 }, () => locks.request(stage.name, () => pause(1)));
       await pause(50);
       for (const peer of peers) await peer.kill();
-      await within(3 * stage.takeoverMs, "everybody else", Promise.all(requests));
+      await within(3 * stage.takeoverMs, "the other requests", Promise.all(requests));
       await stage.gone(locks);
     },
   },

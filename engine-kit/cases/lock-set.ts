@@ -35,7 +35,7 @@ export const LOCK_SET: readonly CaseDefinition[] = [
       const busy = await other.acquire(c);
       const error = await within(
         stage.hangMs,
-        "the time-out",
+        "the timeout",
         rejection(locks.acquireAll([a, b, c], { waitMs: 1_500 })),
       );
       assert.ok(error instanceof LockTimeoutError);

@@ -43,14 +43,14 @@ export const MUTEX: readonly CaseDefinition[] = [
       const nested = mutex.request(async (outer) => {
         const token = await mutex.request((inner) => inner.token);
         assert.equal(token, outer.token);
-        assert.equal(await other.tryAcquire(stage.name), null, "given back by the inner one");
+        assert.equal(await other.tryAcquire(stage.name), null, "released by the inner request");
         await Promise.all([branch("left"), branch("right")]);
         assert.ok(outer.isHeld());
       });
       await within(stage.hangMs, "nested requests", nested);
       assert.deepEqual(order, ["left in", "left out", "right in", "right out"]);
       const next = await other.tryAcquire(stage.name);
-      assert.ok(next, "not given back at the end");
+      assert.ok(next, "not released at the end");
       await next.release();
     },
   },

@@ -124,7 +124,7 @@ const waitAndSignal: CaseDefinition[] = [
       const [left, right] = await Promise.all([stage.connect(), stage.connect({ ttlMs })]);
       const holder = await left.acquire(stage.name);
       const waiting = right.acquire(stage.name);
-      await stillPending(ttlMs * 1.4, "waiting for ever", waiting);
+      await stillPending(ttlMs * 1.4, "the unbounded wait", waiting);
       await holder.release();
       await (await within(stage.hangMs, "the waiter", waiting)).release();
     },

@@ -107,7 +107,7 @@ export const SETTLING: readonly CaseDefinition[] = [
         rejection(left.acquire(stage.name, { waitMs: WAIT_MS })),
       );
       assert.ok(error instanceof LockTimeoutError || error instanceof EngineUnavailableError, String(error));
-      assert.doesNotMatch(error.message, / ms$/, "the time-out looks as if others held the lock");
+      assert.doesNotMatch(error.message, / ms$/, "the timeout looks as if others held the lock");
       await thaw();
       const lock = await within(stage.takeoverMs + stage.lateMs, "the next request", right.acquire(stage.name));
       await lock.release();
@@ -216,7 +216,7 @@ export const SETTLING: readonly CaseDefinition[] = [
       const thaw = await stage.freeze();
       const fresh = rejection(locks.acquire(`${stage.name} fresh`, { signal: controller.signal }));
       const timingOut = rejection(locks.acquire(stage.name, { waitMs: WAIT_MS }));
-      const answer = await within(WAIT_MS + stage.lateMs, "a time-out while frozen", timingOut);
+      const answer = await within(WAIT_MS + stage.lateMs, "a timeout while frozen", timingOut);
       assert.ok(answer instanceof LockTimeoutError || answer instanceof EngineUnavailableError, String(answer));
       const reason = new Error("enough");
       controller.abort(reason);

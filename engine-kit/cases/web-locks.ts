@@ -92,7 +92,7 @@ const scoped: CaseDefinition[] = [
         const requests = managers.flatMap((locks) =>
           Array.from({ length: 4 }, () => locks.request(stage.name, () => void served++)),
         );
-        await within(2 * stage.hangMs, "everybody", Promise.all(requests));
+        await within(2 * stage.hangMs, "all requests", Promise.all(requests));
         assert.equal(served, 8);
       },
     },

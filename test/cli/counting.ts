@@ -68,7 +68,7 @@ export async function count(counting: Counting): Promise<Counted> {
   const inFile = new Set(written);
   for (const token of tally.done) assert(inFile.has(token), `the increment under token ${token} was lost`);
   const begun = new Set(tally.begun);
-  for (const token of written) assert(begun.has(token), `nobody began with token ${token}`);
+  for (const token of written) assert(begun.has(token), `no run began with token ${token}`);
   const overlaps = join(directory, "overlaps");
   assert(!existsSync(overlaps), `ran beside another: ${existsSync(overlaps) ? readFileSync(overlaps, "utf8") : ""}`);
   return { number: Number(first), kills: tally.kills, handOffs: tally.handOffs };

@@ -104,10 +104,10 @@ test("a --url with a secret is hidden from ps while COMMAND runs", async () => {
     "echo $$; sleep 60",
   ]);
   const command = await run.commandPid();
-  const everybody = [run.pid, ...childrenOf(run.pid).map(({ pid }) => pid)];
-  assert.equal(everybody.length, 3);
-  for (const pid of everybody) assert.doesNotMatch(readFileSync(`/proc/${pid}/cmdline`, "utf8"), /s3cr3tword/);
-  assert(everybody.includes(command));
+  const pids = [run.pid, ...childrenOf(run.pid).map(({ pid }) => pid)];
+  assert.equal(pids.length, 3);
+  for (const pid of pids) assert.doesNotMatch(readFileSync(`/proc/${pid}/cmdline`, "utf8"), /s3cr3tword/);
+  assert(pids.includes(command));
   run.child.kill("SIGTERM");
   assert.equal((await run.finished).signal, "SIGTERM");
   assert(!existsSync(path));

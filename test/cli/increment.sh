@@ -1,6 +1,6 @@
-# Adds one to the number in $1/count, slowly enough to be caught in the act. The file holds the number and, one a line, the
-# tokens under which it grew; it is replaced by rename, so a number without its token cannot be. $2: seconds of work.
-# Nobody may run beside it: whoever does, or any process that a former one has left, holds the lock on $1/inside.
+# Increments the number in $1/count, slowly enough to be killed midway. The file holds the number and, one per line, the
+# token of each increment. It is replaced by rename, so the two always agree. $2: seconds of work.
+# An overlapping run, or a process left by an earlier one, is detected because it holds the lock on $1/inside.
 exec 9>>"$1/inside"
 flock -n 9 || echo "$HOLDFAST_TOKEN" >>"$1/overlaps"
 echo "begins $$ $HOLDFAST_TOKEN"

@@ -390,7 +390,7 @@ export const storing = (Wrong: new (store: LeaseStore) => LeaseStore) => (store:
 
 export const WRONG_ENGINES: readonly WrongEngine[] = [
   {
-    mistake: "everybody is granted at once",
+    mistake: "all requests are granted at once",
     store: storing(NoExclusion),
     caughtBy: ["S1/connections", "S1/processes", "S1/readers-and-writers", "acquireAll/circle"],
   },
@@ -400,7 +400,7 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     caughtBy: ["S1/readers-and-writers"],
   },
   {
-    mistake: "the lease is never over for its holder",
+    mistake: "the lease never expires for its holder",
     engine: granting((grant) =>
       grantThrough(grant, {
         lease: () => ({ ...grant.lease(), from: instant(systemClock) }),
@@ -413,17 +413,17 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
   { mistake: "one token for all", store: storing(SameToken), caughtBy: ["S2/grant-order", "S2/readers"] },
   { mistake: "tokens fall", store: storing(DecreasingTokens), caughtBy: ["S2/again-and-again", "S3/late-write"] },
   {
-    mistake: "release without a look at the request id",
+    mistake: "a release ignores the request id",
     store: storing(ReleasesAnyHolder),
     caughtBy: ["S4/release-crosses-eviction", "L4/lost-reply-to-a-release"],
   },
   {
-    mistake: "renewal without a look at the request id",
+    mistake: "a renewal ignores the request id",
     store: storing(RenewsAnyHolder),
     caughtBy: ["S4/renew-after-loss"],
   },
   {
-    mistake: "a grant is handed over late",
+    mistake: "a grant is delivered late",
     engine: granting(async (grant, spec) => {
       await sleep(systemClock, spec.wait && spec.ttlMs < LONG_TTL_MS ? 1.2 * spec.ttlMs : 0);
       return grant;
@@ -435,26 +435,26 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     store: storing(NeverExpires),
     caughtBy: ["L1/killed-holder", "L1/killed-waiter"],
   },
-  { mistake: "grants are told by wake-ups alone", store: storing(WakeupsOnly), caughtBy: ["L2/lost-wakeups"] },
-  { mistake: "waiters ask all the time", store: storing(PollsConstantly), caughtBy: ["L2/no-polling"] },
+  { mistake: "grants are reported only by wake-ups", store: storing(WakeupsOnly), caughtBy: ["L2/lost-wakeups"] },
+  { mistake: "waiters poll constantly", store: storing(PollsConstantly), caughtBy: ["L2/no-polling"] },
   { mistake: "no wake-ups", store: storing(WithoutWakeups), caughtBy: ["L2/prompt", "evict/notified-within-grace"] },
   {
-    mistake: "a request that gave up stays in the queue",
+    mistake: "a canceled request stays in the queue",
     store: storing(Orphans),
     caughtBy: ["L3/time-out", "L3/abort", "L3/frozen", "L3/aborts-that-cross-grants"],
   },
   {
-    mistake: "an abort is not heard",
+    mistake: "an abort is ignored",
     engine: (engine) => engineThrough(engine, (spec) => engine.request(spec)),
     caughtBy: ["L3/abort", "L5/frozen-wait", "signal/reason", "waitMs/over"],
   },
   {
-    mistake: "asking twice is two requests",
+    mistake: "a retry creates a second request",
     store: storing(NewOwnerEachTime),
     caughtBy: ["L4/lost-reply-to-a-request"],
   },
   {
-    mistake: "no queue: whoever asks at the right moment has it",
+    mistake: "no queue: the first request after a release wins",
     store: storing(Polls),
     caughtBy: ["request/fifo", "query/held-and-pending", "L2/no-polling"],
   },
@@ -464,12 +464,12 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     caughtBy: ["minHoldMs/released-early", "minHoldMs/exit"],
   },
   {
-    mistake: "a grant that nobody got keeps its minimum hold",
+    mistake: "an undelivered grant keeps its minimum hold",
     store: storing(AlwaysMinimumHold),
     caughtBy: ["minHoldMs/undelivered"],
   },
   {
-    mistake: "a try that fails stays in the queue",
+    mistake: "a failed attempt stays in the queue",
     store: storing(TriesWait),
     caughtBy: ["L3/try"],
   },

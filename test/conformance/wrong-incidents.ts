@@ -175,19 +175,19 @@ export const WRONG_INCIDENTS: readonly WrongEngine[] = [
   },
   { mistake: "a reader renews all readers", store: storing(RenewsAllOfAName), caughtBy: ["L1/killed-reader"] },
   {
-    mistake: "a release that fails is forgotten",
+    mistake: "a failed release is not retried",
     store: storing(DropsFailedReleases),
     caughtBy: ["L4/cut-releases"],
   },
   { mistake: "a release that does nothing", store: storing(NeverReleases), caughtBy: ["maxHoldMs/lost"] },
-  { mistake: "a grant that nobody takes is kept", store: storing(NeverWithdraws), caughtBy: ["handOver/closing"] },
+  { mistake: "an unclaimed grant is kept", store: storing(NeverWithdraws), caughtBy: ["handOver/closing"] },
   {
     mistake: "a late renewal queues the request again",
     store: storing(RecreatesOnRenewal),
     caughtBy: ["handle/late-renewal"],
   },
-  { mistake: "renewals go on after the release", store: storing(RenewsReleased), caughtBy: ["handle/renewals-end"] },
-  { mistake: "a lapsed waiter is not told", store: storing(KeepsExpiredWaiters), caughtBy: ["L5/lapsed-waiter"] },
+  { mistake: "renewals continue after the release", store: storing(RenewsReleased), caughtBy: ["handle/renewals-end"] },
+  { mistake: "an expired waiter is not notified", store: storing(KeepsExpiredWaiters), caughtBy: ["L5/lapsed-waiter"] },
   {
     mistake: "a semaphore's waiter waits for all holders",
     store: storing(WaitsForAllPermits),
@@ -238,7 +238,7 @@ export const WRONG_INCIDENTS: readonly WrongEngine[] = [
     caughtBy: ["L1/drifted-clocks"],
   },
   {
-    mistake: "a lock that was handed over is everybody's who knows it",
+    mistake: "a transferred lock can be taken over repeatedly",
     store: storing(TakenOverByAll),
     caughtBy: ["handOver/once", "handOver/race"],
   },

@@ -1,4 +1,4 @@
-/** Every example of the documentation compiles, and runs to its end. */
+/** Every example in the documentation compiles and runs to completion. */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import { MAIN } from "../built.ts";
 import { addressed, allExamples, asProgram, needsUsing, ROOT, type Example } from "./examples.ts";
 
 const execute = promisify(execFile);
-/** An example that takes longer hangs. */
+/** An example that takes longer is considered hung. */
 const RUN_TIMEOUT_MS = 60_000;
 const HAS_USING = Number(process.versions.node.split(".")[0]) >= 24;
 
@@ -24,13 +24,13 @@ mkdirSync(join(ROOT, ".examples"), { recursive: true });
 const directory = mkdtempSync(join(ROOT, ".examples", "run-"));
 const fileOf = ({ where, language }: Example, extension: string = language): string =>
   join(directory, `${where.replaceAll(/[^a-z0-9]+/gi, "-")}.${extension}`);
-/** Stands for the installed command. */
+/** Replaces the installed command. */
 const COMMAND = `#!/bin/sh\nexec '${process.execPath}' '${MAIN}' "$@"\n`;
 
 let stops: (() => Promise<void>)[] = [];
 let servers: Record<string, string> = {};
 
-/** What examples write for the servers of their readers. */
+/** Maps the server addresses in the examples to those of the private servers. */
 function addresses(redis: RedisServer, mariadb: MariadbServer, postgres: PostgresServer, zookeeper: ZooKeeperServer) {
   return {
     "redis://localhost:6379": redis.url,
@@ -57,7 +57,7 @@ before(async () => {
   ]);
   stops.push(...quorum.map((server) => () => server.stop()));
   quorum.forEach(({ url }, index) => {
-    // New servers, and nobody can hold a lock of theirs.
+    // The servers are new, so they hold no locks.
     servers[`redis://${"abc"[index]}:6379`] = index === 2 ? `${url}?bootstrap=true` : url;
   });
   for (const example of examples) {
@@ -81,7 +81,7 @@ test("there are examples", () => {
   assert.ok(examples.length > 0);
 });
 
-test("every example compiles, strictly", () => {
+test("every example compiles in strict mode", () => {
   const compiled = examples.filter((each) => each.language === "ts" && each.treatment !== "text only");
   const config = {
     extends: join(ROOT, "tsconfig.json"),
@@ -95,7 +95,7 @@ test("every example compiles, strictly", () => {
   assert.equal(status, 0, stdout);
 });
 
-void describe("every example runs to its end", { concurrency: 2 }, () => {
+void describe("every example runs to completion", { concurrency: 2 }, () => {
   for (const example of examples) {
     void test(example.where, { timeout: 2 * RUN_TIMEOUT_MS }, async (context) => {
       if (example.treatment !== "run") {
@@ -107,7 +107,7 @@ void describe("every example runs to its end", { concurrency: 2 }, () => {
         return;
       }
       const cwd = mkdtempSync(join(directory, "cwd-"));
-      writeFileSync(join(cwd, "report.js"), 'console.log("the report");'); // what readers have
+      writeFileSync(join(cwd, "report.js"), 'console.log("the report");'); // the script that the examples refer to
       const [command, file] =
         example.language === "ts" ? [process.execPath, fileOf(example, "js")] : ["sh", fileOf(example)];
       const env = { ...process.env, PATH: `${directory}:${process.env["PATH"]}`, XDG_STATE_HOME: cwd };

@@ -1,10 +1,10 @@
 /**
- * The examples of the documentation: every ```ts block of README.md and docs/, as a program of its own, and every ```sh block
- * that begins with `#!` or runs `holdfast`, as a script.
+ * Extracts the documentation's examples. Every ```ts block of README.md and docs/ becomes a program, and every ```sh
+ * block that begins with `#!` or runs `holdfast` becomes a script.
  *
- * A block that cannot be run says why in a comment just above it: `<!-- example: types only: REASON -->` (compiled, not
- * run) or `<!-- example: text only: REASON -->` (an excerpt). `<!-- example: connected -->` stands above those of docstrings that begin
- * with `locks`.
+ * A block that cannot run gives the reason in a comment above it: `<!-- example: types only: REASON -->` (compiled
+ * only) or `<!-- example: text only: REASON -->` (an excerpt). `<!-- example: connected -->` provides `locks` to an
+ * example that does not connect.
  */
 import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -54,13 +54,13 @@ export function allExamples(): Example[] {
   return DOCUMENTS.flatMap((pattern) => globSync(pattern, { cwd: ROOT }).sort()).flatMap(examplesOf);
 }
 
-/** The source that a name of the package stands for. */
+/** Maps each import specifier of the package to its source file. */
 const SOURCES = new Map([
   ["holdfast-engine-kit", "engine-kit/index.ts"],
   ...entryPoints().map(({ name, module }) => [name, `src/${module}.ts`] as const),
 ]);
 
-/** Imports of the package become imports of its source, and addresses of servers those of private ones. */
+/** Redirects the package's imports to its source, and server addresses to the private servers. */
 export function asProgram(code: string, servers: Readonly<Record<string, string>> = {}): string {
   const resolved = code.replaceAll(
     /(\bfrom\s+|\bimport\s*\(\s*)"(holdfast[^"]*)"/g,

@@ -1,4 +1,4 @@
-/** The pages of the documentation: links lead somewhere, every error and warning is explained. */
+/** Checks the documentation's links and structure, and that every error and warning is explained. */
 import assert from "node:assert/strict";
 import { existsSync, globSync, readFileSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
@@ -8,7 +8,7 @@ const ROOT = join(import.meta.dirname, "../..");
 const pages = globSync(["*.md", "docs/**/*.md", "examples/*.md"], { cwd: ROOT });
 const read = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
-/** As GitHub makes them: lower case, without punctuation, dashes for spaces. */
+/** Derives anchors as GitHub does: lower case, without punctuation, and with dashes for spaces. */
 function anchorsOf(text: string): string[] {
   return [...text.replaceAll(/^```[\s\S]*?^```/gm, "").matchAll(/^#{1,6} (.+)$/gm)].map(([, title = ""]) =>
     title
@@ -43,7 +43,7 @@ test("every page can be reached from the README", () => {
     for (const [, link = ""] of read(page).matchAll(/\]\(([^)#\s]+)[^)]*\)/g)) {
       const target = relative(ROOT, resolve(ROOT, dirname(page), link));
       if (target.endsWith(".md")) visit(target);
-      // A link to a folder shows all that is in it.
+      // A link to a directory reaches all of its pages.
       else pages.filter((each) => dirname(each) === target).forEach(visit);
     }
   };

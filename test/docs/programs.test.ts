@@ -1,4 +1,4 @@
-/** The programs in `examples/` compile, and print what their last lines say. */
+/** The programs in `examples/` compile, and print the output shown in their final comment. */
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -26,7 +26,7 @@ before(() => {
 });
 after(() => rmSync(directory, { recursive: true, force: true }));
 
-test("they compile", () => {
+test("the example programs compile", () => {
   const config = {
     extends: join(ROOT, "tsconfig.json"),
     compilerOptions: { allowJs: true, checkJs: true, noImplicitAny: false, rewriteRelativeImportExtensions: false },
@@ -39,7 +39,7 @@ test("they compile", () => {
   assert.equal(status, 0, stdout);
 });
 
-void describe("they print what they say", { concurrency: 2 }, () => {
+void describe("the example programs print their documented output", { concurrency: 2 }, () => {
   for (const program of programs) {
     void test(program, async () => {
       const [, promised = ""] = readFileSync(join(ROOT, program), "utf8").split(/^(?:\/\/|#) Prints:\n/m);
@@ -51,7 +51,7 @@ void describe("they print what they say", { concurrency: 2 }, () => {
   }
 });
 
-test("the page lists them all", () => {
+test("examples/README.md lists every program", () => {
   const page = readFileSync(join(ROOT, "examples/README.md"), "utf8");
   assert.deepEqual(
     programs.filter((program) => !page.includes(`(${basename(program)})`)),

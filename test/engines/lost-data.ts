@@ -69,5 +69,5 @@ export async function deleteName(clients: readonly LockManager[], deleteRow: () 
   const others = clients.map((locks) => locks.request("cleared", { ttlMs: TTL_MS }, () => pause(10)));
   await pause(100);
   await Promise.all([held.release(), another.release()]);
-  await within(HANG_MS, "everybody", Promise.all([...others, waiting.then((lock) => lock.release())]));
+  await within(HANG_MS, "all requests", Promise.all([...others, waiting.then((lock) => lock.release())]));
 }

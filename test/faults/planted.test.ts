@@ -70,7 +70,7 @@ const PLANTED: readonly Planted[] = [
     own: ownRedis,
   },
   {
-    what: "Redis, look first, then set",
+    what: "Redis, a check followed by a set",
     play: scenes.twoLook,
     caught: ["S1"],
     plant: async (servers, owner, doors) => new LooksFirst(servers.redis.port, owner, 10 * TTL_MS, doors),
@@ -84,7 +84,7 @@ const PLANTED: readonly Planted[] = [
     own: ownZooKeeper,
   },
   {
-    what: "ZooKeeper, the end of the one in front taken for one's turn",
+    what: "ZooKeeper, a predecessor's deletion mistaken for a grant",
     play: scenes.deadWaiter,
     caught: ["S1"],
     plant: (servers, owner) => TrustsItsPredecessor.connect(servers.zookeeper.address, owner),

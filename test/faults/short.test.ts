@@ -16,7 +16,7 @@ const FURTHER = process.env["HOLDFAST_ALL"] === "1" ? [] : ["redis-cluster", "re
 const ENGINES = Object.keys(DEPLOYMENTS).filter((engine) => ![...LONG, ...FURTHER].includes(engine));
 const FAULT_SECONDS = 4;
 /** Shows that the workloads ran. A slow machine grants 30 locks, and a fast one hundreds. */
-const FEWEST_GRANTS = 10;
+const MIN_GRANTS = 10;
 
 for (const engine of FURTHER) console.log(`only in npm run test:all: faults of ${engine}`);
 
@@ -30,7 +30,7 @@ void describe("faults", { concurrency: 1 }, () => {
         { violations: {}, complaints: [] },
         text,
       );
-      assert.ok(result.grants >= FEWEST_GRANTS, `only ${result.grants} grants\n${text}`);
+      assert.ok(result.grants >= MIN_GRANTS, `only ${result.grants} grants\n${text}`);
       if (!["memory", "sqlite"].includes(engine)) {
         for (const kind of [/frozen/, /restart|killed and/]) assert.match(Object.keys(result.faults).join(), kind);
       }

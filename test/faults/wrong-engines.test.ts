@@ -8,14 +8,14 @@ import { runFaults } from "./suite/run.ts";
 
 /** Keyed by the guarantee that the run must report as violated. "complaints" means a leak or a hang. */
 const NOTICED: Readonly<Record<string, string>> = {
-  "everybody is granted at once": "S1",
+  "all requests are granted at once": "S1",
   "readers do not see writers": "S1",
-  "the lease is never over for its holder": "S1",
+  "the lease never expires for its holder": "S1",
   "one token for all": "S2",
   "tokens fall": "S2",
-  "release without a look at the request id": "S1",
+  "a release ignores the request id": "S1",
   "leases that never end": "complaints",
-  "no queue: whoever asks at the right moment has it": "complaints",
+  "no queue: the first request after a release wins": "complaints",
 };
 
 const MAX_SEEDS = 30;

@@ -1,4 +1,4 @@
-/** The same seed gives the same runs in a browser: a link to a moment shows everybody the same. */
+/** A seed produces the same runs in a browser as in Node.js, so a shared link shows every reader the same view. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -10,7 +10,7 @@ const SEED = 7;
 
 process.removeAllListeners("warning");
 
-test(`seed ${SEED} of every problem is the same in Node and in Chromium`, async (t) => {
+test(`seed ${SEED} of every scenario is the same in Node and in Chromium`, async (t) => {
   const script = await bundleForBrowsers(join(import.meta.dirname, "../../lab/play.ts"));
   const browser = await startChromium();
   t.after(() => browser.close());

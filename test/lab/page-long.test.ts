@@ -1,4 +1,4 @@
-/** Every problem of the laboratory in a browser: opened, changed, played and read, from `npm run lab` and from the exported file. */
+/** Opens, changes and plays every scenario in a browser, both from `npm run lab` and from the exported file. */
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -21,7 +21,7 @@ before(async () => {
 });
 after(() => browser.close());
 
-/** Fails when the page does. */
+/** Fails on any error in the page. */
 async function open(address: string): Promise<{ page: Page; errors: unknown[] }> {
   const page = await browser.newPage({ viewport: PHONE });
   const errors: unknown[] = [];
@@ -40,7 +40,7 @@ async function use(address: string, id: string): Promise<void> {
   assert.notEqual(await text("pre code"), "", "the naive lock is shown");
   assert.equal(await page.evaluate("document.documentElement.scrollWidth"), PHONE.width, "nothing is cut off");
 
-  // Played to the end, by keyboard.
+  // Plays to the end with the keyboard.
   await page.locator("[name=play]").press("Enter");
   await page.locator("[name=play]", { hasText: "Stop" }).waitFor();
   await page.locator("[name=moment]").press("End");
@@ -49,7 +49,7 @@ async function use(address: string, id: string): Promise<void> {
   await page.locator("[name=next]").press("Enter");
   assert.match(await text("[data-lock=naive] .now"), /\d s/);
 
-  // Each setting at both ends, and another seed: the page goes on, and Holdfast does not fail.
+  // Tries both extremes of each setting, and another seed. The page keeps working, and Holdfast does not fail.
   for (const slider of await page.locator("form input[type=range]").all())
     for (const key of ["Home", "End"]) {
       await slider.press(key);
@@ -60,7 +60,7 @@ async function use(address: string, id: string): Promise<void> {
   await page.waitForURL(/seed=7/);
 
   await page.locator("summary").last().press("Enter");
-  assert.ok((await page.locator("table").first().locator("tr").count()) > 3, "the time line is a table as well");
+  assert.ok((await page.locator("table").first().locator("tr").count()) > 3, "the timeline is a table as well");
   await page.locator("[data-language=zh]").press("Enter");
   assert.match(await text("h1"), /\p{Script=Han}/u);
   assert.deepEqual(errors, []);

@@ -1,4 +1,4 @@
-/** The laboratory's page as one file, without a server: what it shows is what the history checker says. */
+/** The exported page works without a server, and shows the history checker's verdict. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { bundlePage } from "../../lab/page-file.ts";
 import { startChromium } from "../../servers/chromium.ts";
 
-test("a problem is played in the browser: the naive lock fails, Holdfast does not, and a link keeps what is shown", async (t) => {
+test("a scenario plays in the browser: the naive lock fails, Holdfast does not, and a link preserves the view", async (t) => {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-lab-"));
   t.after(() => rmSync(folder, { recursive: true }));
   const file = join(folder, "index.html");
@@ -26,7 +26,7 @@ test("a problem is played in the browser: the naive lock fails, Holdfast does no
   assert.match((await naive.locator(".verdict").textContent()) ?? "", /^✗ Two holders for .*the counter is 1\.$/);
   assert.match((await holdfast.locator(".verdict").textContent()) ?? "", /^✓ Never two holders\..*the counter is 2\.$/);
 
-  // A pause that is shorter than the lease harms nobody, and the page does not claim that it did.
+  // A pause shorter than the lease is harmless, and the page must not claim otherwise.
   await page.locator("[name=pauseMs]").fill("500");
   await played.waitFor();
   assert.match((await naive.locator(".verdict").textContent()) ?? "", /^✓/);

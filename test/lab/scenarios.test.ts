@@ -1,11 +1,11 @@
-/** Each problem of the laboratory happens with the naive lock and does not with Holdfast, whatever the seed. */
+/** In each scenario, the naive lock fails and Holdfast does not, with any seed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { play, type Run, SCENARIOS } from "../../lab/play.ts";
 
 const SEEDS = 30;
 
-/** The engines warn of what is done to their servers here. */
+/** The engines warn about the injected faults. */
 process.removeAllListeners("warning");
 
 const brokenBy = ({ violations }: Run): string[] => violations.map(({ promise }) => promise);
@@ -26,7 +26,7 @@ for (const { id, settings } of SCENARIOS) {
     }
   });
 
-  test(`${id}: Holdfast keeps its promises with every setting at either end`, async () => {
+  test(`${id}: Holdfast keeps its guarantees at both extremes of every setting`, async () => {
     const names = Object.keys(settings);
     for (let ends = 0; ends < 2 ** names.length; ends++) {
       const chosen = names.map((name, index) => {
@@ -40,7 +40,7 @@ for (const { id, settings } of SCENARIOS) {
   });
 }
 
-test("while the vote of a Redlock node does not count, those who wait do not ask again and again", async () => {
+test("waiters do not poll rapidly while a Redlock node is quarantined", async () => {
   const { measures } = (await play("redlock-clock")).holdfast;
   assert.ok(measures.commands < 200, `${measures.commands} commands`);
 });

@@ -1,4 +1,4 @@
-/** Every problem of the laboratory is told in both languages, and has its picture in the documentation. */
+/** Every scenario has texts in both languages and a picture in the documentation. */
 import assert from "node:assert/strict";
 import { existsSync, readFileSync } from "node:fs";
 import { test } from "node:test";
@@ -8,7 +8,7 @@ import { SCENARIOS } from "../../lab/play.ts";
 
 const AGAIN = "npm run lab -- --export";
 
-test("every problem has its sentences, and every setting its name", () => {
+test("every scenario has its texts, and every setting its name", () => {
   const missing = Object.entries(LANGUAGES).flatMap(([language, { stories, settings }]) => [
     ...SCENARIOS.filter(({ id }) => stories[id] === undefined).map(({ id }) => `${language}: ${id}`),
     ...SCENARIOS.flatMap((scenario) => Object.keys(scenario.settings))
@@ -18,7 +18,7 @@ test("every problem has its sentences, and every setting its name", () => {
   assert.deepEqual(missing, []);
 });
 
-test("the documentation shows every problem", () => {
+test("the documentation shows every scenario", () => {
   assert.equal(readFileSync("docs/lab/README.md", "utf8"), gallery(), AGAIN);
   for (const { id } of SCENARIOS) assert.ok(existsSync(`docs/lab/${id}.svg`), `${id}: ${AGAIN}`);
 });

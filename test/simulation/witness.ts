@@ -53,7 +53,7 @@ function* compare(
       token !== undefined && former?.token !== undefined && alive(index) && !present.has(former.requestId);
     const position =
       positions.get(requestId) ?? holds.get(requestId) ?? (isTakenOver ? index : earlier.length + queue.length);
-    if (position < last) yield "order: somebody has overtaken";
+    if (position < last) yield "order: a request has overtaken another";
     last = position;
     if (earlier[position]?.token !== undefined) heldBefore++;
   }

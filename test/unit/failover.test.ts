@@ -31,7 +31,7 @@ class Pair extends MemoryStore {
   }
 
   override async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    if (this.down) throw new EngineUnavailableError("nobody answers");
+    if (this.down) throw new EngineUnavailableError("no response");
     const answers = await this.#replica.renew(renewals);
     return this.promoted ? answers : super.renew(renewals);
   }

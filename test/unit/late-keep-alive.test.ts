@@ -44,7 +44,7 @@ async function grantedDuringKeepAlive(): Promise<Fixture> {
   const first = await other.acquire("report");
   const waiting = locks.acquire("report");
   await clock.advance(KEEP_ALIVE_SENT_MS);
-  assert.ok(store.arrive !== undefined, "the keep-alive is under way");
+  assert.ok(store.arrive !== undefined, "the keep-alive is in flight");
   await first.release();
   return { clock, store, other, lock: await waiting };
 }
@@ -53,7 +53,7 @@ test("a late keep-alive that answers 'stolen' ends the lock at once, not at its 
   const { clock, store, other, lock } = await grantedDuringKeepAlive();
   const { signal } = lock;
   await other.request("report", { steal: true }, async () => {
-    assert.equal(signal.aborted, false, "nobody has told it yet");
+    assert.equal(signal.aborted, false, "it has not been notified yet");
     for (let turn = 0; turn < 3; turn++) {
       store.arrive?.();
       await clock.settle();

@@ -64,7 +64,11 @@ test("a mutex, readers, and a semaphore of three permits", () => {
   assert.equal(heldPrefix([reader, reader, mutex, reader]), 2);
   assert.equal(heldPrefix([permit(3), permit(3), permit(3), permit(3)]), 3);
   assert.equal(heldPrefix([permit(2), permit(5), permit(5)]), 2, "the smallest limit of the prefix counts");
-  assert.equal(heldPrefix([permit(5), permit(5), permit(2), permit(5)]), 2, "the own limit counts; nobody overtakes");
+  assert.equal(
+    heldPrefix([permit(5), permit(5), permit(2), permit(5)]),
+    2,
+    "a request's own limit counts, and none overtakes",
+  );
 });
 
 test("the held prefix matches the naive implementation", () => {
@@ -189,6 +193,6 @@ test("watched: a waiter that wakes only for those it watches is granted exactly 
       if (names.has(name)) names = watching();
       assert.equal(names.size === 0, mayHold(wishes(), present.length - 1));
     }
-    assert.equal(names.size, 0, "with nobody ahead it is held");
+    assert.equal(names.size, 0, "a request at the front is held");
   });
 });

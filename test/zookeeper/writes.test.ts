@@ -58,7 +58,7 @@ test("the first request is sent synchronously, and later ones share a write", as
   socket.answer(1, 2, 3);
   await Promise.all([first, ...others]);
   const next = zk.sync("/d");
-  assert.deepEqual(socket.writes.at(-1), [4], "nothing is under way any more");
+  assert.deepEqual(socket.writes.at(-1), [4], "no request is in flight");
   socket.answer(4);
   await next;
 });

@@ -85,7 +85,7 @@ export class Room {
     const { readers, openSinceMs } = { readers: this.#goneReaders.splice(0), openSinceMs: this.#openSinceMs };
     if (openSinceMs !== undefined) {
       for (const [reader, sinceMs] of readers)
-        judge(reader, Math.max(sinceMs, openSinceMs), atMs, "nobody is in its way");
+        judge(reader, Math.max(sinceMs, openSinceMs), atMs, "no request conflicted with it");
       if (!open) this.#judgeOldestReader(atMs, judge);
     }
     if (open) this.#openSinceMs ??= atMs;
@@ -96,12 +96,12 @@ export class Room {
   #judgeOldestReader(atMs: number, judge: Judge): void {
     const [[oldest, sinceMs] = []] = this.#readers;
     if (oldest === undefined || sinceMs === undefined || this.#openSinceMs === undefined) return;
-    judge(oldest, Math.max(sinceMs, this.#openSinceMs), atMs, "nobody is in its way");
+    judge(oldest, Math.max(sinceMs, this.#openSinceMs), atMs, "no request conflicted with it");
   }
 
   #situation(): string {
-    if (this.#shared.size === 0) return "nobody held it";
-    return `${this.#shared.size} of ${Math.min(...this.#limits.keys())} permits were out`;
+    if (this.#shared.size === 0) return "it had no holder";
+    return `${this.#shared.size} of ${Math.min(...this.#limits.keys())} permits were held`;
   }
 
   #count({ mode, limit }: Operation, change: number): void {

@@ -54,7 +54,7 @@ function* asRemembered(list: readonly Write[], resource: string): Generator<Viol
   }
   for (const write of list) {
     if (write.answer === undefined || write.answer.accepted === (write.position !== undefined)) continue;
-    const what = write.answer.accepted ? "was accepted and is not there" : "was refused and is there all the same";
+    const what = write.answer.accepted ? "was accepted but not stored" : "was rejected but stored";
     const text = `a write of ${describe(write.operation)} to ${JSON.stringify(resource)} ${what}`;
     yield { promise: "S3", text, operations: [write.operation], fromMs: write.startedAtMs, toMs: write.answer.atMs };
   }

@@ -83,7 +83,7 @@ test("engines that request the same names in opposite orders cause no deadlock o
       }),
     );
   }
-  assert.ok(held >= 25 * 12, "each name was held by somebody in each round");
+  assert.ok(held >= 25 * 12, "each name was held in each round");
   assert.equal((await deadlocksOf(await server())) - before, 0);
 });
 

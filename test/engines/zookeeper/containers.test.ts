@@ -8,7 +8,7 @@ const EPOCH = 2n ** 32n;
 test("only the next sequence number follows", () => {
   const last = { sequence: 7, czxid: 100n };
   assert.ok(follows(last, { sequence: 8, czxid: 102n }));
-  assert.ok(!follows(last, { sequence: 9, czxid: 104n }), "somebody came in between, and may be there");
+  assert.ok(!follows(last, { sequence: 9, czxid: 104n }), "another node was created in between, and may still exist");
   assert.ok(!follows(last, { sequence: 7, czxid: 104n }));
   assert.ok(!follows(last, { sequence: 0, czxid: 104n }), "the counter has started again");
   assert.ok(!follows(last, { sequence: -(2 ** 31), czxid: 104n }));

@@ -39,7 +39,7 @@ test("incident 91: after a server loses its data, holders are notified, and wait
   assert.ok(reason instanceof LockLostError);
   assert.equal(reason.reason, "session");
   const next = await within(SOON_MS, "the waiter", waiting);
-  assert.ok(next.token > held.token, "tokens grow although the server counts from the start again");
+  assert.ok(next.token > held.token, "tokens increase although the server counts from the start again");
   await next.release();
   await within(
     SOON_MS,

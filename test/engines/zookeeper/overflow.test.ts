@@ -53,7 +53,9 @@ for (const size of [1, 3]) {
       try {
         const tokens = await pass(managers, 12);
         assert.equal(tokens.length, 48);
-        tokens.forEach((token, index) => assert.ok(index === 0 || token > (tokens[index - 1] ?? 0n), "tokens grow"));
+        tokens.forEach((token, index) =>
+          assert.ok(index === 0 || token > (tokens[index - 1] ?? 0n), "tokens increase"),
+        );
         await zk.sync(PATH);
         assert.deepEqual(
           (await zk.getChildren(PATH)).children,

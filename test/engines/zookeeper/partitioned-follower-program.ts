@@ -50,7 +50,7 @@ try {
     held.signal.addEventListener("abort", () => resolve(performance.now() - cutAt), { once: true });
   });
   const granted = waiting.then((lock) => {
-    assert.ok(lock.token > held.token, "tokens grow");
+    assert.ok(lock.token > held.token, "tokens increase");
     return performance.now() - cutAt;
   });
   await cut.cutFrom(hosts.filter((host) => host !== cut));

@@ -25,7 +25,7 @@ export function hoarderKilled(spec: EngineSpec, names: readonly string[]): Fault
       process.on("exit", killNow);
       const exited = once(child, "exit");
       child.send({ spec, names } satisfies HoarderMessage);
-      const late = setTimeout(killNow, TAKES_AT_MOST_MS);
+      const late = setTimeout(killNow, ACQUIRE_TIMEOUT_MS);
       // It prints a line when it holds all of them.
       await Promise.race([once(child, "message"), exited]);
       clearTimeout(late);
@@ -36,4 +36,4 @@ export function hoarderKilled(spec: EngineSpec, names: readonly string[]): Fault
   };
 }
 
-const TAKES_AT_MOST_MS = 20_000;
+const ACQUIRE_TIMEOUT_MS = 20_000;

@@ -51,7 +51,7 @@ export function restarted(name: string, choose: (dice: Dice) => Promise<Fallible
 /** Steps a wall clock forward or back, and corrects it later. */
 export function clockJumps(
   name: string,
-  mostMs: number,
+  maxMs: number,
   choose: (dice: Dice) => { setClockOffset(offsetMs: number): Promise<void> },
 ): FaultKind {
   return {
@@ -59,7 +59,7 @@ export function clockJumps(
     breaksExclusion: true,
     async run(forMs, dice) {
       const server = choose(dice);
-      await server.setClockOffset(dice.chance(0.7) ? dice.between(300, mostMs) : -dice.between(300, mostMs));
+      await server.setClockOffset(dice.chance(0.7) ? dice.between(300, maxMs) : -dice.between(300, maxMs));
       await sleep(forMs);
       await server.setClockOffset(0);
     },

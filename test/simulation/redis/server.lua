@@ -9,7 +9,7 @@ collectgarbage("generational")
 local SEPARATOR = "\31"
 local ESCAPED_NUL = "\30"
 local servers = {}
--- While a command is carried out: its server's keys, who listens there, and the server's time, which stands still meanwhile.
+-- The context of the running command: its server's keys, subscribers and time, which is fixed for the command.
 local keys, listeners, messages, now_micros, now_ms, is_read_only
 
 local function server_of(id)
@@ -26,7 +26,7 @@ local function find(key)
   return entry
 end
 
--- The value of a key, made when it is missing.
+-- The value of a key, created if it is missing.
 local function open(key, make)
   local entry = find(key)
   if not entry then

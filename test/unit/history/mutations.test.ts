@@ -164,7 +164,7 @@ const MUTATIONS: Record<string, readonly [Judged, Mutation]> = {
       return [...events, { kind: "lost", id: victim.id, why: "expired", atMs, process: victim.process }];
     },
   ],
-  "a hand-off that never comes": [
+  "a handoff that never comes": [
     "L1",
     (events, operations) => {
       const [first, second] = pair(operations) ?? [];

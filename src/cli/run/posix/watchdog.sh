@@ -12,7 +12,7 @@ kind=$1 target=$2 timer= known=
 # "pid parent state start" of every process. The start time distinguishes processes that had the same id.
 processes() {
   if [ -r /proc/self/stat ]; then
-    # proc(5): the command stands in parentheses and may hold anything; the fields are counted from behind it.
+    # proc(5): the command is in parentheses and may contain any character, so fields are counted after it.
     cat /proc/[0-9]*/stat | awk '{ pid = $1; sub(/^.*\) /, ""); print pid, $2, $1, $20 }'
   else
     ps -A -o pid= -o ppid= -o stat= -o lstart= | awk '{ print $1, $2, $3, $4 "_" $5 "_" $6 "_" $7 "_" $8 }'

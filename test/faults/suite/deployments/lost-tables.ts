@@ -28,7 +28,7 @@ export function lostTables({ names, query, drop, lock, unlock }: Tables): FaultK
     });
   return [
     {
-      name: "databases made anew",
+      name: "databases recreated",
       breaksExclusion: true,
       async run() {
         await until("the tables are gone", () => query(drop).then(() => true));

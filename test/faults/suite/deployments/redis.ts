@@ -67,7 +67,7 @@ export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<D
           await server.command("CONFIG", "SET", "maxmemory", 0);
         },
       },
-      { name: "scripts forgotten", run: async () => void (await server.command("SCRIPT", "FLUSH")) },
+      { name: "scripts flushed", run: async () => void (await server.command("SCRIPT", "FLUSH")) },
       {
         name: "wake-up connections killed",
         run: async () => void (await server.command("CLIENT", "KILL", "TYPE", "pubsub")),

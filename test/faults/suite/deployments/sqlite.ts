@@ -47,7 +47,7 @@ export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Dep
         run: (forMs) => hold(forMs, "BEGIN; SELECT count(*) FROM sqlite_schema"),
       },
       {
-        name: "write locks taken again and again",
+        name: "write locks acquired repeatedly",
         async run(forMs) {
           for (const endMs = performance.now() + forMs; performance.now() < endMs;) await hold(8, "BEGIN IMMEDIATE");
         },
