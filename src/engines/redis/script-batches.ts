@@ -1,5 +1,5 @@
 /**
- * Lets the requests and releases of one turn of the event loop share commands. Calls on one key keep their order, whatever
+ * Lets the requests and releases of one turn of the event loop share commands. Calls on one key are sent in order, whatever
  * their scripts. See docs/design/redis.md.
  */
 import type { Script } from "../../clients/redis/index.ts";
@@ -57,6 +57,14 @@ export class ScriptBatches {
     for (const { batcher } of this.#lanes)
       if (batcher.some(batcher === lane.batcher ? cannotShare : sameKey)) batcher.flush();
     return lane.batcher.add(item).then(answered, this.#failed);
+  }
+
+  /** Sends the items, which have one key, in one command. Rejects with a Holdfast error. */
+  callTogether(lane: Lane, items: readonly Item[]): Promise<readonly unknown[]> {
+    this.flush();
+    return this.#runner.run(lane.script, [], items, lane.optionsFor(items)).catch((error: unknown) => {
+      throw toEngineError(error);
+    });
   }
 
   /** Must precede any command that may not overtake earlier calls. */

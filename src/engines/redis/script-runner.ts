@@ -31,7 +31,7 @@ export interface RunOptions extends SendOptions {
 export const UNCONFIRMED: unique symbol = Symbol("unconfirmed");
 
 /** Large enough to save commands, small enough not to delay other clients of the server. */
-const MAX_ITEMS = 100;
+export const MAX_ITEMS = 100;
 
 export class ScriptRunner {
   /** Whether each run must be confined to one key. Two names of one slot may be on different nodes during resharding. */

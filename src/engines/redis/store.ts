@@ -6,6 +6,7 @@ import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, requestIdOf } from "./arguments.ts";
+import { CallOrder } from "./call-order.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
 import { candidateNames } from "./listing.ts";
@@ -22,7 +23,7 @@ interface Opened {
   readonly runner: ScriptRunner;
   readonly scripts: Scripts;
   readonly batches: ScriptBatches;
-  readonly requests: Lane;
+  readonly order: CallOrder;
   readonly releases: Lane;
   readonly wakeups: Wakeups;
   readonly encoder: ArgumentEncoder;
@@ -79,9 +80,9 @@ export class RedisStore implements LeaseStore {
 
   request(request: LeaseRequest): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs } = request;
-    const { runner, batches, requests, wakeups, encoder } = this.#open;
+    const { runner, order, wakeups, encoder } = this.#open;
     const args = [encoder.request(request)];
-    const answered = batches.call(requests, { key: this.#key(name), args }, (reply) => {
+    const answered = order.request({ key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
     });
@@ -90,7 +91,8 @@ export class RedisStore implements LeaseStore {
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const { runner, scripts, wakeups } = this.#inOrder();
+    const { runner, scripts, wakeups, batches } = this.#open;
+    batches.flush();
     const items = renewals.map(({ name, requestId, ttlMs, pendingTtlMs }) => ({
       key: this.#key(name),
       args: [requestId, String(ttlMs), String(pendingTtlMs)],
@@ -122,7 +124,8 @@ export class RedisStore implements LeaseStore {
   }
 
   async *names(start: string): AsyncIterable<string> {
-    const { redis, runner } = this.#inOrder();
+    const { redis, runner, order } = this.#open;
+    await order.settled();
     try {
       // A replica would answer SCAN, but refuses this. An ACL may deny the key.
       if (!redis.cluster) await this.#inspect([start], "n").catch(unlessConfigError);
@@ -198,7 +201,7 @@ export class RedisStore implements LeaseStore {
       runner,
       scripts,
       batches,
-      requests,
+      order: new CallOrder(batches, requests),
       releases,
       wakeups,
       encoder: new ArgumentEncoder(wakeups, rememberMs),
@@ -218,26 +221,21 @@ export class RedisStore implements LeaseStore {
     return this.#opened;
   }
 
-  /** For a command that must not overtake earlier requests and releases. */
-  #inOrder(): Opened {
-    this.#open.batches.flush();
-    return this.#open;
-  }
-
   #key(name: string): string {
     return keyOf(this.#options.prefix, name);
   }
 
   #remove(key: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
-    const { batches, releases, encoder } = this.#open;
-    return batches.call(releases, { key, args: [encoder.release(requestId, keepsMinHold)] }, ignore);
+    const { batches, order, releases, encoder } = this.#open;
+    const args = [encoder.release(requestId, keepsMinHold)];
+    return order.removal(key, batches.call(releases, { key, args }, ignore));
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
-    const { scripts, wakeups } = this.#open;
+    const { scripts, order, wakeups } = this.#open;
     const callNumber = -1 - Buffer.from(this.#options.clock.randomBytes(6)).readUIntBE(0, 6);
     const args = [String(token), wakeups.channel, String(graceMs), String(callNumber), requestId];
-    const [found] = await this.#run(scripts.evict, args, [name]);
+    const [found] = await order.removal(this.#key(name), this.#run(scripts.evict, args, [name]));
     return Number(found) === 1;
   }
 
@@ -246,10 +244,13 @@ export class RedisStore implements LeaseStore {
     return this.#run(scripts.inspect, [wakeups.channel, detail], names);
   }
 
-  /** Rejects if the script fails for any of the names. */
+  /** Runs after the earlier calls on the names. Rejects if the script fails for any of the names. */
   async #run(script: Script, args: readonly string[], names: readonly string[], options = PLAIN): Promise<unknown[]> {
     const items = names.map((name) => ({ key: this.#key(name), args: [] }));
-    const replies = await this.#inOrder().runner.runMany(script, args, items, options);
+    const { order, runner } = this.#open;
+    const earlier = order.settled(items.map(({ key }) => key));
+    if (earlier !== undefined) await earlier;
+    const replies = await runner.runMany(script, args, items, options);
     for (const reply of replies) this.#check(reply);
     return replies;
   }

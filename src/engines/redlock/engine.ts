@@ -246,6 +246,7 @@ export class RedlockEngine implements Engine {
       engine: this,
       group,
       releases: this.#releases,
+      releasing: new Map(),
       renewals: new Renewals(group),
       channel: this.#channel,
       limiter: new AttemptLimiter(),

@@ -15,6 +15,8 @@ export interface GrantParts {
   readonly group: NodeGroup;
   readonly releases: ReleaseRetries;
   readonly renewals: Renewals;
+  /** By name, the releases that a majority has not confirmed yet. */
+  readonly releasing: Map<string, Promise<void>>;
   /** Called when the grant ends. */
   forget(grant: RedlockGrant): void;
 }
@@ -223,6 +225,10 @@ export class RedlockGrant implements Grant {
     const untilMs = this.#takenUntilMs;
     // The vote of a request that has waited may have cleared the record's mark that others are waiting.
     const mode = contended ? "next" : "wake";
-    return releaseVotes(this.#parts.group, this.#parts.releases, { name, requestId, askedNodes, untilMs, mode });
+    const { group, releases, releasing } = this.#parts;
+    const released = releaseVotes(group, releases, { name, requestId, askedNodes, untilMs, mode });
+    releasing.set(name, released);
+    void released.then(() => releasing.get(name) === released && releasing.delete(name));
+    return released;
   }
 }

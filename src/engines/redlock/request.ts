@@ -74,7 +74,7 @@ export class Acquisition {
   #splitTries = 0;
   #slowTries = 0;
   #silentSinceMs: number | undefined;
-  /** Resolves when a majority has dropped the votes of the attempts that got no response. */
+  /** Resolves when a majority has dropped the votes of the attempts that got no response, or of the previous holder in this process. */
   #cleanup: Promise<unknown> | undefined;
 
   constructor(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal | undefined) {
@@ -88,6 +88,8 @@ export class Acquisition {
 
   /** Makes one attempt, and retries only while the lock has no holder. */
   async once(): Promise<RedlockGrant | null> {
+    // A vote can overtake a release that is sent again after NOSCRIPT.
+    this.#cleanup = this.#parts.releasing.get(this.#spec.name);
     for (;;) {
       const outcome = await this.#attempt(false);
       if (outcome instanceof RedlockGrant) return outcome;

@@ -5,6 +5,7 @@ import { REDIS_AUTH } from "../../../servers/redis.ts";
 
 export async function startRelay(t, port) {
   const pairs = new Set();
+  let missesScript = false;
   const relay = {
     url: "",
     target: port,
@@ -14,6 +15,10 @@ export async function startRelay(t, port) {
     /** Holds back all traffic of the connections whose commands so far match. */
     silence(pattern = /^/) {
       for (const pair of pairs) if (pattern.test(pair.sent)) pair.held ??= [];
+    },
+    /** The next EVALSHA fails with NOSCRIPT, as when another client loads the script right after it. */
+    missNextScript() {
+      missesScript = true;
     },
     resume() {
       for (const pair of pairs) {
@@ -36,6 +41,9 @@ export async function startRelay(t, port) {
     pairs.add(pair);
     relay.accepted++;
     near.on("data", (data) => {
+      const command = missesScript ? /evalsha\r\n\$40\r\n/i.exec(data.toString("latin1")) : null;
+      if (command !== null) data.write("0".repeat(40), command.index + command[0].length);
+      missesScript &&= command === null;
       pair.sent += String(data);
       relay.sent += String(data);
     });

@@ -4,6 +4,9 @@ import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { AskedNodes } from "../../../src/engines/redlock/asked-nodes.ts";
 import { releaseVotes } from "../../../src/engines/redlock/release.ts";
+import { startRelay } from "../redis/relay.ts";
+import { eventually } from "../redis/stage.ts";
+import { threeNodes } from "./deployment.ts";
 
 /** Releases a lock on those of three nodes that were asked. The test supplies their responses. */
 function startRelease(...asked) {
@@ -50,4 +53,23 @@ test("a node that never voted makes up for one that has failed since", async () 
   calls[0].done("1");
   calls[1].failed(new Error("down"));
   assert.equal(await isResolved(), true);
+});
+
+test("tryAcquire follows an unawaited release whose script was missing", async (t) => {
+  const deployment = await threeNodes(t);
+  const relays = await Promise.all(deployment.servers.map(({ port }) => startRelay(t, port)));
+  const locks = await deployment.connect({ urls: relays.map(({ url }) => url) });
+  const lock = await locks.acquire("name");
+  await locks.query();
+  for (const relay of relays) {
+    relay.missNextScript();
+    relay.silence();
+  }
+  const sent = relays.map((relay) => relay.sent.length);
+  const calls = Promise.all([lock.release(), locks.tryAcquire("name")]);
+  await eventually("both are sent", () =>
+    relays.every((relay, n) => relay.sent.slice(sent[n]).match(/evalsha/g)?.length >= 2),
+  );
+  for (const relay of relays) relay.resume();
+  assert.notEqual((await calls)[1], null);
 });

@@ -1,0 +1,115 @@
+/** Calls on one name keep their order when the server refuses an earlier one and the client sends it again. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
+import { hashSlot } from "../../../src/clients/redis/slot.ts";
+import { EngineUnavailableError } from "../../../src/index.ts";
+import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { startRelay } from "./relay.ts";
+import {
+  eventually,
+  incident,
+  locksOn,
+  oneNodeCluster,
+  requestFor,
+  scriptCalls,
+  server,
+  sleep,
+  storeOn,
+} from "./stage.ts";
+
+async function withScripts(t) {
+  const redis = await server(t);
+  const relay = await startRelay(t, redis.port);
+  const locks = await locksOn(t, relay.url);
+  await locks.request("load the scripts", async (lock) => {
+    await Promise.all([lock.renew(), locks.query({ name: lock.name })]);
+    await locks.evict("other", 1n);
+  });
+  return { redis, relay, locks };
+}
+
+test(
+  "a missing script does not reorder the calls on one name",
+  incident(async (t) => {
+    const { relay, locks } = await withScripts(t);
+
+    await t.test("requests", async () => {
+      const order = [];
+      relay.missNextScript();
+      await Promise.all([0, 1, 2].map((n) => locks.request("requests", () => void order.push(n))));
+      assert.deepEqual(order, [0, 1, 2]);
+    });
+
+    for (const [what, remove] of Object.entries({
+      release: (lock) => lock.release(),
+      eviction: (lock) => locks.evict(lock.name, lock.token, { graceMs: 0 }),
+    })) {
+      await t.test(`tryAcquire after an unawaited ${what}`, async () => {
+        const lock = await locks.acquire(what);
+        relay.missNextScript();
+        const [, next] = await Promise.all([remove(lock), locks.tryAcquire(what)]);
+        assert.notEqual(next, null);
+      });
+    }
+
+    await t.test("a query after an unawaited release", async () => {
+      const lock = await locks.acquire("query");
+      relay.missNextScript();
+      const [, { held }] = await Promise.all([lock.release(), locks.query({ name: "query" })]);
+      assert.deepEqual(held, []);
+    });
+
+    await t.test("a renewal that its release overtakes restores nothing", async () => {
+      const store = await storeOn(t, relay.url);
+      const request = requestFor("renewal", "id");
+      const { token } = await store.request(request);
+      relay.missNextScript();
+      const [[answer]] = await Promise.all([store.renew([request]), store.release("renewal", "id", token)]);
+      assert.equal(answer.state, "gone");
+      assert.deepEqual(await store.inspect("renewal"), []);
+    });
+  }),
+);
+
+test("a request that a Cluster has refused is not overtaken", async (t) => {
+  const node = await oneNodeCluster(t, ["cluster-require-full-coverage no"]);
+  const clock = new ManualClock();
+  const store = await storeOn(t, `redis+cluster://${REDIS_AUTH}127.0.0.1:${node.port}`, { clock });
+  await store.request(requestFor("load the script", "0"));
+  await node.command("CLUSTER", "DELSLOTS", hashSlot("name"));
+  const first = store.request(requestFor("name", "1"));
+  await store.request(requestFor("after the refusal", "0"));
+  await node.command("CLUSTER", "ADDSLOTS", hashSlot("name"));
+  const second = store.request(requestFor("name", "2"));
+  await store.request(requestFor("after the second", "0"));
+  await clock.advance(150);
+  assert.deepEqual([(await first).state, (await second).state], ["held", "pending"]);
+});
+
+test("requests that wait for an earlier one share commands, and a release does not wait", async (t) => {
+  const redis = await server(t);
+  const relay = await startRelay(t, redis.port);
+  const store = await storeOn(t, relay.url, { clock: new ManualClock() });
+  await store.request(requestFor("name", "holder"));
+  await store.release("name", "unknown", 1n);
+  const before = await scriptCalls(redis);
+  relay.silence();
+  const calls = Array.from({ length: 151 }, (_, n) => store.request(requestFor("name", `waiter-${n}`)));
+  calls.push(store.release("name", "holder", 1n));
+  await eventually("the release is sent", () => relay.sent.includes("holder\x001\0"));
+  relay.resume();
+  await Promise.all(calls);
+  assert.equal((await scriptCalls(redis)) - before, 4);
+});
+
+test("requests that wait for an earlier one fail with it instead of timing out in turn", async (t) => {
+  const redis = await server(t);
+  const relay = await startRelay(t, redis.port);
+  const store = await storeOn(t, relay.url);
+  relay.silence();
+  const outcomes = Promise.allSettled(Array.from({ length: 250 }, (_, n) => store.request(requestFor("name", `${n}`))));
+  await sleep(0);
+  relay.reset();
+  assert.ok((await outcomes).every(({ reason }) => reason instanceof EngineUnavailableError));
+});
