@@ -1,6 +1,7 @@
 /** Seeded fault injection on real servers. See `npm run faults -- --help` and docs/faults.md. */
 import { randomInt } from "node:crypto";
 import { parseArgs } from "node:util";
+import { REDIS_CLIENT_VARIABLE } from "../test/faults/suite/deployment.ts";
 import { RELEASE_VARIABLE } from "../test/faults/suite/product.ts";
 import { details, table } from "../test/faults/suite/report.ts";
 import { isClean, type RunResult } from "../test/faults/suite/result.ts";
@@ -14,6 +15,7 @@ ${COMMON_HELP}
   --seed N          repeatable (default: random)
   --workload NAME   repeatable: ${Object.keys(WORKLOADS).join(", ")} (default: all)
   --fault TEXT      repeatable: only the server faults or procedures whose name contains TEXT
+  --client NAME     the connection for Redis and Redlock: builtin, ioredis, redis (default: builtin)
   --json            print results as JSON on stdout, and progress on stderr`;
 
 const options = {
@@ -21,6 +23,7 @@ const options = {
   seed: { type: "string", multiple: true },
   workload: { type: "string", multiple: true },
   fault: { type: "string", multiple: true },
+  client: { type: "string" },
   json: { type: "boolean", default: false },
 } as const;
 const values = readOptions(HELP, () => parseArgs({ options }));
@@ -29,6 +32,8 @@ const workloads = values.workload && oneOf("workload", values.workload, Object.k
 const seeds = values.seed?.map(Number) ?? [randomInt(1e6)];
 if (!seeds.every((seed) => Number.isSafeInteger(seed) && seed >= 0)) usage("--seed must be a non-negative integer");
 if (values.release !== undefined) process.env[RELEASE_VARIABLE] = await buildRelease(values.release);
+if (values.client !== undefined)
+  [process.env[REDIS_CLIENT_VARIABLE]] = oneOf("client", [values.client], ["builtin", "ioredis", "redis"]);
 
 const say = values.json ? console.error : console.log;
 const results: RunResult[] = [];

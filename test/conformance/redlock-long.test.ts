@@ -3,4 +3,4 @@ import { registerConformance } from "../../engine-kit/node-test.ts";
 import { settingsOf } from "../../src/engines/redlock/options.ts";
 import { redlockSubject } from "./subjects/redlock.ts";
 
-registerConformance(redlockSubject(3, "ioredis", settingsOf(3, {}).nodeTimeoutMs), { concurrency: 6 });
+registerConformance(redlockSubject(3, "builtin", settingsOf(3, {}).nodeTimeoutMs), { concurrency: 6 });

@@ -73,6 +73,11 @@ for (const engine of ["redis", "mysql", "postgres"]) {
     const global = join(folder, "global");
     cpSync(join(template, "node_modules/holdfast/dist/cli"), global, { recursive: true });
     const args = [join(global, "main.cjs"), "ls", "--json", "--url", await servers.urlFor(engine)];
+    if (engine === "redis") {
+      const withoutDriver = spawnSync(process.execPath, args, { cwd: global, encoding: "utf8" });
+      assert.equal(withoutDriver.status, 0, withoutDriver.stderr);
+      args.push(`${args.pop()}?client=ioredis`);
+    }
     const inProject = spawnSync(process.execPath, args, { cwd: template, encoding: "utf8" });
     assert.equal(inProject.status, 0, inProject.stderr);
     const elsewhere = spawnSync(process.execPath, args, { cwd: global, encoding: "utf8" });

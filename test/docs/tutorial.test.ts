@@ -37,7 +37,7 @@ const masked = (text) =>
 
 before(async () => {
   const packed = await pack();
-  await install(cwd, [packed.holdfast], ["ioredis", "pg"]);
+  await install(cwd, [packed.holdfast], ["pg"]);
   packed.remove();
 });
 

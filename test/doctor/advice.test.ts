@@ -10,7 +10,7 @@ import { connect, diagnose } from "../../src/index.ts";
 test("Redis and Redlock: an untrusted certificate, and plain text on a TLS port", async (t) => {
   const servers = await Promise.all([0, 1, 2].map(() => startRedis({ tls: true })));
   t.after(() => Promise.all(servers.map((server) => server.stop())));
-  for (const client of ["ioredis", "redis"]) {
+  for (const client of ["builtin", "ioredis", "redis"]) {
     const nodes = servers.map(({ port }) => `rediss://127.0.0.1:${port}?client=${client}`);
     for (const url of [nodes[0], `redlock:${nodes.join()}`]) {
       await assert.rejects(connect(url), { code: "ENGINE_UNAVAILABLE", message: /ca=FILE/ });

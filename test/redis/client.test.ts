@@ -41,7 +41,7 @@ const ways: Way[] = [
       return { redis, user, close };
     },
   })),
-  ...["ioredis", "redis"].map((library): Way => ({
+  ...["builtin", "ioredis", "redis"].map((library): Way => ({
     name: `a URL through ${library}`,
     open: async (commandTimeoutMs = 30_000) => {
       const redis = await fromUrl(`${server.adminUrl}?client=${library}`, { ...OPTIONS, commandTimeoutMs });
@@ -200,7 +200,7 @@ describe("the user's client", () => {
 });
 
 test("an unreachable server is reported without the password", async () => {
-  for (const library of ["ioredis", "redis"]) {
+  for (const library of ["builtin", "ioredis", "redis"]) {
     const redis = await fromUrl(`redis://user:hush%2Fhush@127.0.0.1:1?client=${library}`, OPTIONS);
     await assert.rejects(redis.connect(), (error: Error) => {
       assert.match(error.message, /ECONNREFUSED/);
@@ -211,7 +211,7 @@ test("an unreachable server is reported without the password", async () => {
 });
 
 test("a database number", async () => {
-  for (const library of ["ioredis", "redis"]) {
+  for (const library of ["builtin", "ioredis", "redis"]) {
     const redis = await fromUrl(`${server.adminUrl}/3?client=${library}`, OPTIONS);
     await redis.connect();
     await redis.run(echo, [`db-${library}`], ["1"]);

@@ -38,7 +38,7 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
   return { code, output };
 }
 
-for (const library of ["ioredis", "redis"]) {
+for (const library of ["builtin", "ioredis", "redis"]) {
   test(`${library}: open connections do not keep the process alive, an awaited answer does`, async () => {
     const { code, output } = await run(
       program(

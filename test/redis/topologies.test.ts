@@ -42,7 +42,7 @@ function ways(url: () => string, user: (library: (typeof LIBRARIES)[number]) => 
         };
       },
     })),
-    ...["ioredis", "redis"].map((library) => ({
+    ...["builtin", "ioredis", "redis"].map((library) => ({
       name: `a URL through ${library}`,
       open: async () => {
         const redis = await fromUrl(`${url()}?client=${library}`, OPTIONS);
@@ -162,7 +162,7 @@ describe("replicas", () => {
 });
 
 describe("TLS and login", () => {
-  for (const library of ["ioredis", "redis"]) {
+  for (const library of ["builtin", "ioredis", "redis"]) {
     test(`${library}: a private CA certificate is trusted only if it is configured`, async () => {
       const server = await startRedis({ tls: true, users: { app: "on >s3cret/word ~* &* +@all" } });
       const url = `rediss://app:s3cret%2Fword@127.0.0.1:${server.port}`;
@@ -191,7 +191,7 @@ describe("TLS and login", () => {
 test("a frozen master of a Sentinel group is abandoned by a URL client", async () => {
   const group = await startSentinelRedis(ANY_KEY);
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");
-  const redis = await fromUrl(`redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=ioredis`, {
+  const redis = await fromUrl(`redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}`, {
     ...OPTIONS,
     commandTimeoutMs: 500,
     connectTimeoutMs: 6_000,
@@ -217,7 +217,7 @@ test("incident 122: the first Sentinel is frozen, and the others are asked", asy
   first?.freeze();
   try {
     await Promise.all(
-      ["ioredis", "redis"].map(async (library) => {
+      ["builtin", "ioredis", "redis"].map(async (library) => {
         const url = `redis+sentinel://${REDIS_AUTH}${hosts}/${group.masterName}?client=${library}`;
         const redis = await fromUrl(url, { ...OPTIONS, connectTimeoutMs: 9_000 });
         try {

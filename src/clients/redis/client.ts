@@ -1,8 +1,8 @@
-/** Routes commands and scripts to the right master, on any deployment and through either driver. */
+/** Routes commands and scripts to the right master, on any deployment and through any driver. */
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { PRIORITY, type Priority } from "./call-queue.ts";
-import { type Command, type Connection, SharedClient, type Source, untilServing } from "./connection.ts";
+import { type Command, type Connection, type Library, SharedClient, type Source, untilServing } from "./connection.ts";
 import { type Call, Endpoint } from "./endpoint.ts";
 import {
   isServerFull,
@@ -86,7 +86,7 @@ export class RedisClient {
     this.#release = release;
   }
 
-  get library(): "ioredis" | "redis" {
+  get library(): Library {
     return this.#source.library;
   }
 

@@ -1,10 +1,12 @@
-/** What this folder needs from a driver. `ioredis.ts` and `node-redis.ts` provide it. */
+/** The interface of a connection. `builtin.ts`, `ioredis.ts` and `node-redis.ts` implement it. */
 import type { ConnectionOptions } from "node:tls";
 import type { HostPort } from "../../config/url.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { isUnavailableCommand, replyCode } from "./errors.ts";
 
 export type Command = readonly [string, ...string[]];
+
+export type Library = "builtin" | "ioredis" | "redis";
 
 /** One socket that Holdfast owns, or the user's client. */
 export interface Connection {
@@ -23,12 +25,14 @@ export interface Connection {
 
 /** Creates connections to one deployment. An address is the `host:port` of a master in a Cluster, and empty otherwise. */
 export interface Source {
-  readonly library: "ioredis" | "redis";
+  readonly library: Library;
   readonly cluster: boolean;
   /** The driver's `keyPrefix` option. */
   readonly keyPrefix: string;
   /** Whether the address may lead to a proxy instead of a server; see proxy.ts. Default: false. */
   readonly mayBeProxy?: boolean;
+  /** Whether the subscriber may connect before the first connection is open. Default: false. */
+  readonly subscribesEarly?: boolean;
   /** Reads the settings that the first connection depends on. */
   prepare?(): Promise<void>;
   /** The key as a command must contain it: with the prefix, unless the driver adds that. */

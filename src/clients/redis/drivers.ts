@@ -1,7 +1,7 @@
-/** Chooses and loads the driver for a URL. */
-import { type Driver, findDriver, importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
-import { ConfigError } from "../../runtime/errors.ts";
-import type { Dial, Source, SourceSettings } from "./connection.ts";
+/** Loads the driver that a URL names. */
+import { type Driver, importFailure, loadDriver } from "../../runtime/driver.ts";
+import { builtinDialer } from "./builtin.ts";
+import type { Dial, Library, SourceSettings } from "./connection.ts";
 import { ioredisDialer, type IoredisModule } from "./ioredis.ts";
 import { isSupportedNodeRedis, nodeRedisDialer, type NodeRedisModule, templateOf } from "./node-redis.ts";
 
@@ -33,22 +33,9 @@ const NODE_REDIS: Driver<NodeRedisModule> = {
   },
 };
 
-/** Without a choice, ioredis is preferred. Rejects with `ConfigError` if no supported driver is installed. */
-export async function loadDialer(
-  choice: Source["library"] | undefined,
-  settings: SourceSettings,
-): Promise<{ library: Source["library"]; dial: Dial }> {
-  const load = choice === undefined ? findDriver : loadDriver;
-  let failure: unknown;
-  if (choice !== "redis") {
-    // An old ioredis that another package depends on must not hide a usable node-redis.
-    const ioredis = await load(IOREDIS).catch((error: unknown) => void (failure = error));
-    if (ioredis !== undefined) return { library: "ioredis", dial: ioredisDialer(ioredis, settings) };
-  }
-  const redis = choice === "ioredis" ? undefined : await load(NODE_REDIS);
-  if (redis !== undefined) return { library: "redis", dial: nodeRedisDialer(redis, settings) };
-  throw (
-    failure ??
-    new ConfigError(`the ioredis or redis package is required but not installed. ${installAdvice("ioredis")}`)
-  );
+/** Rejects with `ConfigError` if the driver is missing or too old. */
+export async function loadDialer(library: Library, settings: SourceSettings): Promise<Dial> {
+  if (library === "ioredis") return ioredisDialer(await loadDriver(IOREDIS), settings);
+  if (library === "redis") return nodeRedisDialer(await loadDriver(NODE_REDIS), settings);
+  return builtinDialer(settings);
 }

@@ -103,8 +103,8 @@ export function messageOf(error: unknown): string {
   return error.message === "" ? error.name : error.message;
 }
 
-/** A TLS port drops a plain-text connection without a reply. The drivers report that in several ways. */
-const DROPPED = /ECONNRESET|EPIPE|Connection is closed|Socket closed unexpectedly/;
+/** A TLS port drops a plain-text connection without a reply. Connections report that in several ways. */
+const DROPPED = /ECONNRESET|EPIPE|Connection is closed|Socket closed unexpectedly|server closed the connection/;
 
 /** Whether the server closed the connection without a reply. */
 export function isDropped(error: unknown): boolean {
@@ -113,5 +113,9 @@ export function isDropped(error: unknown): boolean {
 
 /** Adds the likely fix to the message of a connection failure. */
 export function withTlsAdvice(message: string): string {
-  return withCertificateAdvice(DROPPED.test(message) ? `${message}; if the port requires TLS, use rediss://` : message);
+  return withCertificateAdvice(
+    DROPPED.test(message) || message.includes("not the Redis protocol")
+      ? `${message}; if the port requires TLS, use rediss://`
+      : message,
+  );
 }

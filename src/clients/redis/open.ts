@@ -22,7 +22,7 @@ export function overClient(client: AnyRedisClient, options: OpenOptions): RedisC
   return new RedisClient(sourceOf(client, options), { ...options, secrets: [] }, guardErrors(client));
 }
 
-/** Rejects with `ConfigError` if the URL is invalid or no supported driver is installed. */
+/** Rejects with `ConfigError` if the URL is invalid or names a driver that is not installed. */
 export async function fromUrl(url: string | RedisUrl, options: OpenOptions): Promise<RedisClient> {
   const { source, secrets } = await openSource(url, options);
   return new RedisClient(source, { ...options, secrets });

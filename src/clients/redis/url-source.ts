@@ -1,8 +1,8 @@
 /**
- * The source for a URL. The driver provides single sockets only. Its Sentinel and Cluster clients are not used, because they
+ * The source for a URL. A driver provides single sockets only. Its Sentinel and Cluster clients are not used, because they
  * reconnect while idle, verify certificates against resolved addresses, and can separate ASKING from its command.
  */
-import { checkServerIdentity, type ConnectionOptions } from "node:tls";
+import type { ConnectionOptions } from "node:tls";
 import { currentLogin } from "../../config/rotated-login.ts";
 import { serverName } from "../../config/tls.ts";
 import {
@@ -22,14 +22,15 @@ import type { RedisUrl } from "./url.ts";
 
 type Routing = Pick<Source, "openDedicated"> & Partial<Source>;
 
-/** Does not connect. Rejects with `ConfigError` if no supported driver is installed. */
+/** Does not connect. Rejects with `ConfigError` if the URL names a driver that is not installed. */
 export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Promise<Source> {
-  const { library, dial: dialAs } = await loadDialer(url.library, settings);
+  const dialAs = await loadDialer(url.library, settings);
   const dial: Dial = (target, ...rest) => dialAs({ ...target, ...currentLogin(target) }, ...rest);
   const routing = { single, sentinel, cluster }[url.topology](url, dial, settings);
   return {
-    library,
+    library: url.library,
     cluster: false,
+    subscribesEarly: true,
     keyPrefix: url.keyPrefix,
     written: (key) => url.keyPrefix + key,
     open: (address = "") => routing.openDedicated(address),
@@ -108,14 +109,14 @@ function targetOf(url: RedisUrl, address: string): Target {
 
 /** A node that announces an IP address may present the certificate for the host name in the URL instead. */
 function tlsFor({ tls, hosts: [seed] }: RedisUrl, host: string): ConnectionOptions | undefined {
-  const sni = { ...serverName(seed.host), ...serverName(host) };
-  const name = sni.servername ?? host;
-  return (
-    tls && {
-      ...tls,
-      ...sni,
-      checkServerIdentity: (_name, certificate) =>
-        checkServerIdentity(name, certificate) && checkServerIdentity(host, certificate),
-    }
-  );
+  if (tls === undefined) return undefined;
+  const options = { ...tls, ...serverName(seed.host), ...serverName(host) };
+  const { servername = host } = options;
+  if (servername === host) return options;
+  const { checkServerIdentity } = process.getBuiltinModule("node:tls");
+  return {
+    ...options,
+    checkServerIdentity: (_name, certificate) =>
+      checkServerIdentity(servername, certificate) && checkServerIdentity(host, certificate),
+  };
 }

@@ -9,6 +9,7 @@ import {
 import { contradiction, readTls, TLS_OPTIONS, type TlsSettings } from "../../config/tls.ts";
 import { decode, type HostPort, parseUrl, type ServerUrl } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import type { Library } from "./connection.ts";
 
 export type Topology = "single" | "sentinel" | "cluster";
 
@@ -30,20 +31,20 @@ export interface RedisUrl {
   readonly keyPrefix: string;
   readonly connectionName: string | undefined;
   readonly tls: TlsSettings | undefined;
-  readonly library: "ioredis" | "redis" | undefined;
+  readonly library: Library;
   /** The remaining parameters. The engine reads its own, then calls `checkRedisParameters`. */
   readonly rest: Map<string, string>;
 }
 
 const OWN_OPTIONS = {
-  client: stringOption("ioredis or redis", /^(io)?redis$/),
+  client: stringOption("builtin, ioredis or redis", /^(builtin|(io)?redis)$/),
   sentinelUser: stringOption(),
   sentinelPassword: stringOption(),
 };
 
 /**
- * The ioredis parameters that select the server, the account or the keys. They are read here because node-redis ignores them,
- * and one URL must lead to the same locks whichever driver a host has installed.
+ * The ioredis parameters that select the server, the account or the keys. They are read here so that one URL leads to the
+ * same locks with every driver.
  */
 const DRIVER_OPTIONS = {
   db: stringOption("a database number", /^\d{1,5}$/),
@@ -101,7 +102,7 @@ export function parseRedisUrl(text: string | URL): RedisUrl {
     keyPrefix: options.keyPrefix ?? "",
     connectionName: options.connectionName,
     tls: readRedisTls(url.parameters, secure && `${scheme}://`),
-    library: options.client as RedisUrl["library"],
+    library: (options.client ?? "builtin") as Library,
     rest: url.parameters,
   };
 }

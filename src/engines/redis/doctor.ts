@@ -27,7 +27,10 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
   try {
     await redis.connect();
     const { masters, findings, isSharded } = await checkServer(redis, prefix);
-    yield good("connection", `connected through ${redis.library}`);
+    yield good(
+      "connection",
+      `connected through ${redis.library === "builtin" ? "the built-in client" : redis.library}`,
+    );
     for (const { address, info } of masters) {
       const found = [
         ...judgeMaster(info),

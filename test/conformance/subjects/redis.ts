@@ -76,7 +76,7 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
   let deployment: Deployment | undefined;
   let user: UserClient | undefined;
   let deaf = false;
-  const library = typeof reach === "string" ? reach : "ioredis";
+  const library = typeof reach === "string" ? reach : "builtin";
   const running = (): Deployment => {
     if (deployment === undefined) throw new Error("the servers have not been started");
     return deployment;
@@ -186,14 +186,17 @@ const [ioredis6, ioredis5, redis6, redis5] = LIBRARIES as [Library, Library, Lib
 
 /** Keyed by deployment. Each has its own test file, because they are slow. */
 export const SINGLE: readonly Subject[] = [
+  redisSubject("redis, one server, by URL", single, "builtin"),
   redisSubject("redis, one server, by URL through ioredis", single, "ioredis"),
   redisSubject("redis, one server, by URL through redis", single, "redis"),
 ];
 export const CLUSTER: readonly Subject[] = [
+  redisSubject("redis, a Cluster, by URL", cluster, "builtin"),
   redisSubject("redis, a Cluster, over a client of ioredis 6", cluster, ioredis6),
   redisSubject("redis, a Cluster, over a client of redis 5", cluster, redis5),
 ];
 export const SENTINEL: readonly Subject[] = [
+  redisSubject("redis, Sentinel, by URL", sentinel, "builtin"),
   redisSubject("redis, Sentinel, over a client of ioredis 5", sentinel, ioredis5),
   redisSubject("redis, Sentinel, over a client of redis 6", sentinel, redis6),
 ];

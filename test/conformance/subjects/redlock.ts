@@ -20,7 +20,11 @@ async function startNode(): Promise<Node> {
 }
 
 /** The long default of `nodeTimeoutMs` here is for overloaded machines; redlock-long.test.ts uses that of the engine. */
-export function redlockSubject(count: number, library: "ioredis" | "redis", nodeTimeoutMs = 3_000): Subject {
+export function redlockSubject(
+  count: number,
+  library: "builtin" | "ioredis" | "redis",
+  nodeTimeoutMs = 3_000,
+): Subject {
   // The kit requests leases of a day.
   const settings = { nodeTimeoutMs, maxTtlMs: 86_400_000 };
   let nodes: readonly Node[] = [];
@@ -95,8 +99,9 @@ export function redlockSubject(count: number, library: "ioredis" | "redis", node
 }
 
 export const subjects: readonly Subject[] = [
+  redlockSubject(3, "builtin"),
   redlockSubject(3, "ioredis"),
   redlockSubject(3, "redis"),
-  redlockSubject(5, "ioredis"),
+  redlockSubject(5, "builtin"),
   redlockSubject(5, "redis"),
 ];

@@ -41,7 +41,7 @@ const CONFIGURED = {
 };
 
 describe("drivers", { concurrency: 6 }, () => {
-  for (const driver of [...DRIVERS, ...LIBRARIES, REDIS_4]) driverCases(driver);
+  for (const driver of ["builtin", ...DRIVERS, ...LIBRARIES, REDIS_4]) driverCases(driver);
 });
 
 for (const [setting, create] of Object.entries(CONFIGURED)) {
@@ -88,7 +88,9 @@ for (const driver of DRIVERS) {
       }
     }),
   );
+}
 
+for (const driver of ["builtin", ...DRIVERS]) {
   test(
     `${driver}: an idle manager sends nothing and does not reconnect`,
     incident(async (t) => {

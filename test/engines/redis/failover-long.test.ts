@@ -31,7 +31,7 @@ for (const fault of ["kill", "freeze"]) {
         return (await first.command("CLUSTER", "SLOTS"))[0].length === 4;
       });
       const held = [];
-      for (const query of ["client=ioredis", "client=redis"]) {
+      for (const query of ["client=builtin", "client=ioredis", "client=redis"]) {
         const locks = await locksOn(t, `redis+cluster://${REDIS_AUTH}127.0.0.1:${first.port}?${query}`, {
           connectTimeoutMs: 5_000,
         });

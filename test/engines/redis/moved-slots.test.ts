@@ -10,7 +10,7 @@ import { hashSlot } from "../../../src/clients/redis/slot.ts";
 import { eventually, incident, locksOn, pending, sleep, within } from "./stage.ts";
 
 const TTL_MS = 30_000;
-const CLIENTS = ["ioredis", "redis", "ioredis", "redis"];
+const CLIENTS = ["builtin", "ioredis", "builtin", "redis"];
 /** `redis-cli` moves the lowest slots of a node. */
 const MOVED_SLOTS = 40;
 
@@ -45,7 +45,7 @@ test(
   incident(async (t) => {
     const { cluster, first, second } = await startCluster(t);
     const [name = "", pool = ""] = namesInSlots(1, 2);
-    const [one, two] = await Promise.all(["ioredis", "redis"].map((library) => locksOn(t, urlOf(cluster, library))));
+    const [one, two] = await Promise.all(["builtin", "redis"].map((library) => locksOn(t, urlOf(cluster, library))));
     assert.ok(one && two);
     const held = [await one.acquire(name), await one.semaphore(pool, { permits: 2 }).acquire()];
     // The keys stay on their node until moveSlot reaches them.
@@ -91,14 +91,14 @@ test(
   { timeout: 120_000 },
   incident(async (t) => {
     const { cluster, first, second } = await startCluster(t, 1);
-    const [name = "", other = ""] = namesInSlots(1, 2);
+    const names = namesInSlots(1, 5);
     const held = await Promise.all(
-      ["ioredis", "redis"].map(async (library, n) => {
+      ["builtin", "ioredis", "redis"].map(async (library, n) => {
         const locks = await locksOn(t, urlOf(cluster, library), { minReplicas: 1, replicaTimeoutMs: 60_000 });
-        return locks.acquire(n === 0 ? name : other, { ttlMs: TTL_MS });
+        return locks.acquire(names[n], { ttlMs: TTL_MS });
       }),
     );
-    await useDuring(t, cluster, { names: namesInSlots(1, 4).slice(2), minReplicas: 1 }, async () => {
+    await useDuring(t, cluster, { names: names.slice(3), minReplicas: 1 }, async () => {
       const moved = moveSlot(cluster.nodes, 0, first, second, 200).then(() => true);
       while (!(await Promise.race([moved, sleep(20)]))) await Promise.all(held.map((lock) => lock.renew()));
     });

@@ -46,10 +46,12 @@ const CLIENTS = {
   redis: () => createClient({ url: proxy.url, RESP: 2, disableClientInfo: true }).connect(),
 };
 
-for (const [driver, create] of Object.entries(CLIENTS)) {
+for (const driver of ["builtin", ...Object.keys(CLIENTS)]) {
   test(`${driver}: a URL locks, and names the proxy for what cannot work`, () =>
     exercise({ url: `${proxy.url}?client=${driver}` }, `url ${driver}`));
+}
 
+for (const [driver, create] of Object.entries(CLIENTS)) {
   test(`${driver}: nothing closes the connection of the application's client`, async (t) => {
     const client = await create();
     t.after(() => client.disconnect());

@@ -30,7 +30,7 @@ const isReadOnly = (error) => error.code === "ENGINE_UNAVAILABLE" && temporaryCo
 const wrap = (client) => ({ client: client.on("error", () => {}), close: async () => client.disconnect() });
 
 void describe("drivers", { concurrency: 3 }, () => {
-  for (const driver of ["ioredis", LIBRARIES[0], LIBRARIES[2]]) {
+  for (const driver of ["builtin", "ioredis", LIBRARIES[0], LIBRARIES[2]]) {
     const scenario = (title, body) =>
       void test(
         `${driver.name ?? "URL"}: ${title}`,

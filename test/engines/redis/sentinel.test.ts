@@ -25,7 +25,12 @@ test(
       await sentinel.command("ACL", "SETUSER", "least", "on", ">secret", "+sentinel|get-master-addr-by-name");
     }
     const managers = new Map();
-    for (const query of ["client=ioredis", "client=redis", "sentinelUser=deaf&sentinelPassword=secret"]) {
+    for (const query of [
+      "client=builtin",
+      "client=ioredis",
+      "client=redis",
+      "sentinelUser=deaf&sentinelPassword=secret",
+    ]) {
       managers.set(query, await locksOn(t, `${group.url}?${query}`));
     }
     for (const { name, sentinel } of LIBRARIES)

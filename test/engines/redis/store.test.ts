@@ -121,6 +121,8 @@ test("leader() does not read the candidates", async (t) => {
 });
 
 for (const query of [
+  "client=builtin",
+  "client=builtin&keyPrefix=holdfast-app:",
   "client=ioredis",
   "client=ioredis&keyPrefix=holdfast-app:",
   "client=redis&keyPrefix=holdfast-app:",

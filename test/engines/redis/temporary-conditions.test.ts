@@ -8,7 +8,7 @@ import { server } from "./stage.ts";
 
 const conditionOf = (url) => connect(url).then(assert.fail, (error) => `${error.code} ${temporaryConditionOf(error)}`);
 
-for (const driver of ["ioredis", "redis"]) {
+for (const driver of ["builtin", "ioredis", "redis"]) {
   test(`${driver}: only a rejected login and a replica are temporary conditions`, async (t) => {
     const redis = await server(t);
     const query = `?client=${driver}`;

@@ -24,7 +24,7 @@ describe("oldest drivers", { concurrency: 4 }, () => {
 
 describe("Valkey", { concurrency: 4 }, async () => {
   const program = await requireProgram("valkey-server", { conda: "valkey-server", brew: "valkey" });
-  for (const driver of ["ioredis", "redis", ...LIBRARIES]) driverCases(driver, { program });
+  for (const driver of ["builtin", "ioredis", "redis", ...LIBRARIES]) driverCases(driver, { program });
 });
 
 test(

@@ -20,10 +20,20 @@ export type EngineSpec =
   /** One of the others, in a thread of its own. */
   | { readonly kind: "thread"; readonly options: EngineSpec };
 
+/** Selects the connection that Redis and Redlock URLs use. Default: the built-in one. */
+export const REDIS_CLIENT_VARIABLE = "HOLDFAST_FAULTS_REDIS_CLIENT";
+
+function withClient(url: string | URL = ""): string {
+  const [text, client] = [String(url), process.env[REDIS_CLIENT_VARIABLE]];
+  return client === undefined ? text : `${text}${text.includes("?") ? "&" : "?"}client=${client}`;
+}
+
 export function engineFor(spec: EngineSpec): Engine {
   if (spec.kind === "sqlite") return product("engines/sqlite").sqlite(spec.options);
-  if (spec.kind === "redis") return product("engines/redis").redis(spec.options);
-  if (spec.kind === "redlock") return product("engines/redlock").redlock(spec.options);
+  if (spec.kind === "redis")
+    return product("engines/redis").redis({ ...spec.options, url: withClient(spec.options.url) });
+  if (spec.kind === "redlock")
+    return product("engines/redlock").redlock({ ...spec.options, urls: spec.options.urls?.map(withClient) });
   if (spec.kind === "mysql") return product("engines/mysql").mysql(spec.options);
   if (spec.kind === "postgres") return product("engines/postgres").postgres(spec.options);
   if (spec.kind === "zookeeper") return product("engines/zookeeper").zookeeper(spec.options);
