@@ -5,6 +5,7 @@ import { PRIORITY, type Priority } from "./call-queue.ts";
 import { type Command, type Connection, type Library, SharedClient, type Source, untilServing } from "./connection.ts";
 import { type Call, Endpoint } from "./endpoint.ts";
 import {
+  isDropped,
   isServerFull,
   NoSpareConnectionError,
   RedisConnectionLostError,
@@ -56,6 +57,8 @@ interface Operation {
 
 const MAX_RETRIES = 16;
 const CLUSTER_RETRY_MS = 100;
+/** The time that the server gets to notice a closed connection. */
+const DISCONNECT_MS = 50;
 const MIN_DISCOVERY_INTERVAL_MS = 200;
 /** One page occupies the server for a few milliseconds. */
 const SCAN_COUNT = 5_000;
@@ -76,6 +79,8 @@ export class RedisClient {
   /** Whether a closed connection could affect the application or held locks, so that server commands need a trial first. */
   #triesFirst = false;
   #check: ((connection: NewConnection) => Promise<void>) | undefined;
+  /** Settles when a subscriber may connect. */
+  #canSubscribe: Promise<unknown> | undefined;
   #nextDiscoveryMs = -Infinity;
   #closed = false;
 
@@ -99,19 +104,24 @@ export class RedisClient {
     return this.#source.keyPrefix;
   }
 
-  /** Must be called first. Rejects after one failed attempt. */
+  /** Must be called first. Rejects after one failed attempt. Only `subscribe` may be called before it resolves. */
   connect(): Promise<void> {
-    return this.#connecting(async () => {
+    const located = Promise.withResolvers<void>();
+    const connected = this.#connecting(async () => {
       await this.#source.prepare?.();
       if (this.cluster) await this.#source.discover?.();
       const endpoint = this.#endpoint(this.masters()[0] ?? "");
-      const connection = await endpoint.open();
+      if (this.#source.subscribesEarly === true) located.resolve();
+      const connection = await endpoint.open().catch((error: unknown) => this.#openWithoutSubscribers(endpoint, error));
       this.#triesFirst = connection instanceof SharedClient;
       if (connection instanceof SharedClient) await untilServing(connection, this.#options.clock);
       // The user's client may have connected only now, which ends a `SharedClient`.
       await endpoint.open();
       if (!this.cluster) await this.#source.discover?.();
     });
+    this.#canSubscribe = Promise.race([located.promise, connected]);
+    this.#canSubscribe.catch(() => {});
+    return connected;
   }
 
   /** From now on, a connection is used only after `check` has resolved for it. */
@@ -203,6 +213,7 @@ export class RedisClient {
    * for another connection. The subscription then keeps trying.
    */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
+    await this.#canSubscribe;
     const subscription = new Subscription(this.#source, this.#options, channel, subscriber, this.#checkConnection);
     this.#subscriptions.add(subscription);
     try {
@@ -229,6 +240,15 @@ export class RedisClient {
     for (const subscription of this.#subscriptions) subscription.close();
     this.#release();
     await this.#source.close();
+  }
+
+  /** A subscriber may have taken the last connection that the server had room for. Commands need it more. */
+  async #openWithoutSubscribers(endpoint: Endpoint, error: unknown): Promise<Connection> {
+    if (!isServerFull(error) && !isDropped(error)) throw error;
+    const wereOpen = await Promise.all([...this.#subscriptions].map((subscription) => subscription.suspend()));
+    if (!wereOpen.includes(true)) throw error;
+    await sleep(this.#options.clock, DISCONNECT_MS);
+    return await endpoint.open();
   }
 
   async #tryOut(name: string, send: (connection: Connection) => Promise<unknown>): Promise<void> {

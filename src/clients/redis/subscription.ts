@@ -49,6 +49,13 @@ export class Subscription {
     await this.#link.open();
   }
 
+  /** Closes the connection until it is needed, once the attempt in progress has ended. Resolves to whether it was open. */
+  async suspend(): Promise<boolean> {
+    const connection = await this.#link.open().catch(() => undefined);
+    this.#link.drop(connection, new Error("the connection was closed"));
+    return connection !== undefined;
+  }
+
   /** Reconnects if the connection ended while it was not needed. */
   resume(): void {
     this.#link.wake();

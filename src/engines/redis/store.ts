@@ -68,7 +68,6 @@ export class RedisStore implements LeaseStore {
       const redis = await this.#options.connect();
       this.#redis = redis;
       if (closeCount !== this.#closeCount) throw new ClosedError();
-      await redis.connect();
       // With `minReplicas`, a wake-up only says that the master has granted. The renewal that follows waits for the replicas.
       const confirming = { ...events, granted: (requestId: string) => events.check(requestId) };
       this.#opened = await this.#prepare(redis, this.#options.minReplicas === 0 ? events : confirming);
@@ -168,7 +167,11 @@ export class RedisStore implements LeaseStore {
   async #prepare(redis: RedisClient, events: StoreEvents): Promise<Opened> {
     const { prefix, rememberMs } = this.#options;
     const wakeups = new Wakeups(this.#options, events);
-    const [{ masters, findings, isSharded }] = await Promise.all([checkServer(redis, prefix), wakeups.open(redis)]);
+    const connected = redis.connect();
+    const [{ masters, findings, isSharded }] = await Promise.all([
+      connected.then(() => checkServer(redis, prefix)),
+      wakeups.open(redis, connected),
+    ]);
     for (const { info } of masters) requireMaster(info);
     heed(findings, "HOLDFAST_REDIS_CLUSTER");
     const reported = new Set(masters.flatMap(({ info }) => judgeMaster(info)).map(({ found }) => found));

@@ -39,27 +39,33 @@ export class Wakeups {
     this.#events = events;
   }
 
-  async open(redis: RedisClient): Promise<void> {
+  /** Subscribes while the client is still connecting, if `connected` is given. */
+  async open(redis: RedisClient, connected?: Promise<void>): Promise<void> {
     const plain = `${this.#prefix}wakeup:${Buffer.from(this.#clock.randomBytes(CHANNEL_BYTES)).toString("base64url")}`;
     // Drivers apply their prefix to keys only. An ACL may require it for channels too, or may allow only the plain channel.
     for (const channel of /^\S+$/.test(redis.keyPrefix) ? [redis.keyPrefix + plain, plain] : [plain]) {
+      const subscribing = redis.subscribe(channel, {
+        message: (text) => passOnWakeup(text, this.#events),
+        subscribed: () => {
+          if (this.#subscribedChannel !== channel) return;
+          this.channel = channel;
+          this.#events.checkAll();
+        },
+        isNeeded: () => this.#subscribedChannel === channel && this.#events.requests?.size !== 0,
+      });
+      subscribing.catch(() => {});
+      await connected;
       try {
         await redis.serverCommand(["publish", channel, ""]).catch((error: unknown) => {
           if (!(error instanceof NoSpareConnectionError)) throw error;
         });
-        this.#subscription = await redis.subscribe(channel, {
-          message: (text) => passOnWakeup(text, this.#events),
-          subscribed: () => {
-            this.channel = channel;
-            if (this.#subscription !== undefined) this.#events.checkAll();
-          },
-          isNeeded: () => this.#events.requests?.size !== 0,
-        });
+        this.#subscription = await subscribing;
         this.#subscribedChannel = channel;
         this.channel = this.#subscription.isResponsive ? channel : channel + POLLING_MARK;
         this.obstacle = undefined;
         return;
       } catch (error) {
+        subscribing.then((unused) => unused.close()).catch(() => {});
         if (!isUnavailableCommand(error)) throw error;
         this.obstacle = replyCode(error) === "NOPERM" ? "denied" : "missing";
       }
