@@ -187,7 +187,9 @@ export function checkWeight(weight: unknown, permits: number, traits: Traits): n
     throw new ConfigError(`weight must be an integer between 1 and permits (${permits}); received ${weight}`);
   }
   if (traits.weights !== true) {
-    throw new NotSupportedError(`the ${traits.engine} engine, as configured, does not support a weight above 1`);
+    throw new NotSupportedError(
+      `the ${traits.engine} engine, as configured, does not support a weight above 1. If its schema is outdated, upgrade it and connect again.`,
+    );
   }
   return weight;
 }

@@ -14,6 +14,7 @@ import {
   recordDamage,
   type SchemaState,
   schemaState,
+  supportsWeights,
 } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { type Catalog, assessServer, readActivity, readServer, type ServerInfo } from "./server-check.ts";
@@ -54,6 +55,7 @@ export class Database {
   readonly #direct = new WeakSet<Connection>();
   #listener: WakeupListener | undefined;
   #schema: SchemaState | undefined;
+  #hasWeights = true;
   #damagedForMs = 0;
   #hasWarned = false;
   #isClosed = false;
@@ -97,6 +99,11 @@ export class Database {
   /** Undefined until the first connection is open. */
   get schema(): SchemaState | undefined {
     return this.#schema;
+  }
+
+  /** Whether the routines know weights. Assumed until a connection has seen them. */
+  get hasWeights(): boolean {
+    return this.#hasWeights;
   }
 
   /** How long the tables had been missing when the first connection opened. */
@@ -179,7 +186,7 @@ export class Database {
       if (server.standbyNames) await this.#checkStandby(connection);
       if (server.isDirect) this.#direct.add(connection);
       if (this.#schema === undefined) await this.#initialize(connection, server, signal);
-      else this.#followFormat(schemaState(server.catalog));
+      else this.#followFormat(server.catalog);
       connection.onEnd(() => {
         // A shutdown, pg_terminate_backend and an idle timeout lose no commit.
         if (!connection.hasQuit && !/^57P0[15]$/.test(codeOf(connection.endReason))) this.#events.disconnected();
@@ -203,8 +210,11 @@ export class Database {
   }
 
   /** Missing tables are left to `repair`, which must first wait for the leases in them. */
-  #followFormat(state: SchemaState): void {
-    if (this.#schema !== "damaged" && (state === "current" || state === "outdated")) this.#schema = state;
+  #followFormat(catalog: Catalog): void {
+    const state = schemaState(catalog);
+    if (this.#schema === "damaged" || (state !== "current" && state !== "outdated")) return;
+    this.#schema = state;
+    this.#hasWeights = supportsWeights(catalog);
   }
 
   /**
@@ -239,9 +249,12 @@ export class Database {
 
   async #migrate(connection: Connection, catalog: Catalog): Promise<SchemaState> {
     const state = schemaState(catalog);
+    if (state === "current" || state === "outdated") this.#hasWeights = supportsWeights(catalog);
     if (needsMigration(catalog) && (await readActivity(connection, this.#options.schema)).isRestoring)
       return state === "absent" ? "damaged" : state;
-    return await migrateSchema(connection, catalog, this.#options);
+    const migrated = await migrateSchema(connection, catalog, this.#options);
+    this.#hasWeights = supportsWeights(migrated);
+    return schemaState(migrated);
   }
 }
 

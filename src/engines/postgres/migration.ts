@@ -1,10 +1,11 @@
 /** Decides whether the stored format is usable, and creates or upgrades it. */
 import { broken, type Finding, good, heed } from "../../core/diagnostics/finding.ts";
+import { NotSupportedError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import type { Connection } from "./connection.ts";
 import { PRIVILEGES_ADVICE } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
-import { FORMAT, inSchema, parseFormat, REVISION, ROUTINE_NAMES, schemaSql } from "./schema.ts";
+import { FORMAT, inSchema, parseFormat, REVISION, ROUTINE_NAMES, schemaSql, WEIGHTS_REVISION } from "./schema.ts";
 import { type Catalog, readActivity, readServer } from "./server-check.ts";
 
 const TABLES = 3;
@@ -36,6 +37,17 @@ export function schemaState({ tables, keys, routines, comment }: Catalog): Schem
   const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && name !== OPTIONAL_ROUTINE);
   if (format >= FORMAT) return missing.length === 0 || format > FORMAT ? "current" : "absent";
   return missing.some((name) => name.endsWith("_v1")) ? "absent" : "outdated";
+}
+
+export function supportsWeights({ comment }: Catalog): boolean {
+  const { format, revision } = parseFormat(comment);
+  return format > 2 || (format === 2 && revision >= WEIGHTS_REVISION);
+}
+
+export function weightsError({ schema }: ResolvedOptions): NotSupportedError {
+  return new NotSupportedError(
+    `the routines in the schema ${schema} are too old for a weight above 1. To upgrade them, ${SQL_ADVICE}, and connect again.`,
+  );
 }
 
 export function needsMigration(catalog: Catalog): boolean {
@@ -113,29 +125,29 @@ export function checkFormat(catalog: Catalog, options: ResolvedOptions): void {
   heed([assessFormat(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
 }
 
-/** Migrates in one transaction if that is needed and allowed, and resolves to the resulting state. */
+/** Migrates in one transaction if that is needed and allowed, and resolves to the resulting catalog. */
 export async function migrateSchema(
   connection: Connection,
   catalog: Catalog,
   options: ResolvedOptions,
-): Promise<SchemaState> {
+): Promise<Catalog> {
   heed([assessTables(catalog, options)], "HOLDFAST_UNSAFE_SERVER");
-  let state = schemaState(catalog);
+  let after = catalog;
   if (needsMigration(catalog) && options.migrate && catalog.mayMigrate) {
     const [outcome] = await Promise.allSettled([connection.runScript(PREAMBLE + schemaSql(options.schema))]);
     // A failure does not matter if another client has migrated, or if the old format is still usable.
-    const after = (await readServer(connection, options.schema)).catalog;
+    after = (await readServer(connection, options.schema)).catalog;
     checkFormat(after, options);
-    state = schemaState(after);
+    const state = schemaState(after);
     await recordDamage(connection, after, options);
     if (outcome.status === "rejected" && (state === "absent" || state === "damaged")) throw outcome.reason;
   }
-  if (state === "outdated") {
+  if (schemaState(after) === "outdated") {
     warnOnce(
       "HOLDFAST_SCHEMA_OUTDATED",
       `the schema ${options.schema} has format version 1 and was not upgraded. Locks work, but long queues are slower and a ` +
         `blocked row delays other renewals. To upgrade, ${SQL_ADVICE}.`,
     );
   }
-  return state;
+  return after;
 }

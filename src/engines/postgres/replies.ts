@@ -30,6 +30,8 @@ export interface QueueRow {
 interface Details {
   readonly client: Client;
   readonly value?: string;
+  readonly weight?: number;
+  readonly permits?: number;
 }
 
 export function answerOf(reply: StateReply, { ttlMs, pendingTtlMs }: Renewal): Answer {
@@ -47,15 +49,16 @@ function clientOf(details: string | null): Client | undefined {
 }
 
 export function entryOf(row: QueueRow): QueueEntry {
-  const { client, value } = JSON.parse(Buffer.from(row.details, "hex").toString()) as Details;
+  const { client, value, weight, permits } = JSON.parse(Buffer.from(row.details, "hex").toString()) as Details;
   return {
     mode: row.shared ? "shared" : "exclusive",
-    limit: row.maxHolders === NO_LIMIT ? Infinity : row.maxHolders,
+    limit: permits ?? (row.maxHolders === NO_LIMIT ? Infinity : row.maxHolders),
     token: row.token === null ? null : BigInt(row.token),
     client,
     sinceMs: row.sinceMs,
     remainingMs: row.remainingMs,
     isReleased: row.isReleased,
     ...(value === undefined ? {} : { value }),
+    ...(weight === undefined ? {} : { weight }),
   };
 }

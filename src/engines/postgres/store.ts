@@ -11,6 +11,7 @@ import { sleep } from "../../runtime/clock.ts";
 import { ActiveRequests } from "./active-requests.ts";
 import { Database } from "./database.ts";
 import { MissingSchemaError } from "./errors.ts";
+import { weightsError } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { RecentReleases } from "./recent-releases.ts";
 import { answerOf, entryOf, NO_LIMIT, type PollReply, type QueueRow, type StateReply } from "./replies.ts";
@@ -58,6 +59,7 @@ export class PostgresStore implements LeaseStore {
       fair: true,
       shared: true,
       limits: true,
+      weights: this.#database.hasWeights,
       steal: true,
       minHold: true,
       handOver: true,
@@ -98,12 +100,12 @@ export class PostgresStore implements LeaseStore {
   }
 
   request(request: LeaseRequest): Promise<Answer> {
-    const { name, requestId, mode, limit, ttlMs, pendingTtlMs, minHoldMs, wait, steal } = request;
+    const { name, requestId, mode, limit, weight, ttlMs, pendingTtlMs, minHoldMs, wait, steal } = request;
     const values = [
       bytes(name),
       requestId,
       String(mode === "shared"),
-      String(mode === "exclusive" ? 1 : Math.min(limit, NO_LIMIT)),
+      String(mode === "exclusive" || weight !== undefined ? 1 : Math.min(limit, NO_LIMIT)),
       wholeMs(ttlMs),
       wholeMs(pendingTtlMs),
       wholeMs(minHoldMs),
@@ -214,7 +216,9 @@ export class PostgresStore implements LeaseStore {
   }
 
   async #add(operation: "request" | "takeOver", request: LeaseRequest, values: readonly string[]): Promise<Answer> {
-    const { name, requestId } = request;
+    const { name, requestId, weight } = request;
+    // A lazy manager checks the traits before it has seen the schema.
+    if (weight !== undefined && !this.#database.hasWeights) throw weightsError(this.#options);
     this.#sweeper.touch();
     this.#recentReleases.flush();
     this.#active.add(request);
@@ -288,7 +292,9 @@ export class PostgresStore implements LeaseStore {
   }
 
   /** All requests of a manager have the same client, so its encoding is cached. */
-  #detailsOf({ client, value }: LeaseRequest): string {
+  #detailsOf({ client, value, weight, limit }: LeaseRequest): string {
+    // sql/advance-queue.sql relies on the order of these properties.
+    if (weight !== undefined) return bytes(JSON.stringify({ weight, permits: limit, client, value }));
     if (value !== undefined) return bytes(JSON.stringify({ client, value }));
     if (this.#latestDetails?.client !== client) {
       this.#latestDetails = { client, text: bytes(JSON.stringify({ client })) };

@@ -22,6 +22,7 @@ export const POSTGRES_TRAITS: Traits = {
   fair: true,
   shared: true,
   limits: true,
+  weights: true,
   steal: true,
   minHold: true,
   handOver: true,

@@ -1,6 +1,9 @@
 -- Applies the queue rule to one name: deletes expired requests, grants waiters and updates the summary. The caller has locked the
 -- name's row. Returns wake-ups: 'channel request_id token', with '-' for a client that polls.
 --
+-- A weighted request has a `max_holders` of 1, which is safe for earlier revisions, and `details` that start with its weight and
+-- permits. The summary's `holders` is their total weight.
+--
 -- `p_left_limit`: the `max_holders` of a holder that the caller has deleted.
 -- `p_kept_until`: the end of the minimum hold of a holder that the caller has released.
 -- `p_waiter_left`: the caller has deleted a waiter.
@@ -17,6 +20,8 @@ DECLARE
   tells_waiter  boolean := p_kept_until IS NOT NULL;
   has_new_front boolean := p_waiter_left;
   saw_min_hold  boolean := false;
+  -- The number of holders that were read, or null if the summary has skipped some.
+  counted       integer;
   wakeups       text[] := '{}';
 BEGIN
   SELECT located.row_id, located.head, located.uses_summary, stored.last_token, stored.summary_token, stored.last_position,
@@ -24,7 +29,8 @@ BEGIN
   INTO STRICT queue
   FROM holdfast.name_row_v2(p_name) AS located JOIN holdfast.names AS stored ON stored.ctid = located.row_id;
 
-  IF queue.uses_summary THEN
+  -- The summary does not know the weight of a holder that has left.
+  IF queue.uses_summary AND p_left_limit IS DISTINCT FROM 1 THEN
     IF p_left_limit IS NOT NULL THEN
       queue.holders := queue.holders - 1;
       queue.holders_at_limit := queue.holders_at_limit - (p_left_limit = queue.lowest_limit)::integer;
@@ -39,6 +45,7 @@ BEGIN
   IF from_position IS NULL THEN
     is_changed := is_changed OR queue.uses_summary;
     from_position := queue.head;
+    counted := 0;
     queue.holders := 0;
     queue.holders_at_limit := 0;
     queue.lowest_limit := 2147483647;
@@ -46,7 +53,8 @@ BEGIN
   END IF;
 
   FOR request IN
-    SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, min_hold, channel
+    SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, min_hold, channel, 1 AS weight,
+      CASE WHEN shared AND max_holders = 1 AND substr(details, 3, 6) = 'weight' THEN encode(substr(details, 1, 40), 'escape') END AS weighted
     FROM holdfast.requests WHERE name = p_name AND position >= from_position ORDER BY position
   LOOP
     IF request.ends <= now THEN
@@ -57,8 +65,13 @@ BEGIN
       CONTINUE WHEN FOUND;
     END IF;
 
+    IF request.weighted IS NOT NULL THEN
+      request.weight := split_part(split_part(request.weighted, ',', 1), ':', 2);
+      request.max_holders := split_part(split_part(request.weighted, ',', 2), ':', 2);
+    END IF;
+
     IF request.token IS NULL THEN
-      IF queue.holders >= least(queue.lowest_limit, request.max_holders) THEN
+      IF queue.holders + request.weight > least(queue.lowest_limit, request.max_holders) THEN
         -- The summary skips the holders, so a waiter's own minimum hold suggests that theirs are running.
         IF tells_waiter OR (has_new_front AND (saw_min_hold OR (from_position > queue.head AND request.min_hold IS NOT NULL))) THEN
           wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id);
@@ -75,7 +88,8 @@ BEGIN
     END IF;
 
     IF queue.holders = 0 THEN queue.head := request.position; END IF;
-    queue.holders := queue.holders + 1;
+    queue.holders := queue.holders + request.weight;
+    counted := counted + 1;
     queue.last_position := request.position;
     queue.recount_at := least(queue.recount_at, request.ends);
     IF request.max_holders < queue.lowest_limit THEN
@@ -89,7 +103,9 @@ BEGIN
   IF is_changed OR queue.holders = 0 OR queue.summary_token IS DISTINCT FROM queue.last_token THEN
     UPDATE holdfast.names SET
       queued = queue.holders > 0, lease_ends = now, last_token = queue.last_token, summary_token = queue.last_token,
-      first_position = queue.head, last_position = queue.last_position, holders = queue.holders,
+      first_position = queue.head, last_position = queue.last_position,
+      -- A few holders are read each time, whatever their weight; see name_row_v2.
+      holders = CASE WHEN counted <= 8 THEN counted ELSE queue.holders END,
       lowest_limit = queue.lowest_limit, holders_at_limit = queue.holders_at_limit, recount_at = queue.recount_at
     WHERE ctid = queue.row_id;
   END IF;

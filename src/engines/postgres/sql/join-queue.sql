@@ -66,7 +66,7 @@ BEGIN
   flush := NOT FOUND;
 
   -- The common case: a new exclusive waiter behind a live holder changes nothing else.
-  IF NOT flush AND p_max_holders = 1 AND p_wait AND NOT p_steal THEN
+  IF NOT flush AND p_max_holders = 1 AND substr(p_details, 3, 6) <> 'weight' AND p_wait AND NOT p_steal THEN
     ahead := holdfast.look_ahead_v2(p_name, new_position);
     answer := ahead.answer;
     IF NOT ahead.is_overdue THEN RETURN; END IF;

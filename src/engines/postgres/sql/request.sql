@@ -35,7 +35,9 @@ BEGIN
       WHERE coalesce(first.token, located.token) IS NOT NULL
         AND coalesce(first.request_id, located.request_id) IS DISTINCT FROM p_request_ids[i]
         AND coalesce(greatest(first.lease_ends, first.min_hold_ends), located.ends) > clock_timestamp()
-        AND least(coalesce(first.max_holders, located.max_holders), p_max_holders[i]) = 1;
+        -- The limit of 1 does not apply to weighted requests; see advance_queue_v2.
+        AND ((p_max_holders[i] = 1 AND substr(p_details[i], 3, 6) <> 'weight')
+          OR (coalesce(first.max_holders, located.max_holders) = 1 AND substr(coalesce(first.details, located.details), 3, 6) <> 'weight'));
       IF FOUND THEN
         answers[i] := '{"state":"busy","holder":' || holder || '}';
         CONTINUE;
