@@ -20,6 +20,8 @@ export interface Request {
   readonly order: number;
   /** Exclusive and without a minimum hold, so that handoff.sql can release it. */
   readonly isSimple: boolean;
+  /** It may be granted while its predecessor stays, and so may its successor. It therefore neither has nor awaits a wake-up lock. */
+  readonly isWeighted: boolean;
   /** Whether a command that adds it may have reached the server. */
   wasSent: boolean;
   /** The session that holds `wakeupLock`. */
@@ -65,13 +67,14 @@ export class Requests {
     return this.#requests.get(requestId);
   }
 
-  add({ requestId, name, ttlMs, mode, minHoldMs }: LeaseRequest): Request {
+  add({ requestId, name, ttlMs, mode, minHoldMs, weight }: LeaseRequest): Request {
     const isSimple = mode === "exclusive" && minHoldMs === 0;
     const request = {
       name,
       ttlMs,
       order: this.#added++,
       isSimple,
+      isWeighted: weight !== undefined,
       wasSent: false,
       session: undefined,
       wakeupLock: null,
@@ -87,7 +90,7 @@ export class Requests {
     request.wasSent = true;
     if (this.#hasNamedLocks && !request.isLeaving && request.session?.ended !== false) {
       this.#presence.enter(session);
-      request.wakeupLock = session.locks.take();
+      request.wakeupLock = request.isWeighted ? null : session.locks.take();
       request.session = request.wakeupLock === null ? undefined : session;
     }
     return request.wakeupLock;
@@ -139,7 +142,8 @@ export class Requests {
     if (request !== undefined) request.isQueued = true;
     const token = tokenOf(row);
     if (token !== null) return this.held(requestId, token, ttlMs);
-    if (request?.isLeaving === false) this.#listener.wait(requestId, request.name, text(row["wakeup_lock"]));
+    if (request?.isLeaving === false)
+      this.#listener.wait(requestId, request.name, request.isWeighted ? "" : text(row["wakeup_lock"]));
     const recheck = row["recheck_us"];
     const recheckMs = recheck === null ? null : Math.ceil(millis(recheck));
     const holder = row["holder"] === null ? undefined : clientOf(row["holder"]);

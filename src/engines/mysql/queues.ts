@@ -32,6 +32,8 @@ export class Queues {
    * neither try it too nor join the queue before `locking`, the first request's attempt, has finished.
    */
   readonly #arrivals = new Map<string, { readonly locking: Promise<bigint> | undefined }>();
+  /** The names for which `refreshLimits` is running. */
+  readonly #refreshing = new Set<string>();
 
   constructor(clock: Clock, commands: Commands, requests: Requests) {
     this.#clock = clock;
@@ -88,19 +90,21 @@ export class Queues {
 
   async #join(own: Request, request: LeaseRequest, values: Values): Promise<Answer> {
     const { requestId, name, steal } = request;
+    // A weighted request starts with the lowest limit, and derive-limits.sql raises it.
+    const joining = own.isWeighted ? { ...values, max_holders: 1 } : values;
     const send = (operation: Operation): Promise<readonly Result[]> =>
       this.#commands.send(
-        (session) => packet(operation, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+        (session) => packet(operation, { ...joining, wakeup_lock: this.#requests.wakeupLock(own, session) }),
         { name, batch: "queue" },
       );
     const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
     own.isQueued = true;
     const [queued] = isPlainWaiter ? rowsOf(await send("enqueue"), "request") : [];
     if (queued !== undefined) return this.#requests.stateOf(requestId, queued, request);
-    const results = await send("request");
+    const results = await withLimits("request", own.isWeighted, send);
     if (steal) this.#requests.checkName(name, requestId);
     this.#requests.reportGranted(rowsOf(results, "granted"), requestId);
-    const [state] = rowsOf(results, "request");
+    const state = rowsOf(results, "request").at(-1);
     if (state !== undefined) return this.#requests.stateOf(requestId, state, request);
     this.#requests.end(requestId, request.wait ? "held" : "unseen");
     return request.wait ? { state: "gone", reason: "evicted" } : { state: "busy" };
@@ -128,7 +132,9 @@ export class Queues {
     if (keepsMinHold && own?.isSimple === true)
       granted = rowsOf(await this.#commands.run("handoff", leaving, options), "next");
     if (granted === undefined || granted.some((row) => tokenOf(row) === null)) {
-      granted = rowsOf(await this.#commands.run("release", leaving, options), "granted");
+      const send = (operation: Operation): Promise<readonly Result[]> =>
+        this.#commands.run(operation, leaving, options);
+      granted = rowsOf(await withLimits("release", own?.isWeighted === true, send), "granted");
     }
     this.#requests.reportGranted(granted);
     this.#remember(name, granted.length > 0 ? this.#clock.monotonicMs() : "free");
@@ -136,10 +142,24 @@ export class Queues {
   }
 
   /** Removes the expired requests of a name and grants the next ones. */
-  async advance(name: string): Promise<void> {
+  async advance(name: string, isWeighted: boolean = false): Promise<void> {
     const values = { name: bytes(name), request_id: bytes(""), keep: 0, wakeup_lock: NO_WAKEUP_LOCK, ttl_us: 0 };
-    const results = await this.#commands.run("release", values, { name, priority: "keep-alive", batch: "queue" });
+    const results = await withLimits("release", isWeighted, (operation) =>
+      this.#commands.run(operation, values, { name, priority: "keep-alive", batch: "queue" }),
+    );
     this.#requests.reportGranted(rowsOf(results, "granted"));
+  }
+
+  /**
+   * Derives the limits of a name in the background, because a client of an earlier release may have removed a weighted request
+   * without raising them. If this fails, the next renewal repeats it.
+   */
+  refreshLimits(name: string): void {
+    if (this.#refreshing.has(name)) return;
+    this.#refreshing.add(name);
+    void this.advance(name, true)
+      .catch(() => {})
+      .finally(() => this.#refreshing.delete(name));
   }
 
   /** With `requestId`, it succeeds only while that request holds the lock. */
@@ -179,4 +199,20 @@ export class Queues {
     this.#lastSeen.set(name, state);
     if (this.#lastSeen.size > MAX_REMEMBERED_NAMES) this.#lastSeen.delete(this.#lastSeen.keys().next().value ?? "");
   }
+}
+
+/**
+ * Sends an operation that applies the queue rule. Only its weighted form derives limits, so that other queues do not pay for that.
+ * If the plain form has removed a weighted request, the weighted form follows, and the results of both are returned.
+ */
+async function withLimits(
+  operation: "request" | "release",
+  isWeighted: boolean,
+  send: (operation: Operation) => Promise<readonly Result[]>,
+): Promise<readonly Result[]> {
+  if (isWeighted) return await send(`${operation}-weighted`);
+  const results = await send(operation);
+  return rowsOf(results, "weighted-left").length === 0
+    ? results
+    : [...results, ...(await send(`${operation}-weighted`))];
 }

@@ -56,6 +56,10 @@ export class Renewals {
       await Promise.race([Promise.allSettled(work), promise]);
       timer.cancel();
     }
+    for (const { name, requestId } of renewals) {
+      const request = this.#requests.get(requestId);
+      if (request?.isWeighted === true && request.isQueued) this.#queues.refreshLimits(name);
+    }
     return renewals.map((each) => answers.get(each.requestId) ?? BUSY);
   }
 

@@ -82,6 +82,7 @@ export function upperBound(prefix: string): Buffer {
   return next;
 }
 
+/** For a weighted request, `max_holders` is the limit that it has alone. */
 export function requestValues(request: LeaseRequest): Values {
   return {
     name: bytes(request.name),
@@ -89,7 +90,7 @@ export function requestValues(request: LeaseRequest): Values {
     request_id: bytes(request.requestId),
     request_ids: [bytes(request.requestId)],
     shared: request.mode === "shared" ? 1 : 0,
-    max_holders: request.mode === "exclusive" ? 1 : Math.min(request.limit, NO_LIMIT),
+    max_holders: request.mode === "exclusive" ? 1 : Math.min(request.limit - (request.weight ?? 1) + 1, NO_LIMIT),
     ttl_us: micros(request.ttlMs),
     pending_ttl_us: micros(request.pendingTtlMs),
     min_hold_us: micros(request.minHoldMs),
@@ -102,14 +103,15 @@ export function requestValues(request: LeaseRequest): Values {
 /** All requests of a manager have the same client, so its encoding is cached. */
 let latest: { readonly client: Client; readonly bytes: Uint8Array } | undefined;
 
-function clientBytes({ client, value }: LeaseRequest): Uint8Array {
-  if (value === undefined && latest?.client === client) return latest.bytes;
-  const published = value === undefined ? [] : [value];
+function clientBytes({ client, value, weight, limit }: LeaseRequest): Uint8Array {
+  const isPlain = value === undefined && weight === undefined;
+  if (isPlain && latest?.client === client) return latest.bytes;
+  const rest = weight !== undefined ? [value ?? null, [weight, limit]] : isPlain ? [] : [value];
   const { clientId, host, pid } = client;
   const fits = Buffer.byteLength(JSON.stringify([clientId, host, pid])) <= CLIENT_BYTES;
   const who = fits ? [clientId, host, pid] : [clientId.slice(0, SHORT_CLIENT_CHARACTERS), "", pid];
-  const whole = bytes(JSON.stringify([...who, ...published]));
-  if (value === undefined) latest = { client, bytes: whole };
+  const whole = bytes(JSON.stringify([...who, ...rest]));
+  if (isPlain) latest = { client, bytes: whole };
   return whole;
 }
 
@@ -119,9 +121,17 @@ export function clientOf(column: unknown): Client {
   return { clientId, host, pid };
 }
 
+type Description = [
+  clientId: string,
+  host: string,
+  pid: number,
+  value?: string | null,
+  weighted?: [weight: number, permits: number],
+];
+
 /** A row of inspect.sql. */
 export function entryOf(row: Row): QueueEntry {
-  const [clientId, host, pid, value] = JSON.parse(text(row["client"])) as [string, string, number, string?];
+  const [clientId, host, pid, value, weighted] = JSON.parse(text(row["client"])) as Description;
   const maxHolders = Number(row["max_holders"]);
   return {
     mode: row["shared"] === 1 ? "shared" : "exclusive",
@@ -131,6 +141,7 @@ export function entryOf(row: Row): QueueEntry {
     sinceMs: Math.floor(millis(row["since_us"])),
     remainingMs: millis(row["left_us"]),
     isReleased: Number(row["is_released"]) === 1,
-    value,
+    value: value ?? undefined,
+    ...(weighted && { weight: weighted[0], limit: weighted[1] }),
   };
 }

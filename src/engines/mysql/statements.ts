@@ -1,7 +1,7 @@
 /**
  * Builds packets from the files in `sql/`. A `:word` is a value. It becomes a number, a hexadecimal literal or a validated word,
  * so it cannot escape its literal in any SQL mode. `:now` is the server's clock, `:writable` fails on a read-only server, and
- * `:grant` and `:state` include the files of those names.
+ * `:grant` and `:state` include the files of those names. The weighted operations include derive-limits.sql as well.
  *
  * A prepared statement cannot contain several statements, so transactions are sent as text. The statements of uncontended locks
  * are prepared, because parsing them would cost more than executing them.
@@ -48,8 +48,10 @@ export type Operation =
   | "random-name"
   | "recent-losses"
   | "release"
+  | "release-weighted"
   | "renew"
   | "request"
+  | "request-weighted"
   | "session"
   | "still-held"
   | "take-over"
@@ -57,6 +59,9 @@ export type Operation =
   | "wait"
   | "wake";
 
+const RELEASE = readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8");
+const REQUEST = readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8");
+const DERIVE_LIMITS = readFileSync(new URL("./sql/derive-limits.sql", import.meta.url), "utf8");
 const FILES: Readonly<Record<Operation, string>> = {
   enqueue: readFileSync(new URL("./sql/enqueue.sql", import.meta.url), "utf8"),
   evict: readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
@@ -77,9 +82,11 @@ const FILES: Readonly<Record<Operation, string>> = {
   nowait: readFileSync(new URL("./sql/nowait.sql", import.meta.url), "utf8"),
   "random-name": readFileSync(new URL("./sql/random-name.sql", import.meta.url), "utf8"),
   "recent-losses": readFileSync(new URL("./sql/recent-losses.sql", import.meta.url), "utf8"),
-  release: readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8"),
+  release: RELEASE,
+  "release-weighted": RELEASE.replace(":grant", `${DERIVE_LIMITS}:grant`),
   renew: readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),
-  request: readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
+  request: REQUEST,
+  "request-weighted": REQUEST.replace(":grant", `${DERIVE_LIMITS}:grant`),
   session: readFileSync(new URL("./sql/session.sql", import.meta.url), "utf8"),
   "still-held": readFileSync(new URL("./sql/still-held.sql", import.meta.url), "utf8"),
   "take-over": readFileSync(new URL("./sql/take-over.sql", import.meta.url), "utf8"),

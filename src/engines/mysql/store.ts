@@ -56,6 +56,7 @@ export class MysqlStore implements LeaseStore {
       fair: true,
       shared: true,
       limits: true,
+      weights: true,
       steal: true,
       minHold: true,
       handOver: true,

@@ -17,6 +17,7 @@ export const MYSQL_TRAITS: Traits = {
   fair: true,
   shared: true,
   limits: true,
+  weights: true,
   steal: true,
   minHold: true,
   handOver: true,

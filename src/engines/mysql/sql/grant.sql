@@ -1,14 +1,16 @@
 -- Removes expired requests and grants the next ones. Part of request.sql and release.sql.
 -- The n-th request of a queue is held if n is at most the lowest `max_holders` up to and including it (`heldPrefix` in TypeScript).
 -- :name :request_id :ttl_us (a request granted by its own command gets its full lease)
--- Reads @now, and LAST_INSERT_ID(), which is below all new tokens. Sets @first and @last_held, the range of new grants.
+-- Reads @now, and LAST_INSERT_ID(), which is below all new tokens. Sets @first and @last_held, the range of new grants,
+-- and @weighted_left, whether a weighted request was removed.
 --
 -- To avoid reading every shared holder again, the rule resumes from the checkpoint in the name's row (see schema.sql). The
 -- checkpoint's limit is still exact if the first holder has that limit. Without a checkpoint, the rule starts at the front.
 -- Released requests whose minimum hold is running have an `expires_us` below -@now, and are not read.
-SELECT COUNT(IF(kept_until_us <= @now, token, NULL)), MAX(expires_us) FROM holdfast_requests FORCE INDEX (by_expiry)
+SELECT COUNT(IF(kept_until_us <= @now, token, NULL)), MAX(expires_us), MAX(kept_until_us <= @now AND RIGHT(client, 2) = ']]')
+FROM holdfast_requests FORCE INDEX (by_expiry)
 WHERE name = :name AND expires_us BETWEEN -@now AND @now
-INTO @ended_holders, @last_end_us;
+INTO @ended_holders, @last_end_us, @weighted_left;
 
 SELECT
   COALESCE(MAX(names.since_us) - @ended_holders, 0),

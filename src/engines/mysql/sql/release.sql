@@ -1,7 +1,8 @@
 -- A request leaves the queue of a name, held or pending. Grants the requests that now fit, and wakes the next waiter.
 -- Without a request (:request_id is empty) it only advances the queue.
 -- :name :request_id :keep (1: a minimum hold continues) :wakeup_lock :ttl_us (0)
--- Result: `granted`, the requests that this transaction granted.
+-- Result: `granted`, the requests that this transaction granted;
+-- `weighted-left`, if the limits must be derived again.
 START TRANSACTION;
 
 -- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the number below the new tokens.
@@ -25,4 +26,5 @@ WHERE request_id = :request_id AND name = :name;
 COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID();
+WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID()
+UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1;

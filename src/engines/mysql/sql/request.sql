@@ -1,7 +1,8 @@
 -- A request joins the queue of a name; one that already exists is renewed. Grants the requests that now fit.
 -- :name :request_id :shared :max_holders :ttl_us :pending_ttl_us :min_hold_us :wakeup_lock :client
 -- :steal (1: ends all holders and goes first) :waits (0: leaves again unless it is granted at once)
--- Results: `request`, its state (none if it has left again); `granted`, the requests that this transaction granted.
+-- Results: `request`, its state (none if it has left again); `granted`, the requests that this transaction granted;
+-- `weighted-left`, if the limits must be derived again.
 START TRANSACTION;
 
 -- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the number below the new tokens.
@@ -47,4 +48,5 @@ DELETE FROM holdfast_requests WHERE request_id = :request_id AND token IS NULL A
 COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID();
+WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID()
+UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1;
