@@ -263,3 +263,19 @@ test("close resolves where AsyncLocalStorage cannot be disabled", async (t) => {
   t.mock.method(AsyncLocalStorage.prototype, "disable", () => assert.fail("not implemented"));
   await (await createWorld().join()).locks.close();
 });
+
+test("a takeover that fails after close leaves no timer", async () => {
+  const { clock, join } = createWorld();
+  const [{ store, locks }, other] = [await join(), await join()];
+  const text = await other.locks.request("a", (lock) => lock.handOver());
+  await other.locks.close();
+  const reply = Promise.withResolvers();
+  store.takeOver = () => reply.promise;
+  const [taken, closing] = [track(locks.takeOver(text)), track(locks.close())];
+  await clock.advance(5_000);
+  assert.equal(closing.status, "resolved");
+  reply.reject(new EngineUnavailableError("the connection is closed"));
+  await clock.advance(5_000);
+  assert.notEqual(taken.status, "pending");
+  assert.equal(clock.timers, 0);
+});

@@ -24,6 +24,8 @@ export class ReleaseRetries {
    * the engine closes. Never rejects.
    */
   release(send: () => Promise<void>, untilMs: number): Promise<void> {
+    // An operation that outlasts `close` must not start the timer again.
+    if (this.#closed) return send().catch(() => {});
     const { promise, resolve } = Promise.withResolvers<void>();
     let settled = false;
     let backoff: Backoff | undefined;
