@@ -4,6 +4,7 @@
  * An uncontended name is locked and unlocked by one statement on its row (lock.sql, unlock.sql). With a second request, all
  * requests move to a queue (enqueue.sql, request.sql). A holder leaves it with handoff.sql or release.sql, which grant the next request.
  */
+import type { Priority } from "../../clients/sql/command-queue.ts";
 import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
@@ -92,16 +93,18 @@ export class Queues {
     const { requestId, name, steal } = request;
     // A weighted request starts with the lowest limit, and derive-limits.sql raises it.
     const joining = own.isWeighted ? { ...values, max_holders: 1 } : values;
-    const send = (operation: Operation): Promise<readonly Result[]> =>
+    const send = (operation: Operation, priority: Priority): Promise<readonly Result[]> =>
       this.#commands.send(
         (session) => packet(operation, { ...joining, wakeup_lock: this.#requests.wakeupLock(own, session) }),
-        { name, batch: "queue" },
+        { name, priority, batch: "queue" },
       );
     const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
     own.isQueued = true;
-    const [queued] = isPlainWaiter ? rowsOf(await send("enqueue"), "request") : [];
+    const [queued] = isPlainWaiter ? rowsOf(await send("enqueue", "request"), "request") : [];
     if (queued !== undefined) return this.#requests.stateOf(requestId, queued, request);
-    const results = await withLimits("request", own.isWeighted, send);
+    // A request that has its place is probably due, and must not wait until all later ones have joined.
+    const priority = isPlainWaiter ? "keep-alive" : "request";
+    const results = await withLimits("request", own.isWeighted, (operation) => send(operation, priority));
     if (steal) this.#requests.checkName(name, requestId);
     this.#requests.reportGranted(rowsOf(results, "granted"), requestId);
     const state = rowsOf(results, "request").at(-1);

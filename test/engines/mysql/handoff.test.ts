@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { pause } from "../../../engine-kit/expect.ts";
-import { age, ask, database, quietStoreOn } from "./database.ts";
+import { age, ask, counter, database, quietStoreOn } from "./database.ts";
 
 const server = database();
 
@@ -115,4 +115,30 @@ test("the last release returns the name to its uncontended state", async (t) => 
   const before = await statementCount();
   assert.equal((await store.request(asking("last", "c"))).state, "held");
   assert.ok((await statementCount()) - before - 1 <= 2, "one statement, and at times one for wake-up locks");
+});
+
+test("no operation on a queue creates a temporary table on disk", async (t) => {
+  const asks = ["a", "b", "c"].map((id) => asking("in memory", id, { mode: "shared", limit: 1 }));
+  const { store } = await queueOf(t, asks.slice(0, 2));
+  const before = await counter(await server(), "Created_tmp_disk_tables");
+  assert.equal((await store.request(asks[2])).holder.clientId, "a");
+  await store.renew(asks);
+  await store.release("in memory", asks[0].requestId, 1n);
+  assert.equal(await counter(await server(), "Created_tmp_disk_tables"), before);
+});
+
+test("a request that finds the lock free as it joins is granted before a burst of later ones has joined", async (t) => {
+  const [holder, ...later] = Array.from({ length: 160 }, () => ask("burst"));
+  const { store, relay } = await quietStoreOn(t, await server());
+  // After this handoff, the client expects a queue and appends to it without trying to lock the name.
+  const waiter = ask("burst");
+  for (const each of [holder, waiter]) await store.request(each);
+  await store.release("burst", holder.requestId, 1n);
+  await age(await server(), "burst", 600_000);
+  const before = relay.activity;
+  const requests = later.map((each) => store.request(each));
+  const settled = Promise.allSettled(requests);
+  assert.equal((await requests[0]).state, "held");
+  assert.ok(relay.activity - before <= 6, `after ${relay.activity - before} packets`);
+  assert.ok((await settled).every(({ status }) => status === "fulfilled"));
 });

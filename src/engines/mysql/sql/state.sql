@@ -7,7 +7,7 @@
 -- Thousands of waiters may poll one queue, so nothing here reads the whole queue. The data that is common to
 -- all its requests is read once; without its LIMIT, which no list of names reaches, MariaDB would read it for each of them. The one just
 -- ahead is first looked up at the previous position, because a search may have to pass many rows. A shared request far from the front
--- does not search at all, and polls instead.
+-- does not search at all, and polls instead. LEFT narrows the type of `holder`, for which MariaDB would create a temporary table on disk.
 SELECT 'request' AS result, mine.request_id, mine.token,
   IF(mine.token IS NOT NULL, NULL, IF(mine.position = queue.first_position, 0,
     LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us), COALESCE(queue.first_kept_us, queue.first_end_us)) - @now)) AS recheck_us,
@@ -30,7 +30,7 @@ LEFT JOIN (
       WHERE living.name = :name AND living.expires_us > @now)) AS first_end_us,
     -(SELECT MAX(kept.expires_us) FROM holdfast_requests AS kept FORCE INDEX (by_expiry)
       WHERE kept.name = :name AND kept.expires_us < -@now) AS first_kept_us,
-    (SELECT IF(LENGTH(first.client) < 400, first.client, NULL) FROM holdfast_requests AS first FORCE INDEX (PRIMARY)
+    (SELECT IF(LENGTH(first.client) < 400, LEFT(first.client, 400), NULL) FROM holdfast_requests AS first FORCE INDEX (PRIMARY)
       WHERE first.name = names.name ORDER BY first.position LIMIT 1) AS holder
   FROM holdfast_names AS names WHERE names.name IN (:names) LIMIT 1000
 ) AS queue ON queue.name = mine.name
