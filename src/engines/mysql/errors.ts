@@ -8,10 +8,12 @@ const CONFLICTS = new Set([
   1020, // record changed since it was read (MariaDB, innodb_snapshot_isolation)
   1205, // lock wait timeout; NOWAIT on MariaDB
   1213, // deadlock; failed certification on Galera
+  1305, // missing savepoint: another Galera node aborted the transaction
   1412, // table definition changed
   3101, // rollback by group replication
   3572, // NOWAIT on MySQL
 ]);
+const LOST_RACES = new Set([1213, 1305, 3101]);
 const READ_ONLY = new Set([1290, 1792, 1836, 1874]);
 /** How `:writable` fails. See statements.ts. */
 const OUT_OF_RANGE = 1690;
@@ -81,7 +83,7 @@ export function isLockTimeout(error: unknown): boolean {
 
 /** A deadlock or a failed certification. */
 export function isLostRace(error: unknown): boolean {
-  return errorNumber(error) === 1213 || errorNumber(error) === 3101;
+  return LOST_RACES.has(errorNumber(error));
 }
 
 export function isReadOnly(error: unknown): boolean {

@@ -4,6 +4,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, Result, Row } from "./mysql2.ts";
 import { classify } from "./errors.ts";
+import { runOnGalera } from "./galera.ts";
 import { allRows } from "./replies.ts";
 import { packet, type Packet, plainPacket, type Prepared } from "./statements.ts";
 import { WakeupLocks } from "./wakeup-locks.ts";
@@ -79,7 +80,10 @@ export class Session {
   /** Rejects with the driver's error. A background packet does not keep the process alive. */
   async run(sent: Packet, isBackground = false): Promise<readonly Result[]> {
     const { prepared, statements } = sent;
-    if (statements > 1 && this.isGalera) return await this.#runOneByOne(sent.sql, isBackground);
+    if (statements > 1 && this.isGalera) {
+      const send = (each: readonly string[]) => this.#send(each.join(";"), undefined, each.length, isBackground);
+      return await runOnGalera(sent.sql, send, () => this.destroy());
+    }
     if (prepared === undefined || this.#textOnly)
       return await this.#send(sent.sql, undefined, statements, isBackground);
     try {
@@ -91,18 +95,6 @@ export class Session {
       this.#textOnly = true;
       return results;
     }
-  }
-
-  /**
-   * Another Galera node can abort a transaction at any time. Between two statements of one packet that raises no error, and the
-   * rest of the packet runs outside the transaction. A statement that is sent separately fails instead.
-   */
-  async #runOneByOne(all: string, isBackground: boolean): Promise<readonly Result[]> {
-    const results: Result[] = [];
-    for (const sql of all.split(";").filter((each) => each.trim() !== "")) {
-      results.push(...(await this.#send(sql, undefined, 1, isBackground)));
-    }
-    return results;
   }
 
   /** Listens to events because mysql2 delivers callbacks through `process.nextTick`, which fake timers replace. */

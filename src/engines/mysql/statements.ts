@@ -97,7 +97,7 @@ const FILES: Readonly<Record<Operation, string>> = {
 const GRANT = readFileSync(new URL("./sql/grant.sql", import.meta.url), "utf8");
 const STATE = readFileSync(new URL("./sql/state.sql", import.meta.url), "utf8");
 /** The server's time at the start of the statement, in microseconds since 1970. It does not depend on the time zone. */
-const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
+export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 
 /**
  * True on a writable server. Otherwise the sum overflows, because SIGNAL cannot be conditional outside a stored program.

@@ -3,7 +3,11 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { startGalera, type Galera } from "../../../servers/galera.ts";
 import { pause, within } from "../../../engine-kit/expect.ts";
-import { locksOn } from "./database.ts";
+import { openUncheckedSession } from "../../../src/engines/mysql/connector.ts";
+import { isLostRace } from "../../../src/engines/mysql/errors.ts";
+import { resolveOptions } from "../../../src/engines/mysql/options.ts";
+import { NOW, plainPacket } from "../../../src/engines/mysql/statements.ts";
+import { ask, locksOn, quietStoreOn } from "./database.ts";
 
 let started: Promise<Galera> | undefined;
 after(async () => (await started?.catch(() => undefined))?.stop());
@@ -37,6 +41,56 @@ test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at
   );
   await within(180_000, "all turns", Promise.all(work));
   assert.deepEqual(await managers[0]?.query(), { held: [], pending: [] });
+});
+
+test("a change of a queue takes three round trips", async (t) => {
+  const { store, relay } = await quietStoreOn(t, (await galera()).nodes[0], { connections: 1 });
+  const [holder, waiter] = [1, 2].map(() => ask("round trips", { mode: "shared", limit: 1 }));
+  for (const request of [holder, waiter]) await store.request(request);
+  for (const operation of [
+    () => store.renew([{ ...waiter, isWaiting: true }]),
+    () => store.withdraw(holder.name, waiter.requestId),
+  ]) {
+    const before = relay.activity;
+    await operation();
+    assert.equal(relay.activity - before, 3);
+  }
+});
+
+async function sessionOn(t, node) {
+  const session = await openUncheckedSession(resolveOptions({ url: node.url }));
+  t.after(() => session.end());
+  return session;
+}
+
+test("a transaction that the other node aborts between two statements commits nothing", async (t) => {
+  const { nodes } = await galera();
+  await nodes[0].query(
+    "CREATE TABLE counters (id INT PRIMARY KEY, n INT); INSERT INTO counters VALUES (1, 0), (2, 0), (3, 0)",
+  );
+  const [session, rival] = await Promise.all(nodes.map((node) => sessionOn(t, node)));
+  const increment = (ids) => `UPDATE counters SET n = n + 1 WHERE id IN (${ids});`;
+  const transaction = plainPacket(
+    `START TRANSACTION; ${increment("1, 2")} ${"DO 0;".repeat(500)} ${increment(3)} COMMIT`,
+  );
+  const counts = { committed: 0, aborted: 0 };
+  while (counts.aborted < 100 || counts.committed === 0) {
+    const [outcome] = await Promise.allSettled([
+      session.run(transaction),
+      counts.aborted < 100 && rival.query(increment(1)),
+    ]);
+    if (outcome.status === "rejected") assert.ok(isLostRace(outcome.reason), outcome.reason);
+    counts[outcome.status === "rejected" ? "aborted" : "committed"]++;
+  }
+  const rows = await session.query("SELECT n, @@autocommit AS autocommit FROM counters WHERE id > 1");
+  assert.deepEqual(rows, Array(2).fill({ n: counts.committed, autocommit: 1 }));
+});
+
+test("the time advances between the statements of a transaction", async (t) => {
+  const session = await sessionOn(t, (await galera()).nodes[0]);
+  const read = `SELECT ${NOW} AS us;`;
+  const [first, second] = await session.query(`START TRANSACTION; ${read} DO SLEEP(0.02); ${read} COMMIT`);
+  assert.ok(second.us - first.us >= 19_000);
 });
 
 test("clients on both nodes connect while others create the tables", async (t) => {
