@@ -52,3 +52,31 @@ for (const name of ["mysql2", "pg"]) {
     });
   }
 }
+
+for (const name of ["mysql2", "pg"]) {
+  const driver = DRIVERS[name];
+  for (const wait of [true, false]) {
+    test(`${name}: a late copy of a steal ${wait ? "that may wait" : "without waiting"} does not steal again`, async (t) => {
+      const { url } = await driver.server();
+      const [{ store }, late] = await Promise.all([1, 2].map(() => openStore(t, driver, { url })));
+      for (const first of ["free", "held"]) {
+        for (const end of ["release", "withdraw", "steal"]) {
+          const lock = `${first} ${end} ${wait}`;
+          if (first === "held") await store.request(leaseRequest(lock, LONG));
+          const steal = leaseRequest(lock, { ...LONG, steal: true, wait });
+          const { token } = await store.request(steal);
+          assert.equal((await late.store.request(steal)).token, token, "a retry finds its own grant");
+          if (end !== "steal") await store[end](lock, steal.requestId, token);
+          const next = await store.request(leaseRequest(lock, { ...LONG, steal: end === "steal" }));
+          const answer = await late.store.request(steal);
+          assert.deepEqual(
+            (await store.inspect(lock)).map((entry) => entry.token),
+            [next.token],
+            lock,
+          );
+          assert.equal(answer.state, "gone", lock);
+        }
+      }
+    });
+  }
+}

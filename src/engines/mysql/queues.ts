@@ -110,7 +110,7 @@ export class Queues {
     const state = rowsOf(results, "request").at(-1);
     if (state !== undefined) return this.#requests.stateOf(requestId, state, request);
     this.#requests.end(requestId, request.wait ? "held" : "unseen");
-    return request.wait ? { state: "gone", reason: "evicted" } : { state: "busy" };
+    return request.wait || steal ? { state: "gone", reason: "evicted" } : { state: "busy" };
   }
 
   async leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {

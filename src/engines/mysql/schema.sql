@@ -52,7 +52,7 @@ CREATE TABLE IF NOT EXISTS holdfast_requests (
   KEY by_expiry (name, expires_us)
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC;
 
--- Why a lock was taken from its holder. Kept until the lease would have ended.
+-- Why a lock was taken from its holder. Kept until the lease would have ended. Also the recent steals, by request id.
 CREATE TABLE IF NOT EXISTS holdfast_losses (
   request_id VARBINARY(64) NOT NULL,
   reason     VARBINARY(16) NOT NULL,

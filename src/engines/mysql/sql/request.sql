@@ -21,8 +21,13 @@ REPLACE INTO holdfast_requests
 SELECT name, 0, request_id, token, shared, max_holders, expires_us, kept_until_us, 0, since_us, wakeup_lock, client
 FROM holdfast_names WHERE name = :name AND has_queue = 0 AND GREATEST(expires_us, kept_until_us) > @now;
 
--- Steal, but not a second time when the command is repeated: end the holders, and record why they lost the lock.
-SET @steals = :steal = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
+-- A steal is recorded for as long as TCP may deliver a copy of it. A copy does not steal, and does not add its request again.
+INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
+SELECT CONCAT('steal ', :request_id), 'steal', @now + 15 * 60000000 FROM DUAL WHERE :steal = 1;
+SET @steals = ROW_COUNT() = 1,
+  @joins = :steal = 0 OR ROW_COUNT() = 1 OR EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
+
+-- End the holders, and record why they lost the lock.
 INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
 SELECT request_id, 'stolen', expires_us FROM holdfast_requests FORCE INDEX (PRIMARY)
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
@@ -35,7 +40,7 @@ INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
 SELECT :name, COALESCE(IF(:steal = 1, MIN(queue.position) - 1, MAX(queue.position) + 1), 0), :request_id, NULL, :shared,
   :max_holders, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
-FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name
+FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name HAVING @joins = 1
 ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us <= 0, holdfast_requests.expires_us,
   GREATEST(holdfast_requests.expires_us, @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
 

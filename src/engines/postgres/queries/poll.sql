@@ -15,5 +15,5 @@ FROM (
     SELECT CASE WHEN queued THEN (SELECT request_id FROM holdfast.requests WHERE request_id = id) ELSE request_id END
     FROM holdfast.names WHERE name BETWEEN holder.name AND holder.name ORDER BY name DESC LIMIT 1)
   UNION ALL
-  SELECT request_id, '' FROM holdfast.losses WHERE $4::text::boolean AND forget_at > now()
+  SELECT request_id, '' FROM holdfast.losses WHERE $4::text::boolean AND forget_at > now() AND reason <> 'steal'
 ) AS wakeups

@@ -49,6 +49,16 @@ BEGIN
       SELECT ctid AS row_id, queued, token, last_token, greatest(lease_ends, min_hold_ends) AS ends INTO entry
       FROM holdfast.names WHERE name BETWEEN p_names[i] AND p_names[i] ORDER BY name DESC LIMIT 1 FOR NO KEY UPDATE;
       now := clock_timestamp();
+      -- A steal is recorded for as long as TCP may deliver a copy of it. A copy can only renew its request.
+      IF p_steal[i] AND attempt = 1 THEN
+        INSERT INTO holdfast.losses VALUES ('steal ' || p_request_ids[i], 'steal', now + interval '15 min') ON CONFLICT (request_id) DO NOTHING;
+        IF NOT FOUND AND NOT EXISTS (SELECT FROM holdfast.requests WHERE request_id = p_request_ids[i])
+          AND NOT EXISTS (SELECT FROM holdfast.names WHERE ctid = entry.row_id AND request_id = p_request_ids[i] AND lease_ends > now)
+        THEN
+          answers[i] := '{"state":"gone","reason":"expired"}';
+          CONTINUE batch;
+        END IF;
+      END IF;
       IF entry.queued OR (entry.token IS NOT NULL AND entry.ends > now) THEN
         queue := holdfast.join_queue_v2(entry.row_id, p_names[i], p_request_ids[i], p_shared[i], p_max_holders[i], p_ttl_ms[i] * ms,
           p_pending_ttl_ms[i] * ms, nullif(p_min_hold_ms[i], 0) * ms, p_wait[i], p_steal[i], p_channel, p_details[i]);
