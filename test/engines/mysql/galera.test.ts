@@ -83,7 +83,8 @@ test("a transaction that the other node aborts between two statements commits no
     counts[outcome.status === "rejected" ? "aborted" : "committed"]++;
   }
   const rows = await session.query("SELECT n, @@autocommit AS autocommit FROM counters WHERE id > 1");
-  assert.deepEqual(rows, Array(2).fill({ n: counts.committed, autocommit: 1 }));
+  const expected = { n: counts.committed, autocommit: 1 };
+  assert.deepEqual(rows, [expected, expected]);
 });
 
 test("the time advances between the statements of a transaction", async (t) => {
