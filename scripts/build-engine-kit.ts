@@ -3,6 +3,7 @@ import { spawnSync } from "node:child_process";
 import { appendFileSync, cpSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { entryPoints } from "./entry-points.ts";
 
 const TARGET = "engine-kit/dist";
 const EMBEDDED = "dist/testing/kit";
@@ -14,6 +15,13 @@ function entryFor(module: string): string {
   if (["core", "runtime"].includes(folder)) return "holdfast/engine";
   if (["testing", "thread"].includes(folder)) return `holdfast/${folder}`;
   throw new Error(`engine-kit imports src/${module}, which no entry point of the package exports`);
+}
+
+/** The file of `dist` that still has the exports of a module after bundling. */
+function bundledModuleFor(module: string): string {
+  if (module.startsWith("testing/")) return module;
+  const name = entryFor(module);
+  return entryPoints().find((entry) => entry.name === name)?.module ?? module;
 }
 
 /** Copies the compiled kit. `resolve` maps an import of `${up}src/${module}` to its new specifier. */
@@ -37,7 +45,7 @@ export function buildEngineKit(): void {
     const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], { stdio: "inherit" });
     if (compiler.status !== 0) process.exit(compiler.status ?? 1);
     copyKit(join(folder, "engine-kit"), TARGET, entryFor);
-    copyKit(join(folder, "engine-kit"), EMBEDDED, (module, up) => `../${up}${module}.js`);
+    copyKit(join(folder, "engine-kit"), EMBEDDED, (module, up) => `../${up}${bundledModuleFor(module)}.js`);
   } finally {
     rmSync(folder, { recursive: true });
   }

@@ -1,10 +1,11 @@
-/** Compiles `src` to `dist`: ES modules, their CommonJS copy, and the bundled command line; and `engine-kit`. */
+/** Compiles `src` to `dist`: ES modules in chunks, their CommonJS copy, and the bundled command line; and `engine-kit`. */
 import { spawnSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import { buildCommonJs } from "./build-commonjs.ts";
 import { buildEngineKit } from "./build-engine-kit.ts";
 import { buildRedlockEntries } from "./build-redlock-entries.ts";
 import { bundleCommandLine } from "./bundle-command-line.ts";
+import { bundleLibrary } from "./bundle-library.ts";
 import { embedTexts } from "./embed-texts.ts";
 import { entryPoints } from "./entry-points.ts";
 import { nameLockThread, nameLockThreadInCopy } from "./name-lock-thread.ts";
@@ -22,3 +23,5 @@ await buildCommonJs("dist", entries);
 buildRedlockEntries("dist");
 nameLockThreadInCopy("dist/commonjs");
 await bundleCommandLine();
+// Last, because the other steps read the separate modules.
+await bundleLibrary("dist", entries);

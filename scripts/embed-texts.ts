@@ -10,14 +10,27 @@ function literal(text: string): string {
   return `\`${text.replace(/[\\`]|\$\{/g, "\\$&")}\``;
 }
 
+/**
+ * Removes the comment lines and indentation of an engine's Lua script, which are a third of its size. Line numbers in the
+ * server's errors stay the same, and so do the `-- include:` directives.
+ */
+function withoutComments(lua: string, file: string): string {
+  const code = lua.replaceAll(/^[ \t]*--(?! include: |\[=*\[).*|^[ \t]+/gm, "");
+  if (/\[=*\[|\\z?\r?$/m.test(code)) throw new Error(`${file} must not contain multi-line strings or comments`);
+  return code;
+}
+
+function textOf(source: string, file: string): string {
+  const text = readFileSync(join(source, file), "utf8");
+  return /^engines[/\\].*\.lua$/.test(file) ? withoutComments(text, file) : text;
+}
+
 /** Replaces every such call in the JavaScript of `compiled`, whose source is in `source`. */
 export function embedTexts(source: string, compiled: string): void {
   for (const name of globSync("**/*.js", { cwd: compiled })) {
     const path = join(compiled, name);
     const code = readFileSync(path, "utf8");
-    const changed = code.replaceAll(TEXT_FILE, (_, file: string) =>
-      literal(readFileSync(join(source, dirname(name), file), "utf8")),
-    );
+    const changed = code.replaceAll(TEXT_FILE, (_, file: string) => literal(textOf(source, join(dirname(name), file))));
     if (changed === code) continue;
     const withoutImport = changed.replace(ONLY_IMPORT, "");
     writeFileSync(path, withoutImport.includes("readFileSync(") ? changed : withoutImport);

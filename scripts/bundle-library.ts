@@ -1,0 +1,84 @@
+/**
+ * Joins the library's ES modules into a few chunks, because Node spends more CPU time on resolving and linking a hundred
+ * modules than on running them. Every module ends up in exactly one chunk, so all entry points share classes and state.
+ */
+import { globSync, mkdirSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
+import { basename, dirname, join, posix, relative, sep } from "node:path";
+import { build, type Metafile, type Plugin } from "esbuild";
+
+/** These stay as they are. The deprecated copy of the engine kit starts one of its own files as a program. */
+const UNBUNDLED = ["cli", "commonjs", "testing/kit"];
+/** Loaded by path: the worker's program, and a base class that the kit needs before `holdfast/testing` has been evaluated. */
+const INTERNAL_ENTRIES = ["thread/lock-thread.js", "testing/pausable-clock.js"];
+/** esbuild lists indirect dependencies too. Resolving them takes time, and users' bundlers warn that they have no effect. */
+const BARE_CHUNK_IMPORT = /^import "\.[^"]*";\n/gm;
+
+const kitUnbundled: Plugin = {
+  name: "kit-unbundled",
+  setup: (build) => build.onResolve({ filter: /^\.\/kit\// }, () => ({ external: true })),
+};
+
+const withSlashes = (path: string): string => path.replaceAll(sep, "/");
+
+/** Names a shared chunk after its largest module, such as `runtime-errors.js`, so that stack traces are readable. */
+function chunkNames({ outputs }: Metafile, entries: readonly string[]): Map<string, string> {
+  const chunks = Object.entries(outputs).filter(([path]) => !entries.includes(path));
+  return new Map(
+    chunks.map(([path, { inputs, entryPoint }]) => {
+      const [largest] = Object.entries(inputs).sort(([, a], [, b]) => b.bytesInOutput - a.bytesInOutput);
+      return [basename(path), (entryPoint ?? largest?.[0] ?? basename(path)).replaceAll("/", "-")];
+    }),
+  );
+}
+
+/** esbuild renames a class that refers to itself to `_Name`, which would show in stack traces and in `constructor.name`. */
+function restoreClassNames(code: string): string {
+  const renamed = [...code.matchAll(/^var (\w+) = class _\1\b/gm)].map(([, name]) => name);
+  return renamed.length === 0 ? code : code.replaceAll(new RegExp(`\\b_(${renamed.join("|")})\\b`, "g"), "$1");
+}
+
+/** Replaces the modules in `compiled`. `publicEntries` are paths inside it, and keep their places. */
+export async function bundleLibrary(compiled: string, publicEntries: readonly string[]): Promise<void> {
+  const root = join(process.cwd(), compiled);
+  const entries = [...publicEntries, ...INTERNAL_ENTRIES];
+  const { outputFiles, metafile } = await build({
+    absWorkingDir: root,
+    entryPoints: entries.map((entry) => `./${entry}`),
+    outbase: ".",
+    outdir: ".",
+    chunkNames: "chunks/[name]-[hash]",
+    bundle: true,
+    splitting: true,
+    format: "esm",
+    platform: "node",
+    target: "node22",
+    packages: "external",
+    plugins: [kitUnbundled],
+    allowOverwrite: true,
+    write: false,
+    metafile: true,
+    logLevel: "warning",
+  });
+
+  const exclude = (path: string): boolean => UNBUNDLED.includes(withSlashes(path));
+  for (const name of globSync("**/*.js", { cwd: root, exclude })) rmSync(join(root, name));
+  const names = chunkNames(metafile, entries);
+  for (const { path, text } of outputFiles) {
+    const name = withSlashes(relative(root, path));
+    const target = join(root, entries.includes(name) ? name : posix.join("chunks", names.get(basename(name)) ?? ""));
+    const code = text
+      .replaceAll(BARE_CHUNK_IMPORT, "")
+      .replaceAll(/(?<=\/)[\w-]+-[A-Z0-9]{8}\.js(?=")/g, (chunk) => names.get(chunk) ?? chunk);
+    mkdirSync(dirname(target), { recursive: true });
+    // The flag makes two chunks with one name an error.
+    writeFileSync(target, restoreClassNames(code), { flag: "wx" });
+  }
+  removeEmptyDirectories(root);
+}
+
+function removeEmptyDirectories(directory: string): void {
+  for (const entry of readdirSync(directory, { withFileTypes: true })) {
+    if (entry.isDirectory()) removeEmptyDirectories(join(directory, entry.name));
+  }
+  if (readdirSync(directory).length === 0) rmdirSync(directory);
+}
