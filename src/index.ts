@@ -1,12 +1,14 @@
 /** Distributed locks with leases and fencing tokens. Start with `connect()`. */
 import { isUrl } from "./config/url.ts";
 import type { CompatibleEngine } from "./core/locks/deprecated.ts";
-import { ConfigError, NotSupportedError } from "./runtime/errors.ts";
+import { ConfigError } from "./runtime/errors.ts";
 import type { Finding } from "./core/diagnostics/finding.ts";
-import { nodeProblem } from "./runtime/node-version.ts";
+import { checkNodeVersion } from "./runtime/node-version.ts";
 import { engineForUrl } from "./engines/registry.ts";
 import { type LockManager, openLockManager } from "./core/locks/lock-manager.ts";
 import { type ConnectOptions, describe } from "./core/locks/options.ts";
+import { diagnoseEngine } from "./core/locks/diagnose-engine.ts";
+import { clearJob, jobStatus, oncePer } from "./core/jobs/scheduled-jobs.ts";
 
 /**
  * Connects to a store and returns a lock manager.
@@ -25,9 +27,9 @@ export async function connect(
   engine: string | URL | CompatibleEngine,
   defaults?: ConnectOptions | null,
 ): Promise<LockManager> {
-  const problem = nodeProblem();
-  if (problem !== undefined) throw new ConfigError(`Holdfast ${problem}`);
-  return await openLockManager(await engineOf(engine), defaults ?? {});
+  // Before the engine loads, which may need a newer Node.
+  checkNodeVersion();
+  return await openLockManager(await engineOf(engine), defaults ?? {}, { oncePer, jobStatus, clearJob });
 }
 
 /**
@@ -43,11 +45,7 @@ export async function connect(
  * }
  */
 export async function diagnose(engine: string | URL | CompatibleEngine): Promise<readonly Finding[]> {
-  const chosen = await engineOf(engine);
-  if (chosen.diagnose !== undefined) return await chosen.diagnose();
-  const { engine: name, scope } = chosen.traits;
-  const why = scope === "process" ? ": its locks live in this process alone" : "";
-  throw new NotSupportedError(`the ${name} engine has nothing to examine${why}`);
+  return await diagnoseEngine(await engineOf(engine));
 }
 
 async function engineOf(given: string | URL | CompatibleEngine): Promise<CompatibleEngine> {

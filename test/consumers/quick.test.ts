@@ -1,16 +1,21 @@
 /** The packed package, in set-ups that need no downloads; `consumers-long.test.ts` has the others. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
+import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { bundle, SLIM_REDIS_PROGRAM } from "../../bench/bundle-size.ts";
+import { entryPoints } from "../../scripts/entry-points.ts";
 import { CLIENTS, InstalledConsumer, QUICK } from "./consumers.ts";
 import { install, pack, type Packed } from "./packed.ts";
 import { Servers } from "./servers.ts";
 
 /** Catches files that are packed by accident. */
-const LARGEST_TARBALL_BYTES = 1_500_000;
+const MAX_TARBALL_BYTES = 1_500_000;
+const MAX_SLIM_BUNDLE_BYTES = 170_000;
+/** Unbundled, the same imports load more than 100 files. */
+const MAX_FILES_FOR_REDIS = 45;
 
 const folder = mkdtempSync(join(tmpdir(), "holdfast-consumers-"));
 const template = join(folder, "template");
@@ -56,8 +61,53 @@ test("an engine of one's own passes the conformance kit", () => {
   assert.match(stdout, /cases: \d\d+ run/);
 });
 
+/** Runs an ES module next to the installed package, and returns its output. */
+function runInProject(code: string, env = {}): string {
+  const file = join(template, `${crypto.randomUUID()}.mjs`);
+  writeFileSync(file, code);
+  const { status, stdout, stderr } = spawnSync(process.execPath, [file], {
+    env: { ...process.env, ...env },
+    encoding: "utf8",
+  });
+  rmSync(file);
+  assert.equal(status, 0, stderr.slice(-2_000));
+  return stdout;
+}
+
+test("a minified Redis program that uses holdfast/slim is at most 170 kB, and works", async () => {
+  const code = await bundle(SLIM_REDIS_PROGRAM, template);
+  assert.ok(Buffer.byteLength(code) <= MAX_SLIM_BUNDLE_BYTES, `${Buffer.byteLength(code)} bytes`);
+  assert.match(runInProject(code, { LOCKS_URL: await servers.urlFor("redis") }), /^token \d+/);
+});
+
+test("importing the Redis engine loads few files", async () => {
+  const { build } = await import("esbuild");
+  const { metafile } = await build({
+    stdin: { contents: 'export * from "holdfast"; export * from "holdfast/engines/redis";', resolveDir: template },
+    bundle: true,
+    platform: "node",
+    write: false,
+    metafile: true,
+    plugins: [
+      {
+        name: "static-imports",
+        setup: (plugin) =>
+          plugin.onResolve({ filter: /./ }, ({ kind }) => (kind === "dynamic-import" ? { external: true } : undefined)),
+      },
+    ],
+  });
+  assert.ok(Object.keys(metafile.inputs).length <= MAX_FILES_FOR_REDIS, Object.keys(metafile.inputs).join("\n"));
+});
+
+test("all entry points share one copy of each class and of module state, with the names of the source", () => {
+  // The other two need their frameworks installed.
+  const names = entryPoints().flatMap(({ name }) => (/nest|opentelemetry/.test(name) ? [] : [name]));
+  const program = readFileSync(join(import.meta.dirname, "programs/entry-points/main.mjs"), "utf8");
+  assert.match(runInProject(program, { ENTRY_POINTS: names.join() }), /\bran\b/);
+});
+
 test("links between the pages work in the installed package, which is no larger than it has to be", () => {
-  assert.ok(statSync(packed.holdfast).size < LARGEST_TARBALL_BYTES, `${statSync(packed.holdfast).size} bytes`);
+  assert.ok(statSync(packed.holdfast).size < MAX_TARBALL_BYTES, `${statSync(packed.holdfast).size} bytes`);
   const root = join(template, "node_modules/holdfast");
   const dead = globSync("{*.md,docs/**/*.md}", { cwd: root }).flatMap((page) =>
     [...readFileSync(join(root, page), "utf8").matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g)]

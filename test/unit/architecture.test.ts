@@ -72,6 +72,7 @@ const ARROWS: Record<string, readonly string[]> = {
   fence: [...CONTRACT, ...CLIENTS],
   "engines/": [...CONTRACT, "core/lease", ...CLIENTS],
   engines: [...CONTRACT, "engines/"],
+  slim: [...CONTRACT, "core/locks", "core/jobs"],
   index: [...CONTRACT, "engines", "core/locks", "core/jobs"],
   "integrations/redlock-compat": [...CONTRACT, "index", "clients/redis", "engines/"],
   "integrations/opentelemetry": [...BASE, "index"],

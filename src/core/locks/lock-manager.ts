@@ -1,8 +1,9 @@
 /** The lock manager that `connect` returns. */
 import { detached } from "../../runtime/context.ts";
+import { NotSupportedError } from "../../runtime/errors.ts";
 import type { JobCallback, JobOptions, JobResult, JobSchedule, JobStatus, ScheduledJobs } from "../jobs/job.ts";
 import type { JobPeriod } from "../jobs/period.ts";
-import { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
+import type { clearJob, jobStatus, oncePer } from "../jobs/scheduled-jobs.ts";
 import { READ_BYTES } from "./backlog.ts";
 import { closedForSignals, closeOnSignal } from "./close-on-signal.ts";
 import { type CompatibleEngine as Engine, type CompleteTraits, isListenerArgument } from "./deprecated.ts";
@@ -194,10 +195,26 @@ export type { LockInfo };
 /** The largest integer that databases keep. */
 const MAX_TOKEN = 2n ** 63n - 1n;
 
+/** Passed in by the entry point, so that a bundle can omit scheduled jobs. */
+interface JobOperations {
+  readonly oncePer: typeof oncePer;
+  readonly jobStatus: typeof jobStatus;
+  readonly clearJob: typeof clearJob;
+}
+
+function rejectJob(): Promise<never> {
+  const message = "scheduled jobs require connectWithJobs() instead of connect() from holdfast/slim";
+  return Promise.reject(new NotSupportedError(message));
+}
+
+const NO_JOBS: JobOperations = { oncePer: rejectJob, jobStatus: rejectJob, clearJob: rejectJob };
+
 class EngineLockManager implements LockManager {
   readonly #requests: Requests;
+  readonly #jobs: JobOperations;
 
-  constructor(engine: ManagedEngine, defaults: LeaseOptions) {
+  constructor(engine: ManagedEngine, defaults: LeaseOptions, jobs: JobOperations) {
+    this.#jobs = jobs;
     this.#requests = new Requests(engine, defaults, () => closedForSignals(this));
     internals.set(this, this.#requests);
   }
@@ -265,15 +282,15 @@ class EngineLockManager implements LockManager {
     period: number | string | JobOptions,
     callback: JobCallback<T>,
   ): Promise<JobResult<Awaited<T>>> {
-    return oncePer(this.#requests, name, period, callback);
+    return this.#jobs.oncePer(this.#requests, name, period, callback);
   }
 
   jobStatus(name: string, schedule?: JobSchedule): Promise<JobStatus | null> {
-    return jobStatus(this.#requests, name, schedule);
+    return this.#jobs.jobStatus(this.#requests, name, schedule);
   }
 
   clearJob(name: string, schedule?: JobSchedule): Promise<JobPeriod | null> {
-    return clearJob(this.#requests, name, schedule);
+    return this.#jobs.clearJob(this.#requests, name, schedule);
   }
 
   async query(filter: QueryFilter = {}): Promise<QueryResult> {
@@ -319,14 +336,18 @@ class EngineLockManager implements LockManager {
 }
 
 /** Opens `engine` and puts a lock manager on it. The manager owns the engine from then on. */
-export async function openLockManager(given: Engine, options: ConnectOptions = {}): Promise<LockManager> {
+export async function openLockManager(
+  given: Engine,
+  options: ConnectOptions = {},
+  jobs: JobOperations = NO_JOBS,
+): Promise<LockManager> {
   checkObject(options, [...LEASE_OPTIONS, "lazy"]);
   const { lazy, ...defaults } = options;
   const engine = new ManagedEngine(given);
   await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : engine.open());
   try {
     checkLease({}, defaults, engine.traits);
-    return new EngineLockManager(engine, defaults);
+    return new EngineLockManager(engine, defaults, jobs);
   } catch (error) {
     await engine.close();
     throw error;

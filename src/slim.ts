@@ -1,0 +1,69 @@
+/**
+ * `holdfast/slim`: the entry point for small bundles. It takes an engine instead of a URL, so that a bundler includes only the
+ * engine that the program imports. Its classes are those of `holdfast`, which also exports all types.
+ */
+import type { Finding } from "./core/diagnostics/finding.ts";
+import { clearJob, jobStatus, oncePer } from "./core/jobs/scheduled-jobs.ts";
+import type { CompatibleEngine } from "./core/locks/deprecated.ts";
+import { diagnoseEngine } from "./core/locks/diagnose-engine.ts";
+import { type LockManager, openLockManager } from "./core/locks/lock-manager.ts";
+import { type ConnectOptions, describe } from "./core/locks/options.ts";
+import { isUrl } from "./config/url.ts";
+import { ConfigError } from "./runtime/errors.ts";
+import { checkNodeVersion } from "./runtime/node-version.ts";
+
+/**
+ * Connects to a store and returns a lock manager without scheduled jobs: `oncePer`, `jobStatus` and `clearJob` reject with
+ * `NotSupportedError`. In every other respect it behaves like `connect` from `holdfast`.
+ * @param engine An engine from a factory in `holdfast/engines/*`.
+ * @example
+ * import { redis } from "holdfast/engines/redis";
+ * import { connect } from "holdfast/slim";
+ *
+ * const locks = await connect(redis({ url: "redis://localhost:6379" }));
+ * await locks.request("invoice:42", async (lock) => console.log("token", lock.token));
+ * await locks.close();
+ */
+export async function connect(engine: CompatibleEngine, defaults?: ConnectOptions | null): Promise<LockManager> {
+  checkNodeVersion();
+  return await openLockManager(checkEngine(engine), defaults ?? {});
+}
+
+/** Like `connect`, with scheduled jobs. They and the cron parser add about 65 kB to a minified bundle. */
+export async function connectWithJobs(
+  engine: CompatibleEngine,
+  defaults?: ConnectOptions | null,
+): Promise<LockManager> {
+  checkNodeVersion();
+  return await openLockManager(checkEngine(engine), defaults ?? {}, { oncePer, jobStatus, clearJob });
+}
+
+/** Like `diagnose` from `holdfast`, for an engine. */
+export async function diagnose(engine: CompatibleEngine): Promise<readonly Finding[]> {
+  return await diagnoseEngine(checkEngine(engine));
+}
+
+function checkEngine(given: CompatibleEngine): CompatibleEngine {
+  if (typeof given?.request === "function") return given;
+  // A URL is not quoted, because it may contain a password.
+  throw new ConfigError(
+    `holdfast/slim requires an engine; received ${isUrl(given) ? "a URL" : describe(given)}. ` +
+      "Pass the URL to a factory, such as redis({ url }) from holdfast/engines/redis.",
+  );
+}
+
+export { describeJob, forgetJob, listJobs } from "./core/jobs/job-summary.ts";
+export { LockStolenError } from "./core/locks/deprecated.ts";
+export type { LockManager } from "./core/locks/lock-manager.ts";
+export { singleFlight } from "./core/locks/single-flight.ts";
+export { waitUntilFree } from "./core/locks/wait-until-free.ts";
+export {
+  ClosedError,
+  ConfigError,
+  EngineUnavailableError,
+  HoldfastError,
+  LockLostError,
+  LockTimeoutError,
+  NotSupportedError,
+  StaleTokenError,
+} from "./runtime/errors.ts";

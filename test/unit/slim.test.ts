@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { memory } from "../../src/engines/memory/index.ts";
+import { connect, connectWithJobs, diagnose } from "../../src/slim.ts";
+
+test("connect from holdfast/slim locks, and rejects scheduled jobs with the fix", async () => {
+  await using locks = await connect(memory());
+  assert.equal(await locks.request("a", () => "result"), "result");
+  const expected = { name: "NotSupportedError", message: /connectWithJobs/ };
+  await assert.rejects(locks.oncePer("job", "1d", assert.fail), expected);
+  await assert.rejects(locks.jobStatus("job"), expected);
+  await assert.rejects(locks.clearJob("job"), expected);
+});
+
+test("connectWithJobs runs a job once", async () => {
+  await using locks = await connectWithJobs(memory());
+  const job = { period: "1d", runKey: "first" };
+  assert.equal((await locks.oncePer("job", job, () => {})).status, "ran");
+  assert.equal((await locks.oncePer("job", job, assert.fail)).status, "done");
+});
+
+test("holdfast/slim rejects a URL without quoting it", async () => {
+  for (const open of [connect, connectWithJobs, diagnose]) {
+    for (const url of ["redis://:secret@localhost", new URL("redis://:secret@localhost")]) {
+      await assert.rejects(open(url), ({ name, message }) => name === "ConfigError" && !message.includes("secret"));
+    }
+    await assert.rejects(open(undefined), { name: "ConfigError", message: /received undefined/ });
+  }
+});
