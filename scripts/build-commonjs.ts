@@ -29,13 +29,18 @@ export async function buildCommonJs(compiled: string, entries: readonly string[]
     logOverride: { "empty-import-meta": "silent" }, // src/thread does without
   });
   writeFileSync(join(target, "package.json"), `{ "type": "commonjs" }\n`);
-  for (const name of globSync("**/*.d.ts", { cwd: compiled, exclude: [FOLDER, "cli"] })) {
+  const declarations = globSync("**/*.d.ts", { cwd: compiled, exclude: [FOLDER, "cli"] });
+  // Only the declarations that an entry point reaches are shipped. The set grows while it is iterated.
+  const reached = new Set(entries.map((entry) => entry.replace(/\.js$/, ".d.ts")));
+  for (const name of reached) {
     mkdirSync(dirname(join(target, name)), { recursive: true });
     // The compiler leaves the names of the source in the declarations: `from "./lease.ts"`.
     const text = readFileSync(join(compiled, name), "utf8");
     writeFileSync(join(target, name), text.replaceAll(/((?:from|import\() ?"\.[^"]*)\.ts"/g, '$1.js"'));
-    rmSync(join(compiled, name));
+    for (const [, path = ""] of text.matchAll(/(?:from|import\(?) ?"(\.[^"]*)\.[jt]s"/g))
+      reached.add(posix.join(name, "..", `${path}.d.ts`));
   }
+  for (const name of declarations) rmSync(join(compiled, name));
   for (const entry of entries.map((path) => path.replace(/\.js$/, ""))) {
     // Import paths use forward slashes on every system.
     const types = posix.relative(posix.dirname(`/${entry}`), `/${FOLDER}/${entry}.js`);
