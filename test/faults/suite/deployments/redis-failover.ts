@@ -56,7 +56,8 @@ export async function redisFailoverDeployment(
     roundingMs: 0,
     faults: [
       {
-        name: "masters killed, failovers",
+        name: "masters killed and replaced",
+        essential: true,
         breaksExclusion,
         async run() {
           const old = await master();
@@ -94,6 +95,7 @@ export async function redisFailoverDeployment(
       },
       {
         name: "masters frozen",
+        essential: true,
         async run(forMs) {
           const server = await master();
           server.freeze();
