@@ -31,6 +31,12 @@ const ROOT = "/holdfast";
 /** The `auth` option for the test account. */
 export const ZOOKEEPER_AUTH = [{ scheme: "digest", secret: `${USER}:${PASSWORD}` }] as const;
 
+const SUPERUSER_PASSWORD = "zk-admin-s3cret";
+/** The `auth` option for the superuser, which ACLs do not restrict. */
+export const ZOOKEEPER_ADMIN_AUTH: readonly { scheme: string; secret: string }[] = [
+  { scheme: "digest", secret: `super:${SUPERUSER_PASSWORD}` },
+];
+
 /** The URL of the test account, for `host:port,host:port`. A subpath or a query can be appended. */
 export function zookeeperUrl(addresses: string): string {
   return `zookeeper://${USER}:${PASSWORD}@${addresses}${ROOT}`;
@@ -340,6 +346,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
       "-XX:-UsePerfData",
       "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
       "-Dznode.container.checkIntervalMs=500",
+      `-Dzookeeper.DigestAuthenticationProvider.superDigest=${digestId("super", SUPERUSER_PASSWORD)}`,
       // Members that start together miss each other's first votes, and by default they repeat them with exponential
       // backoff.
       "-Dzookeeper.fastleader.maxNotificationInterval=400",

@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startEnsemble } from "../../../../servers/zookeeper-ensemble.ts";
-import { type ZooKeeperServer, ZOOKEEPER_AUTH as auth } from "../../../../servers/zookeeper.ts";
+import { type ZooKeeperServer, ZOOKEEPER_ADMIN_AUTH, ZOOKEEPER_AUTH as auth } from "../../../../servers/zookeeper.ts";
 import { digestId, Permission, ZooKeeper } from "../../../../src/clients/zookeeper/index.ts";
 import {
   engineFor,
@@ -26,6 +26,8 @@ const SHORT_SESSIONS = { tickTimeMs: 500, syncLimit: 3, sessionTimeoutMs: 4_500 
 const DEFAULTS = { tickTimeMs: 2_000, syncLimit: 5, sessionTimeoutMs: 30_000 };
 /** Only short ticks leave room for a much lower session limit. */
 const SHORT_TICKS = { tickTimeMs: 500, syncLimit: 4, sessionTimeoutMs: 30_000 };
+/** Before 3.8.4, a member that is killed just after it has synchronized can lose committed transactions (ZOOKEEPER-4785). */
+const RESTART_SPACING_MS = 4_000;
 const ROOT = "/holdfast";
 const LOW_SESSION_LIMIT_MS = 10_000;
 /**
@@ -96,7 +98,7 @@ export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): P
         async run(stage) {
           for (const server of servers) {
             await server.restart();
-            await stage.steady(4_000);
+            await stage.steady(RESTART_SPACING_MS);
           }
         },
       },
@@ -152,6 +154,7 @@ function lowerSessionLimit(servers: readonly ZooKeeperServer[], normalMs: number
     for (const server of servers) {
       server.configure({ maxSessionTimeout });
       await server.restart();
+      await sleep(RESTART_SPACING_MS);
     }
   };
   return {
@@ -172,7 +175,7 @@ function digestRotation(servers: readonly ZooKeeperServer[]): Procedure {
   const second = { scheme: "digest", secret: "app:rotated" };
   const using = (...logins: object[]) => ({ from: JSON.stringify(auth), to: JSON.stringify(logins) });
   const giveTo = ({ secret }: { secret: string }): Promise<void> =>
-    asOperator(servers, [original, second], async (zk) => {
+    asOperator(servers, async (zk) => {
       const [user = "", password = ""] = secret.split(":");
       const acl = [{ permissions: Permission.all, scheme: "digest", id: digestId(user, password) }];
       const visit = async (path: string): Promise<void> => {
@@ -205,16 +208,12 @@ async function backUp(servers: readonly ZooKeeperServer[]): Promise<() => Promis
     await Promise.all(servers.map((server) => server.kill()));
     await Promise.all(servers.map((server) => server.restartFromBackup()));
     // Writing the marker makes later tokens exceed those that were issued after the backup.
-    await asOperator(servers, auth, async (zk) => void (await zk.setData(`${ROOT}/~locks`, "fair")));
+    await asOperator(servers, async (zk) => void (await zk.setData(`${ROOT}/~locks`, "fair")));
   };
 }
 
-async function asOperator(
-  servers: readonly ZooKeeperServer[],
-  logins: readonly { scheme: string; secret: string }[],
-  work: (zk: ZooKeeper) => Promise<void>,
-): Promise<void> {
-  const zk = await ZooKeeper.connect(servers.map(({ address }) => address).join(","), { auth: logins });
+async function asOperator(servers: readonly ZooKeeperServer[], work: (zk: ZooKeeper) => Promise<void>): Promise<void> {
+  const zk = await ZooKeeper.connect(servers.map(({ address }) => address).join(","), { auth: ZOOKEEPER_ADMIN_AUTH });
   await work(zk).finally(() => zk.close());
 }
 
