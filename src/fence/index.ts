@@ -13,7 +13,16 @@ export {
   type RedisFence,
   type RedisFenceOptions,
 } from "./redis.ts";
-export { sqlFence, type SqlDialect, type SqlFence, type SqlFenceOptions, type SqlQuery } from "./sql.ts";
+export { sqlFence, type SqlFence, type SqlFenceOptions } from "./sql.ts";
+export type { SqlDialect, SqlQuery } from "./sql-statements.ts";
+export {
+  fencedTransaction,
+  type FencedTransactionOptions,
+  type TransactionBody,
+  type TransactionEvent,
+  type TransactionResult,
+} from "./transaction.ts";
+export { lockForTransaction, type TransactionLockOptions } from "./transaction-lock.ts";
 export {
   zookeeperFence,
   type ZooKeeperEntry,

@@ -23,12 +23,12 @@ export interface Mark {
   readonly token: bigint;
 }
 
-const LARGEST_EPOCH = 2 ** 31 - 1;
-const LARGEST_TOKEN = 2n ** 63n - 1n;
+const MAX_EPOCH = 2 ** 31 - 1;
+const MAX_TOKEN = 2n ** 63n - 1n;
 
 export function checkEpoch(epoch: number): number {
-  if (Number.isInteger(epoch) && epoch >= 0 && epoch <= LARGEST_EPOCH) return epoch;
-  throw new ConfigError(`epoch must be an integer from 0 to ${LARGEST_EPOCH}; received ${String(epoch)}`);
+  if (Number.isInteger(epoch) && epoch >= 0 && epoch <= MAX_EPOCH) return epoch;
+  throw new ConfigError(`epoch must be an integer from 0 to ${MAX_EPOCH}; received ${String(epoch)}`);
 }
 
 /** Throws `TypeError` or `ConfigError`. */
@@ -39,8 +39,8 @@ export function markOf(fencing: Fencing, defaultEpoch: number): Mark {
     epoch = defaultEpoch,
   } = typeof fencing === "object" && fencing !== null ? fencing : { token: fencing };
   if (typeof token !== "bigint") throw new TypeError("a fence requires a held lock or its token (a bigint)");
-  if (token < 0n || token > LARGEST_TOKEN)
-    throw new ConfigError(`a fencing token must be between 0 and ${LARGEST_TOKEN}; received ${token}`);
+  if (token < 0n || token > MAX_TOKEN)
+    throw new ConfigError(`a fencing token must be between 0 and ${MAX_TOKEN}; received ${token}`);
   if (mode === "shared") throw new ConfigError("a fence requires an exclusive lock; this lock is shared");
   return { epoch: checkEpoch(epoch), token };
 }
@@ -53,4 +53,8 @@ export function checkResource(resource: string): void {
 /** Whether `mark` is older than `seen`. */
 export function isStale(mark: Mark, seen: Mark): boolean {
   return mark.epoch === seen.epoch ? mark.token < seen.token : mark.epoch < seen.epoch;
+}
+
+export function isSame(mark: Mark, seen: Mark | undefined): boolean {
+  return seen?.epoch === mark.epoch && seen.token === mark.token;
 }

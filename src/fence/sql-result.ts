@@ -1,4 +1,5 @@
 /** Reads a fence's row from the result of a driver or ORM. */
+import { ConfigError } from "../runtime/errors.ts";
 import type { Mark } from "./mark.ts";
 
 /** Accepts `rows`, `{ rows }` and `[rows, metadata]`. Returns undefined unless the result is exactly one well-formed row. */
@@ -19,4 +20,10 @@ function integer(value: unknown): bigint | undefined {
   const isExact =
     typeof value === "string" || typeof value === "bigint" || Buffer.isBuffer(value) || Number.isSafeInteger(value);
   return isExact && /^\d{1,19}$/.test(String(value)) ? BigInt(String(value)) : undefined;
+}
+
+export function unreadableRowError(): ConfigError {
+  return new ConfigError(
+    "the fence could not read back its row. query must run the statement in the current transaction and return rows, { rows } or [rows, metadata].",
+  );
 }

@@ -69,7 +69,7 @@ const ARROWS: Record<string, readonly string[]> = {
   "clients/redis": BASE,
   "clients/sql": BASE,
   "clients/zookeeper": BASE,
-  fence: [...CONTRACT, ...CLIENTS],
+  fence: [...CONTRACT, ...CLIENTS, "core/locks"],
   "engines/": [...CONTRACT, "core/lease", ...CLIENTS],
   engines: [...CONTRACT, "engines/"],
   slim: [...CONTRACT, "core/locks", "core/jobs"],

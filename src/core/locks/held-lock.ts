@@ -7,6 +7,8 @@ import type { RenewOptions } from "./options.ts";
 const SHOWN = Symbol.for("nodejs.util.inspect.custom");
 /** Used by `holdfast/redlock`; not part of the public API. */
 const SET_AUTO_RENEW = Symbol.for("holdfast.setAutoRenew");
+/** Used by `holdfast/fence`; not part of the public API. */
+const LEASE_MS = Symbol.for("holdfast.leaseMs");
 
 export interface HeldLock extends AsyncDisposable {
   readonly name: string;
@@ -104,6 +106,10 @@ class Handle implements HeldLock {
 
   [SET_AUTO_RENEW](isOn: boolean): void {
     this.#hold.setAutoRenew(isOn);
+  }
+
+  get [LEASE_MS](): number {
+    return this.#hold.lease().ttlMs;
   }
 
   /** Without this, `console.log` would show an empty object. */

@@ -1,5 +1,5 @@
--- The fence for MySQL and MariaDB, InnoDB. `:name :epoch :token` are arguments; the table's name is replaced by the one that
--- was asked for.
+-- The fence for MySQL and MariaDB, InnoDB. `:name :epoch :token` are arguments, `{name}` is a number or a setting that the
+-- client writes into the text, and the table's name is replaced by the configured one.
 
 -- name: schema
 CREATE TABLE IF NOT EXISTS holdfast_fence (
@@ -20,3 +20,37 @@ ON DUPLICATE KEY UPDATE
 -- name: seen
 -- A locking read sees the row as it is, not as it was when the transaction's snapshot was taken.
 SELECT CAST(epoch AS CHAR) AS epoch, CAST(token AS CHAR) AS token FROM holdfast_fence WHERE name = :name FOR UPDATE
+
+-- name: try-enter
+-- Like `enter`, but does nothing if the session could wait for the row for longer than {seconds}.
+INSERT INTO holdfast_fence (name, epoch, token)
+SELECT :name, CAST(:epoch AS SIGNED), CAST(:token AS SIGNED) FROM DUAL WHERE @@innodb_lock_wait_timeout <= {seconds}
+ON DUPLICATE KEY UPDATE
+  token = IF(epoch < CAST(:epoch AS SIGNED) OR (epoch = CAST(:epoch AS SIGNED) AND token < CAST(:token AS SIGNED)),
+             CAST(:token AS SIGNED), token),
+  epoch = GREATEST(epoch, CAST(:epoch AS SIGNED))
+
+-- name: try-seen
+-- Like `seen`, but returns no row if `try-enter` did nothing.
+SELECT CAST(epoch AS CHAR) AS epoch, CAST(token AS CHAR) AS token FROM holdfast_fence
+WHERE name = :name AND @@innodb_lock_wait_timeout <= {seconds} FOR UPDATE
+
+-- name: lock
+-- Takes the row's lock without changing the mark.
+INSERT INTO holdfast_fence (name, epoch, token) VALUES (:name, 0, 0) ON DUPLICATE KEY UPDATE epoch = epoch
+
+-- name: locked
+-- Like `seen`. MariaDB returns no row outside a transaction; MySQL has no such variable and skips the comment.
+SELECT CAST(epoch AS CHAR) AS epoch, CAST(token AS CHAR) AS token FROM holdfast_fence
+WHERE name = :name /*M! AND @@in_transaction */ FOR UPDATE
+
+-- name: lower-setting
+-- The original stays in the session, so that a later `restore-setting` finds it if this one's never runs.
+SET @holdfast_{setting} = COALESCE(@holdfast_{setting}, @@SESSION.{setting}),
+    SESSION {setting} = LEAST(@@SESSION.{setting}, {seconds})
+
+-- name: restore-setting
+SET SESSION {setting} = CAST(COALESCE(@holdfast_{setting}, @@SESSION.{setting}) AS UNSIGNED), @holdfast_{setting} = NULL
+
+-- name: heartbeat
+DO 0

@@ -1,5 +1,5 @@
--- The fence for SQLite 3.35 or newer. `:name :epoch :token` are arguments; the table's name is replaced by the one that was
--- asked for.
+-- The fence for SQLite 3.35 or newer. `:name :epoch :token` are arguments; the table's name is replaced by the
+-- configured one.
 
 -- name: schema
 CREATE TABLE IF NOT EXISTS holdfast_fence (
@@ -16,4 +16,13 @@ WHERE (holdfast_fence.epoch, holdfast_fence.token) <= (excluded.epoch, excluded.
 RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
 
 -- name: seen
+SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence WHERE name = :name
+
+-- name: lock
+-- Takes the file's write lock without changing the mark.
+INSERT INTO holdfast_fence (name, epoch, token) VALUES (:name, 0, 0)
+ON CONFLICT (name) DO UPDATE SET epoch = holdfast_fence.epoch
+RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
+
+-- name: locked
 SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence WHERE name = :name

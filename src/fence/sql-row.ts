@@ -1,0 +1,132 @@
+/**
+ * Locks the row of one resource in the caller's transaction. A row lock outlives the lease of a frozen holder, so the wait for
+ * it needs a bound. docs/design/fence.md explains why that differs between the servers.
+ */
+import { systemClock, type Timer } from "../runtime/clock.ts";
+import { ConfigError } from "../runtime/errors.ts";
+import { type Fencing, isSame, type Mark } from "./mark.ts";
+import { readMark } from "./sql-result.ts";
+import type { Arguments, SqlQuery, Statements } from "./sql-statements.ts";
+
+const LEASE_MS = Symbol.for("holdfast.leaseMs");
+const MIN_STALL_MS = 1_000;
+const DEFAULT_STALL_MS = 30_000;
+export const MAX_TIMEOUT_MS = 86_400_000;
+const MAX_INT4 = 2 ** 31 - 1;
+/** The default of `innodb_lock_wait_timeout`. */
+const INNODB_WAIT_MS = 50_000;
+
+export function checkStallTimeout(stallMs: number | undefined): number | undefined {
+  if (stallMs === undefined || stallMs === Infinity) return stallMs;
+  if (typeof stallMs === "number" && stallMs >= MIN_STALL_MS && stallMs <= MAX_TIMEOUT_MS) return stallMs;
+  throw new ConfigError(
+    `stallTimeoutMs must be between ${MIN_STALL_MS} and ${MAX_TIMEOUT_MS}, or Infinity; received ${String(stallMs)}. The value is in milliseconds.`,
+  );
+}
+
+/** The default of `stallTimeoutMs`. Only a `HeldLock` has a lease. */
+export function stallTimeoutFor(fencing: Fencing | undefined): number {
+  const leaseMs = (fencing as { [LEASE_MS]?: unknown } | undefined)?.[LEASE_MS];
+  return typeof leaseMs === "number" ? Math.min(Math.max(leaseMs, MIN_STALL_MS), DEFAULT_STALL_MS) : DEFAULT_STALL_MS;
+}
+
+export class FenceRow {
+  readonly #statements: Statements;
+  readonly #query: SqlQuery;
+  readonly #name: Buffer;
+  readonly #stallMs: number;
+
+  constructor(statements: Statements, query: SqlQuery, resource: string, stallMs: number) {
+    this.#statements = statements;
+    this.#query = query;
+    this.#name = Buffer.from(resource);
+    this.#stallMs = stallMs;
+  }
+
+  /** Runs one statement and returns the result of `query`. */
+  run(statement: string, values: Arguments | Mark = {}): unknown {
+    return this.#statements.run(this.#query, statement, { name: this.#name, ...values });
+  }
+
+  /**
+   * Locks the row, raises its mark to `mark` and resolves to the stored mark. The first two statements have the arguments and
+   * results of `enter` and `seen`, so a mock of `query` receives no others.
+   */
+  async enter(mark: Mark): Promise<Mark | undefined> {
+    const { dialect } = this.#statements;
+    const waitMs = 2 * this.#stallMs;
+    const values = { ...mark, seconds: toSeconds(waitMs) };
+    const attempt = async (enter: string, seen: string): Promise<Mark | undefined> =>
+      isSame(mark, readMark(await this.run(enter, values))) ? mark : readMark(await this.run(seen, values));
+    const blocking = (): Promise<Mark | undefined> => attempt("enter", "seen");
+
+    const isBounded = dialect === "postgres" ? waitMs !== Infinity : dialect === "mysql" && waitMs < INNODB_WAIT_MS;
+    if (!isBounded) return await blocking();
+    const seen = await attempt("try-enter", "try-seen");
+    if (seen !== undefined) return seen;
+    if (dialect === "mysql") return await this.#withSetting("innodb_lock_wait_timeout", waitMs, blocking);
+    await this.#lock(mark, Infinity);
+    return await blocking();
+  }
+
+  /** Locks the row without a token, and resolves to the stored mark. */
+  async lock(waitMs: number = 2 * this.#stallMs): Promise<Mark | undefined> {
+    await this.#withSetting("innodb_lock_wait_timeout", waitMs, () => this.#lock({ epoch: 0, token: 0n }, waitMs));
+    return readMark(await this.run("locked"));
+  }
+
+  /**
+   * A waiter on MySQL cannot find the session that blocks it. During `work`, the server therefore closes this session when it
+   * is idle, and a heartbeat prevents that while `isHeld` returns true.
+   */
+  async whileHeld<T>(isHeld: () => boolean, work: () => Promise<T>): Promise<T> {
+    if (this.#statements.dialect !== "mysql" || this.#stallMs === Infinity) return await work();
+    return await this.#withSetting("wait_timeout", this.#stallMs, async () => {
+      let timer: Timer | undefined;
+      let inFlight: Promise<unknown> | undefined;
+      const send = async (): Promise<unknown> => await this.run("heartbeat");
+      const schedule = (): void => {
+        timer = systemClock.after(this.#stallMs / 3, () => {
+          // A failed connection also fails the application's next statement, which reports it.
+          if (isHeld()) inFlight ??= send().then(sent, sent);
+          schedule();
+        });
+      };
+      const sent = (): void => void (inFlight = undefined);
+      schedule();
+      try {
+        return await work();
+      } finally {
+        timer?.cancel();
+        await inFlight;
+      }
+    });
+  }
+
+  async #lock(mark: Mark, waitMs: number): Promise<void> {
+    await this.run("lock", {
+      ...mark,
+      hexName: this.#name.toString("hex"),
+      stallMs: Math.min(Math.ceil(this.#stallMs), MAX_INT4),
+      waitMs: waitMs === Infinity ? 0 : Math.max(1, Math.ceil(waitMs)),
+    });
+  }
+
+  /** On MySQL, lowers a timeout of the session during `work`. */
+  async #withSetting<T>(setting: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+    if (this.#statements.dialect !== "mysql" || timeoutMs === Infinity) return await work();
+    const restore = async (): Promise<unknown> => await this.run("restore-setting", { setting });
+    await this.run("lower-setting", { setting, seconds: toSeconds(timeoutMs) });
+    const result = await work().catch(async (error: unknown) => {
+      // The first error says more than that of a connection or transaction that it has ended.
+      await restore().catch(() => {});
+      throw error;
+    });
+    await restore();
+    return result;
+  }
+}
+
+function toSeconds(ms: number): number {
+  return Math.max(1, Math.ceil(ms / 1_000));
+}

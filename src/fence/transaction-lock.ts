@@ -1,0 +1,49 @@
+/** A lock that the database releases when the caller's transaction ends. */
+import { checkKnown } from "../config/known-options.ts";
+import { ConfigError } from "../runtime/errors.ts";
+import { openRow, type SqlFence } from "./sql.ts";
+import { unreadableRowError } from "./sql-result.ts";
+import { MAX_TIMEOUT_MS } from "./sql-row.ts";
+import type { SqlQuery } from "./sql-statements.ts";
+
+export interface TransactionLockOptions {
+  /**
+   * Fails with the server's lock timeout error after this many milliseconds, rounded up to seconds on MySQL and MariaDB.
+   * A shorter timeout of the session still applies, and SQLite uses only its busy timeout. Default: twice the fence's
+   * `stallTimeoutMs`, or 60,000. Range: 0 to 86,400,000, or `Infinity`.
+   */
+  waitMs?: number | undefined;
+}
+
+/**
+ * Locks `resource` until the transaction of `query` commits or rolls back. Call it before the first read. It needs no lock
+ * manager, and excludes other calls of this function, `fence.enter` and `fencedTransaction`, but not locks of a manager. On
+ * PostgreSQL, a waiter terminates a holder that has been idle for the fence's `stallTimeoutMs` (default: 30,000).
+ * Errors: `ConfigError`, also outside a transaction on PostgreSQL and MariaDB; the error of `query`. Roll back in each case.
+ * @example
+ * import { DatabaseSync } from "node:sqlite";
+ * import { lockForTransaction, sqlFence } from "holdfast/fence";
+ *
+ * const database = new DatabaseSync("app.db");
+ * const fence = sqlFence("sqlite");
+ * database.exec(fence.schema);
+ * database.exec("BEGIN IMMEDIATE");
+ * await lockForTransaction(fence, (sql, values) => database.prepare(sql).all(...values), "report");
+ * database.exec("COMMIT");
+ */
+export async function lockForTransaction(
+  fence: SqlFence,
+  query: SqlQuery,
+  resource: string,
+  options: TransactionLockOptions = {},
+): Promise<void> {
+  checkKnown(options, ["waitMs"]);
+  const { waitMs } = options;
+  const isValid = typeof waitMs === "number" && waitMs >= 0 && (waitMs <= MAX_TIMEOUT_MS || waitMs === Infinity);
+  if (waitMs !== undefined && !isValid)
+    throw new ConfigError(`waitMs must be between 0 and ${MAX_TIMEOUT_MS}, or Infinity; received ${String(waitMs)}`);
+  if (typeof query !== "function") throw new TypeError("query must be a function: (sql, values) => rows");
+  const row = openRow(fence, query, resource);
+  if (row === undefined) throw new TypeError("lockForTransaction requires a fence that sqlFence() returned");
+  if ((await row.lock(waitMs)) === undefined) throw unreadableRowError();
+}
