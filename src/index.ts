@@ -13,7 +13,7 @@ import { clearJob, jobStatus, oncePer } from "./core/jobs/scheduled-jobs.ts";
 /**
  * Connects to a store and returns a lock manager.
  * @param engine A URL, such as `sqlite:./locks.db`, or an engine from a factory in `holdfast/engines/*`.
- * @param defaults Default lease options for every request, and `lazy`.
+ * @param defaults Default lease options for every request, `onDeadlock` and `lazy`.
  * @throws `ConfigError` for an invalid URL, option or server setting; `NotSupportedError` for a default that the engine
  * does not support; `EngineUnavailableError` if the store is unreachable.
  * @example
@@ -72,6 +72,7 @@ export type { LockMode } from "./core/contract/queue.ts";
 export {
   ClosedError,
   ConfigError,
+  DeadlockError,
   EngineUnavailableError,
   HoldfastError,
   LockLostError,
@@ -79,9 +80,10 @@ export {
   NotSupportedError,
   StaleTokenError,
 } from "./runtime/errors.ts";
-export type { ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
+export type { DeadlockMember, ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
 export type { CampaignOptions, Election, LeadOptions } from "./core/locks/election.ts";
-export type { AcquireEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
+export type { AcquireEvent, DeadlockEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
+export type { HeldName } from "./core/locks/codec.ts";
 export type { HeldLock } from "./core/locks/held-lock.ts";
 export type { EvictOptions, LockManager } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/leader.ts";
@@ -96,6 +98,7 @@ export type {
   AcquireOptions,
   CloseOptions,
   ConnectOptions,
+  DeadlockOptions,
   LeaseOptions,
   RenewOptions,
   RequestOptions,

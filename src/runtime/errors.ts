@@ -73,6 +73,30 @@ export interface LockHolder {
   readonly pid: number;
 }
 
+/** One step of a deadlock. The next member of the cycle holds the lock that this one waits for. */
+export interface DeadlockMember extends LockHolder {
+  /** The name of the lock that it holds. */
+  readonly holds: string;
+  /** The fencing token of that lock. */
+  readonly token: bigint;
+  /** The name of the lock that it waits for. */
+  readonly waitsFor: string;
+}
+
+const MAX_DESCRIBED_MEMBERS = 20;
+
+/** The result must be passed through `printable`. */
+export function describeCycle(cycle: readonly DeadlockMember[]): string {
+  const steps = cycle
+    .slice(0, MAX_DESCRIBED_MEMBERS)
+    .map(
+      ({ label, holds, waitsFor }) =>
+        `${label} holds ${JSON.stringify(holds)} and waits for ${JSON.stringify(waitsFor)}`,
+    );
+  if (cycle.length > steps.length) steps.push(`and ${cycle.length - steps.length} more`);
+  return `deadlock: ${steps.join("; ")}`;
+}
+
 /** The reason for a timeout without any response, which would otherwise look like contention. */
 export const NOT_ANSWERED = "the store has not answered";
 
@@ -82,14 +106,44 @@ export class LockTimeoutError extends HoldfastError {
   readonly lockName: string;
   /** One of the holders, if the store reported any. */
   readonly holder: LockHolder | undefined;
+  /** Present if the request was part of a deadlock. It starts with the caller. */
+  declare readonly cycle?: readonly DeadlockMember[];
 
   /** `reason` explains a timeout that no holder caused. */
-  constructor(lockName: string, waitMs: number, holder?: LockHolder, reason?: string) {
-    const why = reason ?? (holder && `held by ${holder.label}`);
+  constructor(
+    lockName: string,
+    waitMs: number,
+    holder?: LockHolder,
+    reason?: string,
+    cycle?: readonly DeadlockMember[],
+  ) {
+    const why = cycle ? describeCycle(cycle) : (reason ?? (holder && `held by ${holder.label}`));
     const text = `lock ${JSON.stringify(lockName)} was not granted within ${waitMs} ms`;
     super("LOCK_TIMEOUT", printable(why === undefined ? text : `${text}: ${why}`));
     this.lockName = lockName;
     this.holder = holder;
+    if (cycle !== undefined) this.cycle = cycle;
+  }
+}
+
+/** `HoldfastError` with a code that is not in `ErrorCode`: a new variant would break programs that handle all of them. */
+const OptInError: new (code: "DEADLOCK", message: string) => Error & { readonly code: "DEADLOCK"; toJSON(): object } =
+  HoldfastError as never;
+
+/** A request with `onDeadlock: "reject"` was withdrawn to end a deadlock. Release the enclosing locks before retrying. */
+export class DeadlockError extends OptInError {
+  override readonly name: string = "DeadlockError";
+  readonly lockName: string;
+  /** Starts with the caller. */
+  readonly cycle: readonly DeadlockMember[];
+
+  constructor(lockName: string, cycle: readonly DeadlockMember[]) {
+    super(
+      "DEADLOCK",
+      printable(`the request for lock ${JSON.stringify(lockName)} was rejected to end a ${describeCycle(cycle)}`),
+    );
+    this.lockName = lockName;
+    this.cycle = cycle;
   }
 }
 
@@ -176,6 +230,7 @@ export class NotSupportedError extends HoldfastError {
 
 brand(HoldfastError, "HoldfastError");
 brand(LockTimeoutError, "LockTimeoutError");
+brand(DeadlockError, "DeadlockError");
 brand(LockLostError, "LockLostError");
 brand(StaleTokenError, "StaleTokenError");
 brand(EngineUnavailableError, "EngineUnavailableError");

@@ -3,7 +3,7 @@
  * published values.
  */
 import { channel, type Channel, tracingChannel, type TracingChannel } from "node:diagnostics_channel";
-import type { LockLostError } from "../../runtime/errors.ts";
+import type { DeadlockMember, LockLostError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 
 /** The event of `tracing:holdfast:acquire:*`. One request uses the same object from `start` to `asyncEnd`. */
@@ -51,6 +51,18 @@ export interface RunEvent {
   error?: unknown;
 }
 
+/** The event of `holdfast:deadlock`, published with each warning or rejection. */
+export interface DeadlockEvent {
+  /** The lock that the request waits for. */
+  readonly name: string;
+  /** "memory", "redis" … */
+  readonly engine: string;
+  /** Starts with the caller of that request. */
+  readonly cycle: readonly DeadlockMember[];
+  /** True if the request was rejected, false if it continues to wait. */
+  readonly isRejected: boolean;
+}
+
 /** The event of `holdfast:single-flight`: the end of one call of `singleFlight`. */
 export interface SingleFlightEvent {
   readonly name: string;
@@ -68,6 +80,7 @@ export const running: TracingChannel<unknown, RunEvent> = tracingChannel("holdfa
 export const held: Channel = channel("holdfast:held");
 export const lost: Channel = channel("holdfast:lost");
 export const released: Channel = channel("holdfast:released");
+export const deadlocks: Channel = channel("holdfast:deadlock");
 export const singleFlights: Channel = channel("holdfast:single-flight");
 
 /** Traces `work`. Subscribers receive `shown(result)` instead of the result. */

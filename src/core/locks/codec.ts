@@ -4,13 +4,18 @@
  * - `Client.host` is `HOST`, or `HOST<tab>LABEL`.
  * - The label of a job's schedule marker is `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Older clients reject any other.
  * - The `value` of a request in a batch of a set is `holdfast:set:BATCH_ID:["NAME",…]`, with the earlier names of that batch.
+ * - The `value` of a nested request is `holdfast:wait:ID:POLICY:["NAME","TOKEN",…]`, with the locks that its caller holds. POLICY is
+ *   `r` if the request may be rejected to end a deadlock, and `w` otherwise.
  */
 import type { Client } from "../contract/engine.ts";
 import type { LockHolder } from "../../runtime/errors.ts";
-import { nameProblem } from "../contract/name.ts";
+import { MAX_VALUE_BYTES, nameProblem } from "../contract/name.ts";
 
 const SEPARATOR = "\t";
 const BATCH_VALUE = /^(holdfast:set:[\w-]+:)(\[.*\])$/s;
+const WAIT_VALUE = /^holdfast:wait:([\w.-]+):([a-z]):(\[.*\])$/s;
+/** Stores omit a holder from timeout errors if its client and value exceed 400 bytes. The rest is for the id, pid and field names. */
+const SHORT_HOST_AND_VALUE_BYTES = 300;
 
 /** A holder or waiter, as reported by `query()` and `leader()`. */
 export interface LabelledClient extends LockHolder {
@@ -55,15 +60,68 @@ export function unpackBatch(
   value: string = "",
 ): { readonly prefix: string; readonly earlierNames: string[] } | undefined {
   const [, prefix, list = ""] = BATCH_VALUE.exec(value) ?? [];
-  if (prefix === undefined) return undefined;
-  // An election can publish any string, including one that resembles a batch.
-  try {
-    const names = JSON.parse(list) as unknown[];
-    return {
-      prefix,
-      earlierNames: names.filter((name): name is string => typeof name === "string" && nameProblem(name) === undefined),
-    };
-  } catch {
-    return { prefix, earlierNames: [] };
+  return prefix === undefined ? undefined : { prefix, earlierNames: parseList(list).filter(isName) };
+}
+
+/** A lock that is held. */
+export interface HeldName {
+  readonly name: string;
+  readonly token: bigint;
+}
+
+export interface PackedWait {
+  readonly id: string;
+  readonly mayReject: boolean;
+  readonly holds: readonly HeldName[];
+}
+
+/** The longest value, as JSON, with which a holder is still named in the timeout errors of other clients. */
+export function shortValueBytes({ host }: Client): number {
+  return SHORT_HOST_AND_VALUE_BYTES - jsonBytes(host);
+}
+
+/** Packs the first `count` holds, as many as fit. `maxBytes` applies to the value as JSON. There is no value if the id does not fit. */
+export function packWait({ id, mayReject, holds }: PackedWait, maxBytes: number): { value?: string; count: number } {
+  const prefix = `holdfast:wait:${id}:${mayReject ? "r" : "w"}:`;
+  let room = maxBytes - jsonBytes(`${prefix}[]`);
+  if (room < 0) return { count: 0 };
+  const pairs: string[] = [];
+  for (const { name, token } of holds) {
+    const pair = `${JSON.stringify(name)},"${token}"`;
+    room -= jsonBytes(pair);
+    // A supplement has room for any one name, although escaping it twice can exceed the limit.
+    if (room < 0 && (pairs.length > 0 || maxBytes < MAX_VALUE_BYTES)) break;
+    pairs.push(pair);
   }
+  return { value: `${prefix}[${pairs.join()}]`, count: pairs.length };
+}
+
+/** Returns undefined for any other value. */
+export function unpackWait(value: string = ""): PackedWait | undefined {
+  const [, id, policy, list = ""] = WAIT_VALUE.exec(value) ?? [];
+  if (id === undefined) return undefined;
+  const fields = parseList(list);
+  const holds = fields.flatMap((name, index) => {
+    const token = fields[index + 1];
+    const isHold = index % 2 === 0 && isName(name) && typeof token === "string" && /^\d{1,19}$/.test(token);
+    return isHold ? [{ name, token: BigInt(token) }] : [];
+  });
+  return { id, mayReject: policy === "r", holds };
+}
+
+/** An election can publish any string, including one that resembles packed data. */
+function parseList(list: string): unknown[] {
+  try {
+    return JSON.parse(list) as unknown[];
+  } catch {
+    return [];
+  }
+}
+
+function isName(name: unknown): name is string {
+  return typeof name === "string" && nameProblem(name) === undefined;
+}
+
+function jsonBytes(text: string): number {
+  return Buffer.byteLength(JSON.stringify(text));
 }

@@ -41,6 +41,7 @@ const TRANSITIONS: Readonly<Record<State, readonly State[]>> = {
 export class Hold {
   readonly name: string;
   readonly mode: LockMode;
+  readonly limit: number;
   readonly token: bigint;
   readonly graceMs: number;
   readonly isElection: boolean;
@@ -49,7 +50,6 @@ export class Hold {
   readonly #lifecycle: Lifecycle;
   readonly #grant: Grant;
   readonly #renewal: AutoRenewal;
-  readonly #limit: number;
   readonly #weight: number | undefined;
   readonly #maxHoldMs: number;
   #state: State = "held";
@@ -77,7 +77,7 @@ export class Hold {
     this.#lifecycle = lifecycle;
     this.#grant = grant;
     this.#renewal = new AutoRenewal(keeper, grant);
-    this.#limit = resolved.limit;
+    this.limit = resolved.limit;
     this.#weight = resolved.weight;
     this.#maxHoldMs = resolved.maxHoldMs;
     lifecycle.add(this);
@@ -248,7 +248,7 @@ export class Hold {
     this.#announceLoss("handed-over");
     void this.#leave(transfer.catch(() => {}));
     await transfer;
-    return textOf({ name: this.name, mode: this.mode, limit: this.#limit, weight: this.#weight, token: this.token });
+    return textOf({ name: this.name, mode: this.mode, limit: this.limit, weight: this.#weight, token: this.token });
   }
 
   /** The only place that changes the state. Returns false if `next` cannot follow the current one. */

@@ -4,7 +4,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { serializable } from "../../runtime/json.ts";
 import { warnUnknown } from "../../config/known-options.ts";
-import { labelled, type LabelledClient } from "./codec.ts";
+import { labelled, type LabelledClient, unpackWait } from "./codec.ts";
 import { describe } from "./options.ts";
 import type { Requests } from "./requests.ts";
 import { Restarts } from "./restarts.ts";
@@ -41,7 +41,9 @@ export async function currentLeader(requests: Requests, name: string): Promise<L
   // A released entry only reserves the name: during a minimum hold, the grace period of an eviction, or a transfer.
   const held = queue.find((entry) => entry.mode === "exclusive" && entry.isReleased !== true);
   if (held === undefined || held.token === null) return null;
-  const { token, value = null, client, sinceMs, remainingMs } = held;
+  const { token, client, sinceMs, remainingMs } = held;
+  // An ordinary request can hold the name too.
+  const value = unpackWait(held.value) === undefined ? (held.value ?? null) : null;
   return serializable({ token, value, ...labelled(client), sinceMs, remainingMs });
 }
 

@@ -26,6 +26,7 @@ import {
   checkLease,
   checkName,
   checkObject,
+  checkOnDeadlock,
   checkWeight,
   type CloseOptions,
   type ConnectOptions,
@@ -34,6 +35,7 @@ import {
   forWait,
   LEASE_OPTIONS,
   type LeaseOptions,
+  type RequestDefaults,
   type RequestOptions,
   type TryOptions,
 } from "./options.ts";
@@ -62,7 +64,7 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /**
    * Waits for `name` and holds it until it is released. Prefer `request` or `await using`. A free lock costs one round
    * trip.
-   * Errors: `LockTimeoutError`, the signal's reason, `EngineUnavailableError`, `ClosedError`, `ConfigError` for an
+   * Errors: `LockTimeoutError`, the signal's reason, `EngineUnavailableError`, `ClosedError`, `DeadlockError`, `ConfigError` for an
    * invalid name or option, `NotSupportedError` for a feature that the engine lacks.
    * @example
    * const lock = await locks.acquire("invoice:42");
@@ -213,7 +215,7 @@ class EngineLockManager implements LockManager {
   readonly #requests: Requests;
   readonly #jobs: JobOperations;
 
-  constructor(engine: ManagedEngine, defaults: LeaseOptions, jobs: JobOperations) {
+  constructor(engine: ManagedEngine, defaults: RequestDefaults, jobs: JobOperations) {
     this.#jobs = jobs;
     this.#requests = new Requests(engine, defaults, () => closedForSignals(this));
     internals.set(this, this.#requests);
@@ -341,8 +343,9 @@ export async function openLockManager(
   options: ConnectOptions = {},
   jobs: JobOperations = NO_JOBS,
 ): Promise<LockManager> {
-  checkObject(options, [...LEASE_OPTIONS, "lazy"]);
+  checkObject(options, [...LEASE_OPTIONS, "lazy", "onDeadlock"]);
   const { lazy, ...defaults } = options;
+  checkOnDeadlock(defaults.onDeadlock);
   const engine = new ManagedEngine(given);
   await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : engine.open());
   try {

@@ -12,7 +12,7 @@ import {
   filled,
   forAttempt,
   forWait,
-  type LeaseOptions,
+  type RequestDefaults,
   type RequestOptions,
   type TryOptions,
   type ResolvedRequest,
@@ -69,7 +69,7 @@ export class RecipeLock implements NamedLock {
   readonly #requests: Requests;
   readonly #name: string;
   readonly #recipe: Recipe;
-  readonly #lease: LeaseOptions;
+  readonly #lease: RequestDefaults;
   readonly #wait: Pick<AcquireOptions, "waitMs" | "signal"> | undefined;
 
   constructor(requests: Requests, name: string, recipe: Recipe, defaults: RecipeOptions) {

@@ -107,6 +107,14 @@ export class Scopes {
     return scope !== undefined;
   }
 
+  /** The locks that the callbacks around the caller hold, innermost first. Undefined outside a callback. */
+  enclosingHolds(): Set<Hold> | undefined {
+    let holds: Set<Hold> | undefined;
+    for (let scope = this.#scopes.getStore(); scope !== undefined; scope = scope.outer)
+      if (scope.open && !scope.hold.released) (holds ??= new Set()).add(scope.hold);
+    return holds;
+  }
+
   /** The nearest open scope around the caller that holds `name` and has not released it. */
   holding(name: string): Scope | undefined {
     let scope = this.#scopes.getStore();

@@ -1,5 +1,5 @@
 /** Public options and their validation. */
-import { ConfigError, NotSupportedError } from "../../runtime/errors.ts";
+import { ConfigError, type DeadlockMember, NotSupportedError } from "../../runtime/errors.ts";
 import type { Obstacle, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
 import { MAX_LABEL_LENGTH } from "../contract/client.ts";
@@ -31,7 +31,18 @@ export interface LeaseOptions {
   label?: string | undefined;
 }
 
-export interface ConnectOptions extends LeaseOptions {
+export interface DeadlockOptions {
+  /**
+   * What a nested request does when it is part of a deadlock. "warn" emits a process warning and continues to wait. "reject" lets it
+   * be rejected with `DeadlockError`, which happens to one request of each cycle. Default: "warn".
+   */
+  onDeadlock?: "warn" | "reject" | undefined;
+}
+
+/** The options that a manager or a recipe applies to each request. */
+export interface RequestDefaults extends LeaseOptions, DeadlockOptions {}
+
+export interface ConnectOptions extends LeaseOptions, DeadlockOptions {
   /**
    * Connect on first use, so that the application can start while the store is down. Until the store is reachable, each call
    * tries to connect and rejects with the error that `connect` would have thrown. Default: false.
@@ -44,7 +55,7 @@ export interface TryOptions extends LeaseOptions {
   mode?: LockMode | undefined;
 }
 
-export interface AcquireOptions extends TryOptions {
+export interface AcquireOptions extends TryOptions, DeadlockOptions {
   /**
    * Rejects with `LockTimeoutError` after this many milliseconds; 0 makes one attempt. A request with `waitMs` also waits while
    * the store is read-only or rejects the credentials. Default: no timeout.
@@ -107,15 +118,16 @@ export interface ResolvedRequest {
   readonly label: string | undefined;
   readonly isElection: boolean;
   readonly isInSet?: boolean;
-  /** Filled by the engine while the request waits. Undefined for an unbounded wait. */
-  readonly obstacle: Obstacle | undefined;
-  /** Published with the request; elections only. */
+  readonly onDeadlock: "warn" | "reject";
+  /** Filled by the engine and the deadlock detector while the request waits. Undefined for an unbounded wait. */
+  readonly obstacle: (Obstacle & { cycle?: readonly DeadlockMember[] | undefined }) | undefined;
+  /** Published with the request: an election's value, a job's run, or packed data. */
   readonly value: string | undefined;
 }
 
 export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label"];
 const TRY_OPTIONS: readonly string[] = [...LEASE_OPTIONS, "mode"];
-export const ACQUIRE_OPTIONS: readonly string[] = [...TRY_OPTIONS, "waitMs", "signal"];
+export const ACQUIRE_OPTIONS: readonly string[] = [...TRY_OPTIONS, "waitMs", "signal", "onDeadlock"];
 const REQUEST_OPTIONS: readonly string[] = [...ACQUIRE_OPTIONS, "ifAvailable", "steal"];
 
 const DEFAULT_TTL_MS = 30_000;
@@ -132,7 +144,7 @@ export function checkName(name: unknown): asserts name is string {
 }
 
 /** Checks options against each other and against `traits`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
-export function checkOptions(given: RequestOptions, defaults: LeaseOptions, traits: Traits): ResolvedRequest {
+export function checkOptions(given: RequestOptions, defaults: RequestDefaults, traits: Traits): ResolvedRequest {
   const { signal } = given;
   const mode: unknown = given.mode === undefined ? "exclusive" : given.mode;
   if (mode !== "exclusive" && mode !== "shared") {
@@ -160,6 +172,7 @@ export function checkOptions(given: RequestOptions, defaults: LeaseOptions, trai
     waitMs,
     isPatient: given.waitMs !== undefined && waitMs > 0,
     isElection: false,
+    onDeadlock: checkOnDeadlock(given.onDeadlock === undefined ? defaults.onDeadlock : given.onDeadlock),
     obstacle,
     value: undefined,
     ttlMs,
@@ -306,6 +319,11 @@ export function checkFinish(options: CloseOptions): number {
   checkObject(options, ["finishMs"]);
   const { finishMs = 0 } = options ?? {};
   return between("finishMs", finishMs, 0, MAX_TTL_MS);
+}
+
+export function checkOnDeadlock(policy: unknown = "warn"): "warn" | "reject" {
+  if (policy === "warn" || policy === "reject") return policy;
+  throw new TypeError(`onDeadlock must be "warn" or "reject"`);
 }
 
 export function checkSignal(signal: unknown): void {

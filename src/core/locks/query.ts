@@ -6,8 +6,9 @@ import { warnUnknown } from "../../config/known-options.ts";
 import { inspectMany, MAX_INSPECTED_NAMES } from "../contract/inspect-many.ts";
 import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
 import type { LockMode } from "../contract/queue.ts";
-import { labelled, type LabelledClient } from "./codec.ts";
+import { type HeldName, labelled, type LabelledClient } from "./codec.ts";
 import { checkName } from "./options.ts";
+import { withWaiters } from "./wait-graph.ts";
 
 export interface LockInfo extends LabelledClient {
   readonly name: string;
@@ -24,6 +25,8 @@ export interface LockInfo extends LabelledClient {
   readonly remainingMs: number | null;
   /** The holder is gone, but the name stays reserved for `remainingMs`. */
   readonly isReleased: boolean;
+  /** Present for a nested request that is pending: the locks that its caller held when it made the request. May be incomplete. */
+  readonly holding?: readonly HeldName[];
 }
 
 export interface QueryFilter {
@@ -61,9 +64,9 @@ export async function queryEngine(engine: Engine, filter: QueryFilter): Promise<
   for await (const names of batches) {
     const queues = await inspectMany(engine, names);
     for (const [index, name] of names.entries()) {
-      for (const entry of queues[index] ?? []) {
+      for (const [entry, waiter] of withWaiters(queues[index] ?? [])) {
         if (room-- <= 0) return { ...result, truncated: true };
-        (entry.token === null ? result.pending : result.held).push(info(name, entry));
+        (entry.token === null ? result.pending : result.held).push(info(name, entry, waiter?.holds));
       }
     }
   }
@@ -85,7 +88,7 @@ async function* nameBatches(engine: Engine, prefix: string, firstSize: number): 
   if (batch.length > 0) yield batch;
 }
 
-function info(name: string, entry: QueueEntry): LockInfo {
+function info(name: string, entry: QueueEntry, holds: HeldName[] | undefined): LockInfo {
   const { mode, limit, token, sinceMs, remainingMs, isReleased = false } = entry;
   const weight = mode === "shared" && limit !== Infinity ? { weight: entry.weight ?? 1 } : {};
   return serializable({
@@ -98,5 +101,6 @@ function info(name: string, entry: QueueEntry): LockInfo {
     remainingMs,
     isReleased,
     ...labelled(entry.client),
+    ...(holds && { holding: holds.map(serializable) }),
   });
 }

@@ -9,6 +9,7 @@ import { slowStoreError } from "../contract/lease.ts";
 import { newRequestId } from "../contract/name.ts";
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "./channels.ts";
+import { canDeadlock, DeadlockDetector } from "./deadlocks.ts";
 import { isDeliverable } from "./freshness.ts";
 import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
@@ -23,7 +24,7 @@ import {
   checkLabel,
   checkName,
   checkOptions,
-  type LeaseOptions,
+  type RequestDefaults,
   type RequestOptions,
   type ResolvedRequest,
 } from "./options.ts";
@@ -40,10 +41,11 @@ export class Requests {
   readonly nesting: Scopes;
   readonly backlog: Backlog = new Backlog();
   readonly reads: Reads;
-  readonly defaults: LeaseOptions;
+  readonly defaults: RequestDefaults;
   readonly client: Client;
+  readonly #deadlocks: DeadlockDetector;
 
-  constructor(engine: ManagedEngine, defaults: LeaseOptions, onClosed: () => void) {
+  constructor(engine: ManagedEngine, defaults: RequestDefaults, onClosed: () => void) {
     this.engine = engine;
     this.clock = engine.clock;
     this.defaults = defaults;
@@ -51,6 +53,7 @@ export class Requests {
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
+    this.#deadlocks = new DeadlockDetector(this.keeper, (name, resolved) => this.#specOf(name, resolved));
     this.nesting = new Scopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
@@ -64,7 +67,7 @@ export class Requests {
   }
 
   /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
-  check(name: string, options: RequestOptions, defaults: LeaseOptions = this.defaults): ResolvedRequest {
+  check(name: string, options: RequestOptions, defaults: RequestDefaults = this.defaults): ResolvedRequest {
     checkName(name);
     const resolved = checkOptions(options, defaults, this.engine.traits);
     this.checkOpen();
@@ -103,7 +106,7 @@ export class Requests {
   /** Passes the lock to `receive`, and resolves to its result. Resolves to null if the lock is busy and `ifAvailable` is set. */
   async acquire<T>(name: string, resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
     const untilMs = this.#waitEnd(resolved);
-    const hold = await this.nesting.waiting(name, this.hold(name, resolved));
+    const hold = await this.wait(name, resolved, untilMs);
     if (hold !== null) return await this.#deliver(hold, resolved, untilMs, receive);
     if (!resolved.ifAvailable) throw this.timeout(name, resolved);
     return null;
@@ -140,6 +143,19 @@ export class Requests {
         : closedInstead(error);
     }
     return await receive(handleFor(hold), hold);
+  }
+
+  /** Like `hold`, with deadlock detection if the caller is inside a callback or already holds `partialSet`. */
+  wait(name: string, resolved: ResolvedRequest, untilMs: number, partialSet?: readonly Hold[]): Promise<Hold | null> {
+    const enclosing = this.nesting.enclosingHolds();
+    if (enclosing === undefined && partialSet === undefined) return this.hold(name, resolved);
+    const holds = [...(enclosing ?? []), ...(partialSet ?? [])].filter(canDeadlock);
+    const mayWait = !resolved.ifAvailable && !resolved.steal && resolved.waitMs > 0;
+    const waiting =
+      holds.length > 0 && mayWait && canDeadlock(resolved)
+        ? this.#deadlocks.watch(name, resolved, holds, untilMs, (watched) => this.hold(name, watched))
+        : this.hold(name, resolved);
+    return this.nesting.waiting(name, waiting);
   }
 
   /**
@@ -312,6 +328,12 @@ export class Requests {
     const holder = obstacle?.holder === undefined ? undefined : labelled(obstacle.holder);
     const isOurs = holder !== undefined && holder.clientId === this.client.clientId;
     const reason = obstacle?.reason ?? (isOurs ? `held by this process (${holder.label})` : undefined);
-    return new LockTimeoutError(name, waitMs, holder, reason);
+    return new LockTimeoutError(
+      name,
+      waitMs,
+      holder,
+      reason,
+      obstacle?.reason === undefined ? obstacle?.cycle : undefined,
+    );
   }
 }

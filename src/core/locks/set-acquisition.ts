@@ -23,12 +23,15 @@ export class SetAcquisition {
   /** The prefix of the names that the latest pass acquired. */
   #holds: Hold[] = [];
   readonly #restarts: Restarts;
+  /** When the set times out. Monotonic. */
+  readonly #untilMs: number;
 
   /** `names` must be sorted. */
   constructor(requests: Requests, names: readonly string[], resolved: ResolvedRequest) {
     this.#requests = requests;
     this.#names = names;
     this.#resolved = resolved;
+    this.#untilMs = requests.clock.monotonicMs() + resolved.waitMs;
     this.#restarts = new Restarts(requests, resolved);
   }
 
@@ -92,11 +95,11 @@ export class SetAcquisition {
   }
 
   async #acquireOne(name: string, resolved: ResolvedRequest): Promise<Hold> {
-    const { clock, engine, keeper, nesting } = this.#requests;
+    const { clock, engine, keeper } = this.#requests;
     const backoff = new Backoff(clock, 4, 250);
     for (let retries = 0; ; retries++) {
       if (resolved.obstacle !== undefined) resolved.obstacle.holder = undefined;
-      const hold = await nesting.waiting(name, this.#requests.hold(name, resolved));
+      const hold = await this.#requests.wait(name, resolved, this.#untilMs, this.#holds);
       if (hold !== null) return hold;
       // A set that holds nothing has obstructed no other set, so it can fail without a check.
       const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;

@@ -2,7 +2,7 @@
 import { type DynamicModule, type FactoryProvider, Inject, type ModuleMetadata } from "@nestjs/common";
 import { warnUnknown } from "../../config/known-options.ts";
 import { checkFinish } from "../../core/locks/options.ts";
-import { connect, type Engine, type LeaseOptions, type LockManager } from "../../index.ts";
+import { connect, type DeadlockOptions, type Engine, type LeaseOptions, type LockManager } from "../../index.ts";
 import { Shutdown, shutdownModules } from "./shutdown.ts";
 import { LOCKS } from "./tokens.ts";
 
@@ -14,8 +14,8 @@ export interface HoldfastModuleOptions {
   engine: string | URL | Engine;
   /** Lets the application start while the store is unavailable. Default: false. */
   lazy?: boolean | undefined;
-  /** Default lease options for every request. */
-  defaults?: LeaseOptions | undefined;
+  /** Default options for every request. */
+  defaults?: (LeaseOptions & DeadlockOptions) | undefined;
   /** How long work under a lock may continue during shutdown, in milliseconds. Default: 10,000. */
   finishMs?: number | undefined;
 }

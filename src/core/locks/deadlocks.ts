@@ -1,0 +1,232 @@
+/**
+ * Deadlock detection. A nested request publishes the locks that its caller holds, and looks for a cycle once it has waited for a
+ * while. docs/design/core.md explains the protocol.
+ */
+import type { Alarm } from "../../runtime/alarms.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { DeadlockError, type DeadlockMember, describeCycle, printable } from "../../runtime/errors.ts";
+import { warn } from "../../runtime/warning.ts";
+import type { Queue, RequestSpec } from "../contract/engine.ts";
+import { inspectMany, MAX_INSPECTED_NAMES } from "../contract/inspect-many.ts";
+import { MAX_VALUE_BYTES } from "../contract/name.ts";
+import { deadlocks } from "./channels.ts";
+import { packWait, shortValueBytes } from "./codec.ts";
+import type { Hold } from "./hold.ts";
+import type { HoldKeeper } from "./hold-keeper.ts";
+import type { ResolvedRequest } from "./options.ts";
+import { commonEdges, edgesOf, WaitGraph, waiterKey, withWaiters } from "./wait-graph.ts";
+
+/** The interval between the checks of one request doubles from the first to the maximum. */
+const FIRST_CHECK_MS = 1_000;
+const MAX_CHECK_MS = 5_000;
+/** The shortest interval, for a request that is about to time out. */
+const MIN_CHECK_MS = 100;
+/** Bounds one search. */
+const MAX_WAITS_PER_SEARCH = 500;
+const MAX_FOLLOWED_NAMES = 5_000;
+const MAX_SUPPLEMENTS = 8;
+
+/** A nested request of this manager that has not been granted yet. */
+interface Wait {
+  readonly id: string;
+  readonly name: string;
+  readonly resolved: ResolvedRequest;
+  readonly holds: readonly Hold[];
+  /** The holds that other clients cannot see. */
+  unpublished: readonly Hold[];
+  /** When it times out. Monotonic. */
+  readonly untilMs: number;
+  /** Present with `onDeadlock: "reject"`. */
+  readonly rejection: AbortController | undefined;
+  /** All that have been sent, so that a store that refuses them is not retried indefinitely. */
+  readonly supplements: AbortController[];
+  intervalMs: number;
+  alarm?: Alarm;
+}
+
+type SpecOf = (name: string, resolved: ResolvedRequest) => RequestSpec;
+
+/** Any holder of a semaphore may release a permit, and a candidate is meant to wait indefinitely. */
+export function canDeadlock({ mode, limit, isElection }: Pick<Hold, "mode" | "limit" | "isElection">): boolean {
+  return !isElection && (mode === "exclusive" || limit === Infinity);
+}
+
+export class DeadlockDetector {
+  readonly #keeper: HoldKeeper;
+  readonly #specOf: SpecOf;
+  readonly #waits = new Set<Wait>();
+  readonly #due = new Set<Wait>();
+  /** Holds that were part of a cycle that has been reported. */
+  readonly #reported = new WeakSet<Hold>();
+  #lastId = 0;
+  #isSearching = false;
+
+  constructor(keeper: HoldKeeper, specOf: SpecOf) {
+    this.#keeper = keeper;
+    this.#specOf = specOf;
+  }
+
+  /** Calls `request` with options that publish `holds`, and looks for a cycle until it settles. */
+  async watch<T>(
+    name: string,
+    resolved: ResolvedRequest,
+    holds: readonly Hold[],
+    untilMs: number,
+    request: (resolved: ResolvedRequest) => Promise<T>,
+  ): Promise<T> {
+    const { signal, obstacle } = resolved;
+    const id = `${Math.floor(this.#keeper.clock.wallMs()).toString(36)}.${(++this.#lastId).toString(36)}`;
+    const rejection = resolved.onDeadlock === "reject" ? new AbortController() : undefined;
+    // A scheduled job publishes its run, so it can only use supplements.
+    const maxBytes = resolved.value === undefined ? shortValueBytes(this.#specOf(name, resolved).client) : 0;
+    const { value = resolved.value, count } = packWait({ id, mayReject: rejection !== undefined, holds }, maxBytes);
+    const wait: Wait = {
+      id,
+      name,
+      resolved,
+      holds,
+      unpublished: holds.slice(count),
+      untilMs,
+      rejection,
+      supplements: [],
+      intervalMs: FIRST_CHECK_MS,
+    };
+    const onAbort = (): void => rejection?.abort(signal?.reason);
+    if (signal?.aborted) onAbort();
+    if (rejection !== undefined) signal?.addEventListener("abort", onAbort, { once: true });
+    this.#waits.add(wait);
+    this.#schedule(wait);
+    try {
+      const result = await request({ ...resolved, value, signal: rejection?.signal ?? signal });
+      if (obstacle?.cycle !== undefined) obstacle.cycle = undefined;
+      return result;
+    } finally {
+      signal?.removeEventListener("abort", onAbort);
+      this.#waits.delete(wait);
+      this.#due.delete(wait);
+      wait.alarm?.cancel();
+      for (const supplement of wait.supplements) supplement.abort();
+    }
+  }
+
+  #schedule(wait: Wait): void {
+    const { alarms, clock } = this.#keeper;
+    const nowMs = clock.monotonicMs();
+    const delayMs = Math.max(MIN_CHECK_MS, Math.min(wait.intervalMs, (wait.untilMs - nowMs) / 2));
+    wait.intervalMs = Math.min(2 * wait.intervalMs, MAX_CHECK_MS);
+    wait.alarm = alarms.set(nowMs + delayMs, () => {
+      this.#due.add(wait);
+      if (!this.#isSearching) void this.#searchWhileDue();
+    });
+  }
+
+  /** One search runs at a time and serves many requests, so that detection cannot crowd out renewals. */
+  async #searchWhileDue(): Promise<void> {
+    const { clock } = this.#keeper;
+    this.#isSearching = true;
+    // Lets the other alarms of this turn run.
+    await Promise.resolve();
+    while (this.#due.size > 0) {
+      const waits = [...this.#due].slice(0, MAX_WAITS_PER_SEARCH);
+      for (const wait of waits) this.#due.delete(wait);
+      const startMs = clock.monotonicMs();
+      // The requests report an outage themselves, and the next check repeats the search.
+      await this.#search(waits).catch(() => {});
+      for (const wait of waits) if (this.#waits.has(wait)) this.#schedule(wait);
+      await sleep(clock, Math.min(Math.max(MIN_CHECK_MS, 2 * (clock.monotonicMs() - startMs)), MAX_CHECK_MS));
+    }
+    this.#isSearching = false;
+  }
+
+  async #search(waits: readonly Wait[]): Promise<void> {
+    const queues = await this.#follow(waits.flatMap(({ holds }) => holds.map(({ name }) => name)));
+    const edges = edgesOf(queues);
+    let graph = new WaitGraph(edges);
+    const keys = new Map(waits.map((wait) => [wait, this.#keyOf(wait)]));
+    const isSuspected = [...keys.values()].some((key) => graph.cycleOf(key) !== undefined);
+    // The queues were read at different times, so their edges may never have existed together.
+    if (isSuspected) graph = new WaitGraph(commonEdges(edges, edgesOf(await this.#follow([...queues.keys()]))));
+    let victims: Map<string, DeadlockMember[]> | undefined;
+    for (const [wait, key] of keys) {
+      if (!this.#waits.has(wait)) continue;
+      const cycle = isSuspected ? graph.cycleOf(key) : undefined;
+      if (wait.resolved.obstacle !== undefined) wait.resolved.obstacle.cycle = cycle;
+      if (cycle === undefined) this.#supplement(wait, queues);
+      else if (wait.rejection === undefined) this.#warn(wait, cycle);
+      else this.#rejectIfVictim(wait, (victims ??= graph.victims()).get(key));
+    }
+  }
+
+  /** Reads the queues of `names`, then those of the names that their waiters hold, and so on. */
+  async #follow(names: readonly string[]): Promise<Map<string, Queue>> {
+    const queues = new Map<string, Queue>();
+    const known = new Set(names);
+    const unread = [...known];
+    const maxNames = known.size + MAX_FOLLOWED_NAMES;
+    while (unread.length > 0) {
+      const batch = unread.splice(0, MAX_INSPECTED_NAMES);
+      for (const [index, queue] of (await inspectMany(this.#keeper.engine, batch)).entries()) {
+        queues.set(batch[index] as string, queue);
+        for (const { name } of withWaiters(queue).flatMap(([, waiter]) => waiter?.holds ?? [])) {
+          if (known.has(name) || known.size === maxNames) continue;
+          known.add(name);
+          unread.push(name);
+        }
+      }
+    }
+    return queues;
+  }
+
+  /**
+   * Publishes the holds that did not fit into the request and that others wait for. A request cannot be changed without losing its
+   * position, so a second one is queued behind it and withdrawn with it.
+   */
+  #supplement(wait: Wait, queues: ReadonlyMap<string, Queue>): void {
+    const holds = wait.unpublished.filter(({ name }) => queues.get(name)?.some(({ token }) => token === null));
+    if (holds.length === 0 || wait.supplements.length === MAX_SUPPLEMENTS) return;
+    const { value, count } = packWait({ id: wait.id, mayReject: wait.rejection !== undefined, holds }, MAX_VALUE_BYTES);
+    const published = new Set(holds.slice(0, count));
+    const withdrawal = new AbortController();
+    wait.unpublished = wait.unpublished.filter((hold) => !published.has(hold));
+    wait.supplements.push(withdrawal);
+    wait.intervalMs = MIN_CHECK_MS;
+    const spec = { ...this.#specOf(wait.name, wait.resolved), value, minHoldMs: 0, isInner: true, obstacle: undefined };
+    const request = this.#keeper.engine.request(spec, withdrawal.signal).then((grant) => grant?.discard());
+    const ended = (): void => {
+      wait.unpublished = [...wait.unpublished, ...published];
+    };
+    void this.#keeper.during(request).then(ended, ended);
+  }
+
+  #warn(wait: Wait, cycle: readonly DeadlockMember[]): void {
+    const [own] = holdsIn(cycle, wait);
+    if (own === undefined || this.#reported.has(own)) return;
+    // The other members in this manager would report the same cycle.
+    for (const other of this.#waits) for (const hold of holdsIn(cycle, other)) this.#reported.add(hold);
+    this.#publish(wait, cycle, false);
+    const advice = 'Acquire locks in the same order, use acquireAll, or set onDeadlock: "reject".';
+    warn("HOLDFAST_DEADLOCK", printable(`${describeCycle(cycle)}. ${advice}`));
+  }
+
+  #rejectIfVictim(wait: Wait, cycle: readonly DeadlockMember[] | undefined): void {
+    if (cycle === undefined || holdsIn(cycle, wait).length === 0) return;
+    this.#publish(wait, cycle, true);
+    wait.rejection?.abort(new DeadlockError(wait.name, cycle));
+  }
+
+  #publish({ name }: Wait, cycle: readonly DeadlockMember[], isRejected: boolean): void {
+    if (deadlocks.hasSubscribers)
+      deadlocks.publish({ name, engine: this.#keeper.engine.traits.engine, cycle, isRejected });
+  }
+
+  #keyOf({ id, name, resolved }: Wait): string {
+    return waiterKey(id, this.#specOf(name, resolved).client.clientId);
+  }
+}
+
+/** The holds of `wait` that are part of `cycle` and have not been released since it was read. */
+function holdsIn(cycle: readonly DeadlockMember[], wait: Wait): Hold[] {
+  const isMember = ({ name, token }: Hold): boolean =>
+    cycle.some((each) => each.holds === name && each.token === token);
+  return wait.holds.filter((hold) => !hold.released && isMember(hold));
+}
