@@ -86,6 +86,23 @@ test("--json prints one array with string tokens and ISO 8601 times, holders fir
   for (const each of waiting) await (await each).release();
 });
 
+test("show says what a holder is waiting for, and not what another holder of the name is", async () => {
+  const busy = await locks.acquire("inner\x1b");
+  const idle = await locks.acquire("outer", { mode: "shared" });
+  const nested = locks.request("outer", { mode: "shared", label: "worker" }, () => locks.request(busy.name, () => {}));
+  await waitingFor(busy.name, 1);
+  const [text, json] = await Promise.all([ask("show", "outer"), ask("show", "outer", "--json")]);
+  assert.deepEqual(text.stdout.split("\n").slice(3), [
+    `worker (token ${idle.token + 1n}) is waiting for inner\\x1b`,
+    "",
+  ]);
+  assert.deepEqual(
+    JSON.parse(json.stdout).map(({ waitsFor }) => waitsFor),
+    [[], [busy.name]],
+  );
+  await Promise.all([busy.release(), idle.release(), nested]);
+});
+
 test("ls filters by PREFIX, without color or truncation if the output is not a terminal", async () => {
   const long = `team:${"x".repeat(200)}`;
   const held = await Promise.all([locks.acquire(long), locks.acquire("team:b"), locks.acquire("other")]);
