@@ -1,5 +1,6 @@
 /** The shipped alerts and dashboard. alerts-long.test.ts covers the other engines. */
 import assert from "node:assert/strict";
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { connect } from "../../src/index.ts";
 import { alertCases } from "./alert-cases.ts";
@@ -27,6 +28,20 @@ test("the request panels separate grants from refusals and timeouts", async (t) 
     [panelQuery("Waiting and held"), { 'holdfast_lock_state="held"': 1, 'holdfast_lock_state="pending"': 0 }],
   );
   assertFired("LockTimeouts");
+});
+
+test("a deadlock that is not ended by a rejection fires LockDeadlock", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  const { scrape, assertFired } = await startPrometheus(t);
+  const locks = await connect("memory:deadlock");
+  t.after(() => locks.close());
+  const stop = new AbortController();
+  const onDeadlock = () => stop.abort();
+  subscribe("holdfast:deadlock", onDeadlock);
+  t.after(() => unsubscribe("holdfast:deadlock", onDeadlock));
+  await assert.rejects(locks.request("a", () => locks.acquire("a", { signal: stop.signal })));
+  await scrape(2);
+  assertFired("LockDeadlock");
 });
 
 test("closing the manager under a running callback is a loss", async (t) => {

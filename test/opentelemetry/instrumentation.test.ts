@@ -12,7 +12,7 @@ import { registerInstrumentations } from "@opentelemetry/instrumentation";
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { freePort } from "../../servers/free-port.ts";
-import { connect, type LockManager } from "../../src/index.ts";
+import { connect, type LockManager, singleFlight } from "../../src/index.ts";
 import { HoldfastInstrumentation } from "../../src/integrations/opentelemetry/index.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
@@ -94,6 +94,25 @@ test("metrics: what waits, what is held, time-outs, busy requests, losses, leade
   assert.equal(valueOf(text, "holdfast_lock_hold_duration_count", {}), 2);
   assert.equal(valueOf(text, "holdfast_lock_active", { holdfast_lock_state: "held" }), 0);
   assert.equal(valueOf(text, "holdfast_lock_active", { holdfast_lock_state: "pending" }), 0);
+});
+
+test("metrics: deadlocks and calls of singleFlight, by outcome", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  for (const options of [{ onDeadlock: "reject" }, { waitMs: 1_500 }] as const)
+    await assert.rejects(locks.request("self", () => locks.acquire("self", options)));
+  let stored: number | undefined;
+  const get = () => singleFlight(locks, "value", { read: () => stored, load: () => (stored = 1) });
+  await Promise.all([get(), get(), get()]).then(get);
+  const text = await scrape();
+  const counts = (metric: string) =>
+    Object.fromEntries(
+      [...text.matchAll(new RegExp(`^${metric}\\{.*_outcome="(\\w+)".* (\\d+)$`, "gm"))].map(([, outcome, count]) => [
+        outcome,
+        Number(count),
+      ]),
+    );
+  assert.deepEqual(counts("holdfast_lock_deadlocks_total"), { rejected: 1, warned: 1 });
+  assert.deepEqual(counts("holdfast_single_flight_calls_total"), { loaded: 1, merged: 2, read: 1 });
 });
 
 test("a trace: the lock's spans stand below the caller's, and what the callback does below the lock's", async () => {

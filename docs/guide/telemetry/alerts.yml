@@ -13,6 +13,14 @@ groups:
           summary: "{{ $labels.instance }} lost a lock while holding it"
           description: "holdfast_lock_loss_reason on the hold duration gives the cause. `expired` means a blocked event loop or an unresponsive store."
 
+      - alert: LockDeadlock
+        expr: >-
+          increase(holdfast_lock_deadlocks_total{holdfast_deadlock_outcome="warned"}[15m]) > 0
+          or (holdfast_lock_deadlocks_total{holdfast_deadlock_outcome="warned"} unless last_over_time(holdfast_lock_deadlocks_total[1h] offset 15m))
+        annotations:
+          summary: "{{ $labels.instance }} found a deadlock"
+          description: "The HOLDFAST_DEADLOCK warning in its log names the locks and their holders."
+
       # A very short waitMs can also end before a healthy store replies, so timeouts count only above a tenth of all requests.
       - alert: LocksCannotBeReached
         expr: >-

@@ -20,7 +20,7 @@ import {
 import { systemClock } from "../../runtime/clock.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import { VERSION } from "../../runtime/version.ts";
-import type { AcquireEvent, HoldEvent, JobEvent, RunEvent } from "../../index.ts";
+import type { AcquireEvent, DeadlockEvent, HoldEvent, JobEvent, RunEvent, SingleFlightEvent } from "../../index.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
 import { JobDeadlines } from "./job-deadlines.ts";
 
@@ -117,6 +117,14 @@ export class HoldfastInstrumentation {
         ...this.#named(name),
       });
       this.#jobDeadlines.record(event, this.#identify(event));
+    },
+    "holdfast:deadlock": ({ engine, name, isRejected }: DeadlockEvent) => {
+      const outcome = { "holdfast.deadlock.outcome": isRejected ? "rejected" : "warned" };
+      this.#instruments.deadlocks.add(1, { "holdfast.engine": engine, ...outcome, ...this.#named(name) });
+    },
+    "holdfast:single-flight": ({ engine, name, outcome }: SingleFlightEvent) => {
+      const attributes = { "holdfast.engine": engine, "holdfast.single_flight.outcome": outcome };
+      this.#instruments.singleFlights.add(1, { ...attributes, ...this.#named(name) });
     },
     "tracing:holdfast:run:start": (event: RunEvent) => {
       this.#scoped.add(event.hold);

@@ -6,6 +6,8 @@ export interface Instruments {
   readonly holdDuration: Histogram;
   readonly active: UpDownCounter;
   readonly losses: Counter;
+  readonly deadlocks: Counter;
+  readonly singleFlights: Counter;
   readonly storeFailures: Counter;
   readonly candidates: UpDownCounter;
   readonly jobs: Counter;
@@ -45,6 +47,14 @@ export function createInstruments(meter: Meter): Instruments {
     candidates: meter.createUpDownCounter("holdfast.election.candidates", {
       unit: "{candidate}",
       description: "Candidates and leaders in this process, by election.",
+    }),
+    deadlocks: meter.createCounter("holdfast.lock.deadlocks", {
+      unit: "{deadlock}",
+      description: "Deadlocks that this process reported, or ended by rejecting a request.",
+    }),
+    singleFlights: meter.createCounter("holdfast.single_flight.calls", {
+      unit: "{call}",
+      description: "Calls of singleFlight, by outcome.",
     }),
     losses: meter.createCounter("holdfast.lock.losses", {
       unit: "{lock}",
