@@ -1,14 +1,17 @@
 /** A conformance case, and the rules that decide whether it applies to an engine. */
 import type { Traits } from "../src/core/contract/engine.ts";
-import type { AcquireOptions, RequestOptions } from "../src/index.ts";
+import type { RequestOptions } from "../src/index.ts";
 import type { Stage } from "./stage.ts";
 import type { HookName, Subject } from "./subject.ts";
 
 /** The safety and liveness guarantees. */
 export const PROMISES = ["S1", "S2", "S3", "S4", "S5", "L1", "L2", "L3", "L4", "L5"] as const;
 
+/** The released type `Covered` gains no variants, so the cases of later options are listed under "request". */
+type Option = Exclude<keyof RequestOptions, "onDeadlock">;
+
 /** Every option of `request`, and so of `acquire`: adding one to the library without a case here does not compile. */
-const OPTION_LIST: Record<keyof Required<RequestOptions & AcquireOptions>, true> = {
+const OPTION_LIST: Record<Option, true> = {
   ttlMs: true,
   minHoldMs: true,
   maxHoldMs: true,
@@ -20,7 +23,7 @@ const OPTION_LIST: Record<keyof Required<RequestOptions & AcquireOptions>, true>
   ifAvailable: true,
   steal: true,
 };
-export const OPTIONS = Object.keys(OPTION_LIST) as (keyof RequestOptions)[];
+export const OPTIONS = Object.keys(OPTION_LIST) as Option[];
 
 /** The remaining areas of the public API. */
 export const SURFACE = [
@@ -42,7 +45,7 @@ export const SURFACE = [
   "oncePer",
 ] as const;
 
-export type Covered = (typeof PROMISES)[number] | keyof RequestOptions | (typeof SURFACE)[number];
+export type Covered = (typeof PROMISES)[number] | Option | (typeof SURFACE)[number];
 
 /** A trait that a case needs. An engine without it must refuse the feature or meet a weaker guarantee. */
 export type NeededTrait =

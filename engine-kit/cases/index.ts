@@ -2,6 +2,7 @@
 import type { CaseDefinition } from "../case.ts";
 import { CLOSING } from "./closing.ts";
 import { COMBINATIONS } from "./combinations.ts";
+import { DEADLOCKS } from "./deadlocks.ts";
 import { ELECTION } from "./election.ts";
 import { EXCLUSION } from "./exclusion.ts";
 import { HAND_OVER } from "./hand-over.ts";
@@ -19,6 +20,7 @@ import { READ_WRITE_LOCK } from "./read-write-lock.ts";
 import { REQUEST_OPTIONS } from "./request-options.ts";
 import { SEMAPHORE } from "./semaphore.ts";
 import { SETTLING } from "./settling.ts";
+import { SINGLE_FLIGHT } from "./single-flight.ts";
 import { STARVATION } from "./starvation.ts";
 import { TOKENS } from "./tokens.ts";
 import { WEB_LOCKS } from "./web-locks.ts";
@@ -45,6 +47,8 @@ export const CASES: readonly CaseDefinition[] = [
   ...SEMAPHORE,
   ...WEIGHTS,
   ...LOCK_SET,
+  ...DEADLOCKS,
+  ...SINGLE_FLIGHT,
   ...ELECTION,
   ...JOBS,
   ...COMBINATIONS,
