@@ -25,6 +25,11 @@ const MIN_CHECK_MS = 100;
 const MAX_WAITS_PER_SEARCH = 500;
 const MAX_FOLLOWED_NAMES = 5_000;
 const MAX_SUPPLEMENTS = 8;
+const MAX_SELF_WAITS = 10;
+
+const ORDER_ADVICE = 'Acquire locks in the same order, use acquireAll, or set onDeadlock: "reject".';
+const SELF_ADVICE =
+  "Do not await a request inside the callback that holds its lock, or use a mutex with { reentrant: true }.";
 
 /** A nested request of this manager that has not been granted yet. */
 interface Wait {
@@ -58,6 +63,8 @@ export class DeadlockDetector {
   readonly #due = new Set<Wait>();
   /** Holds that were part of a cycle that has been reported. */
   readonly #reported = new WeakSet<Hold>();
+  /** The names that have been reported as waiting for themselves. */
+  readonly #selfWaits = new Set<string>();
   #lastId = 0;
   #isSearching = false;
 
@@ -204,8 +211,11 @@ export class DeadlockDetector {
     // The other members in this manager would report the same cycle.
     for (const other of this.#waits) for (const hold of holdsIn(cycle, other)) this.#reported.add(hold);
     this.#publish(wait, cycle, false);
-    const advice = 'Acquire locks in the same order, use acquireAll, or set onDeadlock: "reject".';
-    warn("HOLDFAST_DEADLOCK", printable(`${describeCycle(cycle)}. ${advice}`));
+    if (cycle.length > 1) return warn("HOLDFAST_DEADLOCK", printable(`${describeCycle(cycle)}. ${ORDER_ADVICE}`));
+    // Queueing a successor without awaiting it is a common idiom, so this is reported once per name.
+    if (this.#selfWaits.has(wait.name) || this.#selfWaits.size === MAX_SELF_WAITS) return;
+    this.#selfWaits.add(wait.name);
+    warn("HOLDFAST_NESTED", printable(`${describeCycle(cycle)}. ${SELF_ADVICE}`));
   }
 
   #rejectIfVictim(wait: Wait, cycle: readonly DeadlockMember[] | undefined): void {

@@ -94,7 +94,7 @@ export class Scopes {
     disableStorage(this.#scopes);
   }
 
-  /** Settles like `wait`. Warns if it is still pending after a second inside a scope that holds `name`. */
+  /** For requests that deadlock detection does not cover: warns if `wait` lasts a second inside a scope that holds `name`. */
   waiting<T>(name: string, wait: Promise<T>): Promise<T> {
     const scope = this.#warned ? undefined : this.holding(name);
     return scope === undefined ? wait : this.#watched(scope, wait);

@@ -151,11 +151,9 @@ export class Requests {
     if (enclosing === undefined && partialSet === undefined) return this.hold(name, resolved);
     const holds = [...(enclosing ?? []), ...(partialSet ?? [])].filter(canDeadlock);
     const mayWait = !resolved.ifAvailable && !resolved.steal && resolved.waitMs > 0;
-    const waiting =
-      holds.length > 0 && mayWait && canDeadlock(resolved)
-        ? this.#deadlocks.watch(name, resolved, holds, untilMs, (watched) => this.hold(name, watched))
-        : this.hold(name, resolved);
-    return this.nesting.waiting(name, waiting);
+    if (holds.length === 0 || !mayWait || !canDeadlock(resolved))
+      return this.nesting.waiting(name, this.hold(name, resolved));
+    return this.#deadlocks.watch(name, resolved, holds, untilMs, (watched) => this.hold(name, watched));
   }
 
   /**
