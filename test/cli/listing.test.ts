@@ -91,11 +91,9 @@ test("show says what a holder is waiting for, and not what another holder of the
   const idle = await locks.acquire("outer", { mode: "shared" });
   const nested = locks.request("outer", { mode: "shared", label: "worker" }, () => locks.request(busy.name, () => {}));
   await waitingFor(busy.name, 1);
+  const { token } = (await locks.query({ name: "outer" })).held[1];
   const [text, json] = await Promise.all([ask("show", "outer"), ask("show", "outer", "--json")]);
-  assert.deepEqual(text.stdout.split("\n").slice(3), [
-    `worker (token ${idle.token + 1n}) is waiting for inner\\x1b`,
-    "",
-  ]);
+  assert.deepEqual(text.stdout.split("\n").slice(3), [`worker (token ${token}) is waiting for inner\\x1b`, ""]);
   assert.deepEqual(
     JSON.parse(json.stdout).map(({ waitsFor }) => waitsFor),
     [[], [busy.name]],
