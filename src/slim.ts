@@ -60,6 +60,7 @@ export { waitUntilFree } from "./core/locks/wait-until-free.ts";
 export {
   ClosedError,
   ConfigError,
+  DeadlockError,
   EngineUnavailableError,
   HoldfastError,
   LockLostError,
