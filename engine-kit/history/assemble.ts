@@ -123,6 +123,7 @@ class Assembly {
       name,
       mode,
       limit: limit ?? Infinity,
+      weight: event.weight,
       requestedAtMs,
       untilMs: -Infinity,
       queuedAtMs: undefined,

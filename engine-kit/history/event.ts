@@ -15,6 +15,8 @@ export interface Requested extends Told {
   readonly mode: LockMode;
   /** The maximum number of shared holders, or null for no limit. */
   readonly limit: number | null;
+  /** How many of a semaphore's permits it occupies. Default: 1. */
+  readonly weight?: number | undefined;
   /** The lease, if it differs from `StrictOptions.leaseMs`. */
   readonly ttlMs?: number | undefined;
   readonly minHoldMs?: number | undefined;

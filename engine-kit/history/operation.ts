@@ -11,6 +11,8 @@ export interface Operation {
   readonly mode: LockMode;
   /** `Infinity` for readers, 1 for exclusive ones. */
   readonly limit: number;
+  /** Default: 1. */
+  readonly weight?: number | undefined;
   readonly requestedAtMs: number;
   /** When it was first observed in the queue. */
   queuedAtMs: number | undefined;
@@ -98,6 +100,10 @@ export function holdEndMs({ untilMs, lost, releasingAtMs, killedAtMs, eviction }
   // An eviction overrides mutual exclusion after its grace period.
   const evictedAtMs = eviction === undefined ? Infinity : eviction.startedAtMs + eviction.graceMs;
   return Math.min(untilMs, lost?.atMs ?? Infinity, releasingAtMs ?? Infinity, killedAtMs ?? Infinity, evictedAtMs);
+}
+
+export function weightOf({ weight = 1 }: Operation): number {
+  return weight;
 }
 
 export function endingOf(operation: Operation): Ending {

@@ -39,6 +39,8 @@ export interface RecordedWish {
   readonly mode?: LockMode | undefined;
   /** The maximum number of shared holders. Default: no limit. */
   readonly limit?: number | undefined;
+  /** How many of a semaphore's permits it occupies. Default: 1. */
+  readonly weight?: number | undefined;
   /** The lease. Default: `StrictOptions.leaseMs`. */
   readonly ttlMs?: number | undefined;
   readonly minHoldMs?: number | undefined;
@@ -67,10 +69,11 @@ export class HistoryRecorder {
   }
 
   /** Call before sending the request. */
-  request({ name, mode = "exclusive", limit, ttlMs, minHoldMs, indirect }: RecordedWish): RecordedRequest {
+  request({ name, mode = "exclusive", limit, weight, ttlMs, minHoldMs, indirect }: RecordedWish): RecordedRequest {
     const id = this.newId();
     const most = mode === "exclusive" ? 1 : (limit ?? Infinity);
     const details = {
+      ...(weight === undefined ? {} : { weight }),
       ...(ttlMs === undefined ? {} : { ttlMs }),
       ...(minHoldMs === undefined ? {} : { minHoldMs }),
       ...(indirect === undefined ? {} : { indirect }),

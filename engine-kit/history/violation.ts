@@ -33,8 +33,9 @@ export interface Violation<Kind extends Check = Judged> {
 }
 
 /** `client-2's exclusive lock with token 17`. */
-export function describe({ process, mode, limit, token }: Operation): string {
-  const kind = mode === "exclusive" || limit === Infinity ? mode : `shared (at most ${limit})`;
+export function describe({ process, mode, limit, weight = 1, token }: Operation): string {
+  const share = weight === 1 ? `at most ${limit}` : `weight ${weight} of ${limit}`;
+  const kind = mode === "exclusive" || limit === Infinity ? mode : `shared (${share})`;
   return `${process}'s ${kind} lock${token === undefined ? "" : ` with token ${token}`}`;
 }
 

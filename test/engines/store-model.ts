@@ -47,6 +47,25 @@ function randomRequest(name: string, random: (below: number) => number): LeaseRe
   return leaseRequest(name, { steal: random(2) === 0, minHoldMs: HOUR_MS });
 }
 
+/** Mostly weighted requests for ten permits. */
+export function weightedTerms(random: (below: number) => number): Pick<LeaseRequest, "mode" | "limit" | "weight"> {
+  const kind = random(12);
+  if (kind === 0) return { mode: "exclusive", limit: 1 };
+  if (kind === 1) return { mode: "shared", limit: Infinity };
+  return { mode: "shared", limit: 10, weight: kind < 5 ? undefined : [2, 2, 3, 3, 4, 6, 9, 10][random(8)] };
+}
+
+function weightedRequest(name: string, random: (below: number) => number): LeaseRequest {
+  const terms = weightedTerms(random);
+  const steal = terms.mode === "exclusive" && random(2) === 0;
+  return leaseRequest(name, {
+    ...terms,
+    steal,
+    wait: steal || random(3) > 0,
+    minHoldMs: random(8) === 0 ? HOUR_MS : 0,
+  });
+}
+
 /** The comparable part of a state. Tokens and times differ between stores. */
 function shape(answer: Answer | undefined): string {
   if (answer === undefined) return "nothing";
@@ -58,16 +77,22 @@ async function queueOf(store: LeaseStore, name: string): Promise<{ shapes: strin
   const queue = await store.inspect(name);
   return {
     shapes: queue.map(
-      (each) => `${each.mode} ${each.limit} ${each.token === null ? "pending" : "held"} ${each.client.clientId}`,
+      (each) =>
+        `${each.mode} ${each.weight ?? 1}/${each.limit} ${each.token === null ? "pending" : "held"} ${each.client.clientId}`,
     ),
     tokens: queue.map((each) => each.token),
   };
 }
 
 /** Sends `count` random commands for one name to both stores and compares after each. Throws with all commands so far. */
-export async function compareWithModel(store: LeaseStore, seed: number, count: number): Promise<void> {
+export async function compareWithModel(
+  store: LeaseStore,
+  seed: number,
+  count: number,
+  isWeighted = false,
+): Promise<void> {
   const random = generator(seed);
-  const name = `model ${seed}`;
+  const name = `model ${seed} ${isWeighted}`;
   const model = new MemoryStore(new MemorySpace(), systemClock);
   await model.open({ granted: () => {}, check: () => {}, checkAll: () => {} });
   const requests: LeaseRequest[] = [];
@@ -78,14 +103,17 @@ export async function compareWithModel(store: LeaseStore, seed: number, count: n
     assert.equal(actual, expected, history.join("\n"));
   };
   for (let command = 0; command < count; command++) {
-    const known = requests[random(requests.length)];
+    // With recent requests only, the queue stays short and its front keeps changing.
+    const known = isWeighted
+      ? requests.at(-1 - random(Math.min(requests.length, 6)))
+      : requests[random(requests.length)];
     const kind = known === undefined ? 0 : random(10);
     if (known === undefined || kind < 4) {
       const lease = { ttlMs: HOUR_MS, pendingTtlMs: HOUR_MS - 1 };
       const client = { clientId: String(command), host: "", pid: 1 };
-      const next = { ...randomRequest(name, random), ...lease, client };
+      const next = { ...(isWeighted ? weightedRequest : randomRequest)(name, random), ...lease, client };
       requests.push(next);
-      const what = `${command} request ${next.mode} ${next.limit}${next.wait ? "" : ", no wait"}${next.steal ? ", steal" : ""}`;
+      const what = `${command} request ${next.mode} ${next.weight ?? 1}/${next.limit}${next.wait ? "" : ", no wait"}${next.steal ? ", steal" : ""}`;
       await both(what, async (each) => shape(await each.request(next)));
     } else if (kind === 4) {
       await both(`${command} again ${known.client.clientId}`, async (each) => {

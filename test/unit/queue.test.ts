@@ -15,7 +15,13 @@ const mutex: Wish = { mode: "exclusive", limit: 1 };
 const reader: Wish = { mode: "shared", limit: Infinity };
 const permit = (limit: number): Wish => ({ mode: "shared", limit });
 
+const weighted = fc
+  .integer({ min: 2, max: 8 })
+  .chain((limit) => fc.integer({ min: 2, max: limit }).map((weight): Wish => ({ mode: "shared", limit, weight })));
+const total = (requests: readonly Wish[]): number => requests.reduce((sum, { weight = 1 }) => sum + weight, 0);
+
 const wish = fc.oneof(
+  { weight: 2, arbitrary: weighted },
   { weight: 2, arbitrary: fc.constant(mutex) },
   { weight: 3, arbitrary: fc.constant(reader) },
   { weight: 4, arbitrary: fc.integer({ min: 1, max: 5 }).map(permit) },
@@ -23,7 +29,7 @@ const wish = fc.oneof(
 const queues = fc.array(wish, { maxLength: 12 });
 
 /** Only shared requests, which exercise the interaction of limits. */
-const sharedQueues = fc.array(fc.oneof(fc.constant(reader), fc.integer({ min: 1, max: 5 }).map(permit)), {
+const sharedQueues = fc.array(fc.oneof(fc.constant(reader), weighted, fc.integer({ min: 1, max: 5 }).map(permit)), {
   maxLength: 12,
 });
 
@@ -38,7 +44,7 @@ function naivePrefix(queue: readonly Wish[], held: number): number {
       first.mode === "exclusive"
         ? prefix.length === 0
         : prefix.every((each) => each.mode === "shared") &&
-          prefix.length < Math.min(first.limit, ...prefix.map((each) => each.limit));
+          total([...prefix, first]) <= Math.min(first.limit, ...prefix.map((each) => each.limit));
     if (!joins) break;
     prefix.push(first);
   }
@@ -82,7 +88,7 @@ test("safety: one exclusive request alone, or shared ones below every limit amon
   check(queues, (queue) => {
     const prefix = queue.slice(0, heldPrefix(queue));
     if (prefix.some((each) => each.mode === "exclusive")) assert.equal(prefix.length, 1);
-    else assert.ok(prefix.every((each) => prefix.length <= each.limit));
+    else assert.ok(prefix.every((each) => total(prefix) <= each.limit));
   });
 });
 

@@ -1,5 +1,5 @@
 /** S1 (mutual exclusion): an exclusive holder overlaps no other holder, and a semaphore never exceeds its limit. */
-import { holdEndMs, type Operation } from "../operation.ts";
+import { holdEndMs, type Operation, weightOf } from "../operation.ts";
 import type { Timeline } from "../timeline.ts";
 import { describe, duration, type Violation } from "../violation.ts";
 
@@ -18,7 +18,7 @@ export function* exclusion(operations: readonly Operation[], broken: Timeline): 
       continue;
     }
     const met = inside.incompatible(operation);
-    if (met !== undefined) yield violation(operation, met, inside.size, atMs, broken);
+    if (met !== undefined) yield violation(operation, met, inside, atMs, broken);
     inside.add(operation);
   }
 }
@@ -36,18 +36,22 @@ function edges(operations: readonly Operation[]): Edge[] {
   return all.sort((left, right) => left.atMs - right.atMs || Number(left.begins) - Number(right.begins));
 }
 
-function violation(late: Operation, met: Operation, others: number, atMs: number, broken: Timeline): Violation {
+function violation(late: Operation, met: Operation, others: Inside, atMs: number, broken: Timeline): Violation {
   const untilMs = Math.min(holdEndMs(late), holdEndMs(met));
   const excuse = broken.overlapping(met.grantedAtMs ?? atMs, atMs)?.what;
   const both = late.mode === "shared" && met.mode === "shared";
+  const weight = others.weight + weightOf(late);
+  const excess = weight === others.size + 1 ? "one too many" : `with a total weight of ${weight}`;
   const text = both
-    ? `${others + 1} concurrent holders of ${JSON.stringify(late.name)}, one too many: ${describe(late)} came last`
+    ? `${others.size + 1} concurrent holders of ${JSON.stringify(late.name)}, ${excess}: ${describe(late)} came last`
     : `two holders of ${JSON.stringify(late.name)} for ${duration(untilMs - atMs)}: ${describe(met)} and ${describe(late)}`;
   return { promise: "S1", text, operations: [met, late], fromMs: atMs, toMs: untilMs, excuse };
 }
 
 /** The current holders. */
 class Inside {
+  /** The total weight of the shared holders. */
+  weight = 0;
   readonly #exclusive = new Set<Operation>();
   readonly #shared = new Set<Operation>();
   /** The number of current holders with each limit. */
@@ -64,17 +68,20 @@ class Inside {
     const [shared] = this.#shared;
     if (operation.mode === "exclusive") return shared;
     const most = Math.min(operation.limit, ...this.#limits.keys());
-    return this.#shared.size >= most ? shared : undefined;
+    return this.weight + weightOf(operation) > most ? shared : undefined;
   }
 
   add(operation: Operation): void {
     this.#of(operation).add(operation);
-    if (operation.mode === "shared") this.#limits.set(operation.limit, (this.#limits.get(operation.limit) ?? 0) + 1);
+    if (operation.mode !== "shared") return;
+    this.weight += weightOf(operation);
+    this.#limits.set(operation.limit, (this.#limits.get(operation.limit) ?? 0) + 1);
   }
 
   remove(operation: Operation): void {
     this.#of(operation).delete(operation);
     if (operation.mode !== "shared") return;
+    this.weight -= weightOf(operation);
     const left = (this.#limits.get(operation.limit) ?? 1) - 1;
     if (left === 0) this.#limits.delete(operation.limit);
     else this.#limits.set(operation.limit, left);

@@ -1,5 +1,5 @@
 /** FIFO order. */
-import type { Operation } from "../operation.ts";
+import { type Operation, weightOf } from "../operation.ts";
 import { describe, type Violation } from "../violation.ts";
 
 /** A request that was seen in the queue must be granted before any later, conflicting request. O(n log n). */
@@ -10,14 +10,20 @@ export function* order(operations: readonly Operation[]): Generator<Violation> {
   let next = 0;
   let last: Operation | undefined;
   let lastExclusive: Operation | undefined;
+  const lastByWeight = new Map<number, Operation>();
   for (const operation of granted.sort((left, right) => left.requestedAtMs - right.requestedAtMs)) {
     for (; next < queued.length; next++) {
       const earlier = queued[next];
       if (earlier === undefined || (earlier.queuedAtMs ?? 0) > operation.requestedAtMs) break;
       last = later(last, earlier);
       if (earlier.mode === "exclusive") lastExclusive = later(lastExclusive, earlier);
+      else if (earlier.limit !== Infinity)
+        lastByWeight.set(weightOf(earlier), later(lastByWeight.get(weightOf(earlier)), earlier));
     }
-    const ahead = operation.mode === "exclusive" ? last : lastExclusive;
+    let ahead = operation.mode === "exclusive" ? last : lastExclusive;
+    for (const [weight, earlier] of lastByWeight) {
+      if (weight + weightOf(operation) > Math.min(earlier.limit, operation.limit)) ahead = later(ahead, earlier);
+    }
     if (ahead === undefined || (ahead.grantedAtMs ?? 0) <= (operation.grantedAtMs ?? 0)) continue;
     const text = `${describe(operation)} of ${JSON.stringify(operation.name)} overtook ${describe(ahead)}, which was in the queue first`;
     const [fromMs, toMs] = [operation.grantedAtMs ?? 0, ahead.grantedAtMs ?? 0];

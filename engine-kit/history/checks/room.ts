@@ -1,5 +1,5 @@
 /** Tracks the holders and waiters of one name, and how long the lock has been available while requests wait. */
-import type { Operation } from "../operation.ts";
+import { type Operation, weightOf } from "../operation.ts";
 
 /** `waiter` waited from `sinceMs` to `toMs` although the lock was available, for the reason `why`. */
 export type Judge = (waiter: Operation, sinceMs: number, toMs: number, why: string) => void;
@@ -14,6 +14,9 @@ export class Room {
   readonly #readers = new Map<Operation, number | undefined>();
   /** The number of held and pending semaphore requests, by limit. */
   readonly #limits = new Map<number, number>();
+  /** The number of pending semaphore requests, by weight. */
+  readonly #waitingWeights = new Map<number, number>();
+  #sharedWeight = 0;
   readonly #goneReaders: [Operation, number][] = [];
   /** When a request began to wait for an available lock or permit. */
   #freeSinceMs: number | undefined;
@@ -27,6 +30,7 @@ export class Room {
     else if (operation.limit === Infinity) this.#readers.set(operation, undefined);
     else {
       this.#waitingLimited.add(operation);
+      tally(this.#waitingWeights, weightOf(operation), 1);
       this.#count(operation, 1);
     }
   }
@@ -37,15 +41,20 @@ export class Room {
       const sinceMs = this.#readers.get(operation);
       if (sinceMs !== undefined) this.#goneReaders.push([operation, sinceMs]);
       this.#readers.delete(operation);
-    } else if (this.#waitingLimited.delete(operation)) this.#count(operation, -1);
+    } else if (this.#waitingLimited.delete(operation)) {
+      tally(this.#waitingWeights, weightOf(operation), -1);
+      this.#count(operation, -1);
+    }
   }
 
   hold(operation: Operation): void {
+    if (operation.mode === "shared" && !this.#shared.has(operation)) this.#sharedWeight += weightOf(operation);
     (operation.mode === "exclusive" ? this.#exclusive : this.#shared).add(operation);
     this.#count(operation, 1);
   }
 
   leave(operation: Operation): void {
+    if (this.#shared.has(operation)) this.#sharedWeight -= weightOf(operation);
     const inside = operation.mode === "exclusive" ? this.#exclusive : this.#shared;
     if (inside.delete(operation)) this.#count(operation, -1);
   }
@@ -76,7 +85,9 @@ export class Room {
     if (this.#shared.size === 0) return exclusive ?? limited;
     // An exclusive waiter may be at the front of the queue.
     if (exclusive !== undefined || limited === undefined) return undefined;
-    return this.#shared.size < Math.min(...this.#limits.keys()) ? limited : undefined;
+    // So may the heaviest one.
+    const weight = this.#sharedWeight + Math.max(...this.#waitingWeights.keys());
+    return weight <= Math.min(...this.#limits.keys()) ? limited : undefined;
   }
 
   /** Readers are judged one by one: many of them may come and go while readers can be granted. */
@@ -101,13 +112,16 @@ export class Room {
 
   #situation(): string {
     if (this.#shared.size === 0) return "it had no holder";
-    return `${this.#shared.size} of ${Math.min(...this.#limits.keys())} permits were held`;
+    return `${this.#sharedWeight} of ${Math.min(...this.#limits.keys())} permits were held`;
   }
 
   #count({ mode, limit }: Operation, change: number): void {
-    if (mode === "exclusive" || limit === Infinity) return;
-    const count = (this.#limits.get(limit) ?? 0) + change;
-    if (count === 0) this.#limits.delete(limit);
-    else this.#limits.set(limit, count);
+    if (mode === "shared" && limit !== Infinity) tally(this.#limits, limit, change);
   }
+}
+
+function tally(counts: Map<number, number>, key: number, change: number): void {
+  const count = (counts.get(key) ?? 0) + change;
+  if (count === 0) counts.delete(key);
+  else counts.set(key, count);
 }

@@ -1,6 +1,6 @@
 /** A free lock is granted: promptly to a waiter, and at once to `tryAcquire`. */
 import { present, replay, type Step } from "../checks/progress.ts";
-import { pendingEndMs, type Operation, type Span } from "../operation.ts";
+import { pendingEndMs, type Operation, type Span, weightOf } from "../operation.ts";
 import { Timeline } from "../timeline.ts";
 import { describe, duration, type Violation } from "../violation.ts";
 import type { Evidence } from "./evidence.ts";
@@ -74,11 +74,12 @@ export function* visibleReleases(
 
 function mayHaveBlocked(attempt: Operation, others: Iterable<{ readonly operation: Operation }>): boolean {
   let limit = attempt.limit;
-  let count = 0;
+  let weight = weightOf(attempt);
   for (const { operation } of others) {
     if (operation === attempt) continue;
     limit = Math.min(limit, operation.limit);
-    if (++count >= limit) return true;
+    weight += weightOf(operation);
+    if (weight > limit) return true;
   }
   return false;
 }

@@ -8,6 +8,7 @@ import { MemorySpace, type MemoryRequest, type Moment } from "../../../src/engin
 import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
+import { weightedTerms } from "../store-model.ts";
 
 /** Time advances in steps of this size. Every lease expires halfway between two steps, so real time has no effect. */
 const STEP_MS = 210_000;
@@ -54,6 +55,12 @@ for (let round = 0; round < 60; round++) {
   test(`seed ${SEED + round}: the same, with up to 40 operations in one turn of the event loop`, async () => {
     const names = ["a", "b", "c"].map((letter) => `many-${round}-${letter}`);
     await play(names, random(SEED + round), 30, 40);
+  });
+}
+
+for (let round = 0; round < 12; round++) {
+  test(`seed ${SEED + round}: the same, with weights`, async () => {
+    await play([`weights-${round}`], random(SEED + round), 60, 1 + 5 * (round % 2));
   });
 }
 
@@ -165,8 +172,14 @@ class Table {
     const list = await store.inspect(name);
     const reference = this.#list(name);
     assert.deepEqual(
-      list.map(({ mode, limit, token, client }) => [mode, limit, token !== null, client.clientId]),
-      reference.map(({ mode, limit, token, spec: { client } }) => [mode, limit, token !== undefined, client.clientId]),
+      list.map(({ mode, limit, weight, token, client }) => [mode, limit, weight, token !== null, client.clientId]),
+      reference.map(({ mode, limit, weight, token, spec: { client } }) => [
+        mode,
+        limit,
+        weight,
+        token !== undefined,
+        client.clientId,
+      ]),
       context,
     );
     const tokens = list.flatMap(({ token }) => (token === null ? [] : [token]));
@@ -181,9 +194,9 @@ class Table {
   }
 
   #request(store: RedisStore, request: LeaseRequest): PendingOperation {
-    const { requestId, mode, limit, wait, steal, minHoldMs } = request;
+    const { requestId, mode, limit, weight = 1, wait, steal, minHoldMs } = request;
     return {
-      what: `request ${request.name} ${requestId} ${mode} ${limit}${wait ? "" : " no wait"}${steal ? " steal" : ""} hold ${minHoldMs}`,
+      what: `request ${request.name} ${requestId} ${mode} ${weight}/${limit}${wait ? "" : " no wait"}${steal ? " steal" : ""} hold ${minHoldMs}`,
       ours: store.request(request).then(plain),
       theirs: plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
     };
@@ -230,13 +243,15 @@ class Table {
 }
 
 function randomRequest(name: string, n: number, draw: (below: number) => number): LeaseRequest {
-  const mode = draw(2) === 0 ? "exclusive" : "shared";
+  const weighted = name.startsWith("weights") ? weightedTerms(draw) : undefined;
+  const mode = weighted?.mode ?? (draw(2) === 0 ? "exclusive" : "shared");
   const steal = mode === "exclusive" && draw(8) === 0;
   return {
     name,
     requestId: `request-${n}-${draw(1_000_000)}`,
     mode,
     limit: mode === "exclusive" ? 1 : ([1, 2, 3, Infinity][draw(4)] ?? 1),
+    ...weighted,
     ttlMs: [HALF_MS * 3, HALF_MS * 7][draw(2)] ?? HALF_MS,
     pendingTtlMs: HALF_MS * 3,
     minHoldMs: draw(4) === 0 ? HALF_MS * 5 : 0,

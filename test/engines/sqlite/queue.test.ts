@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { heldPrefix } from "../../../src/core/contract/queue.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { SEED } from "../../seed.ts";
+import { weightedTerms } from "../store-model.ts";
 import { LockFile, renewal, renewOne, tokenOf } from "./stores.ts";
 
 for (const limit of [Infinity, 5_000]) {
@@ -51,32 +52,38 @@ test("transfers and minimum holds among ten times the shared holders read at mos
   assert.ok(many <= 12 * few, `${few} rows, then ${many}`);
 });
 
-test("random operations on many holders, some of which expire, follow the queue rule", async (t) => {
-  const file = new LockFile(t, new ManualClock({ seed: SEED }));
-  const { store, granted } = await file.open();
-  const random = (below) => Math.floor(file.clock.random() * below);
-  let queue = [];
-  for (let step = 0; step < 2_000; step++) {
-    await file.clock.advance(10);
-    const nowMs = file.clock.monotonicMs();
-    queue = queue.filter(({ endsMs }) => endsMs > nowMs);
-    if (queue.length > 5 + random(20)) await store.withdraw("x", queue.splice(random(queue.length), 1)[0].requestId);
-    else {
-      const ttlMs = 5 + 10 * random(100);
-      const wish = random(40) === 0 ? {} : { mode: "shared", limit: random(2) === 0 ? Infinity : 4 + random(12) };
-      const request = file.ask({ ...wish, ttlMs, pendingTtlMs: ttlMs });
-      queue.push({ ...request, endsMs: nowMs + ttlMs });
-      const answer = await store.request(request);
-      if (answer.state === "held") granted.set(request.requestId, answer.token);
+for (const [what, terms] of Object.entries({
+  "many holders": (random) =>
+    random(40) === 0 ? {} : { mode: "shared", limit: random(2) === 0 ? Infinity : 4 + random(12) },
+  "weighted requests": weightedTerms,
+  "many weighted holders": (random) => ({ mode: "shared", limit: 40, weight: [undefined, 2, 3, 7][random(4)] }),
+})) {
+  test(`random operations on ${what}, some of which expire, follow the queue rule`, async (t) => {
+    const file = new LockFile(t, new ManualClock({ seed: SEED }));
+    const { store, granted } = await file.open();
+    const random = (below) => Math.floor(file.clock.random() * below);
+    let queue = [];
+    for (let step = 0; step < 2_000; step++) {
+      await file.clock.advance(10);
+      const nowMs = file.clock.monotonicMs();
+      queue = queue.filter(({ endsMs }) => endsMs > nowMs);
+      if (queue.length > 5 + random(20)) await store.withdraw("x", queue.splice(random(queue.length), 1)[0].requestId);
+      else {
+        const ttlMs = 5 + 10 * random(100);
+        const request = file.ask({ ...terms(random), ttlMs, pendingTtlMs: ttlMs });
+        queue.push({ ...request, endsMs: nowMs + ttlMs });
+        const answer = await store.request(request);
+        if (answer.state === "held") granted.set(request.requestId, answer.token);
+      }
+      const held = queue.map(({ requestId }) => granted.has(requestId));
+      assert.deepEqual(
+        held,
+        queue.map((_, index) => index < heldPrefix(queue)),
+        `step ${step}, seed ${SEED}`,
+      );
     }
-    const held = queue.map(({ requestId }) => granted.has(requestId));
-    assert.deepEqual(
-      held,
-      queue.map((_, index) => index < heldPrefix(queue)),
-      `step ${step}, seed ${SEED}`,
-    );
-  }
-});
+  });
+}
 
 test("a holder's renewal overtakes a backlog of requests and keep-alives", async (t) => {
   const file = new LockFile(t);

@@ -4,6 +4,7 @@ import { elections, longHolds, observers, reads } from "./elections.ts";
 import { evictions, jobs, queues, rateLimits, sets, transfers } from "./recipes.ts";
 import { redlockApi } from "./redlock-api.ts";
 import { shortLivedManagers } from "./short-lived.ts";
+import { weights } from "./weights.ts";
 import type { Workload } from "./workload.ts";
 
 export const WORKLOADS: Readonly<Record<string, Workload>> = {
@@ -11,6 +12,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   queues,
   sets,
   "rate-limits": rateLimits,
+  weights,
   transfers,
   evictions,
   jobs,
