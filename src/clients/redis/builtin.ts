@@ -20,6 +20,7 @@ interface Pending {
   next: Pending | undefined;
 }
 
+const READ_BUFFER_BYTES = 16_384;
 const TCP_KEEP_ALIVE_MS = 10_000;
 /** This many buffered characters are written immediately, so that the server works while the client prepares more. */
 const MAX_BUFFERED = 2_048;
@@ -103,19 +104,18 @@ class BuiltinConnection implements Connection {
 
   #connect(): void {
     const { socket: address, tls } = this.#target;
+    // A reused buffer saves an allocation per reply. TLS sockets, and runtimes that ignore `onread`, emit "data".
+    const buffer = Buffer.allocUnsafe(READ_BUFFER_BYTES);
+    const onread = { buffer, callback: (length: number) => this.#read(buffer.subarray(0, length)) };
     // node:tls is slow to load.
-    const socket = tls ? process.getBuiltinModule("node:tls").connect({ ...address, ...tls }) : connect(address);
+    const socket = tls
+      ? process.getBuiltinModule("node:tls").connect({ ...address, ...tls })
+      : connect({ ...address, onread });
     this.#socket = socket;
     socket.on("error", (error) => this.#end(error));
     socket.on("close", () => this.#end(new Error("the server closed the connection")));
     socket.on("end", () => this.#end(new Error("the server closed the connection")));
-    socket.on("data", (chunk: Buffer) => {
-      try {
-        this.#parser.push(chunk);
-      } catch (error) {
-        this.#end(error as Error);
-      }
-    });
+    socket.on("data", (chunk: Buffer) => this.#read(chunk));
     // Nothing is written before the certificate has been verified.
     socket.once(tls ? "secureConnect" : "connect", () => {
       socket.setNoDelay(true);
@@ -159,6 +159,16 @@ class BuiltinConnection implements Connection {
     this.#socket?.write(text);
   };
 
+  /** Returns true, which tells `onread` to continue. */
+  #read(chunk: Buffer): true {
+    try {
+      this.#parser.push(chunk);
+    } catch (error) {
+      this.#end(error as Error);
+    }
+    return true;
+  }
+
   #received(reply: Reply): void {
     if (this.#endedBy !== undefined) return;
     if (this.#channels.size > 0 && Array.isArray(reply) && reply[0] === "message") {
@@ -167,7 +177,7 @@ class BuiltinConnection implements Connection {
       return;
     }
     const pending = this.#oldest;
-    // A server that refuses the connection, as at maxclients, says why without being asked.
+    // A server that refuses the connection, as at maxclients, sends an unsolicited error.
     if (pending === undefined)
       throw reply instanceof Error ? reply : new ProtocolError("no command was waiting for it");
     this.#oldest = pending.next;
