@@ -33,19 +33,14 @@ export function importFailure(error: unknown): never {
   throw error;
 }
 
-/** Resolves to undefined if the package is not installed. Rejects with `ConfigError` if it is broken or too old. */
-export async function findDriver<Module>(driver: Driver<Module>): Promise<Module | undefined> {
+/** Rejects with `ConfigError` if the package is missing, broken or too old. */
+export async function loadDriver<Module>(driver: Driver<Module>): Promise<Module> {
   const { name, minVersion } = driver;
   const module = (await attempt(name, driver.load)) ?? (await attempt(name, () => fallback?.load(name)));
-  if (module === undefined || driver.isSupported?.(module as Module) !== false) return module as Module | undefined;
+  if (module === undefined)
+    throw new ConfigError(`the ${name} package is required but not installed. ${installAdvice(name)}`);
+  if (driver.isSupported?.(module as Module) !== false) return module as Module;
   throw new ConfigError(`${name} must be version ${minVersion} or later. ${installAdvice(`${name}@latest`)}`);
-}
-
-/** Like `findDriver`, but a missing package is a `ConfigError` too. */
-export async function loadDriver<Module>(driver: Driver<Module>): Promise<Module> {
-  const module = await findDriver(driver);
-  if (module !== undefined) return module;
-  throw new ConfigError(`the ${driver.name} package is required but not installed. ${installAdvice(driver.name)}`);
 }
 
 export function installAdvice(name: string): string {
