@@ -7,11 +7,10 @@ import type { AwaitedReply } from "../../runtime/timeouts.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
-import type { RedlockNode } from "./node.ts";
+import type { RedlockNode, VoteCall } from "./node.ts";
 import { counterText, lockKey, NODE_KEY, RAISE } from "./scripts.ts";
 import { undecidedMs } from "./options.ts";
 import { VoteCount } from "./vote-count.ts";
-import type { VoteCall } from "./script-batches.ts";
 
 export interface AttemptRequest {
   readonly name: string;

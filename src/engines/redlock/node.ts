@@ -2,12 +2,13 @@
  * One Redis server: its record, its right to vote and its commands. A restart breaks the connection, so the run id read
  * on a connection is valid for every command on it.
  */
-import type { Clock } from "../../runtime/clock.ts";
+import { Batcher } from "../../runtime/batcher.ts";
+import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import type { ConfigError } from "../../runtime/errors.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
-import { replyCode } from "../../clients/redis/errors.ts";
+import { RedisReplyError, replyCode } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { ClockGuard } from "./clock-guard.ts";
 import { SelectedDatabase } from "./database.ts";
@@ -16,7 +17,6 @@ import { NodeConnection } from "./node-connection.ts";
 import type { NodeRecord, NodeView } from "./node-view.ts";
 import { FORMAT, NODE_KEY, type NodeScript, replacedConnectionKey, VOTE, VOTE_KEY } from "./scripts.ts";
 import { responseTimeoutMs, type Settings } from "./options.ts";
-import { type VoteCall, VoteBatches } from "./script-batches.ts";
 
 /** The address and connection source of a server. */
 export interface Server {
@@ -39,6 +39,17 @@ export interface NodeParts {
   readonly changed: () => void;
 }
 
+/** One vote or release: see vote.lua. */
+export interface VoteCall {
+  /** The key of the name's record. */
+  readonly key: string;
+  readonly args: readonly string[];
+  readonly done: (answer: string) => void;
+  readonly failed: (error: unknown) => void;
+}
+
+/** Small enough that the node runs one batch while the client prepares the next, and serves other clients in between. */
+const MAX_BATCH_SIZE = 16;
 const MAX_CALLS_ON_RECONNECT = 1_000;
 
 export class RedlockNode {
@@ -48,7 +59,14 @@ export class RedlockNode {
   readonly source: Source;
   readonly #parts: NodeParts;
   readonly #connection: NodeConnection;
-  readonly #batches: VoteBatches;
+  readonly #batches = new Batcher<VoteCall, string>({
+    maxSize: MAX_BATCH_SIZE,
+    send: (calls) => this.#sendCalls(calls),
+    // `nextTick` would run before the responses of other nodes have been read.
+    schedule: (flush) => void setImmediate(flush),
+    retrySeparately: (error) => error instanceof RedisReplyError,
+  });
+  #unansweredCalls = 0;
   readonly #onReconnect: VoteCall[] = [];
   /** The run id that was read on the latest connection. */
   #run = "";
@@ -64,7 +82,6 @@ export class RedlockNode {
     this.source = source;
     this.#parts = parts;
     const { clock, inFlight, changed, settings } = parts;
-    this.#batches = new VoteBatches((calls) => this.#sendCalls(calls));
     const database = new SelectedDatabase(source);
     this.#connection = new NodeConnection({
       clock,
@@ -167,9 +184,20 @@ export class RedlockNode {
     this.#connection.reopen(new Error("another server has replaced this node"));
   }
 
-  /** Sends a vote or a release, batched with the other calls of this event loop turn. */
+  /** Sends a vote or a release at the end of this event loop turn, or immediately if the node is idle and `withNext` is false. */
   call(call: VoteCall, withNext = false): void {
-    this.#batches.add(call, withNext);
+    const isAlone = this.#unansweredCalls++ === 0 && !withNext;
+    const answered = isAlone ? this.#sendCalls([call]).then(([answer = ""]) => answer) : this.#batches.add(call);
+    answered.then(
+      (answer) => {
+        this.#unansweredCalls--;
+        call.done(answer);
+      },
+      (error: unknown) => {
+        this.#unansweredCalls--;
+        call.failed(error);
+      },
+    );
   }
 
   /** Sends a call once, as soon as there is a connection, and ignores the result. */

@@ -2,9 +2,8 @@
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
-import type { RedlockNode } from "./node.ts";
+import type { RedlockNode, VoteCall } from "./node.ts";
 import { lockKey } from "./scripts.ts";
-import type { VoteCall } from "./script-batches.ts";
 
 export interface Release {
   readonly name: string;
