@@ -39,7 +39,7 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
 }
 
 for (const library of ["builtin", "ioredis", "redis"]) {
-  test(`${library}: open connections do not keep the process alive, an awaited answer does`, async () => {
+  test(`${library}: open connections do not keep the process alive, an awaited reply does`, async () => {
     const { code, output } = await run(
       program(
         `${server.url}?client=${library}`,

@@ -210,7 +210,7 @@ test("a frozen master of a Sentinel group is abandoned by a URL client", async (
   }
 });
 
-test("incident 122: the first Sentinel is frozen, and the others are asked", async () => {
+test("incident 122: the first Sentinel is frozen, and the others are queried", async () => {
   const group = await startSentinelRedis(ANY_KEY);
   const [first] = group.sentinels;
   const hosts = group.sentinels.map(({ port }) => `127.0.0.1:${port}`).join(",");

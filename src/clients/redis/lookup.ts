@@ -1,4 +1,4 @@
-/** Asks the first reachable one of several Cluster nodes about the topology. */
+/** Reads the topology from the first reachable one of several Cluster nodes. */
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, SourceSettings } from "./connection.ts";
 import { RedisOutcomeUnknownError, translate } from "./errors.ts";

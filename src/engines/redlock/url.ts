@@ -6,7 +6,7 @@ import { ConfigError } from "../../runtime/errors.ts";
 /** Splits `redlock:redis://a,redis://b,redis://c` into one URL per node. */
 export function nodeUrls(url: string | URL): string[] {
   const list = urlText(url).slice("redlock:".length);
-  // A URL object encodes whitespace that follows a releaseCall mark.
+  // A URL object encodes whitespace that follows a question mark.
   return list.split(/,(?:\s|%20)*(?=(?:redis|valkey)s?(?:\+\w+)?:\/\/|unix:\/\/)/i);
 }
 

@@ -1,5 +1,5 @@
 /**
- * Stands in for the Holdfast layer while the engine cannot run. Processes with `legacyKeys: false` ignore the legacy keys, so the
+ * Replaces the Holdfast layer while the engine cannot run. Processes with `legacyKeys: false` ignore the legacy keys, so the
  * names are also reserved in the engine's own keys. This needs only `eval` of the application's clients.
  */
 import { readFileSync } from "node:fs";

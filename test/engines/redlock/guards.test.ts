@@ -17,7 +17,7 @@ async function fiveNodes(t, isGuarded) {
   return deployment;
 }
 
-/** A holder that reaches C restores its record there, so it is cut off from C after the grant. */
+/** A holder that reaches C restores its record there, so it is partitioned from C after the grant. */
 async function holdOnFirstThree(t, deployment) {
   const { proxies, urls } = await proxiesTo(t, deployment.servers);
   for (const node of [D, E]) proxies[node].set({ refuse: true });

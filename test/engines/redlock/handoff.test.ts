@@ -36,7 +36,7 @@ async function heldNode(t) {
   await vote(voteKey, "holder.1|", 900_000, 0, "600000||{}");
   return {
     announce,
-    /** Earlier releases ask for a full lease until `freshUntilMs`. */
+    /** Earlier releases request a full lease until `freshUntilMs`. */
     claim: (channel, ticket, freshUntilMs = 0) =>
       announce(channel, { claims: true }, `${channel}.1|`, `${freshUntilMs}|${ticket}|${voteKey}|900000|600000|{}`),
     /** Resolves to what was published. */
