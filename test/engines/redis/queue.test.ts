@@ -36,6 +36,8 @@ before(async () => {
       });
       const events = recordEventsIn(wakeups);
       await store.open({ ...events, check: (id) => (id === "barrier" ? barriers.pop()() : events.check(id)) });
+      // A request that queues may overtake a release whose script is missing.
+      await store.withdraw("load the script", "none");
       return store;
     }),
   );
@@ -64,14 +66,39 @@ for (let round = 0; round < 12; round++) {
   });
 }
 
-/** An operation in flight, and the reference's result for it. */
+/** An operation, and the reference's result for it. */
 interface PendingOperation {
   readonly what: string;
-  readonly ours: Promise<unknown>;
+  readonly name: string;
+  readonly kind: keyof typeof MAY_OVERTAKE;
+  readonly ours: () => Promise<unknown>;
   readonly theirs: unknown;
 }
 
-/** Runs the turns in sequence. The operations of one turn go to one store, which executes them in order. */
+/** The earlier operations on its name that an operation may pass; see docs/design/redis.md. */
+const MAY_OVERTAKE = {
+  request: ["evict"],
+  evict: [],
+  renew: ["request", "evict"],
+  remove: ["request", "evict"],
+};
+
+/** Starts the operations together, and waits only where the store does not keep the order. */
+async function runInOrder(operations: PendingOperation[]): Promise<unknown[]> {
+  const results = [];
+  let running = [];
+  for (const operation of operations) {
+    if (running.some(({ name, kind }) => name === operation.name && MAY_OVERTAKE[operation.kind].includes(kind))) {
+      await Promise.all(results);
+      running = [];
+    }
+    running.push(operation);
+    results.push(operation.ours());
+  }
+  return await Promise.all(results);
+}
+
+/** Runs the turns in sequence. The operations of one turn go to one store. */
 async function play(names: string[], draw: (below: number) => number, turns: number, most: number): Promise<void> {
   const table = new Table(names, draw);
   await server.setClockOffset(0);
@@ -86,7 +113,7 @@ async function play(names: string[], draw: (below: number) => number, turns: num
     const played = Array.from({ length: verbs }, () => table.play(store));
     table.story.push(...played.map(({ what }) => what), "-- end of the turn");
     const context = `turn ${turn}\n${table.story.join("\n")}`;
-    const ours = await Promise.all(played.map((each) => each.ours));
+    const ours = await runInOrder(played);
     for (const [n, { what, theirs }] of played.entries()) assert.deepEqual(ours[n], theirs, `${what}\n${context}`);
     for (const name of names) await table.compare(store, name, context);
     await receiveWakeups();
@@ -146,7 +173,7 @@ class Table {
     await server.setClockOffset(this.#offsetMs);
   }
 
-  /** Starts one operation and does not wait for it. */
+  /** Draws one operation and applies it to the reference. */
   play(store: RedisStore): PendingOperation {
     const name = this.#names[this.#draw(this.#names.length)] ?? "";
     const request = this.#requests[this.#draw(Math.max(this.#requests.length, 1))];
@@ -197,7 +224,9 @@ class Table {
     const { requestId, mode, limit, weight = 1, wait, steal, minHoldMs } = request;
     return {
       what: `request ${request.name} ${requestId} ${mode} ${weight}/${limit}${wait ? "" : " no wait"}${steal ? " steal" : ""} hold ${minHoldMs}`,
-      ours: store.request(request).then(plain),
+      name: request.name,
+      kind: "request",
+      ours: () => store.request(request).then(plain),
       theirs: plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
     };
   }
@@ -205,7 +234,9 @@ class Table {
   #renew(store: RedisStore, request: LeaseRequest): PendingOperation {
     return {
       what: `renew ${request.name} ${request.requestId}`,
-      ours: store.renew([request]).then((answers) => answers.map(plain)),
+      name: request.name,
+      kind: "renew",
+      ours: () => store.renew([request]).then((answers) => answers.map(plain)),
       theirs: [
         plain(this.#space.renew(request.name, request.requestId, request.ttlMs, request.pendingTtlMs, this.#moment())),
       ],
@@ -216,7 +247,9 @@ class Table {
     this.#space.release(name, requestId, keepHold, this.#moment());
     return {
       what: `${keepHold ? "release" : "withdraw"} ${name} ${requestId}`,
-      ours: keepHold ? store.release(name, requestId) : store.withdraw(name, requestId),
+      name,
+      kind: "remove",
+      ours: () => (keepHold ? store.release(name, requestId) : store.withdraw(name, requestId)),
       theirs: undefined,
     };
   }
@@ -228,7 +261,9 @@ class Table {
     const graceMs = this.#draw(2) * 3 * HALF_MS;
     return {
       what: `evict ${name}, holder ${index}, grace ${graceMs}`,
-      ours: store.evict(name, ours, graceMs),
+      name,
+      kind: "evict",
+      ours: () => store.evict(name, ours, graceMs),
       theirs: this.#space.evict(name, theirs, this.#moment(), graceMs),
     };
   }
