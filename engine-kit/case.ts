@@ -10,7 +10,7 @@ export const PROMISES = ["S1", "S2", "S3", "S4", "S5", "L1", "L2", "L3", "L4", "
 /** The released type `Covered` gains no variants, so the cases of later options are listed under "request". */
 type Option = Exclude<keyof RequestOptions, "onDeadlock">;
 
-/** Every option of `request`, and so of `acquire`: adding one to the library without a case here does not compile. */
+/** Every option of `request` and `acquire`. Adding an option to the library without a case here is a compile error. */
 const OPTION_LIST: Record<Option, true> = {
   ttlMs: true,
   minHoldMs: true,

@@ -9,7 +9,7 @@ import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { AcquireOptions, HeldLock, LockManager, LockMode, LossReason, NamedLock } from "../src/index.ts";
 import { LockLostError } from "../src/index.ts";
 
-/** The options that can be sent to a peer: all but the signal. `permits` asks for a semaphore. */
+/** The options that can be sent to a peer, which excludes the signal. `permits` selects a semaphore. */
 export type PeerOptions = Omit<AcquireOptions, "signal"> & { readonly permits?: number; readonly weight?: number };
 
 /** A snapshot of a handle's state. */
@@ -25,7 +25,7 @@ export interface Look {
 /** A workload that acquires a lock repeatedly and checks for conflicting holders while it holds it. */
 export interface Contention {
   readonly name: string;
-  /** One entry a turn. */
+  /** One entry per turn. */
   readonly turns: readonly PeerOptions[];
   /** A directory shared by all contenders. It contains `counter` and one file per current holder. */
   readonly directory: string;
@@ -51,8 +51,8 @@ export interface PeerHandsInterface {
   handOver(key: string, ttlMs: number): Promise<string>;
   release(key: string): Promise<void>;
   /**
-   * Drops the handle and collects garbage until a warning comes of it or `patienceMs` are over; resolves to the warnings.
-   * `listening`: its signal is dropped too, but has a listener.
+   * Drops the handle and collects garbage until a warning is emitted or `patienceMs` has passed. Resolves to the
+   * warnings. With `listening`, the dropped signal has a listener.
    */
   forget(key: string, patienceMs: number, listening?: boolean): Promise<readonly string[]>;
   contend(program: Contention): Promise<Contended>;

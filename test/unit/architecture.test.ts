@@ -1,4 +1,7 @@
-/** The rules of the house that a compiler does not hold: arrows between folders, one seam for time, sizes, names. */
+/**
+ * Architecture rules that the compiler does not enforce: import direction, a single source of time, file sizes and
+ * names.
+ */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, statSync } from "node:fs";
@@ -20,7 +23,7 @@ const files = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--
 const source = files.filter((path) => path.startsWith("src/") && path.endsWith(".ts"));
 const read = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
-/** The lines that hold code: without comment lines and what follows ` // `. The numbers stay those of the file. */
+/** The source lines without comments. Line numbers are preserved. */
 function codeLines(text: string): { line: number; code: string }[] {
   return text
     .split("\n")
@@ -94,7 +97,7 @@ function mayImport(from: string, target: string): boolean {
   );
 }
 
-test("arrows between the folders point down", () => {
+test("imports between layers point down", () => {
   const wrong = source.flatMap((from) =>
     importsOf(read(from))
       .filter(({ target }) => target.startsWith("."))
@@ -120,12 +123,12 @@ test("there are no import cycles, not even between types", () => {
   assert.deepEqual(cycles, []);
 });
 
-test("every folder of the source has its arrows", () => {
+test("every source directory has import rules", () => {
   const unknown = [...new Set(source.map(partOf))].filter((part) => !part.startsWith("engines/") && !(part in ARROWS));
   assert.deepEqual(unknown, []);
 });
 
-test("clients of servers are never imported by the core, and elsewhere only on demand", () => {
+test("server clients are never imported by the core, and elsewhere only on demand", () => {
   const { dependencies = {}, peerDependencies = {} } = JSON.parse(read("package.json")) as Record<
     "dependencies" | "peerDependencies",
     Record<string, string> | undefined
@@ -136,7 +139,7 @@ test("clients of servers are never imported by the core, and elsewhere only on d
       .split("/")
       .slice(0, target.startsWith("@") ? 2 : 1)
       .join("/");
-    // Entries of their own, for those who have the library.
+    // These have their own entry points, for users who have the library installed.
     if (name === "@opentelemetry/api") return from.startsWith("src/integrations/opentelemetry/");
     if (name.startsWith("@nestjs/")) return from.startsWith("src/integrations/nest/");
     if (name in peerDependencies) return dynamic && /^src\/(engines|clients|fence)\//.test(from);
@@ -157,7 +160,7 @@ const TEXT_FILE = /readFileSync\(\s*new URL\("(\.[\w./-]+)", import\.meta\.url\)
 /** Names the file of the thread as bundlers expect it. */
 const STARTS_THREAD = "src/thread/thread-connection.ts";
 
-test("files beside the code are read with literal names, so that the build can put them into the JavaScript", () => {
+test("adjacent files are read by literal names, so that the build can embed them", () => {
   const wrong = source.flatMap((path) => {
     const text = read(path);
     const missing = [...text.matchAll(TEXT_FILE)]
@@ -178,9 +181,9 @@ const BANNED: readonly [name: string, pattern: RegExp][] = [
   ["a timer", /\bsetTimeout\b|\bsetInterval\b|\bAbortSignal\.timeout\b|"(node:)?timers\/promises"/],
   ["randomness", /\bMath\.random\b|\brandomUUID\b|\bgetRandomValues\b|\bimport\b.*\brandom(Bytes|Int|Fill)/],
 ];
-/** `clock.ts` is the seam itself; programs that a person runs have no simulation to obey. */
+/** `clock.ts` is the source of time, and standalone programs do not run in the simulation. */
 const MAY_READ_CLOCKS = /^src\/(runtime\/clock\.ts$|cli\/)/;
-/** Letting the event loop turn measures no time. */
+/** Yielding to the event loop does not measure time. */
 const YIELDS = /^import \{ setImmediate(?: as \w+)? \} from "node:timers\/promises";$/;
 
 test("clocks, timers and randomness are read in runtime/clock.ts and nowhere else", () => {
@@ -196,7 +199,7 @@ test("clocks, timers and randomness are read in runtime/clock.ts and nowhere els
   assert.deepEqual(wrong, []);
 });
 
-test("a file is read in one go: never over 500 lines", () => {
+test("no file exceeds 500 lines", () => {
   const wrong = files
     .filter((path) => /\.([cm]?[jt]sx?|lua|sql|sh|css|html|c)$/.test(path))
     .map((path) => ({ path, lines: read(path).split("\n").length - 1 }))
@@ -207,7 +210,7 @@ test("a file is read in one go: never over 500 lines", () => {
 
 const NAMELESS = new Set(["util", "utils", "helper", "helpers", "common", "misc", "types", "lib", "shared", "stuff"]);
 
-test("files are named after what they are, in kebab-case", () => {
+test("file names are descriptive and in kebab-case", () => {
   const wrong = files
     .filter((path) => /^(src|engine-kit|test|servers|bench|scripts)\/.*\.(ts|tsx|lua|sql|sh)$/.test(path))
     .filter((path) => {
@@ -232,8 +235,8 @@ const TRACES: readonly RegExp[] = [
   /"resolved": "(https?|file):/,
 ];
 
-test("nothing tracked tells where it was written or downloaded", () => {
-  // A home directory of one segment, as root has, is a word that texts may use.
+test("no tracked file mentions a local path or a registry host", () => {
+  // A single-segment home directory, such as root's, is also an ordinary word.
   const own = [ROOT, homedir()].filter((path) => path.split("/").length > 2).map((path) => `${path}/`);
   const wrong = files
     .filter((path) => !/\.(png|jpg|ico|woff2?|gz)$/.test(path))
@@ -247,7 +250,7 @@ test("nothing tracked tells where it was written or downloaded", () => {
   assert.deepEqual(wrong, []);
 });
 
-test("these rules notice what breaks them", () => {
+test("these rules detect violations", () => {
   assert.equal(mayImport("src/core/locks/held-lock.ts", "src/engines/memory/index.ts"), false);
   assert.equal(mayImport("src/engines/redlock/index.ts", "src/engines/redis/index.ts"), false);
   assert.equal(mayImport("src/engines/redis/index.ts", "src/core/locks/held-lock.ts"), false);
