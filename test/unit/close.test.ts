@@ -23,7 +23,7 @@ test("close ends after two seconds though the server never answers, and the sign
     closed = true;
   });
   await clock.advance(1_000);
-  assert.equal(closed, false, "a release under way is waited for");
+  assert.equal(closed, false, "a release in flight is awaited");
   assert.ok(signal.reason instanceof LockLostError && signal.reason.reason === "closed");
   await clock.advance(1_100);
   assert.equal(closed, true);
@@ -65,7 +65,7 @@ test("finishMs: running callbacks finish and may acquire other locks; waiting an
   await assert.rejects(locks.acquire("free"), { code: "CLOSED", message: /is closing/ });
   await clock.advance(5_000);
   assert.ok(held.isHeld(), "it is renewed meanwhile");
-  assert.equal(held.signal.aborted, false, "nobody is told before it is time");
+  assert.equal(held.signal.aborted, false, "no signal aborts early");
   halfway.resolve();
   await held.release();
   assert.equal(await running, true);

@@ -31,7 +31,7 @@ test("incidents 41, 85: clients on both nodes of a Galera cluster: one holder at
       for (let turn = 0; turn < TURNS; turn++) {
         const lock = await locks.acquire(each.name, { waitMs: 120_000 });
         assert.equal(++each.inside, 1, `two hold ${each.name}`);
-        assert.ok(lock.token > each.last, "tokens grow over both nodes");
+        assert.ok(lock.token > each.last, "tokens increase across both nodes");
         each.last = lock.token;
         await pause(1);
         each.inside--;

@@ -41,7 +41,7 @@ test("a handoff between exclusive requests is eight statements, and two for the 
   await store.release("short", asks[0]?.requestId ?? "", 1n);
   assert.equal((await statementCount()) - before - 1, 10);
   assert.deepEqual(await states(store, "short"), ["b holds", "c waits"]);
-  assert.ok(granted.has(asks[1]?.requestId ?? ""), "the waiter of this process was told");
+  assert.ok(granted.has(asks[1]?.requestId ?? ""), "the waiter of this process was notified");
 });
 
 test("tokens increase across handoffs, with and without a minimum hold", async (t) => {

@@ -132,7 +132,7 @@ test(
     const waiting = locks.acquire("replicated");
     await eventually("it waits", async () => (await pending(locks, "replicated")) === 1);
     await lock.release();
-    const next = await within("the hand-off, confirmed by the receiver's renewal", waiting);
+    const next = await within("the handoff, confirmed by the receiver's renewal", waiting);
 
     const impatient = await storeOn(t, group.master.url, { minReplicas: 1, replicaTimeoutMs: 50 });
     const renewed = requestFor("renewed", "holder");
@@ -232,7 +232,7 @@ test(
     await eventually("it waits", async () => (await pending(one, "name")) === 1);
     await lock.renew();
     await lock.release();
-    await within("the hand-off", waiting).then((next) => next.release());
+    await within("the handoff", waiting).then((next) => next.release());
     await one.request("name", { steal: true }, () => {});
     assert.equal(await one.evict("name", 1n), false);
     await assert.rejects(locksOn(t, login("poor")), (error: Error) => {

@@ -57,13 +57,13 @@ test(
     const waiting = [two.acquire(name), two.semaphore(pool, { permits: 2 }).acquire()];
     for (const each of waiting) void each.then(() => granted++);
     await eventually("both wait", async () => granted > 0 || (await pending(one, "")) === 2);
-    assert.equal(granted, 0, "somebody was let in beside the holders");
+    assert.equal(granted, 0, "a request was granted despite the holders");
     await moveSlot(cluster.nodes, 0, first, second);
     await Promise.all(held.map((lock) => lock.renew()));
     assert.equal(granted, 0);
 
     await Promise.all(held.map((lock) => lock.release()));
-    for (const lock of await within("the hand-offs", Promise.all(waiting))) await lock.release();
+    for (const lock of await within("the handoffs", Promise.all(waiting))) await lock.release();
   }),
 );
 
@@ -82,7 +82,7 @@ test(
     await eventually("both wait", async () => (await pending(locks, "")) === 2);
     await Promise.all(held.map((lock) => lock.renew()));
     await Promise.all(held.map((lock) => lock.release()));
-    for (const lock of await within("the hand-offs", Promise.all(waiting))) await lock.release();
+    for (const lock of await within("the handoffs", Promise.all(waiting))) await lock.release();
   }),
 );
 
