@@ -167,7 +167,7 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
 }
 
 /** Simulates a peer for an in-process engine: a manager whose timers can stop, like those of a paused or killed process. */
-export async function standIn(connect: (clock: PausableClock) => Promise<LockManager>): Promise<Peer> {
+export async function simulatedPeer(connect: (clock: PausableClock) => Promise<LockManager>): Promise<Peer> {
   const clock = new PausableClock();
   const hands = new PeerHands(await connect(clock));
   const call: Call = async (method, parameters) => {

@@ -15,7 +15,7 @@ import {
 import { eventually, within } from "./expect.ts";
 import { LatencyProxy } from "./latency-proxy.ts";
 import { LeaseWatch } from "./lease-watch.ts";
-import { standIn, startPeer, type Peer, type ProcessPeer } from "./peer.ts";
+import { simulatedPeer, startPeer, type Peer, type ProcessPeer } from "./peer.ts";
 import { preload } from "./preload.ts";
 import { StallWatch } from "./stalls.ts";
 import type { FaultHooks, HookName, Restore, Subject } from "./subject.ts";
@@ -113,7 +113,7 @@ export class Stage {
   /** Starts another client of the same locks: a child process, or a simulated peer for an in-process engine. */
   async peer(defaults?: LeaseOptions): Promise<Peer> {
     if (this.traits.scope !== "process") return this.processPeer(defaults);
-    const peer = await standIn((clock) => this.connectWithClock(clock, defaults));
+    const peer = await simulatedPeer((clock) => this.connectWithClock(clock, defaults));
     this.after(async () => peer.resume());
     return peer;
   }

@@ -152,20 +152,20 @@ function parseArgsEntries(option: OptionSpec): [string, { type: "string" | "bool
 }
 
 /** The error for a missing or surplus argument. */
-export function wrongUsage({ command }: Arguments, problem: string): UsageError {
+export function usageError({ command }: Arguments, problem: string): UsageError {
   return new UsageError(`${problem}. Usage: holdfast ${command.usage[0]}`);
 }
 
 /** Throws `UsageError` if there are more than `max` positional arguments. */
 export function checkCount(given: Arguments, max: number): void {
   const extra = given.positionals[max];
-  if (extra !== undefined) throw wrongUsage(given, `unexpected argument ${quoted(extra)}`);
+  if (extra !== undefined) throw usageError(given, `unexpected argument ${quoted(extra)}`);
 }
 
 /** NAME, the first of at most `max` positional arguments. Throws `UsageError`. */
 export function readName(given: Arguments, max: number): string {
   const [name] = given.positionals;
-  if (name === undefined) throw wrongUsage(given, "NAME is missing");
+  if (name === undefined) throw usageError(given, "NAME is missing");
   checkCount(given, max);
   const problem = nameProblem(name);
   if (problem !== undefined) throw new UsageError(problem);
@@ -175,7 +175,7 @@ export function readName(given: Arguments, max: number): string {
 /** The TOKEN of `evict`. Throws `UsageError`. */
 export function readToken(given: Arguments): bigint {
   const [, text] = given.positionals;
-  if (text === undefined) throw wrongUsage(given, "TOKEN is missing ('holdfast show NAME' prints it)");
+  if (text === undefined) throw usageError(given, "TOKEN is missing ('holdfast show NAME' prints it)");
   if (!/^\d{1,19}$/.test(text)) throw new UsageError(`TOKEN must be an integer; received ${quoted(text)}`);
   return BigInt(text);
 }

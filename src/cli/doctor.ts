@@ -3,7 +3,7 @@ import { diagnose, type Finding } from "../index.ts";
 import { VERSION } from "../runtime/version.ts";
 import type { Arguments } from "./arguments.ts";
 import { EXIT } from "./exit-codes.ts";
-import { lookOf, print, printJson } from "./output.ts";
+import { outputStyleOf, print, printJson } from "./output.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import { chooseStore, engineOf } from "./store.ts";
@@ -28,7 +28,7 @@ function withoutPasswords({ subject, found, verdict, advice }: Finding): Finding
 }
 
 function linesOf({ subject, found, verdict, advice }: Finding): string {
-  const mark = lookOf(process.env).color ? COLORS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
+  const mark = outputStyleOf(process.env).color ? COLORS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
   const todo = advice === "" ? "" : `${" ".repeat(21)}-> ${printable(advice)}\n`;
   return `${mark} ${subject.padEnd(19 - MARKS[verdict].length)} ${printable(found)}\n${todo}`;
 }

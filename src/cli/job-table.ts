@@ -2,7 +2,7 @@
 import type { JobSummary } from "../index.ts";
 import { describeMs } from "./duration.ts";
 import { isoTime } from "./lock-table.ts";
-import type { Look } from "./output.ts";
+import type { OutputStyle } from "./output.ts";
 import { jsonTime } from "./schedule.ts";
 import { printable } from "./shell-words.ts";
 import { alignedLines, type Row } from "./table.ts";
@@ -52,7 +52,7 @@ export function healthToJson(job: JobSummary): Record<string, unknown> {
   };
 }
 
-export function jobTable(jobs: readonly JobSummary[], nowMs: number, look: Look): string[] {
+export function jobTable(jobs: readonly JobSummary[], nowMs: number, style: OutputStyle): string[] {
   const ago = (ms: number | null | undefined): string =>
     typeof ms === "number" ? `${formatApproximate(nowMs - ms)} ago` : "-";
   const rows = jobs.map((job) => {
@@ -70,7 +70,7 @@ export function jobTable(jobs: readonly JobSummary[], nowMs: number, look: Look)
       nextMs === null ? "-" : `in ${formatApproximate(nextMs - nowMs)}`,
     ].map(printable);
   });
-  return alignedLines([HEADER, ...rows], SHRINK_ORDER, look);
+  return alignedLines([HEADER, ...rows], SHRINK_ORDER, style);
 }
 
 /** The lines that `show` prints. */

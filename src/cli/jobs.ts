@@ -3,7 +3,7 @@ import { listJobs } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { EXIT } from "./exit-codes.ts";
 import { healthOf, healthToJson, jobTable } from "./job-table.ts";
-import { lookOf, print, printJson } from "./output.ts";
+import { outputStyleOf, print, printJson } from "./output.ts";
 import { say } from "./report.ts";
 import { chooseStore, withLocks } from "./store.ts";
 
@@ -12,7 +12,7 @@ export async function jobs(given: Arguments): Promise<number> {
   const store = chooseStore(given, process.env);
   const found = await withLocks(store, (locks) => listJobs(locks, { prefix, graceMs: given.time("grace") }));
   if (given.has("json")) await printJson(found.map((job) => ({ name: job.name, ...healthToJson(job) })));
-  else if (found.length > 0) await print(`${jobTable(found, Date.now(), lookOf(process.env)).join("\n")}\n`);
+  else if (found.length > 0) await print(`${jobTable(found, Date.now(), outputStyleOf(process.env)).join("\n")}\n`);
   else say(`no jobs in ${store.shown}`);
   // A monitor that reads the wrong store, or one that was flushed, must not report success.
   const isHealthy = found.length > 0 && found.every((job) => ["ok", "running"].includes(healthOf(job)));

@@ -6,7 +6,7 @@ import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { exitProcess, noteSignal } from "./exit-signal.ts";
 import { ageOf, holderOf, inOrder, tableOf } from "./lock-table.ts";
-import { type Look, lookOf } from "./output.ts";
+import { type OutputStyle, outputStyleOf } from "./output.ts";
 import { signalNumber } from "./run/signals.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
@@ -81,14 +81,14 @@ function enterScreen(refresh: () => void): void {
 }
 
 function draw(snapshot: Snapshot, store: Store): void {
-  const lines = linesOf(snapshot, store, lookOf(process.env));
+  const lines = linesOf(snapshot, store, outputStyleOf(process.env));
   // A terminal of unknown size reports 0.
   const room = process.stdout.rows > 1 ? process.stdout.rows - 1 : Infinity;
   const shown = lines.length > room ? [...lines.slice(0, room - 1), `and ${lines.length - room + 1} more`] : lines;
   process.stdout.write(TO_TOP + shown.map((line) => `${line}${CLEAR_LINE}\n`).join("") + CLEAR_BELOW);
 }
 
-function linesOf({ infos, atMs, pauseMs, problem }: Snapshot, store: Store, look: Look): string[] {
+function linesOf({ infos, atMs, pauseMs, problem }: Snapshot, store: Store, style: OutputStyle): string[] {
   const held = infos.filter(({ token }) => token !== null);
   const pending = infos.filter(({ token }) => token === null);
   const longest = (title: string, group: readonly LockInfo[]): string[] => {
@@ -102,6 +102,6 @@ function linesOf({ infos, atMs, pauseMs, problem }: Snapshot, store: Store, look
     ...longest("longest hold:", held),
     ...longest("longest wait:", pending),
     "",
-  ].map((line) => cut(printable(withoutSecrets(line)), look.columns));
-  return [...summary, ...tableOf(infos, atMs, look)];
+  ].map((line) => cut(printable(withoutSecrets(line)), style.columns));
+  return [...summary, ...tableOf(infos, atMs, style)];
 }

@@ -1,7 +1,7 @@
 /** Locks as JSON and as a table. */
 import type { LockInfo, QueryResult } from "../index.ts";
 import { describeMs } from "./duration.ts";
-import type { Look } from "./output.ts";
+import type { OutputStyle } from "./output.ts";
 import { printable } from "./shell-words.ts";
 import { alignedLines, type Row } from "./table.ts";
 
@@ -48,10 +48,10 @@ const SHRINK_ORDER = [
 ] as const;
 
 /** Returns the lines of the table, or none if there are no locks. */
-export function tableOf(infos: readonly LockInfo[], nowMs: number, look: Look): string[] {
+export function tableOf(infos: readonly LockInfo[], nowMs: number, style: OutputStyle): string[] {
   return infos.length === 0
     ? []
-    : alignedLines([HEADER, ...infos.map((info) => cells(info, nowMs))], SHRINK_ORDER, look);
+    : alignedLines([HEADER, ...infos.map((info) => cells(info, nowMs))], SHRINK_ORDER, style);
 }
 
 function cells(info: LockInfo, nowMs: number): Row {

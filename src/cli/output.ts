@@ -32,14 +32,14 @@ export async function printJson(value: readonly unknown[]): Promise<void> {
   await print(`${text}\n`);
 }
 
-export interface Look {
+export interface OutputStyle {
   readonly color: boolean;
   /** The terminal's width. If undefined, lines are not truncated. */
   readonly columns: number | undefined;
 }
 
 /** On a terminal: uses color, unless NO_COLOR is set, and fits lines to the width. */
-export function lookOf(environment: Readonly<Record<string, string | undefined>>): Look {
+export function outputStyleOf(environment: Readonly<Record<string, string | undefined>>): OutputStyle {
   if (!isatty(STDOUT)) return { color: false, columns: undefined };
   const plain = (environment["NO_COLOR"] ?? "") !== "" || environment["TERM"] === "dumb";
   return { color: !plain, columns: process.stdout.columns > 0 ? process.stdout.columns : undefined };

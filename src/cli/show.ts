@@ -7,7 +7,7 @@ import { EXIT } from "./exit-codes.ts";
 import { describeJobHealth, healthToJson } from "./job-table.ts";
 import { describeLastRun } from "./last-runs.ts";
 import { holderOf, inOrder, tableOf, toJson } from "./lock-table.ts";
-import { lookOf, print, printJson } from "./output.ts";
+import { outputStyleOf, print, printJson } from "./output.ts";
 import { describePeriod, describeStatus, scheduleSelector, statusToJson } from "./schedule.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
@@ -39,7 +39,7 @@ export async function show(given: Arguments): Promise<number> {
     return EXIT.ok;
   }
   const lastRun = describeLastRun(store, name);
-  const lines = tableOf(infos, Date.now(), lookOf(process.env));
+  const lines = tableOf(infos, Date.now(), outputStyleOf(process.env));
   if (infos.length === 0) lines.push(printable(withoutSecrets(`${name} is free${scopeOf(store)}`)));
   for (const [info, names] of waits) {
     for (const other of names ?? [])

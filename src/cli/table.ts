@@ -1,5 +1,5 @@
 /** Aligns rows of text, and narrows them to fit a terminal. */
-import type { Look } from "./output.ts";
+import type { OutputStyle } from "./output.ts";
 
 const BOLD = "\x1b[1m";
 const PLAIN = "\x1b[0m";
@@ -13,7 +13,7 @@ export type ShrinkOrder = readonly (readonly [title: string, minWidth: number])[
 export function alignedLines(
   rows: readonly Row[],
   shrinkOrder: ShrinkOrder,
-  { color, columns = Infinity }: Look,
+  { color, columns = Infinity }: OutputStyle,
 ): string[] {
   const [header = []] = rows;
   const widths = fittedWidths(rows, shrinkOrder, columns);

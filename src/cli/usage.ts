@@ -1,6 +1,6 @@
 /** Validates a whole command line without side effects, which also allows a suggested correction to be checked. */
 import { nearest } from "../config/nearest.ts";
-import { Arguments, checkCount, quoted, readName, readToken, UsageError, wrongUsage } from "./arguments.ts";
+import { Arguments, checkCount, quoted, readName, readToken, UsageError, usageError } from "./arguments.ts";
 import { COMMANDS, commandNamed, CONFLICTS } from "./commands.ts";
 import { readRunOptions } from "./run/options.ts";
 import { readSchedule } from "./schedule.ts";
@@ -24,7 +24,7 @@ const CHECKS: Record<string, (given: Arguments) => unknown> = {
   },
   completion(given) {
     checkCount(given, 1);
-    if (!hasKnownWord(given)) throw wrongUsage(given, "the shell must be bash, zsh or fish");
+    if (!hasKnownWord(given)) throw usageError(given, "the shell must be bash, zsh or fish");
   },
 };
 

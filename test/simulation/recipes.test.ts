@@ -7,7 +7,7 @@ import { test } from "node:test";
 import * as fc from "fast-check";
 import type { Weather } from "../../engine-kit/simulation/network.ts";
 import { play } from "./play.ts";
-import * as plants from "./plants.ts";
+import * as bugs from "./injected-bugs.ts";
 import { describeProgram, type Kind, type Program, type Step } from "./program.ts";
 import type { SettingKind } from "./setting.ts";
 import { leaseWorld } from "./worlds/lease.ts";
@@ -89,7 +89,7 @@ function reporter(details: fc.RunDetails<[Program]>): void {
 }
 
 test("injected bug: a semaphore with one permit too many is found and shrunk", async () => {
-  const property = keepsGuarantees(() => leaseWorld({ plant: plants.givesOnePermitTooMany }), 12);
+  const property = keepsGuarantees(() => leaseWorld({ bug: bugs.givesOnePermitTooMany }), 12);
   const details = await fc.check(property, { numRuns: 500, seed: 1 });
   assert.ok(details.failed, `${details.numRuns} programs found nothing`);
   const [shortest] = details.counterexample ?? [];

@@ -1,7 +1,7 @@
 /** The Redis engine with its Lua scripts, over a simulated driver and network. */
 import { test } from "node:test";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
-import { admitsOneReaderTooMany, reordersRequests, withBug } from "./plants.ts";
+import { admitsOneReaderTooMany, reordersRequests, withBug } from "./injected-bugs.ts";
 import { redisWorld } from "./worlds/redis.ts";
 
 const SEEDS = 14;

@@ -10,7 +10,7 @@ import { basename, dirname, extname, join, relative } from "node:path";
 import { test } from "node:test";
 
 const ROOT = join(import.meta.dirname, "../..");
-const LONGEST_FILE_LINES = 500;
+const MAX_FILE_LINES = 500;
 
 /** What git tracks or would track. */
 const files = execFileSync("git", ["ls-files", "-z", "--cached", "--others", "--exclude-standard"], {
@@ -59,7 +59,7 @@ const CONTRACT = [...BASE, "core/contract", "core/diagnostics"];
 const CLIENTS = ["clients/redis", "clients/sql", "clients/zookeeper"];
 
 /** The parts that each part may import besides itself. `engines` is the registry, `engines/` any single engine. */
-const ARROWS: Record<string, readonly string[]> = {
+const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   runtime: [],
   config: ["runtime"],
   platform: ["runtime"],
@@ -89,7 +89,7 @@ function mayImport(from: string, target: string): boolean {
   const part = partOf(from);
   const targetPart = partOf(target);
   if (part === targetPart) return true;
-  const allowed = ARROWS[part.startsWith("engines/") ? "engines/" : part] ?? [];
+  const allowed = ALLOWED_IMPORTS[part.startsWith("engines/") ? "engines/" : part] ?? [];
   return (
     allowed.includes(targetPart) ||
     allowed.includes(target.replace(/^src\//, "")) ||
@@ -124,7 +124,9 @@ test("there are no import cycles, not even between types", () => {
 });
 
 test("every source directory has import rules", () => {
-  const unknown = [...new Set(source.map(partOf))].filter((part) => !part.startsWith("engines/") && !(part in ARROWS));
+  const unknown = [...new Set(source.map(partOf))].filter(
+    (part) => !part.startsWith("engines/") && !(part in ALLOWED_IMPORTS),
+  );
   assert.deepEqual(unknown, []);
 });
 
@@ -203,7 +205,7 @@ test("no file exceeds 500 lines", () => {
   const wrong = files
     .filter((path) => /\.([cm]?[jt]sx?|lua|sql|sh|css|html|c)$/.test(path))
     .map((path) => ({ path, lines: read(path).split("\n").length - 1 }))
-    .filter(({ lines }) => lines > LONGEST_FILE_LINES)
+    .filter(({ lines }) => lines > MAX_FILE_LINES)
     .map(({ path, lines }) => `${path} has ${lines} lines`);
   assert.deepEqual(wrong, []);
 });

@@ -1,6 +1,6 @@
 /** The options of `run` and `lead`, validated and with their defaults. */
 import { nameProblem } from "../../core/contract/name.ts";
-import { type Arguments, readName, UsageError, wrongUsage } from "../arguments.ts";
+import { type Arguments, readName, UsageError, usageError } from "../arguments.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT } from "../exit-codes.ts";
 import { type GivenSchedule, readSchedule } from "../schedule.ts";
@@ -118,7 +118,7 @@ function readCommand(given: Arguments): readonly string[] | string {
     if (given.rest !== undefined) throw new UsageError("--command cannot be combined with -- COMMAND");
     return line;
   }
-  if (given.rest === undefined || given.rest.length === 0) throw wrongUsage(given, "COMMAND is missing");
+  if (given.rest === undefined || given.rest.length === 0) throw usageError(given, "COMMAND is missing");
   return given.rest;
 }
 

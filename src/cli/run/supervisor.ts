@@ -102,16 +102,16 @@ export class Supervisor implements SignalListener {
     const { maxHoldMs } = this.#options;
     if (maxHoldMs === undefined) return;
     const endsMs = systemClock.monotonicMs() + maxHoldMs;
-    const look = (): void => {
+    const checkDeadline = (): void => {
       const leftMs = endsMs - systemClock.monotonicMs();
       if (leftMs > 0) {
-        this.#timers.add(setTimeout(look, Math.min(leftMs, MAX_TIMER_MS)));
+        this.#timers.add(setTimeout(checkDeadline, Math.min(leftMs, MAX_TIMER_MS)));
       } else {
         this.#maxHoldReached = true;
         void this.#stop();
       }
     };
-    look();
+    checkDeadline();
   }
 
   /** Sends TERM to all of COMMAND's processes, then KILL. */

@@ -67,7 +67,7 @@ export async function startClient(
   inThread: boolean,
 ): Promise<Client> {
   return context.deployment.spec === undefined
-    ? standIn(context, name, setting)
+    ? simulatedPeer(context, name, setting)
     : new ClientProcess(context, name, setting, inThread);
 }
 
@@ -231,7 +231,7 @@ class ClientProcess implements Client {
 }
 
 /** Its timers stop like those of a paused process, and its responses wait in the faulty store. */
-async function standIn(
+async function simulatedPeer(
   { deployment, directory, register }: ClientContext,
   name: string,
   setting: WorkerSetting,

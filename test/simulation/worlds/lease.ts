@@ -4,7 +4,7 @@ import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
 import { SimulatedServer, SimulatedStore } from "../../../engine-kit/simulation/network.ts";
 import type { Network } from "../network.ts";
-import type { Plant } from "../plants.ts";
+import type { StoreBug } from "../injected-bugs.ts";
 import { nameOf, type Setup } from "../program.ts";
 import { DRIFT, type Setting, type SettingKind, type Shape } from "../setting.ts";
 import { keptId, Witness } from "../witness.ts";
@@ -18,12 +18,12 @@ export function leaseShape({ leases }: Setup): Shape {
   return { ...common, ttlMs: 30_000, maxTtlMs: 60_000, recoveryMs: 8_000, waiterLeaseMs: 10_000, expiryLagMs: 300 };
 }
 
-/** `plant` injects a bug into the store of each client. */
-export function leaseWorld({ plant = (store) => store }: { plant?: Plant } = {}): SettingKind {
-  return { name: "lease", shapeOf: leaseShape, create: (network, setup) => createSetting(network, setup, plant) };
+/** `bug` injects a bug into the store of each client. */
+export function leaseWorld({ bug = (store) => store }: { bug?: StoreBug } = {}): SettingKind {
+  return { name: "lease", shapeOf: leaseShape, create: (network, setup) => createSetting(network, setup, bug) };
 }
 
-function createSetting({ world, weather }: Network, { leases }: Setup, plant: Plant): Setting {
+function createSetting({ world, weather }: Network, { leases }: Setup, bug: StoreBug): Setting {
   const server = new SimulatedServer(world, world.between(-DRIFT, DRIFT));
   const space = new MemorySpace();
   const witness = new Witness();
@@ -48,7 +48,7 @@ function createSetting({ world, weather }: Network, { leases }: Setup, plant: Pl
     servers: [server.process],
     engineFor: (process) => {
       const store = new SimulatedStore(process, server, weather, new MemoryStore(space, server.process), timeoutMs);
-      return new LeaseEngine(plant(store, process), process);
+      return new LeaseEngine(bug(store, process), process);
     },
     apply: ({ ms }) => server.process.pause(ms),
     check: () => violations.splice(0),

@@ -4,16 +4,16 @@ import { ConfigError, type Engine, EngineUnavailableError } from "../../src/inde
 import type { SimulatedProcess } from "../../engine-kit/simulation/world.ts";
 import type { SettingKind } from "./setting.ts";
 
-export type Plant = (store: LeaseStore, process: SimulatedProcess) => LeaseStore;
-export type EnginePlant = (engine: Engine, process: SimulatedProcess) => Engine;
+export type StoreBug = (store: LeaseStore, process: SimulatedProcess) => LeaseStore;
+export type EngineBug = (engine: Engine, process: SimulatedProcess) => Engine;
 
 /** `kind` with a bug in the engine of each client. */
-export function withBug(kind: SettingKind, plant: EnginePlant): SettingKind {
+export function withBug(kind: SettingKind, bug: EngineBug): SettingKind {
   return {
     ...kind,
     create: (network, setup) => {
       const setting = kind.create(network, setup);
-      return { ...setting, engineFor: (process, index) => plant(setting.engineFor(process, index), process) };
+      return { ...setting, engineFor: (process, index) => bug(setting.engineFor(process, index), process) };
     },
   };
 }
@@ -31,7 +31,7 @@ function sleep(process: SimulatedProcess, ms: number): Promise<void> {
 }
 
 /** Renews a lock that has already been lost, like a watchdog that checks the key but not its owner. */
-export function renewsLostLocks(): Plant {
+export function renewsLostLocks(): StoreBug {
   const lastToken = new Map<string, bigint>();
   return (store) =>
     altered(store, {
@@ -52,7 +52,7 @@ export function renewsLostLocks(): Plant {
 }
 
 /** Reports a lease twice as long as the one that it stores. */
-export const overstatesLease: Plant = (store) =>
+export const overstatesLease: StoreBug = (store) =>
   altered(store, {
     request: (ask) => store.request({ ...ask, ttlMs: ask.ttlMs / 2 }).then(doubled),
     renew: (renewals) =>
@@ -64,7 +64,7 @@ function doubled(answer: Answer): Answer {
 }
 
 /** Drops every third release, so an orphaned watchdog keeps renewing. */
-export function dropsReleases(): Plant {
+export function dropsReleases(): StoreBug {
   let calls = 0;
   return (store) =>
     altered(store, {
@@ -79,17 +79,17 @@ export function dropsReleases(): Plant {
 }
 
 /** Grants one permit too many. */
-export const givesOnePermitTooMany: Plant = (store) =>
+export const givesOnePermitTooMany: StoreBug = (store) =>
   altered(store, { request: (ask) => store.request(ask.mode === "shared" ? { ...ask, limit: ask.limit + 1 } : ask) });
 
 /** Treats writers as readers. */
-export const letsWritersShare: Plant = (store) =>
+export const letsWritersShare: StoreBug = (store) =>
   altered(store, {
     request: (ask) => store.request({ ...ask, mode: "shared", limit: ask.mode === "shared" ? ask.limit : Infinity }),
   });
 
 /** Releases by name alone, which removes the current holder's lock. */
-export function releasesAnyHolder(): Plant {
+export function releasesAnyHolder(): StoreBug {
   const holders = new Map<string, string>();
   return (store) =>
     altered(store, {
@@ -106,7 +106,7 @@ export function releasesAnyHolder(): Plant {
 }
 
 /** Does not withdraw a canceled waiter, which stays in the queue and is still renewed. */
-export const neverWithdraws: Plant = (store) =>
+export const neverWithdraws: StoreBug = (store) =>
   altered(store, {
     withdraw: async (name, requestId) => {
       const again = (): void => {
@@ -117,7 +117,7 @@ export const neverWithdraws: Plant = (store) =>
   });
 
 /** Takes over a transferred lock even if another client already has. */
-export function takesOverTwice(): Plant {
+export function takesOverTwice(): StoreBug {
   const taken = new Map<bigint, bigint>();
   return (store) =>
     altered(store, {
@@ -133,46 +133,46 @@ export function takesOverTwice(): Plant {
 }
 
 /** Delivers no notifications, so waiters and evicted holders learn their state only when they renew. */
-export const sendsNoWakeups: Plant = (store) =>
+export const sendsNoWakeups: StoreBug = (store) =>
   altered(store, {
     open: (events) => store.open({ ...events, granted: () => {}, check: () => {}, checkAll: () => {} }),
   });
 
-export const confirmsReleasesEarly: Plant = (store, process) =>
+export const confirmsReleasesEarly: StoreBug = (store, process) =>
   altered(store, {
     release: async (...args) => void process.after(50, () => void store.release(...args).catch(() => {})),
   });
 
-export const hidesHolders: Plant = (store) =>
+export const hidesHolders: StoreBug = (store) =>
   altered(store, { inspect: async (name) => (await store.inspect(name)).filter(({ token }) => token === null) });
 
-export const neverRenews: Plant = (store) =>
+export const neverRenews: StoreBug = (store) =>
   altered(store, { renew: async (renewals) => renewals.map(() => ({ state: "busy" })) });
 
-export const ignoresMinHolds: Plant = (store) =>
+export const ignoresMinHolds: StoreBug = (store) =>
   altered(store, { request: (request) => store.request({ ...request, minHoldMs: 0 }) });
 
-export const givesWaitersTheFullLease: Plant = (store) =>
+export const givesWaitersTheFullLease: StoreBug = (store) =>
   altered(store, { request: (request) => store.request({ ...request, pendingTtlMs: request.ttlMs }) });
 
-export const failsReads: Plant = (store) =>
+export const failsReads: StoreBug = (store) =>
   altered(store, { inspect: () => Promise.reject(new EngineUnavailableError("injected")) });
 
-export const rejectsCandidates: Plant = (store) =>
+export const rejectsCandidates: StoreBug = (store) =>
   altered(store, {
     request: (request) => (request.value ? Promise.reject(new ConfigError("injected")) : store.request(request)),
   });
 
 /** Lets the later of two requests of a process reach the store first. */
-export const reordersRequests: EnginePlant = (engine, process) =>
+export const reordersRequests: EngineBug = (engine, process) =>
   altered(engine, { request: (...args) => sleep(process, 5 * process.random()).then(() => engine.request(...args)) });
 
-export const starvesOneClient: EnginePlant = (engine, process) =>
+export const starvesOneClient: EngineBug = (engine, process) =>
   altered(engine, {
     request: (...args) => sleep(process, process.name === "client-0" ? 20_000 : 0).then(() => engine.request(...args)),
   });
 
-export const admitsOneReaderTooMany: EnginePlant = (engine) =>
+export const admitsOneReaderTooMany: EngineBug = (engine) =>
   altered(engine, {
     request: (spec, signal) =>
       engine.request(spec.mode === "shared" ? { ...spec, limit: spec.limit + 1 } : spec, signal),
