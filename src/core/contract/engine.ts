@@ -58,10 +58,12 @@ export interface RequestSpec {
   readonly limit: number;
   /** How many of a semaphore's permits it occupies: 2 to `limit`, only with `traits.weights`. Default: 1. */
   readonly weight?: number | undefined;
+  /** The lease of a holder. */
   readonly ttlMs: number;
   readonly graceMs: number;
+  /** The name stays reserved for this long after the grant, even after a release or a crash. */
   readonly minHoldMs: number;
-  /** If false, `request` resolves to null instead of queueing. */
+  /** If false, the request is not queued: an engine resolves to null, and a store answers "busy". */
   readonly wait: boolean;
   /**
    * Once the store has told the request to wait, it outlasts an outage of this length, counted from the first failure, and
@@ -77,7 +79,7 @@ export interface RequestSpec {
   readonly obstacle?: Obstacle | undefined;
   /** The caller's `maxHoldMs`, for information. The lock manager enforces it. */
   readonly maxHoldMs?: number | undefined;
-  /** A value of at most 4,096 bytes that `inspect` returns with the request. */
+  /** A well-formed string of at most 4,096 bytes in UTF-8 that `inspect` returns with the request. */
   readonly value?: string | undefined;
 }
 

@@ -8,32 +8,18 @@
  * frozen.
  */
 import type { Instant } from "../../runtime/clock.ts";
-import type { Client, InspectOptions, OpenOptions, Queue, Traits } from "./engine.ts";
+import type { Client, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "./engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Finding } from "../diagnostics/finding.ts";
-import type { LockMode } from "./queue.ts";
 
 /** A request. `requestId` is unguessable and identifies it in every later operation. */
-export interface LeaseRequest {
-  readonly name: string;
+export interface LeaseRequest extends Pick<RequestSpec, StoredField> {
   readonly requestId: string;
-  readonly mode: LockMode;
-  readonly limit: number;
-  /** See `RequestSpec.weight`. */
-  readonly weight?: number | undefined;
-  /** The lease to set when it is granted by this very command or renewed while held. */
-  readonly ttlMs: number;
   /** The lease to set while it is pending; at most `ttlMs`. */
   readonly pendingTtlMs: number;
-  /** The name stays reserved for this long after the grant, even after a release or a crash. */
-  readonly minHoldMs: number;
-  /** If false, a request that cannot be granted immediately is not queued, and the answer is "busy". */
-  readonly wait: boolean;
-  readonly steal: boolean;
-  readonly client: Client;
-  /** An election's value, returned by `inspect` as `QueueEntry.value`. Well-formed and at most 4,096 bytes in UTF-8. */
-  readonly value?: string | undefined;
 }
+
+type StoredField = "name" | "mode" | "limit" | "weight" | "ttlMs" | "minHoldMs" | "wait" | "steal" | "client" | "value";
 
 /** A request to renew, with the TTLs to set if it is held or pending. */
 export interface Renewal {

@@ -51,7 +51,7 @@ export async function registerJob(requests: Requests, name: string): Promise<voi
   if (isCurrent(await index.read())) return;
   const lockName = `${JOB_RECORD_PREFIX}index:${shard}`;
   const resolved = requests.check(lockName, { waitMs: LOCK_WAIT_MS, minHoldMs: 0 });
-  const isFull = await requests.scoped(lockName, resolved, async (lock) => {
+  const isFull = await requests.scoped(resolved, async (lock) => {
     const stored = await index.read();
     const others = await pruned(markers, stored?.value.filter((each) => each !== name) ?? []);
     const fits = Buffer.byteLength(JSON.stringify(JSON.stringify([...others, name]))) <= MAX_SHARD_BYTES;

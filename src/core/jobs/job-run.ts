@@ -7,7 +7,7 @@ import type { Client } from "../contract/engine.ts";
 import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import type { HeldLock } from "../locks/held-lock.ts";
 import { closedInstead, type Hold } from "../locks/hold.ts";
-import { labelled, withLabel } from "../locks/codec.ts";
+import { labelled } from "../locks/codec.ts";
 import type { ResolvedRequest } from "../locks/options.ts";
 import type { Requests } from "../locks/requests.ts";
 import { isStoreFailure, Restarts } from "../locks/restarts.ts";
@@ -123,7 +123,7 @@ export class JobRun {
   }
 
   async #lockAndRun<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
-    const { clock, client } = this.#requests;
+    const { clock } = this.#requests;
     const backoff = new Backoff(clock, 10, 1_000);
     for (let attempts = 1; ; attempts++) {
       const waitMs = attempts === 1 ? resolved.waitMs : 0;
@@ -133,8 +133,8 @@ export class JobRun {
       let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
         this.#requests.checkOpen();
-        return await this.#requests.scoped(this.#name, { ...resolved, waitMs, value: this.#id }, (lock) => {
-          result = this.#run(lock as HeldLock, withLabel(client, resolved.label), attempt);
+        return await this.#requests.scoped({ ...resolved, waitMs, value: this.#id }, (lock) => {
+          result = this.#run(lock as HeldLock, resolved.client, attempt);
           return result;
         });
       } catch (error) {

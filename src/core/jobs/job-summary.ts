@@ -72,7 +72,7 @@ export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boo
     await records.deleteState();
     return true;
   };
-  return await requests.keeper.during(requests.scoped(name, resolved, forget));
+  return await requests.keeper.during(requests.scoped(resolved, forget));
 }
 
 function requestsOf(locks: ScheduledJobs): Requests {

@@ -101,7 +101,7 @@ export async function clearJob(requests: Requests, name: string, schedule?: Give
   const run = await currentRun(requests, name, schedule);
   if (run === null) return null;
   const resolved = requests.check(name, { waitMs: 0, minHoldMs: 0 });
-  return await requests.keeper.during(requests.scoped(name, resolved, () => run.clear()));
+  return await requests.keeper.during(requests.scoped(resolved, () => run.clear()));
 }
 
 async function currentRun(requests: Requests, name: string, given: GivenSchedule | undefined): Promise<JobRun | null> {

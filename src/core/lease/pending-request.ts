@@ -63,20 +63,10 @@ const FIRST_RETRY_MS = 20;
 
 /** The request as the store receives it, with a new request id. */
 export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
-  return {
-    name: spec.name,
-    requestId: newRequestId(clock),
-    mode: spec.mode,
-    limit: spec.limit,
-    weight: spec.weight,
-    ttlMs: spec.ttlMs,
-    pendingTtlMs: pendingTtlMs(spec.ttlMs),
-    minHoldMs: spec.minHoldMs,
-    wait: spec.wait,
-    steal: spec.steal,
-    client: spec.client,
-    value: spec.value,
-  };
+  const { name, mode, limit, weight, ttlMs, minHoldMs, wait, steal, client, value } = spec;
+  const requestId = newRequestId(clock);
+  // prettier-ignore
+  return { name, requestId, mode, limit, weight, ttlMs, pendingTtlMs: pendingTtlMs(ttlMs), minHoldMs, wait, steal, client, value };
 }
 
 export class PendingRequest {

@@ -6,14 +6,14 @@ import type { Alarm } from "../../runtime/alarms.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { DeadlockError, type DeadlockMember, describeCycle, printable } from "../../runtime/errors.ts";
 import { warn } from "../../runtime/warning.ts";
-import type { Queue, RequestSpec } from "../contract/engine.ts";
+import type { Queue } from "../contract/engine.ts";
 import { inspectMany, MAX_INSPECTED_NAMES } from "../contract/inspect-many.ts";
 import { MAX_VALUE_BYTES } from "../contract/name.ts";
 import { deadlocks } from "./channels.ts";
 import { packWait, shortValueBytes } from "./codec.ts";
 import type { Hold } from "./hold.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
-import type { ResolvedRequest } from "./options.ts";
+import { type ResolvedRequest, specOf } from "./options.ts";
 import { commonEdges, edgesOf, WaitGraph, waiterKey, withWaiters } from "./wait-graph.ts";
 
 /** The interval between the checks of one request doubles from the first to the maximum. */
@@ -34,7 +34,6 @@ const SELF_ADVICE =
 /** A nested request of this manager that has not been granted yet. */
 interface Wait {
   readonly id: string;
-  readonly name: string;
   readonly resolved: ResolvedRequest;
   readonly holds: readonly Hold[];
   /** The holds that other clients cannot see. */
@@ -49,8 +48,6 @@ interface Wait {
   alarm?: Alarm;
 }
 
-type SpecOf = (name: string, resolved: ResolvedRequest) => RequestSpec;
-
 /** Any holder of a semaphore may release a permit, and a candidate is meant to wait indefinitely. */
 export function canDeadlock({ mode, limit, isElection }: Pick<Hold, "mode" | "limit" | "isElection">): boolean {
   return !isElection && (mode === "exclusive" || limit === Infinity);
@@ -58,7 +55,6 @@ export function canDeadlock({ mode, limit, isElection }: Pick<Hold, "mode" | "li
 
 export class DeadlockDetector {
   readonly #keeper: HoldKeeper;
-  readonly #specOf: SpecOf;
   readonly #waits = new Set<Wait>();
   readonly #due = new Set<Wait>();
   /** Holds that were part of a cycle that has been reported. */
@@ -68,14 +64,12 @@ export class DeadlockDetector {
   #lastId = 0;
   #isSearching = false;
 
-  constructor(keeper: HoldKeeper, specOf: SpecOf) {
+  constructor(keeper: HoldKeeper) {
     this.#keeper = keeper;
-    this.#specOf = specOf;
   }
 
   /** Calls `request` with options that publish `holds`, and looks for a cycle until it settles. */
   async watch<T>(
-    name: string,
     resolved: ResolvedRequest,
     holds: readonly Hold[],
     untilMs: number,
@@ -85,11 +79,10 @@ export class DeadlockDetector {
     const id = `${Math.floor(this.#keeper.clock.wallMs()).toString(36)}.${(++this.#lastId).toString(36)}`;
     const rejection = resolved.onDeadlock === "reject" ? new AbortController() : undefined;
     // A scheduled job publishes its run, so it can only use supplements.
-    const maxBytes = resolved.value === undefined ? shortValueBytes(this.#specOf(name, resolved).client) : 0;
+    const maxBytes = resolved.value === undefined ? shortValueBytes(resolved.client) : 0;
     const { value = resolved.value, count } = packWait({ id, mayReject: rejection !== undefined, holds }, maxBytes);
     const wait: Wait = {
       id,
-      name,
       resolved,
       holds,
       unpublished: holds.slice(count),
@@ -149,7 +142,7 @@ export class DeadlockDetector {
     const queues = await this.#follow(waits.flatMap(({ holds }) => holds.map(({ name }) => name)));
     const edges = edgesOf(queues);
     let graph = new WaitGraph(edges);
-    const keys = new Map(waits.map((wait) => [wait, this.#keyOf(wait)]));
+    const keys = new Map(waits.map((wait) => [wait, waiterKey(wait.id, wait.resolved.client.clientId)]));
     const isSuspected = [...keys.values()].some((key) => graph.cycleOf(key) !== undefined);
     // The queues were read at different times, so their edges may never have existed together.
     if (isSuspected) graph = new WaitGraph(commonEdges(edges, edgesOf(await this.#follow([...queues.keys()]))));
@@ -197,7 +190,7 @@ export class DeadlockDetector {
     wait.unpublished = wait.unpublished.filter((hold) => !published.has(hold));
     wait.supplements.push(withdrawal);
     wait.intervalMs = MIN_CHECK_MS;
-    const spec = { ...this.#specOf(wait.name, wait.resolved), value, minHoldMs: 0, isInner: true, obstacle: undefined };
+    const spec = specOf({ ...wait.resolved, value, minHoldMs: 0, obstacle: undefined }, true, true, Infinity);
     const request = this.#keeper.engine.request(spec, withdrawal.signal).then((grant) => grant?.discard());
     const ended = (): void => {
       wait.unpublished = [...wait.unpublished, ...published];
@@ -213,24 +206,20 @@ export class DeadlockDetector {
     this.#publish(wait, cycle, false);
     if (cycle.length > 1) return warn("HOLDFAST_DEADLOCK", printable(`${describeCycle(cycle)}. ${ORDER_ADVICE}`));
     // Queueing a successor without awaiting it is a common idiom, so this is reported once per name.
-    if (this.#selfWaits.has(wait.name) || this.#selfWaits.size === MAX_SELF_WAITS) return;
-    this.#selfWaits.add(wait.name);
+    if (this.#selfWaits.has(wait.resolved.name) || this.#selfWaits.size === MAX_SELF_WAITS) return;
+    this.#selfWaits.add(wait.resolved.name);
     warn("HOLDFAST_NESTED", printable(`${describeCycle(cycle)}. ${SELF_ADVICE}`));
   }
 
   #rejectIfVictim(wait: Wait, cycle: readonly DeadlockMember[] | undefined): void {
     if (cycle === undefined || holdsIn(cycle, wait).length === 0) return;
     this.#publish(wait, cycle, true);
-    wait.rejection?.abort(new DeadlockError(wait.name, cycle));
+    wait.rejection?.abort(new DeadlockError(wait.resolved.name, cycle));
   }
 
-  #publish({ name }: Wait, cycle: readonly DeadlockMember[], isRejected: boolean): void {
+  #publish({ resolved: { name } }: Wait, cycle: readonly DeadlockMember[], isRejected: boolean): void {
     if (deadlocks.hasSubscribers)
       deadlocks.publish({ name, engine: this.#keeper.engine.traits.engine, cycle, isRejected });
-  }
-
-  #keyOf({ id, name, resolved }: Wait): string {
-    return waiterKey(id, this.#specOf(name, resolved).client.clientId);
   }
 }
 

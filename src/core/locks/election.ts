@@ -69,7 +69,7 @@ export class QueueElection implements Election {
 
   async campaign(options: CampaignOptions = {}): Promise<HeldLock> {
     checkObject(options, ["signal", "value"]);
-    return await this.#requests.handle(this.#name, this.#check(options ?? {}));
+    return await this.#requests.handle(this.#check(options ?? {}));
   }
 
   async lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void> {
@@ -99,7 +99,6 @@ export class QueueElection implements Election {
       try {
         return (
           (await this.#requests.acquire(
-            this.#name,
             resolved,
             (lock, hold) => (term = this.#serve(hold, lock, callback, signal)),
           )) === true

@@ -66,8 +66,8 @@ export class Hold {
   #controller: AbortController | undefined;
   #event: HoldEvent | undefined;
 
-  constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, name: string, resolved: ResolvedRequest) {
-    this.name = name;
+  constructor(keeper: HoldKeeper, lifecycle: Lifecycle, grant: Grant, resolved: ResolvedRequest) {
+    this.name = resolved.name;
     this.mode = resolved.mode;
     this.token = grant.token;
     this.graceMs = resolved.graceMs;

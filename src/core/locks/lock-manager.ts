@@ -237,15 +237,15 @@ class EngineLockManager implements LockManager {
     third?: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
     const { options, run } = callbackOf(second, third);
-    return await this.#requests.scoped(name, this.#requests.check(name, options), run);
+    return await this.#requests.scoped(this.#requests.check(name, options), run);
   }
 
   async acquire(name: string, options: AcquireOptions = {}): Promise<HeldLock> {
-    return await this.#requests.handle(name, this.#requests.check(name, forWait(options)));
+    return await this.#requests.handle(this.#requests.check(name, forWait(options)));
   }
 
   async tryAcquire(name: string, options: TryOptions = {}): Promise<HeldLock | null> {
-    return await this.#requests.handleIfFree(name, this.#requests.check(name, forAttempt(options)));
+    return await this.#requests.handleIfFree(this.#requests.check(name, forAttempt(options)));
   }
 
   async takeOver(text: string, options: LeaseOptions = {}): Promise<HeldLock | null> {
@@ -254,7 +254,7 @@ class EngineLockManager implements LockManager {
     const weight = checkWeight(handedOver.weight, limit, this.traits);
     const resolved = { ...this.#requests.check(name, { ...forAttempt(options), mode }), limit, weight };
     if (handedOver.token < 1n || handedOver.token > MAX_TOKEN) return null;
-    return await this.#requests.takeOver(handedOver, resolved);
+    return await this.#requests.takeOver(resolved, handedOver.token);
   }
 
   async acquireAll(names: readonly string[], options: AcquireOptions = {}): Promise<LockSet> {

@@ -98,17 +98,17 @@ export class RecipeLock implements NamedLock {
       const scope = this.#requests.nesting.entered(this.#name);
       if (scope !== undefined) return await reenter(this.#requests, scope, resolved, run);
     }
-    return await this.#requests.scoped(this.#name, resolved, run, this.#recipe.reentrant);
+    return await this.#requests.scoped(resolved, run, this.#recipe.reentrant);
   }
 
   async acquire(options: RecipeOptions = {}): Promise<HeldLock> {
     const [others, weight] = this.#splitWeight(options);
-    return await this.#requests.handle(this.#name, this.#checkRequest(forWait(others), weight));
+    return await this.#requests.handle(this.#checkRequest(forWait(others), weight));
   }
 
   async tryAcquire(options: Omit<TryOptions, "mode"> = {}): Promise<HeldLock | null> {
     const [others, weight] = this.#splitWeight(options);
-    return await this.#requests.handleIfFree(this.#name, this.#checkRequest(forAttempt(others), weight));
+    return await this.#requests.handleIfFree(this.#checkRequest(forAttempt(others), weight));
   }
 
   /** Separates a semaphore's `weight` from the options that all locks have. */

@@ -1,10 +1,11 @@
 /** Public options and their validation. */
 import { ConfigError, type DeadlockMember, NotSupportedError } from "../../runtime/errors.ts";
-import type { Obstacle, Traits } from "../contract/engine.ts";
+import type { Client, Obstacle, RequestSpec, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
 import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
+import { withLabel } from "./codec.ts";
 
 export interface LeaseOptions {
   /**
@@ -98,31 +99,19 @@ export interface RenewOptions {
   ttlMs?: number | undefined;
 }
 
-/** Options after the checks, with defaults filled in. */
-export interface ResolvedRequest {
-  readonly mode: LockMode;
-  /** The maximum number of concurrent holders: 1, a semaphore's permits, or `Infinity` for readers. */
-  readonly limit: number;
-  /** Undefined unless above 1. */
-  readonly weight?: number | undefined;
-  readonly ttlMs: number;
-  readonly minHoldMs: number;
+/** A request after the checks, with defaults filled in. It becomes a `RequestSpec` when it is sent. */
+export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | "outageMs"> {
   readonly maxHoldMs: number;
-  readonly graceMs: number;
   readonly waitMs: number;
   /** Whether the caller asked to wait, with `waitMs` or by campaigning, so that temporary conditions are retried. */
   readonly isPatient: boolean;
   readonly signal: AbortSignal | undefined;
   readonly ifAvailable: boolean;
-  readonly steal: boolean;
-  readonly label: string | undefined;
   readonly isElection: boolean;
   readonly isInSet?: boolean;
   readonly onDeadlock: "warn" | "reject";
   /** Filled by the engine and the deadlock detector while the request waits. Undefined for an unbounded wait. */
   readonly obstacle: (Obstacle & { cycle?: readonly DeadlockMember[] | undefined }) | undefined;
-  /** Published with the request: an election's value, a job's run, or packed data. */
-  readonly value: string | undefined;
 }
 
 export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label"];
@@ -143,8 +132,15 @@ export function checkName(name: unknown): asserts name is string {
   if (problem !== undefined) throw new ConfigError(problem);
 }
 
-/** Checks options against each other and against `traits`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
-export function checkOptions(given: RequestOptions, defaults: RequestDefaults, traits: Traits): ResolvedRequest {
+/** Checks the name, and the options against each other and `traits`. Throws `TypeError`, `NotSupportedError` or `ConfigError`. */
+export function checkRequest(
+  name: string,
+  given: RequestOptions,
+  defaults: RequestDefaults,
+  traits: Traits,
+  client: Client,
+): ResolvedRequest {
+  checkName(name);
   const { signal } = given;
   const mode: unknown = given.mode === undefined ? "exclusive" : given.mode;
   if (mode !== "exclusive" && mode !== "shared") {
@@ -162,25 +158,21 @@ export function checkOptions(given: RequestOptions, defaults: RequestDefaults, t
   const limit = mode === "exclusive" ? 1 : Infinity;
   const waitMs = checkWait(given.waitMs);
   const { ttlMs, minHoldMs, maxHoldMs, graceMs, label } = checkLease(given, defaults, traits);
+  const onDeadlock = checkOnDeadlock(given.onDeadlock === undefined ? defaults.onDeadlock : given.onDeadlock);
+  const isPatient = given.waitMs !== undefined && waitMs > 0;
   const obstacle = waitMs === Infinity ? undefined : {};
+  // prettier-ignore
   return {
-    mode,
-    limit,
-    signal,
-    ifAvailable,
-    steal,
-    waitMs,
-    isPatient: given.waitMs !== undefined && waitMs > 0,
-    isElection: false,
-    onDeadlock: checkOnDeadlock(given.onDeadlock === undefined ? defaults.onDeadlock : given.onDeadlock),
-    obstacle,
-    value: undefined,
-    ttlMs,
-    minHoldMs,
-    maxHoldMs,
-    graceMs,
-    label,
+    name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
+    value: undefined, waitMs, isPatient, signal, ifAvailable, isElection: false, onDeadlock, obstacle,
   };
+}
+
+/** The part of `request` that an engine receives. */
+export function specOf(request: ResolvedRequest, wait: boolean, isInner: boolean, outageMs: number): RequestSpec {
+  const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, obstacle, value } = request;
+  // prettier-ignore
+  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
@@ -275,7 +267,7 @@ function checkGraceOf(ttlMs: number, graceMs: number): void {
   throw new ConfigError(`graceMs (${graceMs}) must be at most half of ttlMs (${ttlMs}), to leave time for renewals`);
 }
 
-type Leasing = Pick<ResolvedRequest, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs" | "label">;
+type Leasing = Pick<ResolvedRequest, "ttlMs" | "minHoldMs" | "maxHoldMs" | "graceMs"> & Pick<LeaseOptions, "label">;
 
 /** Checks lease options alone; `connect` does so with its defaults. */
 export function checkLease(given: LeaseOptions, defaults: LeaseOptions, traits: Traits): Leasing {

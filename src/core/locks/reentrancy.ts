@@ -22,24 +22,22 @@ export async function reenter<T>(
   const { hold, handle } = scope;
   resolved.signal?.throwIfAborted();
   if (resolved.ifAvailable && scope.branches.busy) return await run(null);
-  if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout(hold.name, resolved);
+  if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout(resolved);
   const hasToWait = scope.branches.busy;
   const turn = scope.branches.turn.bind(scope.branches);
   const untilMs = hasToWait ? requests.clock.monotonicMs() + resolved.waitMs : Infinity;
-  const end = await requests.backlog.run(requestBytes(resolved), () =>
-    requests.inTime(hold.name, resolved, turn, untilMs),
-  );
+  const end = await requests.backlog.run(requestBytes(resolved), () => requests.inTime(resolved, turn, untilMs));
   try {
     // An earlier branch has released the lock, so this one queues like any other request.
     if (hold.wasReleasedByCaller) {
       const waitMs = hasToWait ? Math.max(0, Math.ceil(untilMs - requests.clock.monotonicMs())) : resolved.waitMs;
-      return await requests.scoped(hold.name, { ...resolved, waitMs }, run, true);
+      return await requests.scoped({ ...resolved, waitMs }, run, true);
     }
     if (hold.remainingMs() === 0) await hold.lossAtEnd();
     if (hold.loss !== undefined || hold.released) throw hold.notHeld();
     // The previous branch may have blocked the event loop for most of the lease.
     if (hasToWait && !isDeliverable(requests.keeper, hold))
-      await requests.inTime(hold.name, resolved, (signal) => hold.refresh(signal), untilMs);
+      await requests.inTime(resolved, (signal) => hold.refresh(signal), untilMs);
     return await requests.runInside(hold, handle, true, run);
   } finally {
     end();

@@ -11,7 +11,6 @@ import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "./channels.ts";
 import { canDeadlock, DeadlockDetector } from "./deadlocks.ts";
 import { isDeliverable } from "./freshness.ts";
-import type { HandedOver } from "./hand-over.ts";
 import { handleFor, type HeldLock } from "./held-lock.ts";
 import { labelled, withLabel } from "./codec.ts";
 import { closedInstead, Hold } from "./hold.ts";
@@ -22,8 +21,8 @@ import { Scopes } from "./nesting.ts";
 import {
   checkHandOver,
   checkLabel,
-  checkName,
-  checkOptions,
+  checkRequest,
+  specOf,
   type RequestDefaults,
   type RequestOptions,
   type ResolvedRequest,
@@ -53,7 +52,7 @@ export class Requests {
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
-    this.#deadlocks = new DeadlockDetector(this.keeper, (name, resolved) => this.#specOf(name, resolved));
+    this.#deadlocks = new DeadlockDetector(this.keeper);
     this.nesting = new Scopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
@@ -68,33 +67,31 @@ export class Requests {
 
   /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
   check(name: string, options: RequestOptions, defaults: RequestDefaults = this.defaults): ResolvedRequest {
-    checkName(name);
-    const resolved = checkOptions(options, defaults, this.engine.traits);
+    const resolved = checkRequest(name, options, defaults, this.engine.traits, this.client);
     this.checkOpen();
     return resolved;
   }
 
   /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
-  handle(name: string, resolved: ResolvedRequest): Promise<HeldLock> {
+  handle(resolved: ResolvedRequest): Promise<HeldLock> {
     // Not async, because every waiter would keep another suspended call.
-    return this.handleIfFree(name, resolved) as Promise<HeldLock>;
+    return this.handleIfFree(resolved) as Promise<HeldLock>;
   }
 
   /** Resolves to null if the lock is busy. */
-  handleIfFree(name: string, resolved: ResolvedRequest): Promise<HeldLock | null> {
-    return this.acquire(name, resolved, (lock) => lock);
+  handleIfFree(resolved: ResolvedRequest): Promise<HeldLock | null> {
+    return this.acquire(resolved, (lock) => lock);
   }
 
-  /** Runs `run` while `name` is held, or with null if it is busy and `ifAvailable` is set. Settles after the release. */
+  /** Runs `run` while the lock is held, or with null if it is busy and `ifAvailable` is set. Settles after the release. */
   async scoped<T>(
-    name: string,
     resolved: ResolvedRequest,
     run: (lock: HeldLock | null) => T,
     reentrant = false,
   ): Promise<Awaited<T>> {
     let delivered: Hold | undefined;
     try {
-      const result = await this.acquire(name, resolved, (lock, hold) =>
+      const result = await this.acquire(resolved, (lock, hold) =>
         this.runInside((delivered = hold), lock, reentrant, run),
       );
       return delivered === undefined ? await run(null) : (result as Awaited<T>);
@@ -104,23 +101,23 @@ export class Requests {
   }
 
   /** Passes the lock to `receive`, and resolves to its result. Resolves to null if the lock is busy and `ifAvailable` is set. */
-  async acquire<T>(name: string, resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
+  async acquire<T>(resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
     const untilMs = this.#waitEnd(resolved);
-    const hold = await this.wait(name, resolved, untilMs);
+    const hold = await this.wait(resolved, untilMs);
     if (hold !== null) return await this.#deliver(hold, resolved, untilMs, receive);
-    if (!resolved.ifAvailable) throw this.timeout(name, resolved);
+    if (!resolved.ifAvailable) throw this.timeout(resolved);
     return null;
   }
 
   /** Resolves to null if another client has taken the lock over or the transfer has expired. */
-  async takeOver({ name, token }: HandedOver, resolved: ResolvedRequest): Promise<HeldLock | null> {
+  async takeOver(resolved: ResolvedRequest, token: bigint): Promise<HeldLock | null> {
     checkHandOver(this.engine.traits);
     // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
     const endWork = this.lifecycle.beginWork();
     try {
-      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(name, resolved), token));
+      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(resolved), token));
       if (grant === null) return null;
-      const hold = this.#holdOf(grant, name, resolved, !this.lifecycle.isClosed);
+      const hold = this.#holdOf(grant, resolved, !this.lifecycle.isClosed);
       return await this.#deliver(hold, resolved, Infinity, (lock) => lock);
     } finally {
       endWork();
@@ -133,8 +130,7 @@ export class Requests {
    */
   async #deliver<T>(hold: Hold, resolved: ResolvedRequest, untilMs: number, receive: Receiver<T>): Promise<T> {
     try {
-      while (!isDeliverable(this.keeper, hold))
-        await this.inTime(hold.name, resolved, (signal) => hold.refresh(signal), untilMs);
+      while (!isDeliverable(this.keeper, hold)) await this.inTime(resolved, (signal) => hold.refresh(signal), untilMs);
     } catch (error) {
       void hold.release();
       // The caller never received this lock, so it has not lost one.
@@ -146,29 +142,29 @@ export class Requests {
   }
 
   /** Like `hold`, with deadlock detection if the caller is inside a callback or already holds `partialSet`. */
-  wait(name: string, resolved: ResolvedRequest, untilMs: number, partialSet?: readonly Hold[]): Promise<Hold | null> {
+  wait(resolved: ResolvedRequest, untilMs: number, partialSet?: readonly Hold[]): Promise<Hold | null> {
     const enclosing = this.nesting.enclosingHolds();
-    if (enclosing === undefined && partialSet === undefined) return this.hold(name, resolved);
+    if (enclosing === undefined && partialSet === undefined) return this.hold(resolved);
     const holds = [...(enclosing ?? []), ...(partialSet ?? [])].filter(canDeadlock);
     const mayWait = !resolved.ifAvailable && !resolved.steal && resolved.waitMs > 0;
     if (holds.length === 0 || !mayWait || !canDeadlock(resolved))
-      return this.nesting.waiting(name, this.hold(name, resolved));
-    return this.#deadlocks.watch(name, resolved, holds, untilMs, (watched) => this.hold(name, watched));
+      return this.nesting.waiting(resolved.name, this.hold(resolved));
+    return this.#deadlocks.watch(resolved, holds, untilMs, (watched) => this.hold(watched));
   }
 
   /**
    * Queues and waits, unless `attempt` has produced the grant. Resolves to null if the lock is busy and waiting is not allowed. The
    * hold has not been delivered yet.
    */
-  hold(name: string, resolved: ResolvedRequest, granted?: Grant): Promise<Hold | null> {
-    if (!acquiring.hasSubscribers) return this.#hold(name, resolved, granted);
-    const { mode, limit, weight, steal, isElection, ttlMs, waitMs } = resolved;
+  hold(resolved: ResolvedRequest, granted?: Grant): Promise<Hold | null> {
+    if (!acquiring.hasSubscribers) return this.#hold(resolved, granted);
+    const { name, mode, limit, weight, steal, isElection, ttlMs, waitMs } = resolved;
     const { engine } = this.engine.traits;
     const event: AcquireEvent = {
       name,
       mode,
       limit,
-      ...(weight === undefined ? {} : { weight }),
+      ...(weight && { weight }),
       engine,
       steal,
       isElection,
@@ -180,44 +176,37 @@ export class Requests {
       if (isSilent || isRetryable(error)) event.isStoreUnavailable = true;
       throw error;
     };
-    const request = (): Promise<Hold | null> => this.#hold(name, resolved, granted).catch(failed);
+    const request = (): Promise<Hold | null> => this.#hold(resolved, granted).catch(failed);
     return traced(acquiring, event, request, (hold) => hold && hold.event);
   }
 
-  async #hold(name: string, resolved: ResolvedRequest, granted: Grant | undefined): Promise<Hold | null> {
-    const request = (): Promise<Grant | null> => this.#request(name, resolved);
+  async #hold(resolved: ResolvedRequest, granted: Grant | undefined): Promise<Hold | null> {
+    const request = (): Promise<Grant | null> => this.#request(resolved);
     const grant =
       granted ??
       (await this.keeper.during(resolved.isInSet ? request() : this.backlog.run(requestBytes(resolved), request)));
-    return grant && this.#holdOf(grant, name, resolved, this.lifecycle.admitsCaller);
+    return grant && this.#holdOf(grant, resolved, this.lifecycle.admitsCaller);
   }
 
   /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
-  attempt(name: string, resolved: ResolvedRequest): Promise<Grant | null> {
-    return this.keeper.during(
-      this.engine.request({ ...this.#specOf(name, resolved), wait: false, obstacle: undefined }),
-    );
+  attempt(resolved: ResolvedRequest): Promise<Grant | null> {
+    return this.keeper.during(this.engine.request({ ...this.#specOf(resolved), wait: false, obstacle: undefined }));
   }
 
-  #specOf(name: string, resolved: ResolvedRequest): RequestSpec {
-    const { mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, label, obstacle, value } = resolved;
+  #specOf(resolved: ResolvedRequest): RequestSpec {
     const wait = !resolved.ifAvailable && resolved.waitMs > 0;
-    const client = withLabel(this.client, label);
-    const { isInner } = this.lifecycle;
     // Only a bounded wait has an obstacle, and its signal ends it.
-    const outageMs = obstacle === undefined ? MAX_OUTAGE_MS : Infinity;
-    // prettier-ignore
-    return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
+    return specOf(resolved, wait, this.lifecycle.isInner, resolved.obstacle === undefined ? MAX_OUTAGE_MS : Infinity);
   }
 
-  #holdOf(grant: Grant, name: string, resolved: ResolvedRequest, isAdmitted: boolean): Hold {
+  #holdOf(grant: Grant, resolved: ResolvedRequest, isAdmitted: boolean): Hold {
     if (!isAdmitted || resolved.signal?.aborted) {
       // Granted at the moment of an abort. The caller does not wait for the release.
       void this.keeper.during(grant.discard());
       resolved.signal?.throwIfAborted();
       this.checkOpen();
     }
-    return new Hold(this.keeper, this.lifecycle, grant, name, resolved);
+    return new Hold(this.keeper, this.lifecycle, grant, resolved);
   }
 
   /** Runs `run` under a hold. A loss takes precedence over its result, and its error becomes the loss's cause. */
@@ -250,8 +239,7 @@ export class Requests {
    * 0 allows one attempt, however long the engine takes to reply.
    */
   async inTime<T>(
-    name: string,
-    resolved: Pick<ResolvedRequest, "waitMs" | "signal" | "obstacle">,
+    resolved: ResolvedRequest,
     work: (signal: AbortSignal | undefined) => Promise<T>,
     untilMs: number = this.#waitEnd(resolved),
   ): Promise<T> {
@@ -259,7 +247,7 @@ export class Requests {
     signal?.throwIfAborted();
     if (untilMs === Infinity) return await work(signal);
     const controller = new AbortController();
-    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(name, resolved)));
+    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(resolved)));
     const onAbort = (): void => controller.abort(signal?.reason);
     signal?.addEventListener("abort", onAbort, { once: true });
     try {
@@ -275,12 +263,12 @@ export class Requests {
     return waitMs === Infinity || waitMs === 0 ? Infinity : this.clock.monotonicMs() + waitMs;
   }
 
-  #request(name: string, resolved: ResolvedRequest): Promise<Grant | null> {
+  #request(resolved: ResolvedRequest): Promise<Grant | null> {
     resolved.signal?.throwIfAborted();
     this.checkOpen();
-    const spec = this.#specOf(name, resolved);
+    const spec = this.#specOf(resolved);
     if (!spec.wait || !resolved.isPatient) return this.engine.request(spec, resolved.signal);
-    return this.inTime(spec.name, resolved, (signal) =>
+    return this.inTime(resolved, (signal) =>
       this.engine.request(spec, signal).catch((error: unknown) => this.#retry(spec, resolved, signal, error)),
     );
   }
@@ -314,10 +302,7 @@ export class Requests {
   }
 
   /** Creates the timeout error, including the holder or outage that the engine reported. */
-  timeout(
-    name: string,
-    { waitMs, obstacle }: Pick<ResolvedRequest, "waitMs" | "obstacle">,
-  ): LockTimeoutError | EngineUnavailableError {
+  timeout({ name, waitMs, obstacle }: ResolvedRequest): LockTimeoutError | EngineUnavailableError {
     if (obstacle?.isOutage === true) {
       return new EngineUnavailableError(
         `the store was still unavailable after waiting ${waitMs} ms: ${obstacle.reason}`,
@@ -326,12 +311,7 @@ export class Requests {
     const holder = obstacle?.holder === undefined ? undefined : labelled(obstacle.holder);
     const isOurs = holder !== undefined && holder.clientId === this.client.clientId;
     const reason = obstacle?.reason ?? (isOurs ? `held by this process (${holder.label})` : undefined);
-    return new LockTimeoutError(
-      name,
-      waitMs,
-      holder,
-      reason,
-      obstacle?.reason === undefined ? obstacle?.cycle : undefined,
-    );
+    const cycle = obstacle?.reason === undefined ? obstacle?.cycle : undefined;
+    return new LockTimeoutError(name, waitMs, holder, reason, cycle);
   }
 }

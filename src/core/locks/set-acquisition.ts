@@ -38,7 +38,7 @@ export class SetAcquisition {
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
   async run(): Promise<readonly Hold[]> {
     try {
-      await this.#requests.inTime("", this.#resolved, (signal) => this.#acquireThroughOutages(signal));
+      await this.#requests.inTime({ ...this.#resolved, name: "" }, (signal) => this.#acquireThroughOutages(signal));
       return this.#holds;
     } catch (error) {
       if (!(error instanceof LockTimeoutError && error.lockName === "")) throw closedInstead(error);
@@ -46,7 +46,7 @@ export class SetAcquisition {
       // A request that was made during an outage does not know how long it has lasted.
       if (this.#restarts.wasInterrupted && this.#holds.length === 0 && obstacle?.reason !== undefined)
         obstacle.isOutage = true;
-      throw this.#requests.timeout(this.#names[this.#holds.length] ?? this.#names[0] ?? "", this.#resolved);
+      throw this.#requests.timeout({ ...this.#resolved, name: this.#names[this.#holds.length] ?? this.#resolved.name });
     }
   }
 
@@ -78,7 +78,7 @@ export class SetAcquisition {
     try {
       let conflicts = 0;
       for (let name = names[0]; name !== undefined; name = names[holds.length]) {
-        keep(await this.#acquireOne(name, each));
+        keep(await this.#acquireOne({ ...each, name }));
         if (conflicts === MAX_CONFLICTS || names.length - holds.length < 2) continue;
         if (!(await this.#acquireFreePrefix(each, keep))) conflicts++;
       }
@@ -94,17 +94,17 @@ export class SetAcquisition {
     }
   }
 
-  async #acquireOne(name: string, resolved: ResolvedRequest): Promise<Hold> {
+  async #acquireOne(resolved: ResolvedRequest): Promise<Hold> {
     const { clock, engine, keeper } = this.#requests;
     const backoff = new Backoff(clock, 4, 250);
     for (let retries = 0; ; retries++) {
       if (resolved.obstacle !== undefined) resolved.obstacle.holder = undefined;
-      const hold = await this.#requests.wait(name, resolved, this.#untilMs, this.#holds);
+      const hold = await this.#requests.wait(resolved, this.#untilMs, this.#holds);
       if (hold !== null) return hold;
       // A set that holds nothing has obstructed no other set, so it can fail without a check.
       const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;
-      if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, name)), resolved.signal)))
-        throw this.#requests.timeout(name, resolved);
+      if (!mayRetry || !(await unlessAborted(keeper.during(isOnlyProvisional(engine, resolved.name)), resolved.signal)))
+        throw this.#requests.timeout(resolved);
       if (retries > 0) await keeper.during(sleep(clock, backoff.next(), resolved.signal));
     }
   }
@@ -118,7 +118,7 @@ export class SetAcquisition {
     // A failed attempt counts as busy: the ordinary request that follows reports the error if it persists.
     const attempts = batch.map(({ name, value }) => ({
       name,
-      result: requests.attempt(name, { ...resolved, value }).catch(() => null),
+      result: requests.attempt({ ...resolved, name, value }).catch(() => null),
     }));
     let used = 0;
     try {
@@ -126,7 +126,7 @@ export class SetAcquisition {
         const grant = await unlessAborted(result, resolved.signal);
         if (grant === null) return false;
         used++;
-        keep((await requests.hold(name, resolved, grant)) as Hold);
+        keep((await requests.hold({ ...resolved, name }, grant)) as Hold);
       }
       return true;
     } finally {
