@@ -4,6 +4,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 /** The measured heap usage of each kind of call, plus about a third for the application. */
 const REQUEST_BYTES = 6_000;
 const TIMEOUT_BYTES = 2_000;
+const NESTED_BYTES = 2_500;
 export const READ_BYTES = 4_500;
 /** Includes the requests of the set, which are not refused once it has been admitted. */
 export const SET_BYTES = 16_000;
@@ -16,8 +17,15 @@ const MAX_YOUNG_BYTES = 200 * 2 ** 20;
 
 let budgetBytes: number | undefined;
 
-export function requestBytes({ waitMs }: { readonly waitMs: number }): number {
-  return waitMs === Infinity ? REQUEST_BYTES : REQUEST_BYTES + TIMEOUT_BYTES;
+/** A nested request is recognized by its published value. */
+export function requestBytes({
+  waitMs,
+  value,
+}: {
+  readonly waitMs: number;
+  readonly value?: string | undefined;
+}): number {
+  return REQUEST_BYTES + (waitMs === Infinity ? 0 : TIMEOUT_BYTES) + (value === undefined ? 0 : NESTED_BYTES);
 }
 
 export class Backlog {
