@@ -8,7 +8,7 @@ import { memory } from "../../src/engines/memory/index.ts";
 import { MemoryStore } from "../../src/engines/memory/store.ts";
 import { ClosedError, connect, EngineUnavailableError, LockLostError } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
-import { drain } from "../../src/core/locks/lock-manager.ts";
+import { internals } from "../../src/core/locks/internals.ts";
 import { createWorld, track } from "./unreliable-store.ts";
 
 test("close ends after two seconds though the server never answers, and the signal says why", async () => {
@@ -199,7 +199,7 @@ test("drain waits for recent locks only, and the manager works afterwards", asyn
   const lifetime = await locks.acquire("lifetime");
   await clock.advance(10);
   const recent = await locks.acquire("recent");
-  const draining = track(drain(locks, 10_000, 5));
+  const draining = track(internals.get(locks).lifecycle.drain(10_000, 5));
   await clock.advance(1_000);
   await assert.rejects(locks.acquire("a"), ClosedError);
   await recent.release();

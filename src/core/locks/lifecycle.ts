@@ -35,6 +35,7 @@ export class Lifecycle {
   readonly #callbacks: Callbacks;
   readonly #onClosed: () => void;
   readonly #closing = new AbortController();
+  readonly #excused = new WeakSet<KeptHold>();
   #closed: Promise<void> | undefined;
   #drain: Drain | undefined;
   #hasDrained = false;
@@ -104,10 +105,10 @@ export class Lifecycle {
     };
   }
 
-  /** Lets running work and the locks granted since `sinceMs` finish, and then grants locks again. */
+  /** For frameworks whose shutdown hooks use locks: lets running work and locks granted since `sinceMs` finish, then grants again. */
   async drain(finishMs: number, sinceMs: number): Promise<void> {
     if (this.#state !== "open") return;
-    // The framework awaits this, so it is unknown whether a calling callback does. Its locks are therefore awaited.
+    // The framework always awaits this. Only `excusingCaller` can tell whether a calling callback does.
     this.#callbacks.exemptCaller();
     await this.#keeper.during(this.#beginDrain(finishMs, sinceMs));
     if (this.#closed === undefined) this.#state = "open";
@@ -115,15 +116,27 @@ export class Lifecycle {
 
   /** A second call can only shorten `finishMs`. */
   close(finishMs: number): Promise<void> {
-    const own = this.#callbacks.exemptCaller();
+    const excusing = this.excusingCaller();
     if (this.#closed === undefined) {
       // Assigned first, because an abort listener may call `close` again.
       const { promise, resolve } = Promise.withResolvers<void>();
       this.#closed = this.#keeper.during(promise);
       resolve(this.#close(finishMs));
     } else if (this.#drain !== undefined) this.#limitDrain(this.#drain, finishMs);
-    // A callback that awaits the shutdown cannot release its locks first. One that continues to work still needs them.
-    return own.length === 0 ? this.#closed : whenAwaited(this.#closed, () => this.#stopAwaiting(own));
+    return excusing(this.#closed);
+  }
+
+  /**
+   * Returns a wrapper for the promise of a shutdown. A callback that awaits the result cannot release its locks first, so no drain
+   * waits for them. One that continues to work still needs them.
+   */
+  excusingCaller(): <T>(shutdown: Promise<T>) => Promise<T> {
+    const own = this.#callbacks.exemptCaller();
+    const excuse = (): void => {
+      for (const hold of own) this.#excused.add(hold);
+      this.#stopAwaiting(own);
+    };
+    return (shutdown) => (own.length === 0 ? shutdown : whenAwaited(shutdown, excuse));
   }
 
   async #close(finishMs: number): Promise<void> {
@@ -155,7 +168,9 @@ export class Lifecycle {
     const drain = (this.#drain ??= {
       endsAtMs: Infinity,
       lengthMs,
-      awaited: new Set([...this.#keeper.holds].filter((hold) => hold.grantedAtMs >= sinceMs)),
+      awaited: new Set(
+        [...this.#keeper.holds].filter((hold) => hold.grantedAtMs >= sinceMs && !this.#excused.has(hold)),
+      ),
       alarms: [],
       ended: Promise.withResolvers(),
     });

@@ -221,10 +221,6 @@ class EngineLockManager implements LockManager {
     internals.set(this, this.#requests);
   }
 
-  static async drain(manager: object, finishMs: number, sinceMs: number): Promise<void> {
-    if (#requests in manager) await manager.#requests.lifecycle.drain(finishMs, sinceMs);
-  }
-
   get traits(): CompleteTraits {
     return this.#requests.engine.traits;
   }
@@ -355,12 +351,4 @@ export async function openLockManager(
     await engine.close();
     throw error;
   }
-}
-
-/**
- * For frameworks whose shutdown hooks may still use locks: lets running work finish as `close({ finishMs })` does, and then
- * resumes granting. It does not wait for handles granted before `sinceMs` on the engine's monotonic clock.
- */
-export function drain(manager: LockManager, finishMs: number, sinceMs: number): Promise<void> {
-  return EngineLockManager.drain(manager, finishMs, sinceMs);
 }
