@@ -1,9 +1,10 @@
 /** The entry point of the lock thread, which runs the engine and serves the main thread's calls. */
 import { parentPort, workerData } from "node:worker_threads";
 import type { Engine } from "../core/contract/engine.ts";
+import { nextTick } from "../runtime/clock.ts";
 import { ConfigError } from "../runtime/errors.ts";
 import { engineForUrl } from "../engines/registry.ts";
-import type { FromThread, ThreadData, ToThread } from "./messages.ts";
+import type { FromThread, ThreadData, ToThread, Warning } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { toPlain } from "./plain-error.ts";
 import { ServedEngine } from "./served-engine.ts";
@@ -26,8 +27,16 @@ async function engineOfModule(url: string): Promise<Engine> {
 }
 
 // oxlint-disable-next-line unicorn/require-post-message-target-origin -- a thread's port has no origin
-const answers = new Outbox<FromThread>((messages) => parentPort?.postMessage(messages));
+const post = (messages: readonly FromThread[]): void => parentPort?.postMessage(messages);
+// Node emits a warning on the next tick. It must precede the result of its call, after which this thread may be terminated.
+const answers = new Outbox<FromThread>((messages) => nextTick(() => post(messages)));
 const send = (message: FromThread): void => answers.send(message);
+
+// The main thread prints warnings and has the application's listeners. Node's own listener here would print them twice.
+process.removeAllListeners("warning");
+process.on("warning", ({ name, message, code, detail }: Error & Partial<Warning>) =>
+  post([["warning", 0, message, { type: name, code, detail }]]),
+);
 
 const engine = new ServedEngine({
   loadEngine: () => (source.startsWith("file:") ? engineOfModule(source) : engineForUrl(source)),

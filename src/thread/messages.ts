@@ -71,4 +71,12 @@ export type FromThread =
   | readonly [kind: "lost", request: number, reason: LossReason, detail: string | undefined]
   | readonly [kind: "shortened", request: number]
   | readonly [kind: "obstacle", request: number, obstacle: Obstacle]
-  | readonly [kind: "changed", watch: number];
+  | readonly [kind: "changed", watch: number]
+  | readonly [kind: "warning", unused: 0, message: string, options: Warning];
+
+/** The options of `process.emitWarning`. */
+export interface Warning {
+  readonly type: string;
+  readonly code: string | undefined;
+  readonly detail: string | undefined;
+}

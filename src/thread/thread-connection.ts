@@ -110,6 +110,7 @@ export class ThreadConnection {
     if (kind === "lost") this.#events.lost(number, message[2], message[3]);
     else if (kind === "shortened") this.#events.shortened(number);
     else if (kind === "obstacle") this.#events.obstacle(number, message[2]);
+    else if (kind === "warning") process.emitWarning(message[2], message[3]);
     else if (kind === "changed") this.#events.changed(number);
     else {
       const call = this.#calls.get(number);

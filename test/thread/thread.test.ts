@@ -1,9 +1,11 @@
 /** The thread itself: its death, modules of users, and what it refuses. `blocked.ts` has what it is for. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { build } from "esbuild";
@@ -197,4 +199,16 @@ test("a lock that was lost in the thread cannot be transferred, and garbage coll
   await eventually(20_000, "the handle is collected", () => (runInNewContext("gc")(), reference.deref() === undefined));
   await locks.query();
   assert.equal(await locks.tryAcquire("a"), null);
+});
+
+test("a warning of the lock thread reaches the main thread's listeners, and is printed once", async (t) => {
+  const url = `sqlite:${join(temporaryFolder(t), "locks.db")}?misspelled=1`;
+  const program = `
+    import { connect } from ${JSON.stringify(import.meta.resolve("../../src/index.ts"))};
+    import { threaded } from ${JSON.stringify(import.meta.resolve("../../src/thread/index.ts"))};
+    process.on("warning", ({ code }) => code?.startsWith("HOLDFAST") && console.log(code));
+    await (await connect(threaded(${JSON.stringify(url)}, { maxBlockedMs: 60_000 }))).close();`;
+  const { stdout, stderr } = await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", program]);
+  assert.equal(stdout, "HOLDFAST_UNKNOWN_PARAMETER\n");
+  assert.equal(stderr.match(/\[HOLDFAST_UNKNOWN_PARAMETER\].*misspelled/g)?.length, 1);
 });
