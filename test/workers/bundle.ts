@@ -6,10 +6,13 @@ import { build } from "esbuild";
 const nodeModules = {
   name: "node-modules",
   setup(plugin) {
-    plugin.onResolve({ filter: new RegExp(`^(node:.+|cloudflare:.+|${builtinModules.join("|")})$`) }, ({ path, kind }) => {
-      const name = path.includes(":") ? path : `node:${path}`;
-      return kind === "require-call" ? { path: name, namespace: "required" } : { path: name, external: true };
-    });
+    plugin.onResolve(
+      { filter: new RegExp(`^(node:.+|cloudflare:.+|${builtinModules.join("|")})$`) },
+      ({ path, kind }) => {
+        const name = path.includes(":") ? path : `node:${path}`;
+        return kind === "require-call" ? { path: name, namespace: "required" } : { path: name, external: true };
+      },
+    );
     plugin.onLoad({ filter: /./, namespace: "required" }, ({ path }) => ({
       contents: `import * as all from "${path}"; module.exports = all.default ?? all;`,
     }));
