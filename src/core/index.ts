@@ -47,3 +47,12 @@ export {
 } from "../config/option-table.ts";
 export { readTls, TLS_OPTIONS, type TlsContext, type TlsSettings } from "../config/tls.ts";
 export { parseUrl, type ServerUrl } from "../config/url.ts";
+export { Batcher, type BatcherOptions } from "../runtime/batcher.ts";
+export { withTimeout } from "../runtime/timeouts.ts";
+export { hideSecret, redact } from "../runtime/secrets.ts";
+export {
+  checkRoundTrips,
+  clockDifference as checkClock,
+  examine as runChecks,
+  wakeups as checkWakeups,
+} from "./diagnostics/examination.ts";

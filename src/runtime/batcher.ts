@@ -18,6 +18,7 @@ interface Call<Item, Result> {
   readonly reject: (error: unknown) => void;
 }
 
+/** Combines calls that are made close together, such as releases in one turn of the event loop, into one command. */
 export class Batcher<Item, Result> {
   readonly #options: BatcherOptions<Item, Result>;
   #calls: Call<Item, Result>[] = [];
@@ -26,6 +27,7 @@ export class Batcher<Item, Result> {
     this.#options = options;
   }
 
+  /** Resolves to the item's result. Rejects with the error of `send`, or if `send` returns the wrong number of results. */
   add(item: Item): Promise<Result> {
     return new Promise((resolve, reject) => {
       const { maxSize, schedule = queueMicrotask } = this.#options;

@@ -6,7 +6,10 @@ const MAX_LENGTH = 4_096;
 const MAX_SECRETS = 256;
 const patterns = new Map<string, RegExp>();
 
-/** From now on, `redact` replaces `secret` wherever it is not part of a longer word. */
+/**
+ * Registers a password or token, so that `redact` and Holdfast's errors replace it wherever it is not part of a longer word.
+ * The 256 most recent secrets of 3 to 4,096 characters are kept.
+ */
 export function hideSecret(secret: string): void {
   if (secret.length < MIN_LENGTH || secret.length > MAX_LENGTH) return;
   const literal = secret.replaceAll(/[\\^$.*+?()[\]{}|]/g, "\\$&");
@@ -19,6 +22,7 @@ export function hideSecret(secret: string): void {
   if (patterns.size > MAX_SECRETS) patterns.delete(oldest);
 }
 
+/** Replaces each secret that `hideSecret` has registered with `***`. */
 export function redact(text: string): string {
   // All matches come from the original text: replacing one secret first could hide an overlapping one from its pattern.
   const matches = [...patterns.values()].flatMap((pattern) => [...text.matchAll(pattern)]);

@@ -1,29 +1,32 @@
-/** What the engines' doctors have in common: how findings are collected, and what is measured in the same way. */
+/** The checks that all doctors share, and the collection of their findings. */
 import { certificateAdvice } from "../../config/tls.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { redact } from "../../runtime/secrets.ts";
 import { broken, type Finding, good, unsafe } from "./finding.ts";
 
-/** Collects what an engine's doctor finds. An error is a finding as well, and the last one. `toError` makes it one of ours. */
+/**
+ * Collects `findings` for `diagnose`, with secrets redacted, and keeps the process alive meanwhile. Never rejects: an error
+ * becomes a final "broken" finding about `subject` (default: "connection"), after `toError` has translated it.
+ */
 export async function examine(
   clock: Clock,
   findings: AsyncIterable<Finding>,
-  toError: (error: unknown) => unknown,
+  toError: (error: unknown) => unknown = (error) => error,
   subject: string = "connection",
 ): Promise<readonly Finding[]> {
   const found: Finding[] = [];
-  // Idle connections of ours keep no process alive.
+  // An engine's connections do not keep the process alive.
   const alive = clock.stayAlive();
   try {
     for await (const finding of findings) found.push(finding);
   } catch (cause) {
     const error = toError(cause);
     const message = error instanceof Error ? error.message : String(error);
-    // Other messages say what to do.
-    const isAway =
+    // Other messages contain their own advice.
+    const isUnreachable =
       subject === "connection" && !(error instanceof ConfigError) && certificateAdvice(message) === undefined;
-    const advice = isAway ? "check the address, port and firewall, and that the server is running" : "";
+    const advice = isUnreachable ? "check the address, port and firewall, and that the server is running" : "";
     found.push(broken(subject, message, advice));
   } finally {
     alive.cancel();
@@ -31,14 +34,14 @@ export async function examine(
   return found.map((finding) => ({ ...finding, found: redact(finding.found), advice: redact(finding.advice) }));
 }
 
-/** What `look` finds. What is set wrongly is a finding too; another error ends the examination. */
+/** Runs one check. A `ConfigError` becomes its finding, and any other error ends the examination. */
 export async function configured(
   subject: string,
-  look: () => Promise<Finding>,
+  check: () => Promise<Finding>,
   toError: (error: unknown) => unknown,
 ): Promise<Finding> {
   try {
-    return await look();
+    return await check();
   } catch (cause) {
     const error = toError(cause);
     if (error instanceof ConfigError) return broken(subject, error.message, "");
@@ -50,8 +53,8 @@ const ROUND_TRIPS = 7;
 /** A lease is renewed after a third of it. The rest has room for about 20 attempts. */
 const ROUND_TRIPS_IN_A_LEASE = 30;
 const MIN_LEASE_MS = 100;
-/** Far beyond what a clock that is kept right is off by. */
-const LARGEST_DIFFERENCE_MS = 1_000;
+/** Far more than the offset of a synchronized clock. */
+const MAX_DIFFERENCE_MS = 1_000;
 
 export interface RoundTrips {
   readonly usualMs: number;
@@ -78,13 +81,21 @@ export function judgeRoundTrips({ usualMs, slowestMs }: RoundTrips, hasLeases = 
   return good("round trip", hasLeases ? `${found}; leases (ttlMs) may be as short as ${leaseMs} ms` : found);
 }
 
-/** Compares clocks. `readMs` reads the wall clock of the server, in ms since 1970. */
+/** Times eight calls of `request`, which makes one round trip, and reports the shortest advisable `ttlMs`. */
+export async function checkRoundTrips(clock: Clock, request: () => Promise<unknown>): Promise<Finding> {
+  return judgeRoundTrips(await measure(clock, request));
+}
+
+/**
+ * Compares the server's wall clock, which `readMs` returns in milliseconds since 1970, with the local one. A difference of more
+ * than one second is "unsafe".
+ */
 export async function clockDifference(clock: Clock, readMs: () => Promise<number>): Promise<Finding> {
   const fromMs = clock.wallMs();
   const serverMs = await readMs();
   const differenceMs = Math.round(serverMs - (fromMs + clock.wallMs()) / 2);
   const found = `the server's clock is ${Math.abs(differenceMs)} ms ${differenceMs < 0 ? "behind" : "ahead of"} this machine's`;
-  if (Math.abs(differenceMs) <= LARGEST_DIFFERENCE_MS) return good("clock", found);
+  if (Math.abs(differenceMs) <= MAX_DIFFERENCE_MS) return good("clock", found);
   return unsafe(
     "clock",
     found,
@@ -93,10 +104,12 @@ export async function clockDifference(clock: Clock, readMs: () => Promise<number
 }
 
 const NO_POOLER = "for faster handoffs, connect directly instead of through a pooler or proxy";
-/** A message that has not arrived by then will not. */
 const WAKEUP_MS = 1_000;
 
-/** Whether a message that `send` sends on one connection arrives on another one, which then calls `arrived`. */
+/**
+ * Reports whether notifications work. `send` subscribes with `arrived` on one connection and publishes on another. If `arrived`
+ * is not called within a second, the finding has `advice`. Its verdict is still "good", because polling is safe.
+ */
 export async function wakeups(
   clock: Clock,
   send: (arrived: () => void) => Promise<unknown>,
@@ -110,7 +123,6 @@ export async function wakeups(
   return judgeWakeups(hasArrived, advice);
 }
 
-/** Without wake-ups it is slower, but safe. */
 export function judgeWakeups(work: boolean, advice: string = NO_POOLER): Finding {
   if (work) return good("wake-ups", "waiters are notified immediately");
   return good("wake-ups", "notifications do not arrive, so waiters poll", advice);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
 import { test } from "node:test";
-import { connect } from "holdfast";
+import { connect, diagnose } from "holdfast";
 import * as kit from "holdfast-engine-kit";
 import * as testing from "holdfast/testing";
 import { ownEngine, TRAITS } from "./own-engine.ts";
@@ -17,6 +17,13 @@ const subject: kit.Subject = {
 };
 
 kit.registerConformance(subject);
+
+test("the doctor reports a working file and a missing one", async () => {
+  const verdicts = async (given) => (await diagnose(ownEngine(given))).map((each) => [each.subject, each.verdict]);
+  await (await connect(ownEngine(url))).close();
+  assert.deepEqual(await verdicts(url), [["round trip", "good"]]);
+  assert.deepEqual(await verdicts(`${url}.missing`), [["file", "broken"]]);
+});
 
 // The deprecated copy in holdfast/testing. The second file is what Jest loads.
 testing.registerConformance(subject, { only: ["S3"] });

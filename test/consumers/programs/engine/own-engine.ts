@@ -3,13 +3,17 @@ import { DatabaseSync } from "node:sqlite";
 import { deserialize, serialize } from "node:v8";
 import {
   type Answer,
+  Batcher,
+  checkRoundTrips,
   type Clock,
   type Engine,
+  type Finding,
   LeaseEngine,
   type LeaseRequest,
   type LeaseStore,
   type Queue,
   type Renewal,
+  runChecks,
   systemClock,
   type Traits,
 } from "holdfast/engine";
@@ -64,8 +68,22 @@ function renew({ queue, lastEvicted }: State, { requestId, ttlMs, pendingTtlMs }
 class OwnStore implements LeaseStore {
   readonly traits = TRAITS;
   readonly #database: DatabaseSync;
+  readonly #path: string;
+  /** Concurrent releases share one transaction. */
+  readonly #releases = new Batcher<{ name: string; requestId: string }, void>({
+    maxSize: 100,
+    send: async (releases) =>
+      this.#transaction(() =>
+        releases.map(({ name, requestId }) =>
+          this.#change(name, (state) => {
+            state.queue = state.queue.filter(({ request }) => request.requestId !== requestId);
+          }),
+        ),
+      ),
+  });
 
   constructor(path: string) {
+    this.#path = path;
     this.#database = new DatabaseSync(path, { open: false });
   }
 
@@ -92,9 +110,7 @@ class OwnStore implements LeaseStore {
   }
 
   async release(name: string, requestId: string): Promise<void> {
-    this.#update(name, (state) => {
-      state.queue = state.queue.filter(({ request }) => request.requestId !== requestId);
-    });
+    await this.#releases.add({ name, requestId });
   }
 
   async withdraw(name: string, requestId: string): Promise<void> {
@@ -123,25 +139,49 @@ class OwnStore implements LeaseStore {
     });
   }
 
+  diagnose(): Promise<readonly Finding[]> {
+    return runChecks(systemClock, this.#checks(), undefined, "file");
+  }
+
   async close(): Promise<void> {
+    this.#releases.flush();
     if (this.#database.isOpen) this.#database.close();
+  }
+
+  async *#checks(): AsyncIterable<Finding> {
+    const database = new DatabaseSync(this.#path, { readOnly: true });
+    try {
+      yield await checkRoundTrips(systemClock, async () => database.exec("SELECT 1"));
+    } finally {
+      database.close();
+    }
   }
 
   /** Reads, changes and writes the state of one name atomically. */
   #update<T>(name: string, change: (state: State) => T): T {
-    const key = encodeURIComponent(name);
+    // A later command must not overtake a release.
+    this.#releases.flush();
+    return this.#transaction(() => this.#change(name, change));
+  }
+
+  #transaction<T>(work: () => T): T {
     this.#database.exec("BEGIN IMMEDIATE");
     try {
-      const row = this.#database.prepare("SELECT state FROM locks WHERE name = ?").get(key);
-      const state: State = row === undefined ? { queue: [], lastToken: 0n } : deserialize(row["state"] as Uint8Array);
-      settle(state);
-      const result = change(state);
-      settle(state);
-      this.#database.prepare("REPLACE INTO locks VALUES (?, ?)").run(key, serialize(state));
-      return result;
+      return work();
     } finally {
       this.#database.exec("COMMIT");
     }
+  }
+
+  #change<T>(name: string, change: (state: State) => T): T {
+    const key = encodeURIComponent(name);
+    const row = this.#database.prepare("SELECT state FROM locks WHERE name = ?").get(key);
+    const state: State = row === undefined ? { queue: [], lastToken: 0n } : deserialize(row["state"] as Uint8Array);
+    settle(state);
+    const result = change(state);
+    settle(state);
+    this.#database.prepare("REPLACE INTO locks VALUES (?, ?)").run(key, serialize(state));
+    return result;
   }
 }
 
