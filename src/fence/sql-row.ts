@@ -30,6 +30,29 @@ export function stallTimeoutFor(fencing: Fencing | undefined): number {
   return typeof leaseMs === "number" ? Math.min(Math.max(leaseMs, MIN_STALL_MS), DEFAULT_STALL_MS) : DEFAULT_STALL_MS;
 }
 
+const MAX_REMEMBERED_ENTRIES = 1_000;
+/** For each lock and row, whether an entry succeeded or will. A failed one is deleted. */
+const entries = new WeakMap<object, Map<string, Promise<boolean>>>();
+
+function entryOf(holder: Fencing, key: string): Promise<boolean> | undefined {
+  return typeof holder === "object" ? entries.get(holder)?.get(key) : undefined;
+}
+
+function rememberEntry(holder: Fencing, key: string, entry: Promise<unknown>): void {
+  if (typeof holder !== "object") return;
+  const known = entries.get(holder) ?? new Map<string, Promise<boolean>>();
+  entries.set(holder, known);
+  if (known.size >= MAX_REMEMBERED_ENTRIES) known.clear();
+  const failed = (): boolean => {
+    known.delete(key);
+    return false;
+  };
+  known.set(
+    key,
+    entry.then(() => true, failed),
+  );
+}
+
 export class FenceRow {
   readonly #statements: Statements;
   readonly #query: SqlQuery;
@@ -43,6 +66,10 @@ export class FenceRow {
     this.#stallMs = stallMs;
   }
 
+  get #key(): string {
+    return `${this.#statements.table} ${this.#name.toString()}`;
+  }
+
   /** Runs one statement and returns the result of `query`. */
   run(statement: string, values: Arguments | Mark = {}): unknown {
     return this.#statements.run(this.#query, statement, { name: this.#name, ...values });
@@ -52,7 +79,7 @@ export class FenceRow {
    * Locks the row, raises its mark to `mark` and resolves to the stored mark. The first two statements have the arguments and
    * results of `enter` and `seen`, so a mock of `query` receives no others.
    */
-  async enter(mark: Mark): Promise<Mark | undefined> {
+  async enter(mark: Mark, holder: Fencing): Promise<Mark | undefined> {
     const { dialect } = this.#statements;
     const waitMs = 2 * this.#stallMs;
     const values = { ...mark, seconds: toSeconds(waitMs) };
@@ -60,13 +87,18 @@ export class FenceRow {
       isSame(mark, readMark(await this.run(enter, values))) ? mark : readMark(await this.run(seen, values));
     const blocking = (): Promise<Mark | undefined> => attempt("enter", "seen");
 
-    const isBounded = dialect === "postgres" ? waitMs !== Infinity : dialect === "mysql" && waitMs < INNODB_WAIT_MS;
-    if (!isBounded) return await blocking();
-    const seen = await attempt("try-enter", "try-seen");
-    if (seen !== undefined) return seen;
-    if (dialect === "mysql") return await this.#withSetting("innodb_lock_wait_timeout", waitMs, blocking);
-    await this.#lock(mark, Infinity);
-    return await blocking();
+    const bounded = async (wait: () => Promise<Mark | undefined>): Promise<Mark | undefined> =>
+      (await attempt("try-enter", "try-seen")) ?? (await wait());
+
+    if (dialect === "postgres" && waitMs !== Infinity)
+      return await bounded(() => this.#lock(mark, Infinity).then(blocking));
+    if (dialect !== "mysql" || waitMs >= INNODB_WAIT_MS) return await blocking();
+    // After one entry of this holder, the row's owner is normally another of its transactions, which may be slow.
+    const earlier = entryOf(holder, this.#key);
+    if (earlier !== undefined && (await earlier)) return await blocking();
+    const entry = bounded(() => this.#withSetting("innodb_lock_wait_timeout", waitMs, blocking));
+    rememberEntry(holder, this.#key, entry);
+    return await entry;
   }
 
   /** Locks the row without a token, and resolves to the stored mark. */

@@ -27,7 +27,7 @@ const TEXTS: Readonly<Record<SqlDialect, string>> = {
 
 export class Statements {
   readonly dialect: Exclude<SqlDialect, "mariadb">;
-  readonly #table: string;
+  readonly table: string;
   readonly #isNumbered: boolean;
   readonly #statements = new Map<string, Statement>();
 
@@ -41,7 +41,7 @@ export class Statements {
     if (!Object.hasOwn(TEXTS, dialect))
       throw new ConfigError(`dialect must be one of ${Object.keys(TEXTS).join(", ")}`);
     this.dialect = dialect === "mariadb" ? "mysql" : dialect;
-    this.#table = table;
+    this.table = table;
     this.#isNumbered = style === "$1";
   }
 
@@ -54,7 +54,7 @@ export class Statements {
       .map((line) => line.replace(/\s*--.*$/, ""))
       .filter((line) => line !== "")
       .join("\n")
-      .replaceAll("holdfast_fence", this.#table)
+      .replaceAll("holdfast_fence", this.table)
       .replaceAll("{keys}", () => this.text("keys"));
   }
 

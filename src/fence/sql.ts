@@ -64,7 +64,7 @@ class RowFence implements SqlFence {
 
   async enter(query: SqlQuery, resource: string, fencing: Fencing): Promise<void> {
     const mark = markOf(fencing, this.#epoch);
-    decide(resource, mark, await this[OPEN_ROW](query, resource, fencing).enter(mark));
+    decide(resource, mark, await this[OPEN_ROW](query, resource, fencing).enter(mark, fencing));
   }
 
   enterSync(query: SqlQuery, resource: string, fencing: Fencing): void {

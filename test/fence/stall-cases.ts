@@ -146,6 +146,17 @@ export function stallCases(title, url, dialect, method = "query") {
     await Promise.all(Object.entries(waiters).map(behind));
   });
 
+  test(`${title}: concurrent slow transactions under one lock all commit`, { timeout }, async (t) => {
+    const clients = await Promise.all([client(t), client(t)]);
+    const lock = await clients[0].locks.acquire(unique("parallel"));
+    const slow = ({ fence, inTransaction }) =>
+      inTransaction(async (run) => {
+        await fence.enter(run, lock.name, lock);
+        await sleep(SLOW_MS);
+      });
+    await Promise.all(clients.map(slow));
+  });
+
   test(`${title}: a frozen transaction-scoped lock delays the next one for a bounded time`, { timeout }, async (t) => {
     const [holder, next] = await Promise.all([client(t), client(t)]);
     const lock = (run) => lockForTransaction(holder.fence, run, unique("scoped"));

@@ -38,7 +38,7 @@ SELECT hashtext('holdfast_fence'::regclass::oid || ' ' || encode(name, 'hex')) &
 INSERT INTO holdfast_fence (name, epoch, token)
 SELECT name, epoch, token
 FROM (VALUES (CAST(:name AS BYTEA), CAST(:epoch AS BIGINT), CAST(:token AS BIGINT))) AS mark (name, epoch, token),
-     LATERAL ({keys}) AS keys
+     LATERAL ({keys}) AS advisory
 WHERE CASE
   WHEN set_config('holdfast.entries', (concat('0', current_setting('holdfast.entries', true))::int + 1)::text, true)::int > 50
   THEN true
@@ -54,10 +54,11 @@ RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
 
 -- name: try-seen
 -- Like `seen`, but returns no row unless this transaction has the gate.
-SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence, LATERAL ({keys}) AS keys
+SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence, LATERAL ({keys}) AS advisory
 WHERE name = :name AND EXISTS (
   SELECT FROM pg_locks
-  WHERE (locktype, pid, classid::bigint, objid::bigint, objsubid) = ('advisory', pg_backend_pid(), tag, id, 2))
+  WHERE (locktype, pid, classid::bigint, objid::bigint, objsubid) =
+    ('advisory', pg_backend_pid(), advisory.tag, advisory.id, 2))
 
 -- name: lock
 -- Waits for the gate and the row without changing the mark, and terminates the gate's holder if it has stalled. Fails with
@@ -73,7 +74,7 @@ DECLARE
   waited_ms bigint := 0;
   gate record;
 BEGIN
-  SELECT keys.* INTO gate FROM (VALUES (resource)) AS mark (name), LATERAL ({keys}) AS keys;
+  SELECT advisory.* INTO gate FROM (VALUES (resource)) AS mark (name), LATERAL ({keys}) AS advisory;
   PERFORM pg_try_advisory_xact_lock_shared(gate.tag + 4, {stallMs});
   LOOP
     step_ms := LEAST(step_ms, limit_ms - waited_ms);
