@@ -13,7 +13,7 @@ function entryFor(module: string): string {
   const [folder = "", ...rest] = module.split("/");
   if (rest.length === 0) return "holdfast";
   if (["core", "runtime"].includes(folder)) return "holdfast/engine";
-  if (["testing", "thread"].includes(folder)) return `holdfast/${folder}`;
+  if (["fence", "testing", "thread"].includes(folder)) return `holdfast/${folder}`;
   throw new Error(`engine-kit imports src/${module}, which no entry point of the package exports`);
 }
 

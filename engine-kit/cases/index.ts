@@ -23,6 +23,7 @@ import { SETTLING } from "./settling.ts";
 import { SINGLE_FLIGHT } from "./single-flight.ts";
 import { STARVATION } from "./starvation.ts";
 import { TOKENS } from "./tokens.ts";
+import { TRANSACTIONS } from "./transactions.ts";
 import { WEB_LOCKS } from "./web-locks.ts";
 import { WEIGHTS } from "./weights.ts";
 
@@ -49,6 +50,7 @@ export const CASES: readonly CaseDefinition[] = [
   ...LOCK_SET,
   ...DEADLOCKS,
   ...SINGLE_FLIGHT,
+  ...TRANSACTIONS,
   ...ELECTION,
   ...JOBS,
   ...COMBINATIONS,

@@ -11,6 +11,7 @@ import type * as Redis from "../../../src/engines/redis/index.ts";
 import type * as Redlock from "../../../src/engines/redlock/index.ts";
 import type * as Sqlite from "../../../src/engines/sqlite/index.ts";
 import type * as ZooKeeper from "../../../src/engines/zookeeper/index.ts";
+import type * as Fence from "../../../src/fence/index.ts";
 import type * as Main from "../../../src/index.ts";
 import type * as RedlockCompat from "../../../src/integrations/redlock-compat/index.ts";
 import type * as Thread from "../../../src/thread/index.ts";
@@ -20,6 +21,7 @@ export const RELEASE_VARIABLE = "HOLDFAST_FAULTS_RELEASE";
 interface EntryPoints {
   ".": typeof Main;
   core: typeof Core;
+  fence: typeof Fence;
   thread: typeof Thread;
   "integrations/redlock-compat": typeof RedlockCompat;
   "engines/mysql": typeof Mysql;

@@ -4,6 +4,7 @@ import { elections, longHolds, observers, reads } from "./elections.ts";
 import { evictions, jobs, queues, rateLimits, sets, transfers } from "./recipes.ts";
 import { redlockApi } from "./redlock-api.ts";
 import { shortLivedManagers } from "./short-lived.ts";
+import { transactions } from "./transactions.ts";
 import { weights } from "./weights.ts";
 import type { Workload } from "./workload.ts";
 
@@ -16,6 +17,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   transfers,
   evictions,
   jobs,
+  transactions,
   "long-holds": longHolds,
   elections,
   reads,

@@ -1,0 +1,58 @@
+/** `fencedTransaction`: the lock covers the commit. The database is a list of steps, because only the engine is under test. */
+import assert from "node:assert/strict";
+import { fencedTransaction, type FencedTransactionOptions, memoryFence } from "../../src/fence/index.ts";
+import type { CaseDefinition } from "../case.ts";
+import { pause, rejectsWith, within } from "../expect.ts";
+
+function database(steps: string[], beforeCommit: () => Promise<unknown>): FencedTransactionOptions<string[]> {
+  const marks = memoryFence();
+  return {
+    fence: { schema: "", enter: async (_query, _resource, lock) => marks.enter(lock), enterSync: () => {} },
+    query: () => [],
+    async transaction(body) {
+      steps.push("begin");
+      const result = await body(steps).catch((error: unknown) => {
+        steps.push("rollback");
+        throw error;
+      });
+      await beforeCommit();
+      steps.push("commit");
+      return result;
+    },
+  };
+}
+
+export const TRANSACTIONS: readonly CaseDefinition[] = [
+  {
+    id: "S3/fenced-transactions",
+    title: "the next transaction begins after the previous commit, with a token that the fence accepts",
+    needs: {},
+    body: async (stage) => {
+      const clients = await Promise.all([stage.connect(), stage.connect(), stage.connect()]);
+      const steps: string[] = [];
+      const options = database(steps, () => pause(20));
+      const all = clients.map((locks) => fencedTransaction(locks, stage.name, options, (tx) => tx.push("write")));
+      await within(stage.hangMs, "the transactions", Promise.all(all));
+      assert.deepEqual(
+        steps,
+        clients.flatMap(() => ["begin", "write", "commit"]),
+      );
+    },
+  },
+  {
+    id: "loss/fenced-transaction",
+    title: "a loss before the commit rolls the transaction back",
+    needs: {},
+    body: async (stage) => {
+      const locks = await stage.connect();
+      const steps: string[] = [];
+      const options = database(steps, async () => {});
+      const evicted = fencedTransaction(locks, stage.name, options, async (_, lock) => {
+        await locks.evict(stage.name, lock.token);
+        await lock.renew().catch(() => {});
+      });
+      await rejectsWith("LOCK_LOST", within(stage.hangMs, "the transaction", evicted));
+      assert.deepEqual(steps, ["begin", "rollback"]);
+    },
+  },
+];
