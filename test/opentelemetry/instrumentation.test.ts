@@ -12,6 +12,7 @@ import { registerInstrumentations } from "@opentelemetry/instrumentation";
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { InMemorySpanExporter, type ReadableSpan, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { freePort } from "../../servers/free-port.ts";
+import { fencedTransaction, StaleTokenError } from "../../src/fence/index.ts";
 import { connect, type LockManager, singleFlight } from "../../src/index.ts";
 import { HoldfastInstrumentation } from "../../src/integrations/opentelemetry/index.ts";
 
@@ -169,6 +170,17 @@ async function steal(name: string): Promise<void> {
 test("the version is the package's", () => {
   const { version } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as { version: string };
   assert.equal(instrumentation.instrumentationVersion, version);
+});
+
+test("metrics: fenced transactions are counted by error", async () => {
+  const run = (enter) =>
+    fencedTransaction(locks, "ledger", { fence: { enter }, transaction: (body) => body({}), query() {} }, () => {});
+  await run(() => {});
+  await run(() => {});
+  await assert.rejects(run(() => Promise.reject(new StaleTokenError("ledger", 1n))));
+  const text = await scrape();
+  assert.match(text, /^holdfast_fenced_transactions_total\{(?!.*error_type).*\} 2$/m);
+  assert.match(text, /^holdfast_fenced_transactions_total\{.*error_type="STALE_TOKEN".*\} 1$/m);
 });
 
 test("metrics: attempts of scheduled jobs are counted by outcome", async () => {

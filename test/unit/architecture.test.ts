@@ -78,7 +78,7 @@ const ALLOWED_IMPORTS: Record<string, readonly string[]> = {
   slim: [...CONTRACT, "core/locks", "core/jobs"],
   index: [...CONTRACT, "engines", "core/locks", "core/jobs"],
   "integrations/redlock-compat": [...CONTRACT, "index", "clients/redis", "engines/"],
-  "integrations/opentelemetry": [...BASE, "index"],
+  "integrations/opentelemetry": [...BASE, "index", "fence"],
   "integrations/nest": [...BASE, "index", "core/locks"],
   thread: [...CONTRACT, "core/lease", "engines"],
   testing: [...CONTRACT, "core/lease"],

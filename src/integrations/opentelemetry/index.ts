@@ -20,6 +20,7 @@ import {
 import { systemClock } from "../../runtime/clock.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import { VERSION } from "../../runtime/version.ts";
+import type { TransactionEvent } from "../../fence/index.ts";
 import type { AcquireEvent, DeadlockEvent, HoldEvent, JobEvent, RunEvent, SingleFlightEvent } from "../../index.ts";
 import { createInstruments, type Instruments } from "./instruments.ts";
 import { JobDeadlines } from "./job-deadlines.ts";
@@ -125,6 +126,10 @@ export class HoldfastInstrumentation {
     "holdfast:single-flight": ({ engine, name, outcome }: SingleFlightEvent) => {
       const attributes = { "holdfast.engine": engine, "holdfast.single_flight.outcome": outcome };
       this.#instruments.singleFlights.add(1, { ...attributes, ...this.#named(name) });
+    },
+    "tracing:holdfast:transaction:asyncEnd": ({ engine, name, error }: TransactionEvent) => {
+      const failure = error === undefined ? {} : { "error.type": typeOf(error) };
+      this.#instruments.transactions.add(1, { "holdfast.engine": engine, ...failure, ...this.#named(name) });
     },
     "tracing:holdfast:run:start": (event: RunEvent) => {
       this.#scoped.add(event.hold);

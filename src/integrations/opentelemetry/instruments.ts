@@ -10,6 +10,7 @@ export interface Instruments {
   readonly singleFlights: Counter;
   readonly storeFailures: Counter;
   readonly candidates: UpDownCounter;
+  readonly transactions: Counter;
   readonly jobs: Counter;
   readonly jobOverdue: ObservableGauge;
 }
@@ -31,6 +32,10 @@ export function createInstruments(meter: Meter): Instruments {
     active: meter.createUpDownCounter("holdfast.lock.active", {
       unit: "{lock}",
       description: "Locks that this process waits for or holds now.",
+    }),
+    transactions: meter.createCounter("holdfast.fenced_transactions", {
+      unit: "{transaction}",
+      description: "Fenced transactions that ended. Those that failed have an error type.",
     }),
     jobs: meter.createCounter("holdfast.job.attempts", {
       unit: "{attempt}",
