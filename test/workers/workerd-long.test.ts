@@ -58,7 +58,7 @@ after(async () => {
 });
 
 // The runtime logs a promise that another request resolves, a request that it cancels, and uncaught errors.
-let logged = 0;
+let logged = workerd.output().length;
 afterEach(() => {
   const output = workerd.output().slice(logged);
   logged += output.length;
