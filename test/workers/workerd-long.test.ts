@@ -114,7 +114,8 @@ for (const [engine, { url }] of Object.entries({ Redis: redis, PostgreSQL: postg
     const name = `counter ${engine}`;
     const client = new Client(postgres.url);
     await client.connect();
-    await client.query("INSERT INTO counter VALUES ($1, 0)", [name]).finally(() => client.end());
+    await client.query("INSERT INTO counter VALUES ($1, 0)", [name]);
+    await client.end();
     assert.equal(Math.max(...(await times(12, () => call("increment", { name, database: postgres.url })))), 12);
   });
 }

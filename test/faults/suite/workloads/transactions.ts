@@ -27,13 +27,15 @@ export const transactions: Workload = {
         }
       },
     };
-    const callback = async () => await actor.hold(held, dice.between(0, dice.chance(0.1) ? stepMs : 30));
+    const callback = () => actor.hold(held, dice.between(0, dice.chance(0.1) ? stepMs : 30)).then(() => undefined);
     const failure = await product("fence")
       .fencedTransaction(actor.locks, name, options, callback)
       .catch((error: unknown) => actor.explain(error));
     if (held === undefined) request.refused(failure);
     else request.released();
     if (isCommitted !== (failure === undefined))
-      actor.surprises.push(`a transaction that ${isCommitted ? "committed" : "rolled back"} ended with ${failure}`);
+      actor.surprises.push(
+        `a transaction that ${isCommitted ? "committed" : "rolled back"} ended with ${String(failure)}`,
+      );
   },
 };
