@@ -20,6 +20,8 @@ const isHeartbeat = ([, text]) => text === "DO 0";
 /** A connection to the database, and a lock manager whose leases do not expire during a test. */
 export async function openClient(t, url, dialect, { method, ...options } = {}) {
   const { transaction, query, pool, close } = await driver(url, dialect, method);
+  // A waiter that connected late would miss the stall that it is meant to observe.
+  await pool.query("SELECT 1");
   const locks = await connect("memory:stalls");
   const ended = Promise.withResolvers();
   t.after(() => {
