@@ -50,9 +50,4 @@ export { parseUrl, type ServerUrl } from "../config/url.ts";
 export { Batcher, type BatcherOptions } from "../runtime/batcher.ts";
 export { withTimeout } from "../runtime/timeouts.ts";
 export { hideSecret, redact } from "../runtime/secrets.ts";
-export {
-  checkRoundTrips,
-  clockDifference as checkClock,
-  examine as runChecks,
-  wakeups as checkWakeups,
-} from "./diagnostics/examination.ts";
+export { checkClock, checkRoundTrips, checkWakeups, examine } from "./diagnostics/examination.ts";

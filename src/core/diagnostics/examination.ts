@@ -90,7 +90,7 @@ export async function checkRoundTrips(clock: Clock, request: () => Promise<unkno
  * Compares the server's wall clock, which `readMs` returns in milliseconds since 1970, with the local one. A difference of more
  * than one second is "unsafe".
  */
-export async function clockDifference(clock: Clock, readMs: () => Promise<number>): Promise<Finding> {
+export async function checkClock(clock: Clock, readMs: () => Promise<number>): Promise<Finding> {
   const fromMs = clock.wallMs();
   const serverMs = await readMs();
   const differenceMs = Math.round(serverMs - (fromMs + clock.wallMs()) / 2);
@@ -110,7 +110,7 @@ const WAKEUP_MS = 1_000;
  * Reports whether notifications work. `send` subscribes with `arrived` on one connection and publishes on another. If `arrived`
  * is not called within a second, the finding has `advice`. Its verdict is still "good", because polling is safe.
  */
-export async function wakeups(
+export async function checkWakeups(
   clock: Clock,
   send: (arrived: () => void) => Promise<unknown>,
   advice?: string,

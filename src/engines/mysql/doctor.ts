@@ -1,6 +1,6 @@
 /** The checks of `holdfast doctor` for MySQL and MariaDB. They change no row and no table. */
 import {
-  clockDifference,
+  checkClock,
   configured,
   examine,
   judgeRoundTrips,
@@ -41,7 +41,7 @@ async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
     const other = await openUncheckedSession(options);
     const namedLocks = await checkNamedLocks(session, other).finally(() => other.end());
     yield judgeWakeups(namedLocks, session.isGalera ? "" : undefined);
-    yield await clockDifference(clock, () => readClock(session));
+    yield await checkClock(clock, () => readClock(session));
     yield judgeRoundTrips(await measure(clock, () => session.query("SELECT 1")));
   } finally {
     session.end();

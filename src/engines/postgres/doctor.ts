@@ -1,13 +1,7 @@
 /** The checks of `holdfast doctor`. They change no data. */
 import { readFileSync } from "node:fs";
 import { connectWithDeadline, endConnection } from "../../clients/sql/connection.ts";
-import {
-  clockDifference,
-  examine,
-  judgeRoundTrips,
-  judgeWakeups,
-  measure,
-} from "../../core/diagnostics/examination.ts";
+import { checkClock, examine, judgeRoundTrips, judgeWakeups, measure } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
@@ -78,7 +72,7 @@ async function* check(connection: Connection, options: ResolvedOptions, signal: 
   else yield unknown("replicas", "this role may not read the statistics views", "run doctor as a role that may");
   yield assessAccess(server.catalog, details?.missingPrivileges ?? [], options);
   yield judgeWakeups(await receivesNotifications(connection, server, options, signal));
-  yield await clockDifference(clock, async () => Number(await connection.run(NOW)));
+  yield await checkClock(clock, async () => Number(await connection.run(NOW)));
   yield judgeRoundTrips(await measure(clock, () => connection.runScript("SELECT 1")));
 }
 

@@ -3,12 +3,12 @@ import { isUnavailableCommand, type RedisClient, type ServerInfo } from "../../c
 import { readPersistence } from "../../clients/redis/persistence.ts";
 import { missingPermissions } from "../../clients/redis/permissions.ts";
 import {
-  clockDifference,
+  checkClock,
   examine,
   judgeRoundTrips,
   judgeWakeups,
   measure,
-  wakeups,
+  checkWakeups,
 } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { toEngineError } from "./errors.ts";
@@ -44,7 +44,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
     yield* findings;
     yield await judgePermissions(redis, options, isSharded);
     yield await judgeChannel(redis, options);
-    yield await clockDifference(clock, () => readClock(redis)).catch(unknownIfDenied("clock"));
+    yield await checkClock(clock, () => readClock(redis)).catch(unknownIfDenied("clock"));
     yield await measure(clock, () => redis.command(["ping"])).then(judgeRoundTrips, unknownIfDenied("round trip"));
   } finally {
     await redis.close();
@@ -113,7 +113,7 @@ async function judgeChannel(redis: RedisClient, options: RedisStoreOptions): Pro
   const listener = new Wakeups(options, { granted: () => {}, check: () => notify(), checkAll: () => {} });
   await listener.open(redis);
   if (listener.obstacle !== undefined) return judgeWakeups(false, wakeupAdvice(options.prefix));
-  return await wakeups(options.clock, (arrived) => {
+  return await checkWakeups(options.clock, (arrived) => {
     notify = arrived;
     return redis.command(["publish", listener.channel, "c"]);
   });

@@ -3,7 +3,7 @@ import { accessSync, constants, existsSync, realpathSync, statSync } from "node:
 import { dirname, resolve } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import type { Clock } from "../../runtime/clock.ts";
-import { examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { examine, judgeRoundTrips, measure, checkWakeups } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { accessProblem, hasFileModes } from "../../platform/file-access.ts";
 import type { StoreOptions } from "./connection.ts";
@@ -49,7 +49,7 @@ async function* runChecks(given: string, clock: Clock): AsyncIterable<Finding> {
     database.close();
   }
   const folder = new PresenceFolder(path);
-  if (existsSync(folder.path)) yield await checkWakeups(folder, clock);
+  if (existsSync(folder.path)) yield await checkSockets(folder, clock);
 }
 
 function checkDisk(path: string): Finding {
@@ -96,7 +96,7 @@ function checkAccess(path: string): Finding {
 }
 
 /** Sends a message to this process through a socket next to the lock file. */
-async function checkWakeups(folder: PresenceFolder, clock: Clock): Promise<Finding> {
+async function checkSockets(folder: PresenceFolder, clock: Clock): Promise<Finding> {
   let arrived = (): void => {};
   const sockets = new Wakeups(clock, folder, 0, { granted: () => {}, check: () => arrived(), linkEnded: () => {} });
   try {
@@ -104,7 +104,7 @@ async function checkWakeups(folder: PresenceFolder, clock: Clock): Promise<Findi
       arrived = onArrival;
       sockets.sendCheck({ peer: 1, socket: await sockets.listen(randomId(clock)) }, "doctor");
     };
-    return await wakeups(clock, send, `allow this user to create sockets in ${folder.path}`);
+    return await checkWakeups(clock, send, `allow this user to create sockets in ${folder.path}`);
   } finally {
     sockets.close();
   }

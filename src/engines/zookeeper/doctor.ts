@@ -1,6 +1,6 @@
 /** The checks of `holdfast doctor`. They create and delete one ephemeral node to test watches. */
 import { posix } from "node:path";
-import { configured, examine, judgeRoundTrips, measure, wakeups } from "../../core/diagnostics/examination.ts";
+import { configured, examine, judgeRoundTrips, measure, checkWakeups } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { fourLetterWord, type Host, parseConnectionString, type ZooKeeper } from "../../clients/zookeeper/index.ts";
@@ -105,7 +105,7 @@ async function checkWatches(zk: ZooKeeper, { clock, root }: SessionSettings): Pr
   let parent = root;
   while (parent !== "/" && (await zk.exists(parent)) === null) parent = posix.dirname(parent);
   const path = `${parent === "/" ? "" : parent}/~doctor-${newRequestId(clock).slice(0, 12)}`;
-  return await wakeups(clock, async (arrived) => {
+  return await checkWakeups(clock, async (arrived) => {
     await zk.exists(path, { watch: arrived });
     await zk.create(path, "", { mode: "ephemeral" });
     await zk.delete(path);

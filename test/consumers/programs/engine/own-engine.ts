@@ -13,7 +13,7 @@ import {
   type LeaseStore,
   type Queue,
   type Renewal,
-  runChecks,
+  examine,
   systemClock,
   type Traits,
 } from "holdfast/engine";
@@ -140,7 +140,7 @@ class OwnStore implements LeaseStore {
   }
 
   diagnose(): Promise<readonly Finding[]> {
-    return runChecks(systemClock, this.#checks(), undefined, "file");
+    return examine(systemClock, this.#checks(), undefined, "file");
   }
 
   async close(): Promise<void> {
