@@ -27,11 +27,12 @@ export type OpenSocket = (host: Host, tls: TlsOptions | undefined, onOpen: () =>
 
 /** Calls `onOpen` once bytes can be sent, for TLS after the handshake. The socket does not keep the process alive. */
 export function openSocket(
-  { host, port, address }: Host,
+  server: Host,
   tls: TlsOptions | undefined,
   onOpen: () => void,
   lookup?: LookupFunction,
 ): Socket {
+  const { host, port, address } = server;
   const target = { host: address ?? host, port };
   const socket =
     tls === undefined
