@@ -1,8 +1,6 @@
 /**
- * `npm run bench -- costs`: what is not a rate. What a waiter costs in the process and in the engine, ten thousand of them
- * on one name, a hundred thousand names held at once, and what `holdfast run` adds to a start.
- *
- * Each engine is measured in a process of its own (`node bench/costs.ts ENGINE`), whose heap has known no other.
+ * Resource use: 10,000 waiters on one name, 100,000 held locks, and the overhead of `holdfast run`. Each engine is measured in a
+ * process of its own (`node bench/costs.ts ENGINE`), so that it starts with an empty heap.
  */
 import { execFile, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, statSync } from "node:fs";
@@ -15,10 +13,11 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { Redis } from "ioredis";
 import { startRedis } from "../servers/redis.ts";
-import { connect } from "../src/index.ts";
-import { median } from "./harness.ts";
+import { rounds, size } from "./effort.ts";
+import { median, rounded, type Table } from "./harness.ts";
+import { CURRENT, loadBuilt } from "./libraries/holdfast.ts";
 
-export interface Cost {
+interface Cost {
   readonly engine: string;
   readonly what: string;
   readonly value: number;
@@ -27,17 +26,18 @@ export interface Cost {
 
 interface Store {
   readonly url: string;
-  /** What the engine keeps, in bytes. */
+  /** The size of the store. */
   readonly bytes?: () => Promise<number>;
   stop(): Promise<void>;
 }
 
-const WAITERS = 10_000;
-const NAMES = 100_000;
+const WAITERS = size(10_000);
+const NAMES = size(100_000);
 const IN_FLIGHT = 500;
 const TTL_MS = 30_000;
-const WATCHED_MS = 20_000;
-const STARTS = 15;
+/** One renewal interval, so that every lock is renewed once. */
+const WATCHED_MS = size(TTL_MS / 3);
+const STARTS = rounds(15);
 const MAIN = join(import.meta.dirname, "../dist/cli/main.cjs");
 
 setFlagsFromString("--expose-gc");
@@ -80,13 +80,14 @@ const STORES: Readonly<Record<string, () => Promise<Store>>> = {
 
 /** Ten thousand waiters on one name in one process: what each costs, and how fast they are served. */
 async function crowd(engine: string, { url, bytes }: Store): Promise<Cost[]> {
+  const { connect } = await loadBuilt(CURRENT);
   const locks = await connect(url);
   const holder = await locks.acquire("crowd");
   const [kept, from] = [await bytes?.(), performance.now()];
   let inside = 0;
   const waiting = Array.from({ length: WAITERS }, async () => {
     const lock = await locks.acquire("crowd");
-    if (++inside > 1) throw new Error(`${engine}: two are inside at once`);
+    if (++inside > 1) throw new Error(`${engine}: two holders`);
     inside--;
     await lock.release();
   });
@@ -105,8 +106,9 @@ async function crowd(engine: string, { url, bytes }: Store): Promise<Cost[]> {
   return costs;
 }
 
-/** A hundred thousand names held by one process, over two renewals. */
+/** A hundred thousand names held by one process. */
 async function manyNames(engine: string, { url }: Store): Promise<Cost[]> {
+  const { connect } = await loadBuilt(CURRENT);
   const locks = await connect(url, { ttlMs: TTL_MS });
   const heap = heapBytes();
   const from = performance.now();
@@ -161,7 +163,7 @@ function commandLine(): Cost[] {
   ];
 }
 
-/** All of one engine, in this process. */
+/** Measures one engine in this process. */
 async function costsOf(engine: string): Promise<Cost[]> {
   const store = await STORES[engine]?.();
   if (store === undefined) throw new Error(`no such engine: ${engine}; there are ${Object.keys(STORES).join(", ")}`);
@@ -172,15 +174,14 @@ async function costsOf(engine: string): Promise<Cost[]> {
   }
 }
 
-export async function costs(progress: (text: string) => void): Promise<readonly Cost[]> {
-  progress("holdfast run");
+export async function costs(): Promise<Table> {
   const found = commandLine();
   for (const engine of Object.keys(STORES)) {
-    progress(`${engine}: ${WAITERS} waiters, ${NAMES} names`);
     const { stdout } = await promisify(execFile)(process.execPath, [fileURLToPath(import.meta.url), engine]);
     found.push(...(JSON.parse(stdout) as Cost[]));
   }
-  return found;
+  const rows = found.map(({ engine, what, value, unit }) => [`${engine}: ${what}`, `${rounded(value)} ${unit}`]);
+  return [["Measurement", "Result"], ...rows];
 }
 
 if (process.argv[1] !== undefined && import.meta.url === pathToFileURL(process.argv[1]).href) {

@@ -1,44 +1,35 @@
-/** A table with one column per engine. The previous release runs on a store of its own, in turns with this one. */
-import { interleave, rounded, type Table } from "./harness.ts";
-import { PREVIOUS } from "./libraries/index.ts";
+/** A table with one column per engine, for this release only. */
+import { rounded, type Table } from "./harness.ts";
 import { nodeCommand, type Program, startProgram } from "./program.ts";
 import { startStore, type Store } from "./store.ts";
 
-const ENGINES = ["sqlite", "redis", "redlock", "postgres", "mysql", "zookeeper"];
+/** The slowest come first, so that the lanes finish together. */
+const ENGINES = ["postgres", "redis", "mysql", "redlock", "zookeeper", "sqlite"];
 const LATENCY_MS = 20;
 
 export interface Side {
   /** Runs scale-program.ts. */
   readonly program: Program;
   readonly store: Store;
-  readonly isPrevious: boolean;
 }
 
 export type Row = readonly [title: string, engines: RegExp, measure: (side: Side) => Promise<number>];
 
-export async function engineTable(rows: readonly Row[], withPrevious: boolean): Promise<Table> {
-  const releases = withPrevious ? ["", PREVIOUS] : [""];
-  const table = rows.flatMap(([title]) => releases.map((release) => [release || title]));
-  for (const engine of ENGINES) {
-    const sides = await Promise.all(
-      releases.map(async (release) => ({
-        store: await startStore(engine, LATENCY_MS),
-        program: startProgram(nodeCommand("scale-program.ts", release)),
-        isPrevious: release === PREVIOUS,
-      })),
-    );
-    const cells: number[] = [];
-    for (const [, engines, measure] of rows) {
-      cells.push(
-        ...(await interleave(sides, 1, async (side) => (engines.test(engine) ? await measure(side) : NaN))).flat(),
-      );
-    }
-    console.error(`${engine}: ${cells.map(rounded).join(" | ")}`);
-    for (const [index, cell] of cells.entries()) table[index]?.push(rounded(cell));
-    for (const { program, store } of sides) {
+/** Measures `lanes` engines at a time. */
+export async function engineTable(rows: readonly Row[], lanes: number): Promise<Table> {
+  const table = rows.map(([title]) => [title, ...ENGINES.map(() => "")]);
+  const queue = ENGINES.entries();
+  const work = async (): Promise<void> => {
+    for (const [column, engine] of queue) {
+      const store = await startStore(engine, { isTimed: false, delayMs: LATENCY_MS });
+      const program = startProgram(nodeCommand("scale-program.ts"));
+      for (const [index, [, engines, measure]] of rows.entries()) {
+        if (engines.test(engine)) table[index]?.splice(column + 1, 1, rounded(await measure({ program, store })));
+      }
       program.stop();
       await store.stop();
     }
-  }
+  };
+  await Promise.all(Array.from({ length: lanes }, work));
   return [["Measurement", ...ENGINES], ...table];
 }

@@ -53,7 +53,7 @@ export function ratio(values: readonly number[], bases: readonly number[]): stri
 
 export function machine(): Record<string, string> {
   const hardware = `${cpus().length} × ${cpus()[0]?.model ?? "unknown"}, ${Math.round(totalmem() / 2 ** 30)} GiB`;
-  return { machine: `${hardware}, ${process.platform} ${process.arch}, Node ${process.version}` };
+  return { Machine: `${hardware}, ${process.platform} ${process.arch}, Node ${process.version}` };
 }
 
 /** Starts a stopwatch whose reading includes the share of CPU time that the hypervisor withheld. That share distorts latencies. */

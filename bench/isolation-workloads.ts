@@ -3,21 +3,22 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createConnection } from "mysql2/promise";
 import { Client } from "pg";
 import type { LockManager } from "../src/index.ts";
+import { size } from "./effort.ts";
 import type { Run, Workload } from "./workload.ts";
 
 const TTL_MS = 3_000;
 const HOLDERS = 4;
-const BUSY_NAMES = 300;
-const LOCKS_PER_SAMPLE = 750;
+const BUSY_NAMES = size(300);
+const LOCKS_PER_SAMPLE = size(750);
 const READERS = 16;
 
-/** Returns how many locks with a short lease are lost within three leases of calling `disturb`. */
+/** Returns how many locks with a short lease are lost within two leases of calling `disturb`. */
 async function lostLocks(locks: LockManager, name: string, disturb: () => unknown): Promise<number> {
   const holders = await Promise.all(
     Array.from({ length: HOLDERS }, (_, n) => locks.acquire(`${name}:healthy:${n}`, { ttlMs: TTL_MS })),
   );
   await disturb();
-  await sleep(3 * TTL_MS);
+  await sleep(size(2 * TTL_MS));
   return holders.filter((lock) => !lock.isHeld()).length;
 }
 

@@ -3,26 +3,24 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
-import { buildRelease, PREVIOUS_RELEASE } from "../scripts/releases.ts";
 import { killAtExit } from "../servers/exit-cleanup.ts";
+import { size } from "./effort.ts";
 import type { Row, Side } from "./engine-table.ts";
 import type { Result } from "./scale-program.ts";
 
-const UNRELATED_KEYS = 1_000_000;
-const WATCH_MS = 60_000;
+const UNRELATED_KEYS = size(1_000_000);
+const WATCH_MS = size(30_000);
 
 function workload(name: string, count: number, url: "url" | "distantUrl" = "url"): (side: Side) => Promise<number> {
-  return async ({ program, store }) => (await program.ask<Result>(name, store[url], count)).value;
+  return async ({ program, store }) => (await program.ask<Result>(name, store[url], size(count))).value;
 }
 
 /** The share of one core that Redis uses, in percent. */
-async function watchLoad({ store, isPrevious }: Side): Promise<number> {
+async function watchLoad({ store }: Side): Promise<number> {
   const redis = new Redis(store.url);
   await redis.eval("for n = 1, ARGV[1] do redis.call('SET', 'cache:' .. n, '') end", 0, UNRELATED_KEYS);
   redis.disconnect();
-  const main = isPrevious
-    ? join(await buildRelease(PREVIOUS_RELEASE), "dist/cli/main.cjs")
-    : join(import.meta.dirname, "../src/cli/main.ts");
+  const main = join(import.meta.dirname, "../dist/cli/main.cjs");
   const env = { ...process.env, TERM: "xterm", NODE: process.execPath, MAIN: main, HOLDFAST_URL: store.url };
   const beforeMs = store.cpuMs();
   // script(1) provides the terminal that --watch requires.
@@ -36,7 +34,7 @@ async function watchLoad({ store, isPrevious }: Side): Promise<number> {
 }
 
 export const ISOLATION: readonly Row[] = [
-  // First, because the previous release deadlocked here only while its tables were new.
+  // First, because the query plans of new tables are the most prone to deadlocks.
   ["Deadlocks in 300 rounds of readers releasing out of order", /^postgres/, workload("deadlocks", 300)],
   ["Locks lost, of 4, in a burst of 3,000 waiters on other names", /./, workload("burst", 3_000, "distantUrl")],
   ["Locks lost, of 4, while another name's row is locked", /^(postgres|mysql)/, workload("blockedRow", 1)],

@@ -1,67 +1,86 @@
 /**
- * `npm run bench -- [ENGINE… | scale | isolation | costs] [--previous] [--rounds N] [--uncontended-only]`
+ * `npm run bench -- [SECTION…] [--effort FACTOR] [--smoke] [--pages-only]`
  *
- * Prints the results and rewrites their section of docs/benchmarks.md. `--previous` adds the previous release to the run; its
- * figures are printed but not published. `--uncontended-only` publishes nothing.
+ * Builds the package and measures the sections, by default all of them. After each one it saves the result in bench/results and
+ * regenerates docs/benchmarks.md and the README's figures. A section that fails keeps its earlier result, and the others still run.
  */
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { buildRelease, PREVIOUS_RELEASE } from "../scripts/releases.ts";
-import { contended } from "./contended.ts";
-import { costs } from "./costs.ts";
-import { engineTable } from "./engine-table.ts";
-import { rounded, startRun, type Table } from "./harness.ts";
-import { ISOLATION } from "./isolation.ts";
-import { LIBRARIES, PREVIOUS } from "./libraries/index.ts";
-import { markdown, publish } from "./page.ts";
-import { SCALE } from "./scale.ts";
-import { startStore } from "./store.ts";
-import { uncontended } from "./uncontended.ts";
+import { temporaryDirectory } from "../servers/exit-cleanup.ts";
+import { renderPages, ROOT, sectionText } from "./page.ts";
+import { readResults, RESULTS_DIRECTORY, SECTIONS } from "./results.ts";
+
+/** A section that takes this many times as long as expected has hung. */
+const TIMEOUT_FACTOR = 2.5;
+const MIN_TIMEOUT_MS = 90_000;
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    rounds: { type: "string", default: "25" },
-    previous: { type: "boolean", default: false },
-    "uncontended-only": { type: "boolean", default: false },
+    effort: { type: "string", default: "1" },
+    smoke: { type: "boolean", default: false },
+    "pages-only": { type: "boolean", default: false },
   },
 });
-
-const known = [...Object.keys(LIBRARIES), "scale", "isolation", "costs"];
-if (!positionals.every((name) => known.includes(name)) || !(Number(values.rounds) >= 1)) {
-  console.error(`usage: npm run bench -- [${known.join("|")}]... [--previous] [--rounds N] [--uncontended-only]`);
+const known = Object.keys(SECTIONS);
+const effort = Number(values.effort);
+if (!positionals.every((name) => known.includes(name)) || !(effort > 0 && effort <= 100)) {
+  console.error(`usage: npm run bench -- [${known.join("|")}]... [--effort FACTOR] [--smoke] [--pages-only]`);
   process.exit(64);
 }
-process.env["NODE_COMPILE_CACHE"] ??= join(import.meta.dirname, "../node_modules/.cache/compile");
-if (values.previous) await buildRelease(PREVIOUS_RELEASE);
+const directory = values.smoke ? (await temporaryDirectory("bench-results")).path : RESULTS_DIRECTORY;
 
-async function* measure(name: string): AsyncGenerator<Table> {
-  if (name === "scale") yield await engineTable(SCALE, values.previous);
-  else if (name === "isolation") yield await engineTable(ISOLATION, values.previous);
-  else if (name === "costs") {
-    const rows = (await costs(console.error)).map(({ engine, what, value, unit }) => [
-      `${engine}: ${what}`,
-      `${rounded(value)} ${unit}`,
-    ]);
-    yield [["Measurement", "Result"], ...rows];
-  } else {
-    const libraries = (LIBRARIES[name] ?? []).filter((library) => values.previous || library.name !== PREVIOUS);
-    const store = await startStore(name, 1);
-    yield await uncontended(name, libraries, store, Number(values.rounds));
-    if (name !== "memory" && !values["uncontended-only"]) yield* await contended(name, libraries, store);
-    await store.stop();
-  }
+async function publish(): Promise<void> {
+  const pages = await renderPages(directory);
+  if (!values.smoke) for (const [page, text] of pages) writeFileSync(join(ROOT, page), text);
 }
 
-for (const name of positionals.length > 0 ? positionals : known) {
-  const readRun = startRun();
-  const tables: Table[] = [];
-  for await (const table of measure(name)) {
-    console.log(`${markdown(table)}\n`);
-    tables.push(table.filter(([title]) => !title?.includes(PREVIOUS)));
-  }
-  const note = readRun();
-  console.log(`${name}: ${note}\n`);
-  if (!values["uncontended-only"])
-    await publish(name, tables, values.previous ? `${note.slice(0, -1)}, including the previous release.` : note);
+/** Resolves to whether the section succeeded. */
+async function measure(section: string): Promise<boolean> {
+  const child = spawn(
+    process.execPath,
+    ["--no-warnings", join(import.meta.dirname, "section-program.ts"), section, directory],
+    {
+      stdio: "inherit",
+      timeout: Math.ceil(
+        Math.max(MIN_TIMEOUT_MS, (SECTIONS[section] ?? 0) * 1_000 * Math.max(1, effort) * TIMEOUT_FACTOR),
+      ),
+      env: {
+        NODE_COMPILE_CACHE: join(ROOT, "node_modules/.cache/compile"),
+        ...process.env,
+        HOLDFAST_BENCH_EFFORT: String(effort),
+        HOLDFAST_BENCH_SMOKE: values.smoke ? "1" : "0",
+      },
+    },
+  );
+  // SIGTERM lets the section stop its servers.
+  const stop = (): boolean => child.kill();
+  process.on("exit", stop);
+  const [status] = (await once(child, "exit")) as [number | null];
+  process.off("exit", stop);
+  if (status !== 0) return false;
+  console.log(`${sectionText(readResults(directory).get(section))}\n`);
+  await publish();
+  return true;
 }
+
+await publish();
+if (values["pages-only"]) process.exit(0);
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
+if (process.env["HOLDFAST_BUILT"] !== "1")
+  execFileSync(process.execPath, ["scripts/build.ts"], { cwd: ROOT, stdio: "inherit" });
+await buildRelease(PREVIOUS_RELEASE);
+
+const failed: string[] = [];
+for (const section of positionals.length > 0 ? positionals : known) {
+  console.log(`## ${section}\n`);
+  if (await measure(section)) continue;
+  console.error(`${section} failed or timed out\n`);
+  failed.push(section);
+}
+if (failed.length > 0) console.error(`Run again: npm run bench -- ${failed.join(" ")}`);
+process.exitCode = failed.length > 0 ? 1 : 0;

@@ -3,7 +3,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HeldLock, LockManager } from "../src/index.ts";
 import { ISOLATION_WORKLOADS } from "./isolation-workloads.ts";
-import { loadHoldfast, PREVIOUS } from "./libraries/index.ts";
+import { CURRENT, loadBuilt } from "./libraries/holdfast.ts";
 import type { Run, Workload } from "./workload.ts";
 
 export interface Result {
@@ -12,7 +12,7 @@ export interface Result {
   readonly value: number;
 }
 
-const { connect } = await loadHoldfast(process.argv[2] === PREVIOUS);
+const { connect } = await loadBuilt(CURRENT);
 const heapBytes = (): number => (globalThis.gc?.(), process.memoryUsage().heapUsed);
 /** A fixed permutation, because the factor is a prime. */
 const shuffled = <T>(items: readonly T[]): T[] => items.map((_, n) => items[(n * 7_919) % items.length] as T);

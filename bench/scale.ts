@@ -1,9 +1,12 @@
 /** How cost grows with ten times the load, and how many round trips bulk operations take. */
+import { rounds, size } from "./effort.ts";
 import type { Row, Side } from "./engine-table.ts";
 import { median } from "./harness.ts";
 import type { Result } from "./scale-program.ts";
 
-const ROUNDS = 3;
+/** More with `--effort`. */
+const GROWTH_ROUNDS = 1;
+const COUNT_RUNS = 3;
 
 /**
  * The median ratio of CPU time at ten times `count` to that at `count`. Each large run is compared with the small runs before and
@@ -16,10 +19,10 @@ async function growth(
   clients: number,
   isServerOnly = false,
 ): Promise<number> {
-  const cpuMs = async (size: number, runs: number): Promise<number> => {
+  const cpuMs = async (load: number, runs: number): Promise<number> => {
     let ms = -store.cpuMs();
     for (let run = 0; run < runs; run++) {
-      const result = await program.ask<Result>(workload, store.url, size, clients);
+      const result = await program.ask<Result>(workload, store.url, size(load), clients);
       if (!isServerOnly) ms += result.cpuMs;
     }
     return (ms + store.cpuMs()) / runs;
@@ -27,7 +30,7 @@ async function growth(
   // A cold small run would flatter the ratio.
   await cpuMs(count, 2);
   const ratios: number[] = [];
-  for (let beforeMs = await cpuMs(count, 2); ratios.length < ROUNDS;) {
+  for (let beforeMs = await cpuMs(count, 2); ratios.length < rounds(GROWTH_ROUNDS);) {
     const largeMs = await cpuMs(10 * count, 1);
     const afterMs = await cpuMs(count, 2);
     ratios.push((2 * largeMs) / (beforeMs + afterMs));
@@ -37,7 +40,12 @@ async function growth(
 }
 
 /** The median number of serial round trips of `workload`. */
-async function roundTrips({ program, store }: Side, workload: string, count: number, runs = ROUNDS): Promise<number> {
+async function roundTrips(
+  { program, store }: Side,
+  workload: string,
+  count: number,
+  runs = COUNT_RUNS,
+): Promise<number> {
   const counts: number[] = [];
   while (counts.length < runs) {
     const before = await store.roundTrips();
@@ -53,19 +61,17 @@ async function setRoundTrips(side: Side): Promise<number> {
 }
 
 async function queryRoundTrips(side: Side, released: number): Promise<number> {
-  const { program, store, isPrevious } = side;
-  // The previous release can take a round trip per released name, which would take an hour.
-  if (isPrevious && released > 0) return NaN;
-  await program.ask("useNames", store.url, released);
+  const { program, store } = side;
+  await program.ask("useNames", store.url, size(released));
   await program.ask("set", store.distantUrl, 1);
   await program.ask("hold", store.url, 200);
-  const trips = await roundTrips(side, "query", 200, released === 0 ? ROUNDS : 1);
+  const trips = await roundTrips(side, "query", 200, released === 0 ? COUNT_RUNS : 1);
   await program.ask("hold", store.url, 0);
   return trips;
 }
 
 async function heapPerWaiter({ program, store }: Side): Promise<number> {
-  return (await program.ask<Result>("heap", store.url, 2_000)).value;
+  return (await program.ask<Result>("heap", store.url, size(2_000))).value;
 }
 
 export const SCALE: readonly Row[] = [
@@ -75,6 +81,6 @@ export const SCALE: readonly Row[] = [
   ["The same with three alternating clients", /^(?!redlock)/, (side) => growth(side, "shared", 100, 3)],
   ["`acquireAll` and release of 20 names, round trips", /^(?!sqlite)/, setRoundTrips],
   ["`query()` of 200 held names, round trips", /^(?!sqlite)/, (side) => queryRoundTrips(side, 0)],
-  ["Server CPU time, 10,000 ÷ 1,000 waiters", /^postgres/, (side) => growth(side, "waiters", 1_000, 1, true)],
-  ["`query()` after 200,000 released names, round trips", /^red/, (side) => queryRoundTrips(side, 200_000)],
+  ["Server CPU time, 5,000 ÷ 500 waiters", /^postgres/, (side) => growth(side, "waiters", 500, 1, true)],
+  ["`query()` after 100,000 released names, round trips", /^red/, (side) => queryRoundTrips(side, 100_000)],
 ];

@@ -1,4 +1,4 @@
-/** The servers of one engine, and their load counters. SQL servers and ZooKeeper commit to disk. */
+/** The servers of one engine, and their load counters. */
 import { globSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
@@ -7,6 +7,7 @@ import { startMariadb } from "../servers/mariadb.ts";
 import { startPostgres } from "../servers/postgres.ts";
 import { startRedis } from "../servers/redis.ts";
 import { startZooKeeper } from "../servers/zookeeper.ts";
+import { calibrate } from "./calibration.ts";
 import { nodeCommand, pin, startProgram } from "./program.ts";
 
 export interface Store {
@@ -17,7 +18,12 @@ export interface Store {
   commands(): Promise<number>;
   /** Serial round trips through `distantUrl` so far. */
   roundTrips(): Promise<number>;
+  /** Adjusts the delay of `distantUrl` to a total of `targetMs`, and resolves to the measured round trip. */
+  calibrate(targetMs: number): Promise<number>;
+  /** The URL of this store behind other relays. */
+  urlThrough(startRelay: (port: number) => Promise<number>): Promise<string>;
   cpuMs(): number;
+  stopOneServer(): Promise<unknown>;
   stop(): Promise<unknown>;
 }
 
@@ -34,17 +40,17 @@ async function redis(): Promise<Started> {
   return { server, url: server.url, commands };
 }
 
-async function postgres(): Promise<Started> {
-  const settings = { shared_buffers: "128MB", max_connections: "300", shared_preload_libraries: "pg_stat_statements" };
-  const server = await startPostgres({ disk: true, settings });
+async function postgres(disk: boolean): Promise<Started> {
+  const settings = { shared_buffers: "128MB", max_connections: "500", shared_preload_libraries: "pg_stat_statements" };
+  const server = await startPostgres({ disk, settings });
   await server.query("CREATE EXTENSION pg_stat_statements");
   const commands = async () =>
     (await server.query("SELECT sum(calls) AS n FROM pg_stat_statements WHERE toplevel"))[0]?.["n"];
   return { server, url: server.url, commands };
 }
 
-async function mysql(): Promise<Started> {
-  const server = await startMariadb({ disk: true, settings: ["innodb-buffer-pool-size=128M", "max-connections=300"] });
+async function mysql(disk: boolean): Promise<Started> {
+  const server = await startMariadb({ disk, settings: ["innodb-buffer-pool-size=128M", "max-connections=500"] });
   const commands = async () => (await server.query("SHOW GLOBAL STATUS LIKE 'Questions'"))[0]?.["Value"];
   return { server, url: server.adminUrl, commands };
 }
@@ -55,7 +61,7 @@ async function zookeeper(): Promise<Started> {
   return { server, url: `zookeeper://${server.address}/holdfast`, commands };
 }
 
-const STARTERS: Record<string, (() => Promise<Started>)[]> = {
+const STARTERS: Record<string, ((disk: boolean) => Promise<Started>)[]> = {
   redis: [redis],
   redlock: [redis, redis, redis, redis, redis],
   postgres: [postgres],
@@ -63,18 +69,26 @@ const STARTERS: Record<string, (() => Promise<Started>)[]> = {
   zookeeper: [zookeeper],
 };
 
-export async function startStore(engine: string, latencyMs: number): Promise<Store> {
-  const started = await Promise.all((STARTERS[engine] ?? []).map((start) => start()));
+export interface StoreOptions {
+  /** For rates: the servers commit to disk and stay on one core. Counts and CPU ratios need neither. */
+  readonly isTimed: boolean;
+  readonly delayMs: number;
+}
+
+export async function startStore(engine: string, { isTimed, delayMs }: StoreOptions): Promise<Store> {
+  const started = await Promise.all((STARTERS[engine] ?? []).map((start) => start(isTimed)));
   let url = started.map((each) => each.url).join() || "memory:";
   if (engine === "redlock") url = `redlock:${url}?bootstrap=true`;
   if (engine === "sqlite") url = `sqlite:${(await temporaryDirectory("bench")).path}/locks.db`;
   const relay = startProgram(nodeCommand("latency-program.ts"));
-  pin(relay.pid, "server");
-  let distantUrl = url;
-  for (const { server } of started) {
-    pin(server.pid, "server");
-    distantUrl = distantUrl.replace(`:${server.port}`, `:${await relay.ask<number>(server.port, latencyMs)}`);
-  }
+  if (isTimed) for (const { pid } of [relay, ...started.map(({ server }) => server)]) pin(pid, "server");
+  await relay.ask("delay", delayMs);
+  const urlThrough = async (startRelay: (port: number) => Promise<number>): Promise<string> => {
+    const ports = new Map<string, number>();
+    for (const { server } of started) ports.set(String(server.port), await startRelay(server.port));
+    return url.replaceAll(/(?<=127\.0\.0\.1:)\d+/g, (port) => String(ports.get(port)));
+  };
+  const distantUrl = await urlThrough((port) => relay.ask<number>("relay", port));
   let readings = 0;
   const threadCpuMs = new Map<string, number>();
   return {
@@ -86,6 +100,9 @@ export async function startStore(engine: string, latencyMs: number): Promise<Sto
       return counts.reduce((sum: number, count) => sum + Number(count) - readings, 0);
     },
     roundTrips: () => relay.ask<number>("count"),
+    calibrate: (targetMs) => calibrate(relay, targetMs),
+    urlThrough,
+    stopOneServer: async () => await started.shift()?.server.stop(),
     cpuMs() {
       for (const { server } of started) readCpu(String(server.pid), threadCpuMs);
       return [...threadCpuMs.values()].reduce((sum, ms) => sum + ms, 0);

@@ -1,7 +1,8 @@
-/** Which servers and libraries a run has measured. */
+/** The versions of the servers and libraries that a run measured. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { PREVIOUS_RELEASE } from "../scripts/releases.ts";
 
 /** Debian's packages that the servers and the peers in other languages come from. */
 const PACKAGES = [
@@ -12,22 +13,23 @@ const PACKAGES = [
   "libcurator-recipes-java",
   "python3-kazoo",
 ];
-/** The clients that the engines go through. */
+/** The drivers that the engines and the peers use. */
 const CLIENTS = ["ioredis", "pg", "mysql2"];
 
 interface Manifest {
+  readonly version: string;
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
 }
 
-/** For people: what, and which. */
 export function versions(): Record<string, string> {
-  const own = manifest("../package.json").devDependencies ?? {};
+  const { version, devDependencies: own = {} } = manifest("../package.json");
   const peers = Object.entries(manifest("package.json").dependencies ?? {});
   return {
-    servers: PACKAGES.map((name) => `${name} ${debianVersion(name)}`).join(", "),
-    clients: CLIENTS.map((name) => `${name} ${own[name] ?? "unknown"}`).join(", "),
-    peers: peers
+    Holdfast: `${version}, compared with commit ${PREVIOUS_RELEASE}`,
+    Servers: PACKAGES.map((name) => `${name} ${debianVersion(name)}`).join(", "),
+    Drivers: CLIENTS.map((name) => `${name} ${own[name] ?? "unknown"}`).join(", "),
+    Peers: peers
       .map(([name, version]) => (version.startsWith("npm:") ? version.slice(4) : `${name}@${version}`))
       .join(", "),
   };

@@ -8,7 +8,6 @@ export interface Run {
   /** Unique to the run. */
   readonly name: string;
   readonly url: string;
-  /** From the release under test. */
   readonly connect: typeof connect;
 }
 

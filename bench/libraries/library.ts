@@ -1,14 +1,29 @@
 /** The common interface of everything that the benchmark compares. */
-export type Lock = (name: string) => Promise<() => Promise<unknown>>;
+
+/** Runs `work` under the lock `name`. Retries are unlimited. */
+export type Lock = (name: string, work: () => unknown) => Promise<unknown>;
+
+export interface Settings {
+  /** The polling interval. Default: the library's own. */
+  readonly pollMs?: number;
+  /** Enables ioredis's `enableAutoPipelining`. */
+  readonly pipelines?: boolean;
+  /** Holdfast uses `request()` with `signal` and `waitMs`, and a peer keeps its lease renewed. */
+  readonly renews?: boolean;
+  /** Only for Holdfast. Default: `TTL_MS`. */
+  readonly ttlMs?: number;
+}
 
 export interface Library {
   readonly name: string;
   /** A baseline is the fewest commands that resemble a lock; it cannot wait. A reference has no lease and no token. */
-  readonly kind: "holdfast" | "variant" | "peer" | "baseline" | "reference";
-  /** Whether waiters poll at an interval that `pollMs` sets. */
+  readonly kind: "holdfast" | "previous" | "variant" | "peer" | "baseline" | "reference";
+  /** Whether `pollMs` applies. */
   readonly polls?: boolean;
-  /** Runs in the client process. Without `pollMs` the default interval applies. Retries are always unlimited. */
-  readonly open?: (url: string, pollMs: number | undefined) => Promise<Lock>;
+  /** Whether `pipelines` applies. */
+  readonly usesIoredis?: boolean;
+  /** Runs in the client process. */
+  readonly open?: (url: string, settings: Settings) => Promise<Lock>;
   /** For a library in another language: the command of a program that speaks the protocol of client-program.ts. */
   readonly command?: () => Promise<string[]>;
 }
@@ -21,6 +36,13 @@ export function load<T>(name: string): Promise<T> {
   return import(name) as Promise<T>;
 }
 
+/** The renewal that an application adds to a library without one. */
+export async function renewing(renew: () => Promise<unknown>, work: () => unknown): Promise<void> {
+  const timer = setInterval(() => void renew(), TTL_MS / 3);
+  await work();
+  clearInterval(timer);
+}
+
 /** On MySQL, verrou's polls deadlock with each other and it passes the error to its caller. */
 function retryDeadlocks<T>(work: () => Promise<T>): Promise<T> {
   return work().catch((error: { code?: string }) =>
@@ -28,18 +50,23 @@ function retryDeadlocks<T>(work: () => Promise<T>): Promise<T> {
   );
 }
 
-export async function verrou(driver: string, options: object, delay: number | undefined): Promise<Lock> {
+export async function verrou(driver: string, options: object, { pollMs, renews }: Settings): Promise<Lock> {
   interface Factory {
-    createLock(name: string, ttl: number): { acquire(options: object): Promise<boolean>; release(): Promise<void> };
+    createLock(
+      name: string,
+      ttl: number,
+    ): { acquire(options: object): Promise<boolean>; extend(): Promise<void>; release(): Promise<void> };
   }
   const { Verrou } = await load<{ Verrou: new (config: object) => Factory }>("@verrou/core");
   const stores = await load<Record<string, (options: object) => object>>(`@verrou/core/drivers/${driver}`);
   const locks = new Verrou({ default: "main", stores: { main: { driver: stores[`${driver}Store`]?.(options) } } });
-  return async (name) => {
+  // verrou ignores retry settings on the store; only acquire() takes them.
+  const retry = { retry: pollMs === undefined ? {} : { delay: pollMs } };
+  const attempt = driver === "redis" ? <T>(call: () => Promise<T>) => call() : retryDeadlocks;
+  return async (name, work) => {
     const lock = locks.createLock(name, TTL_MS);
-    // verrou ignores retry settings on the store; only acquire() takes them.
-    const options = { retry: delay === undefined ? {} : { delay } };
-    if (!(await retryDeadlocks(() => lock.acquire(options)))) throw new Error("verrou gave up");
-    return () => retryDeadlocks(() => lock.release());
+    if (!(await attempt(() => lock.acquire(retry)))) throw new Error("verrou gave up");
+    await (renews ? renewing(() => lock.extend(), work) : work());
+    await attempt(() => lock.release());
   };
 }

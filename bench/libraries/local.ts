@@ -1,5 +1,5 @@
 /** Libraries that need no server. */
-import { type Library, type Lock, UNLIMITED } from "./library.ts";
+import { type Library, type Lock, type Settings, UNLIMITED } from "./library.ts";
 
 async function baseline(url: string): Promise<Lock> {
   const database = new (await import("node:sqlite")).DatabaseSync(`${url.slice("sqlite:".length)}.baseline`);
@@ -8,24 +8,30 @@ async function baseline(url: string): Promise<Lock> {
   );
   const add = database.prepare("INSERT INTO lock VALUES (?)");
   const remove = database.prepare("DELETE FROM lock WHERE name = ?");
-  return async (name) => {
+  return async (name, work) => {
     add.run(name);
-    return async () => remove.run(name);
+    await work();
+    remove.run(name);
   };
 }
 
-async function properLockfile(url: string, pollMs = 1_000): Promise<Lock> {
+async function properLockfile(url: string, { pollMs = 1_000 }: Settings): Promise<Lock> {
   const { default: lockfile } = await import("proper-lockfile");
   const retries = { forever: true, factor: 1, minTimeout: pollMs, maxTimeout: UNLIMITED, randomize: true };
-  return (name) => lockfile.lock(`${url.slice("sqlite:".length)}.${name}`, { retries, realpath: false });
+  return async (name, work) => {
+    const release = await lockfile.lock(`${url.slice("sqlite:".length)}.${name}`, { retries, realpath: false });
+    await work();
+    await release();
+  };
 }
 
 async function asyncMutex(): Promise<Lock> {
   const { Mutex } = await import("async-mutex");
   const mutexes: Record<string, InstanceType<typeof Mutex>> = {};
-  return async (name) => {
+  return async (name, work) => {
     const release = await (mutexes[name] ??= new Mutex()).acquire();
-    return async () => release();
+    await work();
+    release();
   };
 }
 

@@ -1,141 +1,158 @@
 /** Libraries for one Redis server or a Redlock quorum. All use ioredis where they can. */
-import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Redis } from "ioredis";
-import { type Library, load, type Lock, TTL_MS, UNLIMITED, verrou } from "./library.ts";
+import { type Library, load, type Lock, renewing, type Settings, TTL_MS, UNLIMITED, verrou } from "./library.ts";
 
 const RELEASE = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 
-async function clientsOf(url: string): Promise<[Redis, ...Redis[]]> {
+/** Without an offline queue, so that a peer does not wait for a node that is down. */
+export async function clientsOf(url: string, { pipelines = false }: Settings): Promise<[Redis, ...Redis[]]> {
   const { Redis } = await import("ioredis");
-  return url
+  const options = { enableAutoPipelining: pipelines, enableOfflineQueue: false, lazyConnect: true };
+  const clients = url
     .replaceAll(/^redlock:|\?.*/g, "")
     .split(",")
-    .map((each) => new Redis(each)) as [Redis, ...Redis[]];
+    .map((each) => new Redis(each, options).on("error", () => {}));
+  await Promise.all(clients.map((client) => client.connect()));
+  return clients as [Redis, ...Redis[]];
 }
 
 function majority(replies: readonly Promise<unknown>[]): Promise<void> {
   return new Promise((resolve, reject) => {
-    let count = 0;
-    for (const reply of replies) reply.then(() => (++count > replies.length / 2 ? resolve() : undefined), reject);
+    let [successes, failures] = [0, 0];
+    for (const reply of replies) {
+      reply.then(
+        () => ++successes > replies.length / 2 && resolve(),
+        (error: unknown) => ++failures >= replies.length / 2 && reject(error),
+      );
+    }
   });
 }
 
-/** Holdfast's two commands without the library: the rate that a client without any overhead would reach. */
-async function scriptsAlone(url: string): Promise<Lock> {
-  const { loadScripts } = await import("../../src/engines/redis/scripts.ts");
-  const { ArgumentEncoder } = await import("../../src/engines/redis/arguments.ts");
-  const [redis] = await clientsOf(url);
-  const { request, release } = loadScripts({ rememberMs: TTL_MS, cluster: false });
-  await Promise.all([request, release].map(({ source }) => redis.script("LOAD", source)));
-  const encoder = new ArgumentEncoder({ channel: "holdfast:wakeup:benchmark" }, TTL_MS);
-  const client = { clientId: randomUUID(), host: "host", pid: process.pid };
-  const lease = { ttlMs: TTL_MS, pendingTtlMs: TTL_MS, minHoldMs: 0 };
-  const terms = encoder.request({
-    name: "",
-    requestId: "",
-    mode: "exclusive",
-    limit: 1,
-    wait: false,
-    steal: false,
-    client,
-    ...lease,
-  });
-  return async (name) => {
-    const id = randomUUID();
-    if (!(Number(await redis.evalsha(request.sha, 1, name, id + terms)) > 0))
-      throw new Error("the lock was not granted");
-    return () => redis.evalsha(release.sha, 1, name, encoder.release(id, "1"));
-  };
-}
-
-async function baseline(url: string): Promise<Lock> {
-  const clients = await clientsOf(url);
+async function baseline(url: string, settings: Settings): Promise<Lock> {
+  const clients = await clientsOf(url, settings);
   const [sha] = await Promise.all(clients.map((client) => client.script("LOAD", RELEASE)));
-  return async (name) => {
+  return async (name, work) => {
     await majority(clients.map((client) => client.set(name, "owner", "PX", TTL_MS, "NX")));
-    return () => majority(clients.map((client) => client.evalsha(String(sha), 1, name, "owner")));
+    await work();
+    await majority(clients.map((client) => client.evalsha(String(sha), 1, name, "owner")));
   };
 }
 
-async function redlock(version: 4 | 5, url: string, retryDelay: number | undefined): Promise<Lock> {
-  interface Redlock {
-    acquire(names: string[], ttlMs: number): Promise<Record<"unlock" | "release", () => Promise<unknown>>>;
-  }
-  const { default: Redlock } = await load<{ default: new (clients: Redis[], options: object) => Redlock }>(
-    `redlock${version}`,
-  );
-  const clients = await clientsOf(url);
-  // Version 5 keeps its votes between retries, so a split vote blocks all clients for a lease. A failed call releases them.
-  const retriesOutside = version === 5 && clients.length > 1;
-  const locks = new Redlock(clients, {
-    ...(retriesOutside ? retryDelay && { retryCount: 0 } : { retryCount: -1 }),
-    ...(retryDelay && { retryDelay, retryJitter: retryDelay }),
-  });
-  const retrying = (name: string): ReturnType<Redlock["acquire"]> =>
-    locks.acquire([name], TTL_MS).catch(() => sleep(2 * Math.random() * (retryDelay ?? 0)).then(() => retrying(name)));
-  return async (name) => {
-    const held = await (retriesOutside ? retrying(name) : locks.acquire([name], TTL_MS));
-    return () => (version === 4 ? held.unlock() : held.release());
+interface Redlock {
+  acquire(
+    names: string[],
+    ttlMs: number,
+  ): Promise<Record<"unlock" | "release" | "extend", (ttlMs?: number) => Promise<unknown>>>;
+  using(names: string[], ttlMs: number, work: () => unknown): Promise<unknown>;
+}
+
+async function createRedlock(version: 4 | 5, clients: Redis[], options: object): Promise<Redlock> {
+  const module = await load<{ default: new (clients: Redis[], options: object) => Redlock }>(`redlock${version}`);
+  return new module.default(clients, options);
+}
+
+function retryOptions({ pollMs }: Settings): object {
+  return pollMs === undefined ? {} : { retryDelay: pollMs, retryJitter: pollMs };
+}
+
+async function redlock4(url: string, settings: Settings): Promise<Lock> {
+  const locks = await createRedlock(4, await clientsOf(url, settings), { retryCount: -1, ...retryOptions(settings) });
+  return async (name, work) => {
+    const held = await locks.acquire([name], TTL_MS);
+    await (settings.renews ? renewing(() => held.extend(TTL_MS), work) : work());
+    await held.unlock();
   };
 }
 
-async function redlockUniversal(url: string, retryDelay: number | undefined): Promise<Lock> {
+async function redlock5(url: string, settings: Settings): Promise<Lock> {
+  const clients = await clientsOf(url, settings);
+  // It keeps its votes between retries, so a split vote blocks all clients for a lease. A failed call releases them.
+  const retriesOutside = clients.length > 1;
+  const locks = await createRedlock(5, clients, { retryCount: retriesOutside ? 0 : -1, ...retryOptions(settings) });
+  const attempt: Lock = settings.renews
+    ? (name, work) => locks.using([name], TTL_MS, work)
+    : async (name, work) => {
+        const held = await locks.acquire([name], TTL_MS);
+        await work();
+        await held.release();
+      };
+  const retrying: Lock = (name, work) => {
+    let hasRun = false;
+    return attempt(name, () => ((hasRun = true), work())).catch(async () => {
+      // The release of a lock that won only a bare majority can fail after the work is done.
+      if (hasRun) return;
+      await sleep(2 * Math.random() * (settings.pollMs ?? 200));
+      await retrying(name, work);
+    });
+  };
+  return retriesOutside ? retrying : attempt;
+}
+
+async function redlockUniversal(url: string, settings: Settings): Promise<Lock> {
   const { createLock, createRedlock, IoredisAdapter } = await import("redlock-universal");
-  const [first, ...others] = await clientsOf(url);
+  const [first, ...others] = await clientsOf(url, settings);
   const adapter = new IoredisAdapter(first);
   const adapters = [adapter, ...others.map((client) => new IoredisAdapter(client))];
-  const options = { ttl: TTL_MS, retryAttempts: UNLIMITED, ...(retryDelay && { retryDelay }) };
-  return async (key) => {
+  const options = { ttl: TTL_MS, retryAttempts: UNLIMITED, ...(settings.pollMs && { retryDelay: settings.pollMs }) };
+  return async (key, work) => {
     const lock =
       others.length === 0 ? createLock({ adapter, key, ...options }) : createRedlock({ adapters, key, ...options });
+    if (settings.renews) return await lock.using(async () => await work());
     const handle = await lock.acquire();
-    return () => lock.release(handle);
+    await work();
+    return await lock.release(handle);
   };
 }
 
-async function redisSemaphore(url: string, retryInterval: number | undefined): Promise<Lock> {
+async function redisSemaphore(url: string, settings: Settings): Promise<Lock> {
   const { Mutex, RedlockMutex } = await import("redis-semaphore");
-  const clients = await clientsOf(url);
+  const clients = await clientsOf(url, settings);
   const options = {
     lockTimeout: TTL_MS,
     acquireTimeout: UNLIMITED,
-    refreshInterval: 0,
-    ...(retryInterval && { retryInterval }),
+    ...(!settings.renews && { refreshInterval: 0 }),
+    ...(settings.pollMs && { retryInterval: settings.pollMs }),
   };
-  return async (name) => {
+  return async (name, work) => {
     const mutex =
       clients.length === 1 ? new Mutex(clients[0], name, options) : new RedlockMutex(clients, name, options);
     await mutex.acquire();
-    return () => mutex.release();
+    await work();
+    await mutex.release();
   };
 }
 
-async function simpleRedisMutex(url: string): Promise<Lock> {
+async function simpleRedisMutex(url: string, { renews }: Settings): Promise<Lock> {
+  type Release = (() => Promise<void>) & { refreshTimeout(): Promise<void> };
   const { createClient } = await load<{ createClient: (options: object) => { connect(): Promise<object> } }>("redis");
-  const { lock } = await load<{ lock: (client: object, name: string, options: object) => ReturnType<Lock> }>(
+  const { lock } = await load<{ lock: (client: object, name: string, options: object) => Promise<Release> }>(
     "simple-redis-mutex",
   );
   const client = await createClient({ url }).connect();
-  return (name) => lock(client, name, { timeout: TTL_MS });
+  return async (name, work) => {
+    const release = await lock(client, name, { timeout: TTL_MS });
+    await (renews ? renewing(() => release.refreshTimeout(), work) : work());
+    await release();
+  };
 }
 
+const POLLING_PEER = { kind: "peer", polls: true, usesIoredis: true } as const;
+
 export const REDLOCK: readonly Library[] = [
-  { name: "SET NX, compare and delete", kind: "baseline", open: baseline },
-  { name: "redlock 4", kind: "peer", polls: true, open: (url, pollMs) => redlock(4, url, pollMs) },
-  { name: "redlock 5", kind: "peer", polls: true, open: (url, pollMs) => redlock(5, url, pollMs) },
-  { name: "redlock-universal", kind: "peer", polls: true, open: redlockUniversal },
-  { name: "redis-semaphore", kind: "peer", polls: true, open: redisSemaphore },
+  { name: "SET NX, compare and delete", kind: "baseline", usesIoredis: true, open: baseline },
+  { name: "redlock 4", ...POLLING_PEER, open: redlock4 },
+  { name: "redlock 5", ...POLLING_PEER, open: redlock5 },
+  { name: "redlock-universal", ...POLLING_PEER, open: redlockUniversal },
+  { name: "redis-semaphore", ...POLLING_PEER, open: redisSemaphore },
 ];
 
 export const REDIS: readonly Library[] = [
-  { name: "Holdfast's scripts alone", kind: "baseline", open: scriptsAlone },
   ...REDLOCK,
   {
     name: "verrou",
-    kind: "peer",
-    polls: true,
-    open: async (url, pollMs) => await verrou("redis", { connection: (await clientsOf(url))[0] }, pollMs),
+    ...POLLING_PEER,
+    open: async (url, settings) => await verrou("redis", { connection: (await clientsOf(url, settings))[0] }, settings),
   },
   { name: "simple-redis-mutex", kind: "peer", open: simpleRedisMutex },
 ];

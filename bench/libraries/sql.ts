@@ -1,5 +1,5 @@
 /** Libraries for PostgreSQL and MySQL. */
-import { type Library, type Lock, verrou } from "./library.ts";
+import { type Library, type Lock, type Settings, verrou } from "./library.ts";
 
 const CONNECTIONS = 8;
 
@@ -14,39 +14,39 @@ async function baseline(url: string): Promise<Lock> {
       ? pool.execute(text, values)
       : pool.query({ name: text.slice(0, 6), text: text.replace("?", () => "$1"), values });
   await execute("CREATE TABLE IF NOT EXISTS baseline (name VARCHAR(100) PRIMARY KEY)");
-  return async (name) => {
+  return async (name, work) => {
     await execute("INSERT INTO baseline VALUES (?)", name);
-    return () => execute("DELETE FROM baseline WHERE name = ?", name);
+    await work();
+    await execute("DELETE FROM baseline WHERE name = ?", name);
   };
 }
 
-async function overKnex(url: string, pollMs: number | undefined): Promise<Lock> {
+async function overKnex(url: string, settings: Settings): Promise<Lock> {
   const { default: knex } = await import("knex");
   const connection = knex({
     client: isPostgres(url) ? "pg" : "mysql2",
     connection: url,
     pool: { min: 0, max: CONNECTIONS },
   });
-  return await verrou("knex", { connection, tableName: "verrou_knex" }, pollMs);
+  return await verrou("knex", { connection, tableName: "verrou_knex" }, settings);
 }
 
-async function overKysely(url: string, pollMs: number | undefined): Promise<Lock> {
+async function overKysely(url: string, settings: Settings): Promise<Lock> {
   const { Kysely, MysqlDialect, PostgresDialect } = await import("kysely");
   const dialect = isPostgres(url)
     ? new PostgresDialect({ pool: await pgPool(url) })
     : new MysqlDialect({ pool: await mysqlPool(url) });
-  return await verrou("kysely", { connection: new Kysely({ dialect }), tableName: "verrou_kysely" }, pollMs);
+  return await verrou("kysely", { connection: new Kysely({ dialect }), tableName: "verrou_kysely" }, settings);
 }
 
 async function advisory(url: string): Promise<Lock> {
   const pool = await pgPool(url, 64);
-  return async (name) => {
+  return async (name, work) => {
     const client = await pool.connect();
     await client.query({ name: "lock", text: "SELECT pg_advisory_lock(hashtext($1))", values: [name] });
-    return async () => {
-      await client.query({ name: "unlock", text: "SELECT pg_advisory_unlock(hashtext($1))", values: [name] });
-      client.release();
-    };
+    await work();
+    await client.query({ name: "unlock", text: "SELECT pg_advisory_unlock(hashtext($1))", values: [name] });
+    client.release();
   };
 }
 

@@ -10,9 +10,10 @@ const JARS = ["curator-framework", "curator-client", "curator-recipes", "zookeep
 async function baseline(url: string): Promise<Lock> {
   const { ZooKeeper } = await import("../../src/clients/zookeeper/index.ts");
   const client = await ZooKeeper.connect(new URL(url).host);
-  return async (name) => {
+  return async (name, work) => {
     await client.create(`/${name}`, "", { mode: "ephemeral" });
-    return () => client.delete(`/${name}`);
+    await work();
+    await client.delete(`/${name}`);
   };
 }
 

@@ -1,0 +1,59 @@
+/** This release and the previous one, both as built. */
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import type * as Redis from "../../src/engines/redis/index.ts";
+import type * as Holdfast from "../../src/index.ts";
+import type * as Thread from "../../src/thread/index.ts";
+import { type Library, load, type Lock, type Settings, TTL_MS, UNLIMITED } from "./library.ts";
+import { clientsOf } from "./redis.ts";
+
+export const CURRENT = "Holdfast";
+export const PREVIOUS = "Previous release";
+
+/** The directory of a release's package. */
+export async function packageOf(release: string): Promise<string> {
+  return release === PREVIOUS ? await buildRelease(PREVIOUS_RELEASE) : join(import.meta.dirname, "../..");
+}
+
+export async function loadBuilt<T = typeof Holdfast>(release: string, file = "index.js"): Promise<T> {
+  return await load<T>(pathToFileURL(join(await packageOf(release), "dist", file)).href);
+}
+
+async function open(release: string, engine: string | Holdfast.Engine, settings: Settings): Promise<Lock> {
+  const locks = await (await loadBuilt(release)).connect(engine, { ttlMs: settings.ttlMs ?? TTL_MS });
+  if (settings.renews) {
+    const options = { signal: new AbortController().signal, waitMs: UNLIMITED };
+    // The signal is created when it is first read.
+    return (name, work) => locks.request(name, options, (lock) => lock.signal.aborted || work());
+  }
+  return async (name, work) => {
+    const lock = await locks.acquire(name);
+    await work();
+    await lock.release();
+  };
+}
+
+export const RELEASES: readonly Library[] = [
+  { name: CURRENT, kind: "holdfast", open: (url, settings) => open(CURRENT, url, settings) },
+  { name: PREVIOUS, kind: "previous", open: (url, settings) => open(PREVIOUS, url, settings) },
+];
+
+export const THREADED: Library = {
+  name: "Holdfast in a thread",
+  kind: "variant",
+  async open(url, settings) {
+    const { threaded } = await loadBuilt<typeof Thread>(CURRENT, "thread/index.js");
+    return await open(CURRENT, threaded(url, { maxBlockedMs: 60_000 }), settings);
+  },
+};
+
+export const ON_IOREDIS: Library = {
+  name: "Holdfast on an ioredis client",
+  kind: "variant",
+  async open(url, settings) {
+    const { redis } = await loadBuilt<typeof Redis>(CURRENT, "engines/redis/index.js");
+    const [client] = await clientsOf(url, settings);
+    return await open(CURRENT, redis({ client }), settings);
+  },
+};
