@@ -47,7 +47,7 @@ WHERE name = :name /*M! AND @@in_transaction */ FOR UPDATE
 -- name: lower-setting
 -- The original stays in the session, so that a later `restore-setting` finds it if this one's never runs.
 SET @holdfast_{setting} = COALESCE(@holdfast_{setting}, @@SESSION.{setting}),
-    SESSION {setting} = LEAST(@@SESSION.{setting}, {seconds})
+    SESSION {setting} = CAST(LEAST(@@SESSION.{setting}, {seconds}) AS UNSIGNED)
 
 -- name: restore-setting
 SET SESSION {setting} = CAST(COALESCE(@holdfast_{setting}, @@SESSION.{setting}) AS UNSIGNED), @holdfast_{setting} = NULL
