@@ -4,13 +4,14 @@ import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { temporaryDirectory } from "../servers/exit-cleanup.ts";
 import { startRedis } from "../servers/redis.ts";
-import { bundle, redisProgram } from "./bundle-size.ts";
+import { bundle, redisProgram, SLIM_REDIS_PROGRAM } from "./bundle-size.ts";
 import { rounds } from "./effort.ts";
 import { interleave, median, ratio, rounded, type Table } from "./harness.ts";
 import { CURRENT, packageOf, PREVIOUS } from "./libraries/holdfast.ts";
 import { COLUMNS, ratioRow } from "./results.ts";
 
 const ROUNDS = 11;
+const DRIVERS = ["ioredis", "redis", "pg", "postgres", "mysql2"];
 
 const HOLDFAST = `import { connect } from "holdfast";
   await (await (await connect(process.env.LOCKS_URL)).acquire("cold")).release();`;
@@ -53,13 +54,13 @@ export async function coldStart(): Promise<Table> {
   const peers = await project(
     Object.fromEntries([...linked("..", ...hoisted, "simple-redis-mutex"), ...linked(".", "@verrou")]),
   );
-  const release = async (name: string, entryPoint: string) => {
+  const release = async (name: string, bundled: string) => {
     const directory = await project({ holdfast: await packageOf(name) });
-    return { name, directory, code: HOLDFAST, bundled: redisProgram(entryPoint) };
+    return { name, directory, code: HOLDFAST, bundled };
   };
   const contenders = [
-    await release(CURRENT, "holdfast/slim"),
-    await release(PREVIOUS, "holdfast"),
+    await release(CURRENT, SLIM_REDIS_PROGRAM),
+    await release(PREVIOUS, redisProgram("holdfast", "redis")),
     ...Object.entries(PEERS).map(([name, code]) => ({ name, directory: peers, code, bundled: code })),
     { name: "Baseline: an empty program", directory: peers, code: "", bundled: undefined },
   ];
@@ -80,7 +81,7 @@ export async function coldStart(): Promise<Table> {
   const lightest = cpuMs.slice(2, -1).sort((a, b) => median(a) - median(b))[0] ?? [];
   const table = [["Import, connect and lock once", COLUMNS.coldCpu, "Elapsed, ms", COLUMNS.bundle]];
   for (const [index, { name, directory, bundled }] of contenders.entries()) {
-    const bytes = bundled === undefined ? NaN : Buffer.byteLength(await bundle(bundled, directory));
+    const bytes = bundled === undefined ? NaN : Buffer.byteLength(await bundle(bundled, directory, DRIVERS));
     const elapsedMs = results[index]?.map(([, ms = NaN]) => ms) ?? [];
     table.push([name, ...[median(cpuMs[index] ?? []), median(elapsedMs), bytes / 1_000].map(rounded)]);
   }

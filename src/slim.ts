@@ -17,10 +17,10 @@ import { checkNodeVersion } from "./runtime/node-version.ts";
  * `NotSupportedError`. In every other respect it behaves like `connect` from `holdfast`.
  * @param engine An engine from a factory in `holdfast/engines/*`.
  * @example
- * import { redis } from "holdfast/engines/redis";
+ * import { builtinRedis } from "holdfast/engines/redis";
  * import { connect } from "holdfast/slim";
  *
- * const locks = await connect(redis({ url: "redis://localhost:6379" }));
+ * const locks = await connect(builtinRedis({ url: "redis://localhost:6379" }));
  * await locks.request("invoice:42", async (lock) => console.log("token", lock.token));
  * await locks.close();
  */

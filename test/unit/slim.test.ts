@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { memory } from "../../src/engines/memory/index.ts";
+import { builtinRedis } from "../../src/engines/redis/index.ts";
 import { connect, connectWithJobs, diagnose } from "../../src/slim.ts";
 
 test("connect from holdfast/slim locks, and rejects scheduled jobs with the fix", async () => {
@@ -26,4 +27,19 @@ test("holdfast/slim rejects a URL without quoting it", async () => {
     }
     await assert.rejects(open(undefined), { name: "ConfigError", message: /received undefined/ });
   }
+});
+
+test("builtinRedis rejects a driver, a client and invalid options instead of ignoring them", () => {
+  const url = "redis://127.0.0.1:1";
+  for (const options of [
+    undefined,
+    {},
+    { url, client: {} },
+    { url: `${url}?client=ioredis` },
+    { url: `${url}?client=redis` },
+  ])
+    assert.throws(() => builtinRedis(options), { name: "ConfigError" });
+  assert.throws(() => builtinRedis({ url: `${url}?minReplica=1` }), { name: "ConfigError", message: /minReplicas/ });
+  assert.throws(() => builtinRedis({ url, minReplicas: -1 }), { name: "ConfigError" });
+  assert.equal(builtinRedis({ url }).traits.engine, "redis");
 });

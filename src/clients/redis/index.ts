@@ -4,7 +4,7 @@ export { ProxyRefusalError } from "./proxy.ts";
 export { type NewConnection, RedisClient, type SendOptions } from "./client.ts";
 export { isUnavailableCommand, RedisOutcomeUnknownError, RedisReplyError, replyCode, sendAgain } from "./errors.ts";
 export { parseInfo, type ServerInfo } from "./info.ts";
-export { type AnyRedisClient, fromUrl, overClient } from "./open.ts";
+export { type AnyRedisClient, fromUrl, overBuiltin, overClient } from "./open.ts";
 export { createScript, type Script } from "./script.ts";
 export type { Subscription } from "./subscription.ts";
 export { checkRedisParameters, parseRedisUrl } from "./url.ts";

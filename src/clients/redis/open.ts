@@ -1,5 +1,6 @@
 /** Creates a `RedisClient` or a `Source` from a URL or from the user's client. Nothing here connects. */
 import { ConfigError } from "../../runtime/errors.ts";
+import { builtinDialer } from "./builtin.ts";
 import { RedisClient } from "./client.ts";
 import type { Source, SourceSettings } from "./connection.ts";
 import { guardErrors } from "./error-guard.ts";
@@ -7,7 +8,7 @@ import { ioredisClusterSource, ioredisSource, type IoredisClient, type IoredisCl
 import { isSupportedNodeRedis, nodeRedisClusterSource, nodeRedisSource } from "./node-redis.ts";
 import type { NodeRedisClient, NodeRedisCluster } from "./node-redis.ts";
 import { type NodeRedisSentinel, nodeRedisSentinelSource } from "./node-redis-sentinel.ts";
-import { sourceFromUrl } from "./url-source.ts";
+import { sourceFromDialer, sourceFromUrl } from "./url-source.ts";
 import { parseRedisUrl, type RedisUrl } from "./url.ts";
 
 /** A client of `ioredis` 5 or later, or a connected client of `redis` 4.6 or later, for one server, Sentinel or Cluster. */
@@ -28,6 +29,12 @@ export async function fromUrl(url: string | RedisUrl, options: OpenOptions): Pro
   return new RedisClient(source, { ...options, secrets });
 }
 
+/** Like `fromUrl`, but refers to no driver, so that a bundle omits the drivers and their adapters. */
+export function overBuiltin(url: RedisUrl, options: OpenOptions): RedisClient {
+  const source = sourceFromDialer(url, builtinDialer(options), options);
+  return new RedisClient(source, { ...options, secrets: secretsOf(url) });
+}
+
 export interface OpenSource {
   readonly source: Source;
   /** Strings that must not appear in an error. */
@@ -45,10 +52,13 @@ export async function openSource(
     return { source: sourceOf(target, settings), secrets: [], release: guardErrors(target) };
   }
   const url = typeof target === "string" ? parseRedisUrl(target) : target;
-  const secrets = [url.password, url.sentinelPassword].flatMap((secret) =>
+  return { source: await sourceFromUrl(url, settings), secrets: secretsOf(url), release: () => {} };
+}
+
+function secretsOf(url: RedisUrl): string[] {
+  return [url.password, url.sentinelPassword].flatMap((secret) =>
     secret ? [secret, encodeURIComponent(secret.toWellFormed())] : [],
   );
-  return { source: await sourceFromUrl(url, settings), secrets, release: () => {} };
 }
 
 function isRedisUrl(target: unknown): target is RedisUrl {

@@ -24,7 +24,10 @@ type Routing = Pick<Source, "openDedicated"> & Partial<Source>;
 
 /** Does not connect. Rejects with `ConfigError` if the URL names a driver that is not installed. */
 export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Promise<Source> {
-  const dialAs = await loadDialer(url.library, settings);
+  return sourceFromDialer(url, await loadDialer(url.library, settings), settings);
+}
+
+export function sourceFromDialer(url: RedisUrl, dialAs: Dial, settings: SourceSettings): Source {
   const dial: Dial = (target, ...rest) => dialAs({ ...target, ...currentLogin(target) }, ...rest);
   const routing = { single, sentinel, cluster }[url.topology](url, dial, settings);
   return {

@@ -2,12 +2,12 @@
 import { systemClock } from "../../runtime/clock.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
-import { type RedisOptions, resolveOptions } from "./options.ts";
+import { type BuiltinRedisOptions, type RedisOptions, resolveBuiltinOptions, resolveOptions } from "./options.ts";
 import { RedisStore } from "./store.ts";
 
 export type { AnyRedisClient } from "../../clients/redis/index.ts";
 export * from "./deprecated.ts";
-export type { RedisOptions } from "./options.ts";
+export type { BuiltinRedisOptions, RedisOptions } from "./options.ts";
 
 /**
  * Creates a Redis engine for `connect()`. It does not connect yet. Acquiring and releasing a lock take one round trip each.
@@ -24,6 +24,14 @@ export type { RedisOptions } from "./options.ts";
  */
 export function redis(options: RedisOptions): Engine {
   return new LeaseEngine(new RedisStore(resolveOptions(options)), options.clock ?? systemClock);
+}
+
+/**
+ * Like `redis({ url })`, for small bundles: it supports only the built-in connection, so a bundler includes no driver and no
+ * adapter for one. Throws `ConfigError` for an invalid option, or for a URL that selects a driver with `client`.
+ */
+export function builtinRedis(options: BuiltinRedisOptions): Engine {
+  return new LeaseEngine(new RedisStore(resolveBuiltinOptions(options)), options.clock ?? systemClock);
 }
 
 /** The same as `redis({ url })`. */

@@ -3,6 +3,7 @@ import {
   type AnyRedisClient,
   checkRedisParameters,
   fromUrl,
+  overBuiltin,
   overClient,
   parseRedisUrl,
   type RedisClient,
@@ -34,6 +35,10 @@ export interface RedisOptions {
   connectTimeoutMs?: number | undefined;
   /** The source of time and randomness. Default: the system clock. */
   clock?: Clock | undefined;
+}
+
+export interface BuiltinRedisOptions extends Omit<RedisOptions, "client"> {
+  url: string | URL;
 }
 
 /** The resolved options of the store. */
@@ -83,4 +88,14 @@ export function resolveOptions(options: RedisOptions): RedisStoreOptions {
     throw new ConfigError("redis() requires exactly one of client and url");
   checkRedisParameters(url.rest, OPTIONS);
   return { ...settings, connect: () => fromUrl(url, settings) };
+}
+
+/** Throws `ConfigError`. */
+export function resolveBuiltinOptions(options: BuiltinRedisOptions): RedisStoreOptions {
+  const url = options?.url === undefined ? undefined : parseRedisUrl(options.url);
+  const { client, url: _text, ...settings } = { ...DEFAULTS, ...readOptions(OPTIONS, options, url?.rest) };
+  if (client !== undefined || url?.library !== "builtin")
+    throw new ConfigError("builtinRedis() requires a url that names no client. For a driver, call redis().");
+  checkRedisParameters(url.rest, OPTIONS);
+  return { ...settings, connect: async () => overBuiltin(url, settings) };
 }
