@@ -105,8 +105,12 @@ class BuiltinConnection implements Connection {
   #connect(): void {
     const { socket: address, tls } = this.#target;
     // A reused buffer saves an allocation per reply. TLS sockets, and runtimes that ignore `onread`, emit "data".
-    const buffer = Buffer.allocUnsafe(READ_BUFFER_BYTES);
-    const onread = { buffer, callback: (length: number) => this.#read(buffer.subarray(0, length)) };
+    let buffer = Buffer.alloc(0);
+    const onread = {
+      // Cloudflare Workers detach the buffer in each read, which empties it, and pass its memory to the callback.
+      buffer: () => (buffer.length > 0 ? buffer : (buffer = Buffer.allocUnsafeSlow(READ_BUFFER_BYTES))),
+      callback: (length: number, bytes: Uint8Array) => this.#read(Buffer.from(bytes.buffer, bytes.byteOffset, length)),
+    };
     // node:tls is slow to load.
     const socket = tls
       ? process.getBuiltinModule("node:tls").connect({ ...address, ...tls })
