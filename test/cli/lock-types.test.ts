@@ -65,11 +65,26 @@ test("--permits limits the number of concurrent holders", async () => {
   await locks.close();
 });
 
+test("--weight occupies several permits, and show reports it", async (t) => {
+  const url = `sqlite:${join(await newFolder(), "locks.db")}`;
+  const locks = await connect(url);
+  t.after(() => locks.close());
+  await locks.semaphore("s", { permits: 5 }).acquire({ weight: 2 });
+  const cli = (command, ...words) => holdfast([command, "s", "--url", url, ...words]).finished;
+  const run = (weight) => cli("run", "-n", "--permits", "5", "--weight", weight, "--", "true");
+  assert.deepEqual([(await run("3")).code, (await run("4")).code], [0, 75]);
+  assert.match((await cli("show")).stdout, / 2 of 5 permits /);
+  const [{ weight, permits }] = JSON.parse((await cli("show", "--json")).stdout);
+  assert.deepEqual([weight, permits], [2, 5]);
+});
+
 test("--permits and --also: invalid combinations are usage errors", async () => {
   for (const words of [
     ["--permits", "0"],
     ["--permits", "x"],
     ["--permits", "2", "-s"],
+    ["--weight", "2"],
+    ["--permits", "2", "--weight", "3"],
     ["--permits", "2", "--also", "b"],
   ]) {
     assert.equal((await holdfast(["run", "a", ...words, "--", "true"]).finished).code, 64, words.join(" "));

@@ -298,6 +298,12 @@ class Polls extends Through {
   }
 }
 
+class IgnoresWeight extends Through {
+  override request(request: LeaseRequest): Promise<Answer> {
+    return this.store.request({ ...request, weight: undefined });
+  }
+}
+
 class NoMinimumHold extends Through {
   override release(name: string, requestId: string): Promise<void> {
     return this.store.withdraw(name, requestId);
@@ -477,6 +483,11 @@ export const WRONG_ENGINES: readonly WrongEngine[] = [
     mistake: "a request that steals waits its turn",
     store: storing(StealWaits),
     caughtBy: ["steal/all-holders", "steal/front-of-the-queue"],
+  },
+  {
+    mistake: "every weight counts as 1",
+    store: storing(IgnoresWeight),
+    caughtBy: ["semaphore/weights", "semaphore/weights-evicted"],
   },
   { mistake: "names differ by letters only", store: storing(NamesWithoutCase), caughtBy: ["names/apart"] },
   { mistake: "any token evicts", store: storing(EvictsAnyHolder), caughtBy: ["evict/holder"] },

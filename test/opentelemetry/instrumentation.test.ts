@@ -204,3 +204,12 @@ test("every query of the dashboard and of the alerts names metrics and labels th
   const unknown = queries.filter((name) => ![...printed].some((each) => new RegExp(`^${name}$`).test(each)));
   assert.deepEqual(unknown, []);
 });
+
+test("the spans of a weighted request carry its weight", async () => {
+  spans.reset();
+  await locks.semaphore("pool", { permits: 4 }).request({ weight: 3 }, () => {});
+  assert.deepEqual(
+    spans.getFinishedSpans().map(({ attributes }) => attributes["holdfast.lock.weight"]),
+    [3, 3],
+  );
+});

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
-import { schemaSql } from "../../src/engines/postgres/index.ts";
+import { postgres, schemaSql } from "../../src/engines/postgres/index.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { leaseRequest } from "../engines/store-model.ts";
 import { clientOn, database, locksOn, newDatabase, storeOn, warningsOf } from "../engines/postgres/database.ts";
@@ -118,6 +118,37 @@ test("a client that cannot migrate warns and uses format 1, also while it is upg
   await running.query(schemaSql("dumped"));
   await lock.renew();
   assert.equal(await locks.evict("free", lock.token), true);
+});
+
+for (const commit of ["a60aa81", "2f4b707"]) {
+  test(`weights are refused until the routines of ${commit} are upgraded`, async (t) => {
+    const { running, open } = await restore(t, commit);
+    const acquire = async (locks) => await locks.semaphore("pool", { permits: 4 }).acquire({ weight: 2 });
+    const eager = await open({ migrate: false });
+    assert.equal(eager.traits.weights, false);
+    await assert.rejects(acquire(eager), { code: "NOT_SUPPORTED" });
+    const lazy = await connect(postgres({ url: running.url, migrate: false }), { lazy: true });
+    t.after(() => lazy.close());
+    await assert.rejects(acquire(lazy), { code: "NOT_SUPPORTED", message: /holdfast sql postgres/ });
+    assert.deepEqual((await eager.query({ name: "pool" })).held, []);
+    await acquire(await open());
+  });
+}
+
+test("weights stay within the permits after an earlier script has replaced the routines", async (t) => {
+  const { open, owner } = await restore(t, "2f4b707");
+  const { rows } = await owner.query(
+    "SELECT pg_get_functiondef(oid) AS definition FROM pg_proc WHERE pronamespace = 'holdfast'::regnamespace",
+  );
+  const semaphore = (await open()).semaphore("pool", { permits: 20 });
+  // More than eight holders, so that the queue has a summary.
+  const held = [];
+  for (const weight of [6, 3, 1, 1, 1, 1, 1, 1, 1]) held.push(await semaphore.acquire({ weight }));
+  await owner.query(rows.map(({ definition }) => definition).join(";"));
+  await held[1].release();
+  let used = 13;
+  for (const weight of [8, 1, 1, 1, 1, 1, 1, 1, 1, 2]) if (await semaphore.tryAcquire({ weight })) used += weight;
+  assert.ok(used <= 20, `${used} permits are in use`);
 });
 
 test("the procedures of both formats can take turns on one queue", async (t) => {
