@@ -49,10 +49,12 @@ export type Covered = (typeof PROMISES)[number] | Option | (typeof SURFACE)[numb
 
 /** A trait that a case needs. An engine without it must refuse the feature or meet a weaker guarantee. */
 export type NeededTrait =
-  "shared" | "limits" | "weights" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
+  "shared" | "limits" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
 
 export interface Needs {
   readonly traits?: readonly NeededTrait[];
+  /** The optional trait `weights`. It is not a `NeededTrait`, because released programs may enumerate those. */
+  readonly weights?: boolean;
   readonly hooks?: readonly HookName[];
   /**
    * "sharing": peers use the same locks; an in-process engine gets simulated peers. "alone": a peer process has separate
@@ -107,7 +109,6 @@ export interface Case {
 const HAS: Record<NeededTrait, (traits: Traits) => boolean> = {
   shared: (traits) => traits.shared,
   limits: (traits) => traits.limits,
-  weights: (traits) => traits.weights ?? false,
   steal: (traits) => traits.steal,
   minHold: (traits) => traits.minHold,
   handOver: (traits) => traits.handOver ?? false,
@@ -117,7 +118,8 @@ const HAS: Record<NeededTrait, (traits: Traits) => boolean> = {
   restart: (traits) => traits.survivesRestart,
 };
 
-export function lacking(traits: Traits, needs: Needs): NeededTrait | undefined {
+export function lacking(traits: Traits, needs: Needs): NeededTrait | "weights" | undefined {
+  if (needs.weights === true && traits.weights !== true) return "weights";
   return needs.traits?.find((trait) => !HAS[trait](traits));
 }
 

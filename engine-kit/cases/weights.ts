@@ -72,7 +72,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights",
     title: "the total weight of the holders reaches `permits` and never exceeds it",
-    needs: { traits: ["limits", "weights"] },
+    needs: { weights: true },
     otherwise: refusesWeights,
     body: async (stage) => {
       const { locks, one, two } = await setUp(stage);
@@ -96,7 +96,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-in-order",
     title: "light requests wait behind a heavy one, and one release grants all that fit",
-    needs: { traits: ["limits", "weights", "fair"] },
+    needs: { weights: true, traits: ["fair"] },
     body: async (stage) => {
       const { locks, other, one } = await setUp(stage);
       const first = await one.acquire({ weight: 3 });
@@ -112,7 +112,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-withdrawn",
     title: "when a heavy waiter gives up, the requests behind it are granted",
-    needs: { traits: ["limits", "weights"] },
+    needs: { weights: true },
     body: async (stage) => {
       const { locks, other, one } = await setUp(stage);
       await one.acquire({ weight: 5 });
@@ -129,7 +129,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-evicted",
     title: "an eviction frees exactly the weight of its victim",
-    needs: { traits: ["limits", "weights"] },
+    needs: { weights: true },
     body: async (stage) => {
       const { other, one, two } = await setUp(stage);
       const [six] = [await one.acquire({ weight: 6 }), await one.acquire({ weight: 3 })];
@@ -140,7 +140,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-exclusive",
     title: "weighted waiters are granted together after an exclusive holder, which may have stolen the lock",
-    needs: { traits: ["limits", "weights", "steal"] },
+    needs: { weights: true, traits: ["steal"] },
     body: async (stage) => {
       const { locks, other, one } = await setUp(stage);
       await one.acquire({ weight: 9 });
@@ -156,7 +156,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
     id: "semaphore/weights-crashed",
     title: "exactly the weight of a crashed holder becomes available",
     timingSensitive: "a short lease must be renewed in time",
-    needs: { peers: "sharing", traits: ["limits", "weights"] },
+    needs: { peers: "sharing", weights: true },
     body: async (stage) => {
       const { locks, other, one } = await setUp(stage);
       const peer = await stage.peer(stage.shortLease);
@@ -174,7 +174,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-crashed-waiter",
     title: "a heavy waiter that crashes blocks the queue for its lease at most",
-    needs: { peers: "sharing", traits: ["limits", "weights"] },
+    needs: { peers: "sharing", weights: true },
     body: async (stage) => {
       const { locks, other, one } = await setUp(stage);
       const peer = await stage.peer(stage.steadyLease);
@@ -190,7 +190,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-transferred",
     title: "a weight stays occupied during and after an ownership transfer",
-    needs: { traits: ["limits", "weights", "handOver"] },
+    needs: { weights: true, traits: ["handOver"] },
     body: async (stage) => {
       const { locks, other, one, two } = await setUp(stage);
       const alone = await (await one.acquire({ weight: 5 })).handOver({ ttlMs: LONG_HOLD_MS });
@@ -210,7 +210,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-min-hold",
     title: "a minimum hold keeps its whole weight, and frees it when it ends",
-    needs: { traits: ["limits", "weights", "minHold"] },
+    needs: { weights: true, traits: ["minHold"] },
     body: async (stage) => {
       const { locks, one, two } = await setUp(stage);
       await one.request({ weight: 2, minHoldMs: LONG_HOLD_MS }, () => {});
@@ -228,7 +228,7 @@ export const WEIGHTS: readonly CaseDefinition[] = [
   {
     id: "semaphore/weights-permits-changed",
     title: "a weighted request respects the lowest `permits` among the holders",
-    needs: { traits: ["limits", "weights"] },
+    needs: { weights: true },
     body: async (stage) => {
       const { locks, two } = await setUp(stage);
       await locks.semaphore(stage.name, { permits: 4 }).acquire();
