@@ -31,6 +31,7 @@ const BEHAVIOR = [
   "database-view",
   "paused-client",
   "tenant",
+  "weights",
 ];
 const SUITES = ["upgrade", "doctor", "conformance"].map((folder) => `../../${folder}/mysql`);
 
