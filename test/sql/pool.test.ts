@@ -258,3 +258,37 @@ test("a command that keeps losing races is retried beyond the command timeout, b
   }
   assert.deepEqual([batches.length, outcomes.get("a")], [66, "conflict"]);
 });
+
+test("a release may overtake a request in flight, and later commands of the name wait for both", async (t) => {
+  const { send, sent, batches, pass } = setUp(t, { open: 4, size: 4 });
+  await send("a1");
+  await send("a2", { priority: "release", mayOvertake: true });
+  await send("a3");
+  await send("a4", { priority: "release", mayOvertake: true });
+  await send("a5", { priority: "release" });
+  assert.deepEqual(sent(), ["a1", "a2"]);
+  for (const [index, expected] of [
+    [1, ["a4"]],
+    [2, ["a4"]],
+    [0, ["a4", "a5"]],
+    [3, ["a4", "a5", "a3"]],
+  ]) {
+    batches[index].answer();
+    await pass();
+    assert.deepEqual(sent().slice(2), expected);
+  }
+});
+
+test("requests leave an awaited connection free, and open a second one if necessary", async (t) => {
+  const { send, batches, pass, attempts, connections } = setUp(t, {
+    size: 2,
+    isAwaited: (connection) => connection === connections[0],
+  });
+  await send("a");
+  attempts[0].accept();
+  await pass(1);
+  batches[0].answer();
+  await pass();
+  await send("b");
+  assert.equal(batches[1].connection, connections[1]);
+});

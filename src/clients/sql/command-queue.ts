@@ -13,18 +13,20 @@ export interface Queued {
   /** The lock name, or a unique value for a command that needs no ordering. */
   readonly key: unknown;
   readonly priority: Priority;
+  /** Whether it may be sent while commands of its key with a lower priority are in flight. */
+  readonly mayOvertake: boolean;
 }
 
 interface Lane<Call> {
   /** Keys take turns, so a long queue for one name does not delay the others. */
   readonly byKey: Map<unknown, Call[]>;
+  /** The keys that have commands of this priority in flight. */
+  readonly busyKeys: Set<unknown>;
   size: number;
 }
 
 export class CommandQueue<Call extends Queued> {
-  readonly #lanes: readonly Lane<Call>[] = PRIORITIES.map(() => ({ byKey: new Map(), size: 0 }));
-  /** One name uses one connection at a time. That keeps its commands in order, and a blocked row cannot fill the pool. */
-  readonly #busyKeys = new Set<unknown>();
+  readonly #lanes: readonly Lane<Call>[] = PRIORITIES.map(() => ({ byKey: new Map(), busyKeys: new Set(), size: 0 }));
 
   get isEmpty(): boolean {
     return this.#lanes.every((lane) => lane.size === 0);
@@ -42,7 +44,7 @@ export class CommandQueue<Call extends Queued> {
     for (const lane of this.#lanes) {
       let skipped = 0;
       for (const [call] of lane.byKey.values()) {
-        if (call !== undefined && this.#isReady(call.key, lane) && accepts(call)) return call;
+        if (call !== undefined && this.#isReady(call) && accepts(call)) return call;
         if (++skipped === MAX_SKIPPED) break;
       }
     }
@@ -61,12 +63,12 @@ export class CommandQueue<Call extends Queued> {
     const takeFrom = (key: unknown, calls: Call[]): boolean => {
       const before = batch.length;
       for (const call of calls) {
-        if (batch.length >= maxSize || (call !== first && !fits(call))) break;
+        if (batch.length >= maxSize || (call !== first && !(this.#isReady(call) && fits(call)))) break;
         batch.push(call);
       }
       if (batch.length === before) return false;
       calls.splice(0, batch.length - before);
-      this.#busyKeys.add(key);
+      lane.busyKeys.add(key);
       lane.byKey.delete(key);
       if (calls.length > 0) lane.byKey.set(key, calls);
       return true;
@@ -75,14 +77,14 @@ export class CommandQueue<Call extends Queued> {
     let skipped = 0;
     for (const [key, calls] of lane.byKey) {
       if (batch.length >= maxSize || skipped === MAX_SKIPPED) break;
-      if (!this.#isReady(key, lane) || !takeFrom(key, calls)) skipped++;
+      if (!takeFrom(key, calls)) skipped++;
     }
     lane.size -= batch.length;
     return batch;
   }
 
   finish(batch: readonly Call[]): void {
-    for (const { key } of batch) this.#busyKeys.delete(key);
+    for (const call of batch) this.#laneOf(call).busyKeys.delete(call.key);
   }
 
   /** Queues calls again, ahead of later calls with the same key. */
@@ -106,9 +108,15 @@ export class CommandQueue<Call extends Queued> {
     return removed;
   }
 
-  /** A request must not overtake a release of the same name that is waiting for a particular connection. */
-  #isReady(key: unknown, lane: Lane<Call>): boolean {
-    return !this.#busyKeys.has(key) && this.#lanes.find((each) => each.byKey.has(key)) === lane;
+  /**
+   * A name uses one connection at a time, which keeps its commands in order and a blocked row from filling the pool. A request
+   * also waits for a queued release of its name, which may need a particular connection.
+   */
+  #isReady({ key, priority, mayOvertake }: Call): boolean {
+    const rank = PRIORITIES.indexOf(priority);
+    return this.#lanes.every(({ byKey, busyKeys }, other) =>
+      busyKeys.has(key) ? other > rank && mayOvertake : other >= rank || !byKey.has(key),
+    );
   }
 
   /** Counts the call and returns the list that it must be added to. */

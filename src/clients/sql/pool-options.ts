@@ -25,6 +25,8 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   readonly idleTimeoutMs: number;
   /** Whether a connection must stay open although it is unused. `isLast`: the pool has no other. */
   isNeeded(connection: Connection, isLast: boolean): boolean;
+  /** Whether a release will soon need this very connection. Other commands then prefer another. */
+  isAwaited?(connection: Connection): boolean;
   readonly maxBatchSize: number | ((first: Command) => number);
   /** Whether `other` may join the batch that starts with `first`. Both have the same priority. */
   canShare(first: Command, other: Command): boolean;
@@ -48,6 +50,8 @@ export interface SendOptions<Connection> {
   readonly priority?: Priority | undefined;
   /** False if the command must not be sent twice. An idle connection is then pinged first. Default: true. */
   readonly isIdempotent?: boolean | undefined;
+  /** True if the command need not wait for commands of its name that have a lower priority and are in flight. Default: false. */
+  readonly mayOvertake?: boolean | undefined;
   /** True if the command never waits for the row of its name. Default: false. */
   readonly isReadOnly?: boolean | undefined;
   /** The connection that must run the command, for as long as it is in the pool. */

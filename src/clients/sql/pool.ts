@@ -89,7 +89,20 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
       const { clock, server } = this.#options;
       const { name: key = Symbol(), priority = "request" } = options;
       const queuedAtMs = clock.monotonicMs();
-      const call = { key, priority, command, options, queuedAtMs, resolve, reject, wasResent: false, retry: undefined };
+      // The name may be blocked, and must then not occupy a second connection.
+      const mayOvertake = options.mayOvertake === true && queuedAtMs - this.#lockTimeout.atMs >= PROBING_MS;
+      const call = {
+        key,
+        priority,
+        mayOvertake,
+        command,
+        options,
+        queuedAtMs,
+        resolve,
+        reject,
+        wasResent: false,
+        retry: undefined,
+      };
       if (this.#queue.add(call)) this.#schedule();
       else reject(new EngineUnavailableError(`more than ${MAX_QUEUED} commands are waiting for ${server}`));
     });
@@ -116,6 +129,10 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
 
   get #isFull(): boolean {
     return this.#slots.size >= this.#options.size + this.#options.reserved;
+  }
+
+  get #mayGrow(): boolean {
+    return !this.#isFull && this.#options.clock.monotonicMs() >= this.#growAtMs;
   }
 
   get #sinceLockTimeoutMs(): number {
@@ -154,6 +171,9 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
           this.#options.canShare(first.command, call.command),
       );
       void this.#run(slot, calls);
+      // With a second connection, the next request need not delay a release.
+      if (this.#slots.size === 1 && this.#options.size > 1 && this.#obstructs(first, slot) && this.#mayGrow)
+        void this.#connect();
     }
   }
 
@@ -226,7 +246,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
 
   #needsConnection(mayRun: (call: Call<Connection, Command, Result>) => boolean): boolean {
     if (this.#slots.size === 0 || [...this.#slots.values()].some((slot) => slot.isSuspect)) return true;
-    if (this.#isFull || this.#options.clock.monotonicMs() < this.#growAtMs) return false;
+    if (!this.#mayGrow) return false;
     return this.#queue.peek((call) => mayRun(call) && this.#pinnedSlot(call) === undefined) !== undefined;
   }
 
@@ -242,9 +262,15 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     let best: Slot<Connection> | undefined;
     for (const slot of pinned === undefined ? this.#slots.values() : [pinned]) {
       if (slot.isBusy || (slot.isSuspect && !takesSuspect)) continue;
-      if (best === undefined || slot.heardAtMs > best.heardAtMs) best = slot;
+      best ??= slot;
+      const advantage = Number(this.#obstructs(call, best)) - Number(this.#obstructs(call, slot));
+      if ((advantage || slot.heardAtMs - best.heardAtMs) > 0) best = slot;
     }
     return best;
+  }
+
+  #obstructs({ priority }: Call<Connection, Command, Result>, { connection }: Slot<Connection>): boolean {
+    return (priority === "request" || priority === "keep-alive") && this.#options.isAwaited?.(connection) === true;
   }
 
   async #run(slot: Slot<Connection>, calls: readonly Call<Connection, Command, Result>[]): Promise<void> {

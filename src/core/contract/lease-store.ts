@@ -8,7 +8,7 @@
  * frozen.
  */
 import type { Instant } from "../../runtime/clock.ts";
-import type { Client, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "./engine.ts";
+import type { Client, InspectOptions, Lease, OpenOptions, Queue, RequestSpec, Traits } from "./engine.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Finding } from "../diagnostics/finding.ts";
 
@@ -62,8 +62,11 @@ export type Answer =
 export interface StoreEvents {
   /** The requests of this connection that are waiting or held. */
   readonly requests?: { readonly size: number; has(requestId: string): boolean } | undefined;
-  /** A completed operation granted the request with `token`. Its lease is unchanged. */
-  granted(requestId: string, token: bigint): void;
+  /**
+   * A completed operation granted the request with `token`. Its lease is unchanged, unless this connection sent that operation
+   * and it also renewed the request: `lease` then counts from before the operation was sent.
+   */
+  granted(requestId: string, token: bigint, lease?: Lease): void;
   /** The request's state may have changed; the engine renews it now. */
   check(requestId: string): void;
   /** Notifications may have been lost, for example during a reconnect; the engine renews every request. */

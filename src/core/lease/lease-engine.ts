@@ -52,9 +52,9 @@ export class LeaseEngine implements Engine {
     const { requests } = this.#connection;
     const events: StoreEvents = {
       requests,
-      granted: (requestId, token) => {
+      granted: (requestId, token, lease) => {
         const request = requests.get(requestId);
-        if (request instanceof PendingRequest) request.granted(token);
+        if (request instanceof PendingRequest) request.granted(token, lease);
       },
       check: (requestId) => requests.get(requestId)?.check(),
       checkAll: () => {

@@ -88,8 +88,8 @@ export class PendingRequest {
    * concern the first time.
    */
   #trustsWakeups: boolean;
-  /** The token of a wake-up that came while `adding`. */
-  #earlyToken: bigint | undefined;
+  /** A wake-up that came while `adding`. */
+  #earlyGrant: readonly [token: bigint, lease: Lease | undefined] | undefined;
   #refreshes = 0;
   /** Whether this request, or the lapsed one that it replaces, has been queued. Only then does it outlast an outage. */
   #wasQueued: boolean;
@@ -128,11 +128,14 @@ export class PendingRequest {
     this.#outcome.reject(error);
   }
 
-  /** A wake-up: the store has granted the request with `token`. */
-  granted(token: bigint): void {
-    if (this.#state === "adding") this.#earlyToken = token;
+  /** A wake-up: the store has granted the request with `token`. With `lease`, it is as good as the reply to a renewal. */
+  granted(token: bigint, lease?: Lease): void {
+    if (this.#state === "adding") this.#earlyGrant = [token, lease];
     else if (!this.#enter("confirming")) return;
-    else if (this.#trustsWakeups && this.#isFresh(this.#now())) this.#complete(token);
+    else if (lease !== undefined && isFresh(lease, this.spec.ttlMs, this.#now())) {
+      this.#lease = laterLease(this.#lease, lease);
+      this.#complete(token);
+    } else if (this.#trustsWakeups && this.#isFresh(this.#now())) this.#complete(token);
     else this.check();
   }
 
@@ -205,10 +208,10 @@ export class PendingRequest {
     this.#wasQueued = true;
     const keepAliveMs = keepAliveDueMs(this.#lease) - this.#connection.clock.monotonicMs();
     this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
-    const token = this.#earlyToken;
-    this.#earlyToken = undefined;
+    const grant = this.#earlyGrant;
+    this.#earlyGrant = undefined;
     if (isOutdated) this.check();
-    if (token !== undefined) this.granted(token);
+    if (grant !== undefined) this.granted(...grant);
   }
 
   #confirm(token: bigint, now: Instant, isOutdated: boolean): void {

@@ -1,5 +1,7 @@
 /** This client's requests: their wake-up locks, and how each one learns that it was granted or lost. */
 import { MinHoldWatch } from "../../clients/sql/min-hold-watch.ts";
+import { Successors } from "../../clients/sql/successors.ts";
+import type { Lease } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/grant-poller.ts";
 import type { LossReason } from "../../runtime/errors.ts";
@@ -34,7 +36,10 @@ export interface Request {
 }
 
 export class Requests {
+  readonly successors: Successors = new Successors();
   readonly #requests = new Map<string, Request>();
+  /** The holders that locked the row of their name, by name. Another request moves them to a queue. */
+  readonly #rowHolders = new Map<string, string>();
   readonly #commands: Commands;
   readonly #events: StoreEvents;
   readonly #hasNamedLocks: boolean;
@@ -67,7 +72,10 @@ export class Requests {
     return this.#requests.get(requestId);
   }
 
-  add({ requestId, name, ttlMs, mode, minHoldMs, weight }: LeaseRequest): Request {
+  add(added: LeaseRequest): Request {
+    const { requestId, name, ttlMs, mode, minHoldMs, weight } = added;
+    if (added.wait) this.successors.add(added);
+    this.#expectRelease(this.#rowHolders.get(name));
     const isSimple = mode === "exclusive" && minHoldMs === 0;
     const request = {
       name,
@@ -99,7 +107,14 @@ export class Requests {
   /** Stops watching the request. */
   leave(requestId: string): Request | undefined {
     const request = this.#requests.get(requestId);
-    if (request !== undefined) request.isLeaving = true;
+    if (request !== undefined) {
+      request.isLeaving = true;
+      this.successors.remove(request.name, requestId);
+      if (request.session?.nextToRelease.delete(requestId) === true) {
+        this.#expectRelease(this.successors.first(request.name)?.requestId);
+      }
+      if (this.#rowHolders.get(request.name) === requestId) this.#rowHolders.delete(request.name);
+    }
     this.#listener.end(requestId);
     this.#poller.remove(requestId);
     return request;
@@ -132,7 +147,13 @@ export class Requests {
   /** MySQL cannot notify a holder, so the client polls for its eviction. */
   held(requestId: string, token: bigint, ttlMs: number): Answer {
     this.#listener.end(requestId);
-    if (this.#requests.get(requestId)?.isLeaving === false) this.#poller.addHolder(requestId, ttlMs);
+    const request = this.#requests.get(requestId);
+    if (request?.isLeaving === false) {
+      this.#poller.addHolder(requestId, ttlMs);
+      this.successors.remove(request.name, requestId);
+      if (request.isQueued) this.#expectRelease(requestId);
+      else this.#rowHolders.set(request.name, requestId);
+    }
     return { state: "held", token, ttlMs };
   }
 
@@ -154,12 +175,17 @@ export class Requests {
   reportGranted(rows: readonly Row[], except?: string): void {
     for (const row of rows) {
       const requestId = text(row["request_id"]);
-      const request = this.#requests.get(requestId);
       const token = tokenOf(row);
-      if (requestId === except || token === null || request === undefined) continue;
-      this.held(requestId, token, request.ttlMs);
-      this.#events.granted(requestId, token);
+      if (requestId !== except && token !== null) this.granted(requestId, token);
     }
+  }
+
+  /** `lease`: the one that the granting transaction has set, if any. */
+  granted(requestId: string, token: bigint, lease?: Lease): void {
+    const request = this.#requests.get(requestId);
+    if (request === undefined) return;
+    this.held(requestId, token, request.ttlMs);
+    this.#events.granted(requestId, token, lease);
   }
 
   /** After a steal or eviction by this client, makes its other requests for the name refresh their state. */
@@ -178,6 +204,10 @@ export class Requests {
     this.#poller.stop();
     this.#presence.close();
     this.#listener.close();
+  }
+
+  #expectRelease(requestId: string | undefined): void {
+    if (requestId !== undefined) this.#requests.get(requestId)?.session?.nextToRelease.add(requestId);
   }
 
   /** A waiter enters the poller when it loses its wake-up lock, which can be after later ones did. */

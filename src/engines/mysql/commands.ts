@@ -71,6 +71,7 @@ export class Commands {
       connectTimeoutMs: options.reconnectTimeoutMs,
       idleTimeoutMs: options.idleTimeoutMs,
       isNeeded,
+      isAwaited: (session) => session.nextToRelease.size > 0,
       maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : sizes[batch]),
       connect: async (signal) => await this.#register(await connector.connect(signal)),
       canShare: (first, other) => first.options.batch === other.options.batch,

@@ -6,13 +6,13 @@
  */
 import type { Priority } from "../../clients/sql/command-queue.ts";
 import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
-import type { Clock } from "../../runtime/clock.ts";
+import { type Clock, instant } from "../../runtime/clock.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
-import type { Commands } from "./commands.ts";
+import type { CommandOptions, Commands } from "./commands.ts";
 import type { Request, Requests } from "./active-requests.ts";
-import { bytes, headerOf, micros, requestValues, rowsOf, tokenOf } from "./replies.ts";
+import { bytes, headerOf, micros, requestValues, rowsOf, text, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
-import { packet, type Packet, preparedPacket, type Values, type Operation } from "./statements.ts";
+import { body, packet, type Packet, preparedPacket, transaction, type Values, type Operation } from "./statements.ts";
 
 /** Results of lock.sql other than a token: the request must join the queue, or cannot be granted now. */
 const TAKEN = 0n;
@@ -118,11 +118,11 @@ export class Queues {
     // Withdrawals have priority, so those of requests that a full queue refused would stall the accepted ones.
     if (own?.wasSent === false) return this.#requests.end(requestId, "unseen");
     const values = { name: bytes(name), request_id: bytes(requestId), keep: Number(keepsMinHold) };
+    // A release concerns a request that was answered. A withdrawal must not overtake the request that it concerns.
+    const options = { name, priority: "release", mayOvertake: keepsMinHold } as const;
     if (own?.isQueued !== true) {
       const unlock = preparedPacket("unlock", values);
-      if (
-        headerOf(await this.#commands.send(() => unlock, { name, priority: "release", batch: "row" })).affectedRows > 0
-      ) {
+      if (headerOf(await this.#commands.send(() => unlock, { ...options, batch: "row" })).affectedRows > 0) {
         this.#remember(name, "free");
         this.#requests.end(requestId, "unseen");
         return;
@@ -130,18 +130,38 @@ export class Queues {
     }
     const leaving = { ...values, wakeup_lock: own?.wakeupLock ?? NO_WAKEUP_LOCK, ttl_us: 0 };
     // Only the session that holds a named lock can release it.
-    const options = { name, priority: "release", batch: "queue", connection: own?.session } as const;
+    const pinned = { ...options, batch: "queue", connection: own?.session } as const;
+    const send = (operation: Operation): Promise<readonly Result[]> => this.#grantNext(operation, leaving, pinned);
     let granted: readonly Row[] | undefined;
-    if (keepsMinHold && own?.isSimple === true)
-      granted = rowsOf(await this.#commands.run("handoff", leaving, options), "next");
+    if (keepsMinHold && own?.isSimple === true) granted = rowsOf(await send("handoff"), "next");
     if (granted === undefined || granted.some((row) => tokenOf(row) === null)) {
-      const send = (operation: Operation): Promise<readonly Result[]> =>
-        this.#commands.run(operation, leaving, options);
       granted = rowsOf(await withLimits("release", own?.isWeighted === true, send), "granted");
     }
-    this.#requests.reportGranted(granted);
     this.#remember(name, granted.length > 0 ? this.#clock.monotonicMs() : "free");
     this.#requests.end(requestId, "released");
+  }
+
+  /** Runs one step of a release, and reports its grants. */
+  async #grantNext(
+    operation: Operation,
+    values: Values,
+    options: CommandOptions & { readonly name: string },
+  ): Promise<readonly Result[]> {
+    const successor = this.#requests.successors.toRenew(options.name);
+    const from = instant(this.#clock);
+    let sent = packet(operation, values);
+    if (successor !== undefined) {
+      const renewal = { request_id: bytes(successor.requestId), ttl_us: micros(successor.ttlMs) };
+      sent = transaction([body(sent), packet("renew-successor", renewal)]);
+    }
+    const results = await this.#commands.send(() => sent, options);
+    for (const row of rowsOf(results, operation === "handoff" ? "next" : "granted")) {
+      const [requestId, token] = [text(row["request_id"]), tokenOf(row)];
+      const isRenewed = requestId === successor?.requestId && rowsOf(results, "renewed").length > 0;
+      if (token !== null)
+        this.#requests.granted(requestId, token, isRenewed ? { from, ttlMs: successor.ttlMs } : undefined);
+    }
+    return results;
   }
 
   /** Removes the expired requests of a name and grants the next ones. */

@@ -13,6 +13,8 @@ export class Session {
   readonly locks: WakeupLocks;
   /** The settings that session.sql reads, and `handshake_version`. */
   readonly variables: Map<string, string> = new Map();
+  /** The requests at the front of a queue whose wake-up lock this session holds, and must therefore release. */
+  readonly nextToRelease: Set<string> = new Set();
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #timeoutMs: number;

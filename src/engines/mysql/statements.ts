@@ -50,6 +50,7 @@ export type Operation =
   | "release"
   | "release-weighted"
   | "renew"
+  | "renew-successor"
   | "request"
   | "request-weighted"
   | "session"
@@ -85,6 +86,7 @@ const FILES: Readonly<Record<Operation, string>> = {
   release: RELEASE,
   "release-weighted": RELEASE.replace(":grant", `${DERIVE_LIMITS}:grant`),
   renew: readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),
+  "renew-successor": readFileSync(new URL("./sql/renew-successor.sql", import.meta.url), "utf8"),
   request: REQUEST,
   "request-weighted": REQUEST.replace(":grant", `${DERIVE_LIMITS}:grant`),
   session: readFileSync(new URL("./sql/session.sql", import.meta.url), "utf8"),

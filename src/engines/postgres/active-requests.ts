@@ -1,5 +1,6 @@
 /** The requests that this client has in the database. Without any, the client neither polls nor reconnects. */
-import type { Answer, Renewal } from "../../core/contract/lease-store.ts";
+import { Successors } from "../../clients/sql/successors.ts";
+import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
 import { frontWaiters, GrantPoller } from "../../core/lease/grant-poller.ts";
 import type { Clock } from "../../runtime/clock.ts";
 
@@ -11,6 +12,7 @@ interface ActiveRequest {
 }
 
 export class ActiveRequests {
+  readonly successors: Successors = new Successors();
   readonly #clock: Clock;
   readonly #requests = new Map<string, ActiveRequest>();
   #poller: GrantPoller | undefined;
@@ -46,7 +48,9 @@ export class ActiveRequests {
     this.#poller = new GrantPoller(this.#clock, (waiters, holders) => poll(frontWaiters(waiters, nameOf), holders));
   }
 
-  add({ name, requestId, ttlMs }: Renewal): void {
+  add(request: LeaseRequest): void {
+    const { name, requestId, ttlMs } = request;
+    if (request.wait) this.successors.add(request);
     this.#requests.set(requestId, { name, ttlMs, isHeld: false, untilMs: -Infinity });
   }
 
@@ -59,6 +63,7 @@ export class ActiveRequests {
       return;
     }
     request.isHeld ||= answer.state === "held";
+    if (request.isHeld) this.successors.remove(request.name, requestId);
     request.untilMs = Math.max(request.untilMs, this.#clock.monotonicMs() + answer.ttlMs);
     if (request.isHeld) this.#poller?.addHolder(requestId, answer.ttlMs);
     else if (this.#pollsWaiters) this.#poller?.add(requestId, answer.ttlMs);
@@ -70,6 +75,7 @@ export class ActiveRequests {
   }
 
   remove(requestId: string): void {
+    this.successors.remove(this.nameOf(requestId), requestId);
     this.#requests.delete(requestId);
     this.#poller?.remove(requestId);
   }

@@ -3,6 +3,7 @@ import { connectWithDeadline, endConnection } from "../../clients/sql/connection
 import type { SendOptions } from "../../clients/sql/pool-options.ts";
 import { SqlPool } from "../../clients/sql/pool.ts";
 import { heed } from "../../core/diagnostics/finding.ts";
+import { instant } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { type Connection, queryJson, type Values } from "./connection.ts";
 import { asHoldfastError, classify, codeOf, demotedError, readOnlyError } from "./errors.ts";
@@ -36,6 +37,8 @@ type Command = Call | ((connection: Connection) => Promise<unknown>);
 interface Reply {
   readonly answers?: readonly unknown[];
   readonly granted?: readonly (readonly [requestId: string, token: string])[];
+  /** The `ttlMs` that the operation has set, by the id of a request in `granted`. */
+  readonly renewed?: Readonly<Record<string, number>>;
 }
 
 export interface DatabaseEvents extends Pick<ListenerSettings, "isNeeded" | "wake" | "resumed"> {
@@ -160,9 +163,13 @@ export class Database {
     if (takesChannel) values.push(this.#listener?.channel ?? null);
 
     const isPrepared = this.#direct.has(connection) && !UNPREPARED.has(first.operation);
+    const from = first.operation === "release" ? instant(this.#options.clock) : undefined;
     const reply = await queryJson<Reply>(connection, text, values, isPrepared ? name : undefined);
     this.#listener?.noteReply(connection);
-    for (const [requestId, token] of reply.granted ?? []) this.#events.wake(requestId, token);
+    for (const [requestId, token] of reply.granted ?? []) {
+      const ttlMs = reply.renewed?.[requestId];
+      this.#events.wake(requestId, token, from !== undefined && ttlMs !== undefined ? { from, ttlMs } : undefined);
+    }
     if (!isBatched) return [reply];
     const results: unknown[] = [];
     calls.forEach(({ index }, position) => (results[index] = reply.answers?.[position]));

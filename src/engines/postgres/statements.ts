@@ -25,6 +25,14 @@ function call(procedure: string, types: string, isBatched: boolean, takesChannel
   return { name: `holdfast ${procedure}`, text, isBatched, takesChannel };
 }
 
+/** The command's fourth value is the initial value of `answer`. See release.sql. */
+const RELEASE: Statement = {
+  name: "holdfast release_v1",
+  text: `CALL holdfast.release_v1($1::text::bytea[], $2::text::text[], $3::text::boolean[], $5, coalesce(${REQUIRE_WRITABLE}, $4::text))`,
+  isBatched: true,
+  takesChannel: true,
+};
+
 function query(name: string, file: string, isBatched: boolean = false): Statement {
   const text = `SELECT answer, ${REQUIRE_WRITABLE} FROM (${file.replaceAll(/^--.*\s+/gm, "")}) AS query`;
   return { name: `holdfast ${name}`, text, isBatched, takesChannel: false };
@@ -46,7 +54,7 @@ export type Operation =
 
 const STATEMENTS: Readonly<Record<Operation, Statement>> = {
   request: call("request_v1", "bytea text boolean integer bigint bigint bigint boolean boolean bytea", true),
-  release: call("release_v1", "bytea text boolean", true),
+  release: RELEASE,
   renew: call("renew_v2", "bytea text bigint bigint", true),
   renewFormat1: call("renew_v1", "bytea text bigint bigint", true),
   evict: call("evict_v2", "bytea bigint bigint text bigint", false),

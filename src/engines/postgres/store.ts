@@ -204,13 +204,13 @@ export class PostgresStore implements LeaseStore {
       isIdle: () => this.#active.isEmpty,
       resumed: () => this.#events?.checkAll(),
       disconnected: () => this.#recentReleases.repeatAll(),
-      wake: (requestId, token) => {
+      wake: (requestId, token, lease) => {
         if (token === "") {
           this.#events?.check(requestId);
           return;
         }
         this.#active.granted(requestId, BigInt(token));
-        this.#events?.granted(requestId, BigInt(token));
+        this.#events?.granted(requestId, BigInt(token), lease);
       },
     });
   }
@@ -250,9 +250,12 @@ export class PostgresStore implements LeaseStore {
   #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
     this.#sweeper.touch();
     this.#active.remove(requestId);
-    const values = [bytes(name), requestId, String(keepsMinHold)];
+    const next = this.#active.successors.toRenew(name);
+    const successor = next === undefined ? "-" : `${next.requestId}:${wholeMs(next.ttlMs)}`;
+    const values = [bytes(name), requestId, String(keepsMinHold), successor];
+    // A release concerns a request that was answered. A withdrawal must not overtake the request that it concerns.
     return this.#recovery.release(requestId, () =>
-      this.#database.send("release", values, { name, priority: "release" }),
+      this.#database.send("release", values, { name, priority: "release", mayOvertake: keepsMinHold }),
     );
   }
 

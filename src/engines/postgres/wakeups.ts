@@ -1,4 +1,5 @@
 /** Keeps one connection of the pool subscribed to this client's channel while the client holds or awaits a lock. */
+import type { Lease } from "../../core/contract/engine.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
@@ -15,8 +16,8 @@ export interface ListenerSettings {
   withConnection(task: (connection: Connection) => Promise<void>, preferred: Connection | undefined): Promise<unknown>;
   /** Whether the client holds or awaits a lock. */
   isNeeded(): boolean;
-  /** An empty token tells the request to check its state. */
-  wake(requestId: string, token: string): void;
+  /** An empty token tells the request to check its state. `lease`: see `StoreEvents.granted`. */
+  wake(requestId: string, token: string, lease?: Lease): void;
   /** The subscription was interrupted, so notifications may have been lost. */
   resumed(): void;
 }

@@ -1,16 +1,24 @@
 -- Removes requests and grants the next waiters. The arrays are sorted by name.
 -- `p_keep_min_hold`: true for a release, after which the minimum hold still applies; false for a withdrawal.
 --
--- `answer`: {"granted": [["request id", "token"], …]}  (wake-ups for the calling client)
+-- `answer`, as an argument: null, or an array with 'request_id:ttl_ms' or '-' for each release. If the release grants that waiter,
+-- it renews it too. Earlier revisions ignore this argument, so it needs no new procedure and no new privilege.
+--
+-- `answer`: {"granted": [["request id", "token"], …], "renewed": {"request id": ttl_ms, …}}  (wake-ups for the calling client)
 --
 -- A release that grants nothing commits asynchronously. If a crash loses it, the lock stays held until its lease expires.
 CREATE OR REPLACE PROCEDURE holdfast.release_v1(
   p_names bytea[], p_request_ids text[], p_keep_min_hold boolean[], p_channel text, INOUT answer text
 ) LANGUAGE plpgsql AS $$
 DECLARE
-  now     timestamptz;
-  entry   record;
-  wakeups text[] := '{}';
+  successors CONSTANT text[] := answer::text[];
+  now        timestamptz;
+  entry      record;
+  successor  text;
+  ttl_ms     bigint;
+  granted    text[];
+  wakeups    text[] := '{}';
+  renewed    jsonb := '{}';
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     COMMIT; SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
@@ -21,7 +29,16 @@ BEGIN
     SELECT ctid AS row_id, queued, request_id INTO entry
     FROM holdfast.names WHERE name BETWEEN p_names[i] AND p_names[i] ORDER BY name DESC LIMIT 1 FOR NO KEY UPDATE;
     IF entry.queued THEN
-      wakeups := wakeups || holdfast.leave_queue_v2(p_names[i], p_request_ids[i], p_keep_min_hold[i]);
+      granted := holdfast.leave_queue_v2(p_names[i], p_request_ids[i], p_keep_min_hold[i]);
+      wakeups := wakeups || granted;
+      successor := split_part(successors[i], ':', 1);
+      -- Only in a wake-up that has a token does a space follow the request id.
+      IF successor <> '-' AND strpos(array_to_string(granted, ','), ' ' || successor || ' ') > 0 THEN
+        ttl_ms := split_part(successors[i], ':', 2);
+        UPDATE holdfast.requests SET lease_ends = greatest(lease_ends, clock_timestamp() + ttl_ms * interval '1 ms')
+        WHERE request_id = successor AND lease_ends > clock_timestamp();
+        IF FOUND THEN renewed := renewed || jsonb_build_object(successor, ttl_ms); END IF;
+      END IF;
     ELSIF entry.request_id = p_request_ids[i] THEN
       now := clock_timestamp();
       UPDATE holdfast.names SET
@@ -41,6 +58,6 @@ BEGIN
     answer := '{}';
   ELSE
     COMMIT;
-    answer := '{"granted":' || holdfast.wake_v2(wakeups, p_channel) || '}';
+    answer := '{"granted":' || holdfast.wake_v2(wakeups, p_channel) || ',"renewed":' || renewed::text || '}';
   END IF;
 END $$;
