@@ -3,11 +3,13 @@
  * they are in use; an idle client must not keep a scale-to-zero database awake. A failed sweep is left to the next one.
  */
 import { sleep, type Clock, type Timer } from "../../runtime/clock.ts";
+import { startTimeout } from "../../runtime/timeouts.ts";
 
 const MIN_INTERVAL_MS = 200;
 const MAX_INTERVAL_MS = 60_000;
 /** Names that expire this soon after their last use get one trailing sweep. Others wait for the next use of any client. */
 const MAX_TRAILING_DELAY_MS = 5_000;
+const MAX_FINISH_MS = 1_000;
 
 export class Sweeper {
   readonly #clock: Clock;
@@ -15,6 +17,7 @@ export class Sweeper {
   readonly #sweepPage: (after: string) => Promise<string | null>;
   #dueMs = Infinity;
   #trailing: Timer | undefined;
+  #starting: Promise<unknown> | undefined;
   #isStopped = true;
 
   /** `sweepPage` sweeps the names after the given one and returns the last name it examined, or null at the end of the table. */
@@ -31,7 +34,20 @@ export class Sweeper {
   async start(firstPage: () => Promise<unknown> = () => this.#sweepPage("")): Promise<void> {
     this.#isStopped = false;
     this.#postpone();
-    await firstPage().catch(() => {});
+    await (this.#starting = firstPage().catch(() => {}));
+    this.#starting = undefined;
+  }
+
+  get isStarting(): boolean {
+    return this.#starting !== undefined;
+  }
+
+  /** For a store that has not awaited `start`. Without this wait, clients that close quickly would never delete anything. */
+  async finishStart(): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = startTimeout(this.#clock, MAX_FINISH_MS, resolve);
+    await Promise.race([this.#starting, promise]);
+    timer.cancel();
   }
 
   /** Called for each request, renewal and release. Starts a sweep of the whole table when one is due. */

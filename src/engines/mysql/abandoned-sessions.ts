@@ -15,7 +15,7 @@ export class AbandonedSessions {
 
   /** Marks a new session, and uses it to kill abandoned ones. Requires working named locks. */
   async register(session: Session): Promise<void> {
-    const marker = `${session.locks.prefix}-`;
+    const { marker } = session.locks;
     const abandoned = [...this.#abandoned];
     const lookups = abandoned.map(([lock], index) => `, IS_USED_LOCK('${lock}') AS owner${index}`);
     const [row] = await session.query(`SELECT GET_LOCK('${marker}', 0), CONNECTION_ID() AS id${lookups.join("")}`);

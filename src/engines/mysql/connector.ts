@@ -6,6 +6,7 @@ import { type ConnectionSettings, prepareConnection } from "./mysql2.ts";
 import { classify, errorCode } from "./errors.ts";
 import { checkStoredVersion } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
+import { allInOrder } from "./query-batches.ts";
 import { checkLogin, assessBinaryLog, assessDurability, assessVersion } from "./server-check.ts";
 import { Session } from "./session.ts";
 import { REQUIRE_WRITABLE } from "./statements.ts";
@@ -46,9 +47,12 @@ export class Connector {
     const session = await logIn(this.#options, signal);
     try {
       this.#report([assessBinaryLog(session.variables), assessDurability(session.variables)], "HOLDFAST_DURABILITY");
-      await session.query(REQUIRE_WRITABLE.sql);
-      await checkStoredVersion(session);
-      this.#report(await checkLogin(session, this.#options.settings()), "HOLDFAST_LOGIN_CACHE");
+      const [, , login] = await allInOrder([
+        session.query(REQUIRE_WRITABLE.sql),
+        checkStoredVersion(session),
+        checkLogin(session, this.#options.settings()),
+      ]);
+      this.#report(login, "HOLDFAST_LOGIN_CACHE");
       return session;
     } catch (error) {
       session.end();

@@ -14,11 +14,10 @@ type Send = (statements: readonly string[]) => Promise<readonly Result[]>;
 /** Galera does not advance the statement time within a packet, but a transaction must read the time after its wait for a row. */
 const READ_CLOCK = `SET @statement_us = ${NOW.replace("UTC_TIMESTAMP", "SYSDATE")}`;
 
-/** Resolves to one result per statement of `sql`. After a failure, `abandon` is called unless the session could be reset. */
+/** Resolves to one result per statement of `sql`, which contains one transaction. Calls `abandon` if the session cannot be reset. */
 export async function runOnGalera(sql: string, send: Send, abandon: () => void): Promise<readonly Result[]> {
   const statements = sql.split(";").flatMap((each) => each.trim() || []);
   const [start, commit] = [statements.indexOf("START TRANSACTION"), statements.indexOf("COMMIT")];
-  if (start === -1) return await send(statements);
   const results: Result[] = [];
   /** The results of a statement in brackets are dropped. */
   const run = async (parts: readonly (string | readonly [string])[]): Promise<void> => {

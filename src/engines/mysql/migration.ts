@@ -1,6 +1,7 @@
 /** Creates, checks and migrates the tables. Any number of clients may do so concurrently. */
 import { ConfigError } from "../../runtime/errors.ts";
 import { errorNumber, isConflict, isLostRace, isMissingTable } from "./errors.ts";
+import { allInOrder } from "./query-batches.ts";
 import { FORMAT, MIGRATIONS, STORED_VERSION, TABLES } from "./schema.ts";
 import type { Session } from "./session.ts";
 
@@ -36,11 +37,14 @@ async function readVersions(session: Session): Promise<number[]> {
 
 /** Resolves to undefined if there are no tables. Rejects with `ConfigError` for a newer format. */
 export async function readFormat(session: Session): Promise<number | undefined> {
-  if (!(await checkStoredVersion(session))) return undefined;
-  const legacy = await session.query(
-    `SELECT 1 FROM information_schema.columns
-     WHERE table_schema = DATABASE() AND table_name = 'holdfast_names' AND column_name = 'owner'`,
-  );
+  const [hasTables, legacy] = await allInOrder([
+    checkStoredVersion(session),
+    session.query(
+      `SELECT 1 FROM information_schema.columns
+       WHERE table_schema = DATABASE() AND table_name = 'holdfast_names' AND column_name = 'owner'`,
+    ),
+  ]);
+  if (!hasTables) return undefined;
   return legacy.length > 0 ? 1 : FORMAT;
 }
 

@@ -5,6 +5,7 @@
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import type { Commands } from "./commands.ts";
 import { classify, isMissingTable } from "./errors.ts";
+import { allInOrder } from "./query-batches.ts";
 import type { Session } from "./session.ts";
 import { packet, plainPacket } from "./statements.ts";
 
@@ -83,8 +84,11 @@ export async function hasLostLocks(session: Session): Promise<boolean> {
   try {
     // The other client may be idle and about to release its slot, or its first request may not have committed yet.
     for (let check = 0; check < CHECKS; check++) {
-      if (await isIntact(session)) return false;
-      if ((await session.query(`SELECT COALESCE(${owners.join()}) AS owner`))[0]?.["owner"] === null) return false;
+      const [intact, [row]] = await allInOrder([
+        isIntact(session),
+        session.query(`SELECT COALESCE(${owners.join()}) AS owner`),
+      ]);
+      if (intact || row?.["owner"] === null) return false;
       await session.query(`DO SLEEP(${CHECK_INTERVAL_S})`);
     }
     return true;

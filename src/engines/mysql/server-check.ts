@@ -2,6 +2,7 @@
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { classify, isConflict } from "./errors.ts";
 import { type ConnectionSettings, resolveSettings } from "./mysql2.ts";
+import { allInOrder } from "./query-batches.ts";
 import type { Session } from "./session.ts";
 
 export interface ServerInfo {
@@ -101,15 +102,16 @@ export async function checkLogin(session: Session, settings: ConnectionSettings)
 /** Whether named locks exclude other sessions. They do not across Galera nodes, or behind a proxy that multiplexes sessions. */
 export async function checkNamedLocks(session: Session, other: Session): Promise<boolean> {
   if (session.isGalera) return false;
-  const lock = `'${session.locks.prefix}-probe'`;
+  const lock = `'${session.locks.marker}'`;
   const returns = async (on: Session, sql: string, expected: number): Promise<boolean> =>
     (await on.query(`SELECT ${sql} AS answer`))[0]?.["answer"] === expected;
   try {
-    return (
-      (await returns(session, `GET_LOCK(${lock}, 0)`, 1)) &&
-      (await returns(other, `GET_LOCK(${lock}, 0)`, 0)) &&
-      (await returns(session, `RELEASE_LOCK(${lock})`, 1))
-    );
+    if (!(await returns(session, `GET_LOCK(${lock}, 0)`, 1))) return false;
+    const [excludes, isKept] = await allInOrder([
+      returns(other, `GET_LOCK(${lock}, 0)`, 0),
+      returns(session, `IS_USED_LOCK(${lock}) = CONNECTION_ID()`, 1),
+    ]);
+    return excludes && isKept;
   } catch (error) {
     if (classify(error) === "broken") throw error;
     return false;

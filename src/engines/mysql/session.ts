@@ -5,6 +5,7 @@ import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, Result, Row } from "./mysql2.ts";
 import { classify } from "./errors.ts";
 import { runOnGalera } from "./galera.ts";
+import { QueryBatches } from "./query-batches.ts";
 import { allRows } from "./replies.ts";
 import { packet, type Packet, plainPacket, type Prepared } from "./statements.ts";
 import { WakeupLocks } from "./wakeup-locks.ts";
@@ -18,6 +19,9 @@ export class Session {
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
+  readonly #queries = new QueryBatches((sent, timeoutMs, received) =>
+    this.#within(timeoutMs, this.run(sent, false, received)),
+  );
   readonly #endListeners: (() => void)[] = [];
   #reject: ((error: unknown) => void) | undefined;
   #ended = false;
@@ -67,27 +71,34 @@ export class Session {
     }
   }
 
-  /** Runs constant SQL outside the pool, with a timeout. */
+  /** Runs constant SQL outside the pool, with a timeout. Concurrent calls share a round trip. */
   async query(sql: string, timeoutMs: number = this.#timeoutMs): Promise<readonly Row[]> {
-    return allRows(await this.runWithin(timeoutMs, plainPacket(sql)));
+    return allRows(await this.#queries.add(plainPacket(sql), timeoutMs));
   }
 
   runWithin(timeoutMs: number, sent: Packet, isBackground = false): Promise<readonly Result[]> {
-    return withTimeout(this.#clock, timeoutMs, this.run(sent, isBackground), () => {
+    return this.#within(timeoutMs, this.run(sent, isBackground));
+  }
+
+  #within(timeoutMs: number, running: Promise<readonly Result[]>): Promise<readonly Result[]> {
+    return withTimeout(this.#clock, timeoutMs, running, () => {
       this.destroy();
       return new EngineUnavailableError(`MySQL did not respond within ${timeoutMs} ms`);
     });
   }
 
-  /** Rejects with the driver's error. A background packet does not keep the process alive. */
-  async run(sent: Packet, isBackground = false): Promise<readonly Result[]> {
+  /**
+   * Rejects with the driver's error. A background packet does not keep the process alive. `received` collects the results of a
+   * text packet without a transaction, even if it fails.
+   */
+  async run(sent: Packet, isBackground = false, received?: Result[]): Promise<readonly Result[]> {
     const { prepared, statements } = sent;
-    if (statements > 1 && this.isGalera) {
+    if (statements > 1 && this.isGalera && sent.sql.includes("START TRANSACTION")) {
       const send = (each: readonly string[]) => this.#send(each.join(";"), undefined, each.length, isBackground);
       return await runOnGalera(sent.sql, send, () => this.destroy());
     }
     if (prepared === undefined || this.#textOnly)
-      return await this.#send(sent.sql, undefined, statements, isBackground);
+      return await this.#send(sent.sql, undefined, statements, isBackground, received);
     try {
       return await this.#send(prepared.sql, prepared.values, 1, isBackground);
     } catch (error) {
@@ -105,13 +116,13 @@ export class Session {
     values: Prepared["values"] | undefined,
     statements: number,
     isBackground: boolean,
+    results: Result[] = [],
   ): Promise<readonly Result[]> {
     return new Promise((resolve, reject) => {
       if (this.#ended) throw connectionLost();
       const connection = this.#connection;
       this.#reject = reject;
       if (!isBackground) connection.stream.ref?.();
-      const results: Result[] = [];
       let rows: unknown[] | undefined;
       const query = values === undefined ? connection.query({ sql }) : connection.execute({ sql, values: [...values] });
       query.on("fields", (fields) => {

@@ -15,10 +15,12 @@ import { Queues } from "./queues.ts";
 import { Renewals } from "./renew.ts";
 import { Requests } from "./active-requests.ts";
 import { upperBound, bytes, entryOf, rowsOf, text } from "./replies.ts";
-import { changeSchema, prepareSchema } from "./migration.ts";
+import { changeSchema, prepareSchema, readFormat } from "./migration.ts";
+import { allInOrder } from "./query-batches.ts";
+import { FORMAT } from "./schema.ts";
 import { checkNamedLocks, checkWriting, type ServerInfo } from "./server-check.ts";
 import type { Session } from "./session.ts";
-import { sweepOnOpen, sweepPage } from "./sweep.ts";
+import { readFirstPage, sweepOnOpen, sweepPage } from "./sweep.ts";
 
 /** Large, because `query()` also pages through the job records, which it drops. */
 const NAMES_PAGE = 5_000;
@@ -72,18 +74,22 @@ export class MysqlStore implements LeaseStore {
   async open(events: StoreEvents): Promise<void> {
     const options = this.#options;
     await this.#withSessions(async (connect) => {
-      const session = await connect();
+      // Both attempts finish, because the server blocks a host that interrupts too many logins.
+      const [session, other] = await allInOrder([connect(), connect()]);
       const { variables, isGalera } = session;
-      const [other, isUsable] = await Promise.all([connect(), this.#prepare(session)]);
-      const namedLocks = await checkNamedLocks(session, other);
+      const [isUsable, namedLocks, firstPage] = await allInOrder([
+        this.#prepare(session),
+        checkNamedLocks(session, other),
+        readFirstPage(other, options.rememberMs),
+      ]);
       const keepsCommits = variables.get("innodb_flush_log_at_trx_commit") !== "0";
       const { commands, recovery } = (this.#opened = this.#assemble({ namedLocks, isGalera, keepsCommits }, events));
       if (!isUsable) recovery.noticeLoss();
       await Promise.all([commands.adopt(session), commands.adopt(other)]);
+      void this.#sweeper.start(() => sweepOnOpen(this.#parts, options.rememberMs, isUsable ? firstPage : []));
     }).catch((error: unknown) => {
       throw isReadOnly(error) ? readOnlyError() : error;
     });
-    await this.#sweeper.start(() => sweepOnOpen(this.#parts, options.rememberMs));
   }
 
   async diagnose(): Promise<readonly Finding[]> {
@@ -157,6 +163,7 @@ export class MysqlStore implements LeaseStore {
   async close(): Promise<void> {
     this.#setup?.abort(new EngineUnavailableError("the mysql engine is closed"));
     this.#sweeper.stop();
+    if (this.#sweeper.isStarting) await this.#sweeper.finishStart();
     this.#opened?.requests.close();
     this.#opened?.commands.close();
   }
@@ -168,7 +175,17 @@ export class MysqlStore implements LeaseStore {
 
   /** Resolves to false, and changes nothing, if locks that are still held have been lost. */
   async #prepare(session: Session): Promise<boolean> {
-    if (await hasLostLocks(session)) return false;
+    // These only read, and share a round trip. If the tables are not ready, the last two are repeated as part of preparing them.
+    const [isLost, format, isWritable] = await allInOrder([
+      hasLostLocks(session),
+      readFormat(session).catch(() => undefined),
+      checkWriting(session).then(
+        () => true,
+        () => false,
+      ),
+    ]);
+    if (isLost) return false;
+    if (format === FORMAT && isWritable) return true;
     await prepareSchema(session, this.#options.migrate);
     await checkWriting(session);
     return true;

@@ -1,7 +1,10 @@
 /** Deletes unused names, one page of the table at a time. */
 import type { Commands } from "./commands.ts";
+import type { Result } from "./mysql2.ts";
 import type { Queues } from "./queues.ts";
 import { bytes, micros, rowsOf, text } from "./replies.ts";
+import type { Session } from "./session.ts";
+import { packet, type Packet } from "./statements.ts";
 
 const PAGE = 1_000;
 /** Bounds the cost of choosing a random page. */
@@ -16,13 +19,24 @@ interface Tools {
 }
 
 /** Sweeps the names after `after`. Resolves to the last name examined, or null at the end of the table. */
-export async function sweepPage(
+export async function sweepPage(tools: Tools, rememberMs: number, after: string): Promise<string | null> {
+  return await deleteUnused(
+    tools,
+    rememberMs,
+    await tools.commands.send(() => findUnused(rememberMs, after), NO_RETRY),
+  );
+}
+
+function findUnused(rememberMs: number, after: string): Packet {
+  return packet("find-unused", { after: bytes(after), page: PAGE, remember_us: micros(rememberMs) });
+}
+
+async function deleteUnused(
   { commands, queues }: Tools,
   rememberMs: number,
-  after: string,
+  results: readonly Result[],
 ): Promise<string | null> {
   const remember_us = micros(rememberMs);
-  const results = await commands.run("find-unused", { after: bytes(after), page: PAGE, remember_us }, NO_RETRY);
   const unused = rowsOf(results, "unused").map((row) => row["name"] as Uint8Array);
   if (unused.length > 0) await commands.run("delete-unused", { names: unused, remember_us }, NO_RETRY);
   const expired = rowsOf(results, "expired").slice(0, MAX_DEAD_QUEUES);
@@ -35,9 +49,14 @@ export async function sweepPage(
   return Number(page?.["names"]) === PAGE ? text(page?.["last"]) : null;
 }
 
+/** Examines the first page while the store opens. Resolves to nothing if the tables are not ready. */
+export async function readFirstPage(session: Session, rememberMs: number): Promise<readonly Result[]> {
+  return [await session.query(findUnused(rememberMs, "").sql).catch(() => [])];
+}
+
 /** The share of a client that has just connected: the first page and, in a larger table, a random one. */
-export async function sweepOnOpen(tools: Tools, rememberMs: number): Promise<void> {
-  if ((await sweepPage(tools, rememberMs, "")) === null) return;
+export async function sweepOnOpen(tools: Tools, rememberMs: number, firstPage: readonly Result[]): Promise<void> {
+  if ((await deleteUnused(tools, rememberMs, firstPage)) === null) return;
   const [row] = rowsOf(await tools.commands.run("random-name", { page: MAX_SAMPLED_NAMES }, NO_RETRY), "name");
   if (row !== undefined) await sweepPage(tools, rememberMs, text(row["name"]));
 }

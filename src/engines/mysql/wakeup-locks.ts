@@ -22,6 +22,11 @@ export class WakeupLocks {
     this.prefix = `hf:${Buffer.from(clock.randomBytes(9)).toString("hex")}.`;
   }
 
+  /** The name of a lock that only this session takes, and never releases. */
+  get marker(): string {
+    return `${this.prefix}-`;
+  }
+
   get isInUse(): boolean {
     return this.#inUse.size > 0;
   }

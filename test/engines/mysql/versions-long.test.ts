@@ -35,7 +35,15 @@ const BEHAVIOR = [
 ];
 const SUITES = ["upgrade", "doctor", "conformance"].map((folder) => `../../${folder}/mysql`);
 
-const BOTH_ENGINES = ["switchover", "min-hold", "idle-connections"].map((file) => `../../sql/${file}`);
+const BOTH_ENGINES = [
+  "switchover",
+  "min-hold",
+  "idle-connections",
+  "handoff",
+  "cold-start",
+  "late-commands",
+  "dropped-tables",
+].map((file) => `../../sql/${file}`);
 
 for (const file of [...CONNECTION, ...BEHAVIOR, ...SUITES, ...BOTH_ENGINES]) {
   test(`MySQL: ${file}`, async () => runNode(["--test", `${file}.test.ts`], { HOLDFAST_MYSQLD: await requireMysql() }));
