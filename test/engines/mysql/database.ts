@@ -1,5 +1,5 @@
 /** A private MariaDB for the tests of one file, and connections that are closed after each test. */
-import { after, type TestContext } from "node:test";
+import { after, mock, type TestContext } from "node:test";
 import { createConnection } from "mysql2/promise";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
@@ -8,6 +8,7 @@ import { startMariadb, type MariadbServer, type MariadbServerOptions } from "../
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { newRequestId } from "../../../src/core/contract/name.ts";
 import type { LeaseRequest, LeaseStore, StoreEvents } from "../../../src/core/contract/lease-store.ts";
+import { Sweeper } from "../../../src/core/lease/sweeper.ts";
 import { mysql, mysqlStore, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 
@@ -43,7 +44,9 @@ export interface OpenStore {
   readonly checked: string[];
 }
 
-/** A store without the lease engine. Its events are recorded. */
+const firstSweeps = mock.method(Sweeper.prototype, "start");
+
+/** A store without the lease engine, after its first sweep. Its events are recorded. */
 export async function storeOn(t: TestContext, server: MariadbServer, options: MysqlOptions = {}): Promise<OpenStore> {
   const store = mysqlStore({ ...PATIENT, url: server.url, ...options });
   const granted = new Map<string, bigint>();
@@ -55,6 +58,7 @@ export async function storeOn(t: TestContext, server: MariadbServer, options: My
   };
   await store.open(events);
   t.after(() => store.close());
+  await Promise.all(firstSweeps.mock.calls.map(({ result }) => result));
   return { store, granted, checked };
 }
 
