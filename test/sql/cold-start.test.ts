@@ -18,7 +18,7 @@ async function connectPg(url) {
 for (const [name, connectDriver, extra] of [
   ["mysql2", createConnection, 5],
   ["pg", connectPg, 3],
-]) {
+] as const) {
   test(`${name}: the first lock takes at most ${extra} round trips more than the driver's first query`, async (t) => {
     t.mock.method(process, "emitWarning", () => {});
     const { url } = await DRIVERS[name].server();
@@ -35,7 +35,7 @@ for (const [name, connectDriver, extra] of [
       await locks.acquire(tables);
       for (const { packets, repliesBefore } of relay.connections) {
         assert.equal(repliesBefore, 0, "the connections open concurrently");
-        assert.ok(packets <= budget + extra, `${tables}: ${packets} packets, and ${budget} for the driver`);
+        assert.ok(packets <= budget + extra, `${tables}: ${packets} packets, and ${String(budget)} for the driver`);
       }
     }
   });

@@ -58,7 +58,7 @@ export async function storeOn(t: TestContext, server: MariadbServer, options: My
   };
   await store.open(events);
   t.after(() => store.close());
-  await Promise.all(firstSweeps.mock.calls.map(({ result }) => result));
+  for (const { result } of firstSweeps.mock.calls) await result;
   return { store, granted, checked };
 }
 
