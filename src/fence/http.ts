@@ -65,7 +65,7 @@ interface Guarded {
   last: Promise<void>;
 }
 
-/** A refusal as it goes out. */
+/** The response to a rejected request. */
 class Refusal extends Error {
   readonly status: number;
   readonly code: string;
@@ -119,7 +119,7 @@ class HeaderFence implements HttpFence {
       const value = Array.isArray(header) ? header.join(", ") : header;
       this.#guard({ method, url }, value, (fencing) => completion(listener(request, response, fencing), response))
         .catch((error: unknown) => refuse(response, error))
-        // The listener failed, or its status line is out already. Closing the connection is the only way left to report it.
+        // The listener failed, or its status line has been sent. Closing the connection is the only way left to report it.
         .catch((error: unknown) => response.destroy(error instanceof Error ? error : undefined));
     };
   }
@@ -162,7 +162,7 @@ class HeaderFence implements HttpFence {
 
   #remember(key: string, seen: Mark): Guarded {
     if (this.#guarded.size >= this.#maxKeys) {
-      // Forgetting one would let its stale holders in.
+      // Deleting a mark would admit stale tokens for its key.
       throw new Refusal(503, "TOO_MANY_KEYS", `the fence has reached its limit of ${this.#maxKeys} keys (maxKeys)`);
     }
     const guarded = { seen, last: Promise.resolve() };
@@ -198,7 +198,7 @@ function parse(header: string): Mark {
   try {
     if (token !== undefined) return markOf(BigInt(token), checkEpoch(Number(epoch)));
   } catch {
-    // Too large: as wrong as anything else.
+    // A value out of range counts as malformed.
   }
   throw new Refusal(400, "TOKEN_MALFORMED", `the header ${FENCING_HEADER} must be one number or "TOKEN;epoch=N"`);
 }

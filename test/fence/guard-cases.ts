@@ -1,15 +1,15 @@
-/** What every guard has to do, whatever it guards. */
+/** The cases that every fence must pass. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { StaleTokenError, type Fencing } from "../../src/fence/index.ts";
 
-/** A guard and the thing behind it: one text for each resource. */
+/** A fence and the data that it protects: one string per resource. */
 export interface Guarded {
-  /** What the caller does before it reads. */
+  /** Called before the first read. */
   enter(resource: string, fencing: Fencing): Promise<void>;
   /** Fenced. */
   write(resource: string, fencing: Fencing, value: string): Promise<void>;
-  /** Unfenced: what stands there. */
+  /** Reads the stored value without the fence. */
   read(resource: string): Promise<string | undefined>;
 }
 
@@ -26,11 +26,11 @@ export async function refuses(attempt: Promise<unknown>): Promise<StaleTokenErro
   return error;
 }
 
-/** `guarded` is asked for when the tests run, `epoch` makes a guard of the same thing for holders of another engine. */
+/** `guarded` is called when the tests run. `epoch` creates a fence for the same data with another epoch. */
 export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: number) => Guarded): void {
   const it = (title: string, body: () => Promise<void>): void => void test(`${name}: ${title}`, body);
 
-  it("a write with a lower token than one that wrote before is refused, and changes nothing", async () => {
+  it("a write with a lower token than an earlier write is rejected and changes nothing", async () => {
     const [guard, thing] = [guarded(), fresh()];
     await guard.write(thing, 7n, "seven");
     await guard.write(thing, 9n, "nine");
@@ -42,7 +42,7 @@ export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: 
     assert.equal(await guard.read(thing), "nine again");
   });
 
-  it("to enter is enough: a later holder that has only read is not overwritten by an earlier one", async () => {
+  it("entering is sufficient: a later holder that has only read is not overwritten by an earlier one", async () => {
     const [guard, thing] = [guarded(), fresh()];
     await guard.enter(thing, 1n);
     await guard.write(thing, 1n, "first");
@@ -55,7 +55,7 @@ export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: 
     assert.equal(await guard.read(thing), "second");
   });
 
-  it("each resource by itself, and names are data", async () => {
+  it("resources are independent, and names are treated as data", async () => {
     const guard = guarded();
     const names = ["a/b", "a%2Fb", "..", ".", "a b", "A B", "a b ", "'; --", "{x}", "\u{1F512}é", "x".repeat(200)];
     for (const [index, thing] of names.entries()) await guard.write(thing, BigInt(1_000 - index), thing);
@@ -73,7 +73,7 @@ export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: 
     assert.equal(await guard.read(thing), "two more");
   });
 
-  it("an epoch counts before the token", async () => {
+  it("the epoch takes precedence over the token", async () => {
     const thing = fresh();
     await epoch(2).write(thing, 1_000n, "old engine");
     await epoch(10).write(thing, 5n, "new engine");
@@ -82,7 +82,7 @@ export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: 
     assert.equal(await guarded().read(thing), "new engine");
   });
 
-  it("takes a held lock, and no shared one", async () => {
+  it("accepts a held lock, but not a shared one", async () => {
     const [guard, thing] = [guarded(), fresh()];
     await guard.write(thing, { token: 3n, mode: "exclusive" }, "lock");
     assert.equal(await guard.read(thing), "lock");
@@ -93,7 +93,7 @@ export function guardCases(name: string, guarded: () => Guarded, epoch: (epoch: 
     assert.equal(await guard.read(thing), "lock");
   });
 
-  it("of many at once the latest wins, whatever the order", async () => {
+  it("the highest of many concurrent tokens wins in any order", async () => {
     const [guard, thing] = [guarded(), fresh()];
     const tokens = Array.from({ length: 30 }, (_, index) => BigInt(((index * 7) % 30) + 1));
     const outcomes = await Promise.allSettled(tokens.map((token) => guard.write(thing, token, String(token))));

@@ -1,4 +1,4 @@
-/** A text that is kept somewhere behind a guard, reachable from any process: what locks are for. */
+/** A string that is stored behind a fence and is accessible from any process. */
 import { DatabaseSync } from "node:sqlite";
 import { createConnection } from "mysql2/promise";
 import { Client } from "pg";
@@ -142,7 +142,7 @@ async function zookeeper(address: string): Promise<GuardedThing> {
         await write(token, value);
       } catch (error) {
         if (error instanceof StaleTokenError) throw error;
-        // A pause ends the session, too. A stubborn holder opens another one and tries again.
+        // A pause ends the session, too. The holder opens another one and retries.
         client = await ZooKeeper.connect(address);
         entered = undefined;
         await write(token, value);

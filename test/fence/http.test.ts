@@ -73,7 +73,7 @@ function guarded(send: Fetch, epoch: number): Guarded {
 guardCases("HTTP, fetch", () => guarded(fetchStyle, 0), (epoch) => guarded(fetchStyle, epoch)); // prettier-ignore
 guardCases("HTTP, node", () => guarded(nodeStyle, 0), (epoch) => guarded(nodeStyle, epoch)); // prettier-ignore
 
-test("HTTP: a missing or malformed token is refused where something may change", async () => {
+test("HTTP: a missing or malformed token is rejected for unsafe methods", async () => {
   for (const send of [fetchStyle, nodeStyle]) {
     const missing = await send("/x", { method: "PUT", body: "x" });
     assert.equal(missing.status, 428);
@@ -99,7 +99,7 @@ test("HTTP: a missing or malformed token is refused where something may change",
   }
 });
 
-test("HTTP: a request that was let in has ended before a later holder's first one begins", async () => {
+test("HTTP: an admitted request ends before a later holder's first one begins", async () => {
   const order: string[] = [];
   const slow = httpFence({ key: () => "one" }).fetch(async (_, fencing) => {
     order.push(`${fencing?.token} in`);
@@ -117,7 +117,7 @@ test("HTTP: a request that was let in has ended before a later holder's first on
   assert.deepEqual(order, ["1 in", "1 out", "2 in", "2 out"]);
 });
 
-test("HTTP: a failure of the handler is its own, and the next request is served", async () => {
+test("HTTP: a failing handler does not block the next request", async () => {
   const broken = await nodeStyle("/broken", { method: "PUT", headers: fencingHeaders(1n) }).catch(() => undefined);
   assert.equal(broken, undefined, "the connection is broken off");
   const after = await nodeStyle("/fine", { method: "PUT", body: "x", headers: fencingHeaders(1n) });
@@ -128,7 +128,7 @@ test("HTTP: a failure of the handler is its own, and the next request is served"
   await assert.rejects(failing(request()), /own/);
 });
 
-test("HTTP: memory is bounded, and another keeper may be used instead", async () => {
+test("HTTP: memory is bounded, and marks can be stored externally", async () => {
   const put = (path: string, token: bigint): Request =>
     new Request(`http://x.test${path}`, { method: "PUT", headers: fencingHeaders(token) });
   const small = httpFence({ mostKeys: 2 }).fetch(() => new Response());

@@ -4,7 +4,7 @@ import { memoryFence, type MemoryFence } from "../../src/fence/index.ts";
 import { guardCases, type Guarded } from "./guard-cases.ts";
 
 const values = new Map<string, string>();
-/** One guard a thing and an epoch would not do: the thing's own guard is asked with the epoch in the token. */
+/** Each resource has one fence, so the epoch is passed with the token. */
 const fences = new Map<string, MemoryFence>();
 
 function guarded(epoch: number): Guarded {
@@ -28,7 +28,7 @@ function withEpoch(fencing: Parameters<MemoryFence["enter"]>[0], epoch: number):
 
 guardCases("memory", () => guarded(0), guarded);
 
-test("memory: a change that is not over when it returns is a mistake, and said so", () => {
+test("memory: an asynchronous change is an error", () => {
   assert.throws(() => memoryFence().write(1n, async () => {}), TypeError);
   assert.equal(
     memoryFence().write(1n, () => 5),

@@ -1,6 +1,6 @@
 /**
  * The paused owner, end to end, with real processes and servers: A holds the lock and is stopped past its lease, B takes it
- * and writes, A wakes and writes. Every guard refuses A's write, whatever engine the lock is of.
+ * and writes, A wakes and writes. Every fence rejects A's write, on any engine.
  */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -85,19 +85,19 @@ async function pausedOwner(url: string, kind: Kind, where: string): Promise<void
 
 const sqliteUrl = (name: string): string => `sqlite:${directory.path}/${name}.db`;
 
-test("lock in Redis, guard in Redis", () => pausedOwner(redis.url, "redis", redis.url));
+test("lock in Redis, fence in Redis", () => pausedOwner(redis.url, "redis", redis.url));
 
-test("lock in MariaDB, guard in MariaDB", () => pausedOwner(mariadb.url, "mariadb", mariadb.url));
+test("lock in MariaDB, fence in MariaDB", () => pausedOwner(mariadb.url, "mariadb", mariadb.url));
 
-test("lock in SQLite, guard in SQLite", () =>
+test("lock in SQLite, fence in SQLite", () =>
   pausedOwner(sqliteUrl("sqlite"), "sqlite", `${directory.path}/application.db`));
 
-test("lock in SQLite, guard in PostgreSQL", () => pausedOwner(sqliteUrl("postgres"), "postgres", postgres.url));
+test("lock in SQLite, fence in PostgreSQL", () => pausedOwner(sqliteUrl("postgres"), "postgres", postgres.url));
 
-test("lock in ZooKeeper, guard in ZooKeeper", () =>
+test("lock in ZooKeeper, fence in ZooKeeper", () =>
   pausedOwner(`zookeeper://${zookeeper.address}?sessionTimeoutMs=4000`, "zookeeper", zookeeper.address));
 
-test("lock in Redis, guard in ZooKeeper", async () => {
+test("lock in Redis, fence in ZooKeeper", async () => {
   const other = await startZooKeeper({ anonymous: true });
   try {
     await pausedOwner(redis.url, "zookeeper", other.address);
@@ -123,7 +123,7 @@ async function bodyOf(request: AsyncIterable<unknown>): Promise<string> {
   return Buffer.concat(chunks).toString();
 }
 
-test("lock in Redis, guard in front of an HTTP service", async () => {
+test("lock in Redis, fence in front of an HTTP service", async () => {
   let value = "";
   const listener = httpFence().node(async (request, response) => {
     if (request.method === "PUT") value = await bodyOf(request);
@@ -132,7 +132,7 @@ test("lock in Redis, guard in front of an HTTP service", async () => {
   await behindHttp(createServer(listener), redis.url);
 });
 
-test("lock in SQLite, guard in the memory of a service", async () => {
+test("lock in SQLite, fence in the memory of a service", async () => {
   const fence = memoryFence({ name: "account" });
   let value = "";
   const server = createServer((request, response) => {

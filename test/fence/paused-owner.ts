@@ -1,6 +1,6 @@
 /**
- * A holder that is paused at the worst moment: between looking at its lock and writing.
- * Arguments: the URL of the locks, the kind of the guarded thing, where that is. Prints one JSON line at the end.
+ * A holder that is paused at the worst moment: between checking its lock and writing.
+ * Arguments: the lock URL, the kind of fenced resource and its address. Prints one JSON line at the end.
  */
 import { connect } from "../../src/index.ts";
 import { openThing, type Kind } from "./guarded-thing.ts";
@@ -15,7 +15,7 @@ const heldBefore = lock.isHeld();
 
 process.kill(process.pid, "SIGSTOP");
 
-// Wakes here, long after. It has looked at the lock already and does not look again.
+// The process resumes here after its lease has expired, and does not check the lock again.
 const refused = await thing.write(lock.token, "late by A").then(
   () => "nothing",
   (error: { code?: string }) => error.code,

@@ -91,7 +91,7 @@ test("a script runs with its own KEYS and ARGV, and not at all for a stale token
   }
 });
 
-test("a server that has forgotten the script gets it again", async () => {
+test("the script is sent again after a flush", async () => {
   const fence = redisFence(nodeRedis);
   await fence.write("flush", 1n, ["SET", "flush", "one"]);
   await server.command("SCRIPT", "FLUSH");
@@ -99,7 +99,7 @@ test("a server that has forgotten the script gets it again", async () => {
   assert.equal(await nodeRedis.get("flush"), "two");
 });
 
-test("a fence is kept for ever, or for rememberMs after its last use", async () => {
+test("a mark is kept forever, or for rememberMs after its last use", async () => {
   await redisFence(nodeRedis).enter("kept", 1n);
   assert.equal(await nodeRedis.pTTL("holdfast:fence:{kept}"), -1);
   const fence = redisFence(nodeRedis, { rememberMs: 60_000 });
@@ -114,7 +114,7 @@ test("a key that holds something else is not overwritten", async () => {
   assert.equal(await nodeRedis.get("holdfast:fence:{taken}"), "hello");
 });
 
-test("wrong arguments are refused", () => {
+test("invalid arguments are rejected", () => {
   assert.throws(() => redisFence({} as never), { code: "CONFIG" });
   assert.throws(() => redisFence(nodeRedis, { rememberMs: -1 }), { code: "CONFIG" });
 });

@@ -144,7 +144,7 @@ guardCases(
   (epoch) => sqliteGuard(sqlFence("sqlite", { epoch })),
 );
 
-/** Holder 1 enters and stops before its write; holder 2 comes. Whoever is second waits for the first one's commit. */
+/** Holder 1 enters and pauses before its write. Holder 2 must wait for its commit. */
 async function overlaps(
   guard: (work: (query: SqlQuery) => Promise<void>) => Promise<void>,
   fence: SqlFence,
@@ -173,12 +173,12 @@ async function overlaps(
   );
 }
 
-test("PostgreSQL, MariaDB: from enter to commit nobody else can enter", async () => {
+test("PostgreSQL, MariaDB: no other holder can enter between enter and the commit", async () => {
   await overlaps((work) => inPostgres((_, query) => work(query)), sqlFence("postgres"), "overlap");
   await overlaps((work) => inMysql((_, query) => work(query)), sqlFence("mariadb"), "overlap");
 });
 
-test("PostgreSQL: a serialisable transaction that met a later holder fails, and the next try is refused", async () => {
+test("PostgreSQL: a serializable transaction fails after a later holder, and its retry is rejected", async () => {
   const fence = sqlFence("postgres");
   const begin = "BEGIN ISOLATION LEVEL SERIALIZABLE";
   await postgresGuard(fence).enter("serial", 1n);
@@ -200,12 +200,12 @@ test("MariaDB: an old snapshot does not hide a later holder", async () => {
     await fence.enter(query, "snapshot", 1n);
   });
   await assert.rejects(stale, (error) => {
-    // Newer MariaDB refuses by itself to write to a row that has changed since the snapshot.
+    // Newer MariaDB versions reject a write to a row that has changed since the snapshot.
     return error instanceof StaleTokenError || (error as { errno?: number }).errno === 1020;
   });
 });
 
-test("a table of another name; wrong names, dialects and queries are refused", async () => {
+test("the table is configurable, and invalid names, dialects and queries are rejected", async () => {
   const fence = sqlFence("sqlite", { table: "own_fence" });
   assert.match(fence.schema, /own_fence/);
   sqlite.exec(fence.schema);

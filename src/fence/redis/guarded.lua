@@ -1,10 +1,10 @@
--- Refuses a holder from the past, then runs the body, in one atomic step. The body is put in where the marker is, at the end.
+-- Rejects a stale token, and otherwise runs the body, atomically. The client inserts the body at the marker near the end.
 -- KEYS: 1 the fence, which holds "epoch:token" of the latest holder that entered; then the body's own.
--- ARGV: 1 epoch, 2 token (decimal), 3 for how many ms the fence is remembered after its last use (0: for ever); then the
+-- ARGV: 1 epoch, 2 token (decimal), 3 how many ms the mark is kept after its last use (0: forever); then the
 -- body's own.
--- Returns what the body returns, or the error STALETOKEN with what the fence holds.
+-- Returns the body's result, or the error STALETOKEN with the stored mark.
 
--- Digits, not numbers: a double is exact up to 2^53 only.
+-- Compares digit strings, because a double is exact only up to 2^53.
 local function lower(left, right)
   if #left ~= #right then return #left < #right end
   return left < right
