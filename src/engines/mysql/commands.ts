@@ -24,6 +24,13 @@ import {
 
 /** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
 const MAX_BATCH_SIZE = { row: 64, queue: 16 };
+/**
+ * An overloaded server gets smaller batches of queue changes, which should take at most this long, or a quarter of the command
+ * timeout. Otherwise the first command waits for all others, and a batch that times out is repeated without any progress.
+ */
+const MAX_BATCH_MS = 500;
+/** With single commands, a slow network could not be told from a slow server. */
+const MIN_BATCH_SIZE = 2;
 const ROLLBACK = plainPacket("ROLLBACK");
 /**
  * An error in the middle of a packet leaves its transaction open, and unread results stall a packet. If the client is paused at
@@ -61,6 +68,10 @@ export class Commands {
     this.#connector = connector;
     // Long transactions on Galera are likely to be aborted by another node.
     const sizes = server.isGalera ? { row: 16, queue: 1 } : MAX_BATCH_SIZE;
+    const batchMs = Math.min(MAX_BATCH_MS, options.commandTimeoutMs / 4);
+    let queueChangeMs = 0;
+    const queueSize = (): number =>
+      Math.min(sizes.queue, Math.max(MIN_BATCH_SIZE, Math.floor(batchMs / queueChangeMs)));
     this.#abandoned = server.namedLocks ? new AbandonedSessions() : undefined;
     this.#pool = new SqlPool({
       clock: options.clock,
@@ -72,10 +83,18 @@ export class Commands {
       idleTimeoutMs: options.idleTimeoutMs,
       isNeeded,
       isAwaited: (session) => session.nextToRelease.size > 0,
-      maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : sizes[batch]),
+      maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : batch === "row" ? sizes.row : queueSize()),
       connect: async (signal) => await this.#register(await connector.connect(signal)),
       canShare: (first, other) => first.options.batch === other.options.batch,
-      run,
+      run: async (session, commands) => {
+        if (commands[0]?.options.batch !== "queue") return await run(session, commands);
+        const fromMs = options.clock.monotonicMs();
+        try {
+          return await run(session, commands);
+        } finally {
+          queueChangeMs = (options.clock.monotonicMs() - fromMs) / commands.length;
+        }
+      },
       ping: (session) => session.run(PING),
       findLocked,
       classify,

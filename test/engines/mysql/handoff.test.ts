@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { LeaseRequest, LeaseStore } from "../../../src/core/contract/lease-store.ts";
+import { Session } from "../../../src/engines/mysql/session.ts";
 import { pause } from "../../../engine-kit/expect.ts";
+import { startPacketRelay } from "../../sql/packet-relay.ts";
 import { age, ask, counter, database, quietStoreOn } from "./database.ts";
 
 const server = database();
@@ -141,4 +143,25 @@ test("a request that finds the lock free as it joins is granted before a burst o
   assert.equal((await requests[0]).state, "held");
   assert.ok(relay.activity - before <= 6, `after ${relay.activity - before} packets`);
   assert.ok((await settled).every(({ status }) => status === "fulfilled"));
+});
+
+test("after a slow response, a burst starts with a small batch", async (t) => {
+  const relay = await startPacketRelay(t, (await server()).url);
+  const { store, clock } = await quietStoreOn(t, await server(), { url: relay.url });
+  const request = () => store.request(ask("overloaded", { steal: true }));
+  const run = t.mock.method(Session.prototype, "run");
+  const transactionsOfBurst = async () => {
+    run.mock.resetCalls();
+    await Promise.all(Array.from({ length: 16 }, request));
+    return run.mock.calls.filter(({ arguments: [{ sql }] }) => sql.includes("START TRANSACTION")).length;
+  };
+  await request();
+  const withheld = relay.withholdNext();
+  const slow = request();
+  const deliver = await withheld;
+  await clock.advance(240);
+  deliver();
+  await slow;
+  assert.equal(await transactionsOfBurst(), 2);
+  assert.equal(await transactionsOfBurst(), 1);
 });
