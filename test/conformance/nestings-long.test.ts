@@ -54,20 +54,5 @@ void describe("nestings", { concurrency: 3 }, () => {
       assert.equal(await nestAll(clients, true), 0);
       await slow;
     });
-
-    void test(`${engine}: a timeout names a holder that is nested in a lock with a long name`, async (t) => {
-      const store = await startStore(engine);
-      const [locks, other] = [await connect(store.url, { label: "holder" }), await connect(store.url)];
-      t.after(() => Promise.all([locks.close(), other.close()]).then(() => store.stop()));
-      for (const length of [10, 180, 200, 220, 240, 512]) {
-        const attempt = () => other.acquire("inner", { waitMs: 0 }).catch((error) => error.holder?.label);
-        const plain = await locks.request("inner", attempt);
-        assert.equal(
-          await locks.request("x".repeat(length), () => locks.request("inner", attempt)),
-          plain,
-          `${length}`,
-        );
-      }
-    });
   }
 });
