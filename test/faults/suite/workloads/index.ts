@@ -2,10 +2,12 @@
 import { contention } from "./contention.ts";
 import { elections, longHolds, observers, reads } from "./elections.ts";
 import { evictions, jobs, queues, rateLimits, sets, transfers } from "./recipes.ts";
+import { nestings } from "./nestings.ts";
 import { redlockApi } from "./redlock-api.ts";
 import { shortLivedManagers } from "./short-lived.ts";
 import { transactions } from "./transactions.ts";
 import { weights } from "./weights.ts";
+import { singleFlights } from "./single-flights.ts";
 import type { Workload } from "./workload.ts";
 
 export const WORKLOADS: Readonly<Record<string, Workload>> = {
@@ -24,6 +26,8 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   observers,
   "short-lived": shortLivedManagers,
   "redlock-api": redlockApi,
+  nestings,
+  "single-flights": singleFlights,
 };
 
 /** The workloads of the client that never writes, and so never learns from an error that its server was demoted. */
