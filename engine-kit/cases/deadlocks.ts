@@ -45,6 +45,24 @@ export const DEADLOCKS: readonly CaseDefinition[] = [
     },
   },
   {
+    id: "request/deadlock-long-queue",
+    title: "a deadlock is found behind more than 100 other waiters",
+    needs: {},
+    body: async (stage) => {
+      const locks = await stage.connect();
+      const stop = new AbortController();
+      const other = (): Promise<unknown> => locks.acquire(stage.name, { signal: stop.signal }).catch(() => {});
+      const nested = locks.request(stage.name, async () => {
+        const others = locks.detach(() => Array.from({ length: 101 }, other));
+        const error: unknown = await locks.acquire(stage.name, REJECT).catch((failure: unknown) => failure);
+        stop.abort();
+        await Promise.all(others);
+        return error;
+      });
+      assert.ok((await within(stage.hangMs, "the nested request", nested)) instanceof DeadlockError);
+    },
+  },
+  {
     id: "acquireAll/deadlock",
     title: "a set that is rejected to end a deadlock releases the names that it holds",
     needs: {},

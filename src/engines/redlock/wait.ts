@@ -42,7 +42,7 @@ export interface LocalRequest {
 
 /** The maximum number of processes that receive wake-ups for one name. The others poll. */
 const MAX_PROCESSES = 256;
-/** The maximum number of requests that a process announces. */
+/** A process announces this many of its first requests, and as many of those with a value, which deadlock detection must see. */
 const MAX_SHOWN = 100;
 /** After the first node's wake-up, how long to wait for those of a majority. */
 const GATHER_MS = 10;
@@ -52,6 +52,7 @@ export class LocalQueue {
   readonly #parts: LocalQueueParts;
   readonly #client: Client;
   readonly #requests: LocalRequest[] = [];
+  readonly #withValue = new Set<LocalRequest>();
   /** The nodes that have reported a release or a reservation during the current wait. */
   readonly #releasedOn = new Set<number>();
   #wokenProcesses = 0;
@@ -86,7 +87,8 @@ export class LocalQueue {
   join(request: LocalRequest): void {
     this.#requests.push(request);
     if (this.#outage !== undefined) this.#reportOutage(request);
-    if (this.#isAnnounced && this.#requests.length <= MAX_SHOWN) void this.#announce();
+    const rank = request.value === undefined ? this.#requests.length : this.#withValue.add(request).size;
+    if (this.#isAnnounced && rank <= MAX_SHOWN) void this.#announce();
   }
 
   /** While there is a `reason`, a request that times out reports an outage instead of a busy lock. */
@@ -106,11 +108,12 @@ export class LocalQueue {
     const index = this.#requests.indexOf(request);
     if (index < 0) return;
     this.#requests.splice(index, 1);
+    const hadValue = this.#withValue.delete(request);
     if (index === 0) {
       this.wake();
       this.#requests[0]?.onTurn?.();
     }
-    if (this.#isAnnounced && index < MAX_SHOWN) this.#withdraw(request);
+    if (this.#isAnnounced && (index < MAX_SHOWN || hadValue)) this.#withdraw(request);
     if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
@@ -151,7 +154,10 @@ export class LocalQueue {
   /** Resolves when all nodes have responded. */
   async #send(): Promise<void> {
     const { group, channel } = this.#parts;
-    const shown = this.#requests.slice(0, MAX_SHOWN);
+    const [first, withValue] = [new Set(this.#requests.slice(0, MAX_SHOWN)), this.#withValue.values()];
+    for (let count = 0; count < Math.min(this.#withValue.size, MAX_SHOWN); count++)
+      first.add(withValue.next().value as LocalRequest);
+    const shown = [...first];
     const lastingMs = Math.ceil(Math.max(0, ...shown.map(({ pendingTtlMs }) => pendingTtlMs)));
     this.#isAnnounced = lastingMs > 0;
     const { clientId, host, pid } = this.#client;
