@@ -19,8 +19,9 @@ import { commonEdges, edgesOf, WaitGraph, waiterKey, withWaiters } from "./wait-
 /** The interval between the checks of one request doubles from the first to the maximum. */
 const FIRST_CHECK_MS = 1_000;
 const MAX_CHECK_MS = 5_000;
-/** The shortest interval, for a request that is about to time out. */
+/** The shortest interval: before a timeout, and after a recent rejection, because the queues behind it often deadlock again. */
 const MIN_CHECK_MS = 100;
+const RECENT_MS = 10_000;
 /** Bounds one search. */
 const MAX_WAITS_PER_SEARCH = 500;
 const MAX_FOLLOWED_NAMES = 5_000;
@@ -61,6 +62,8 @@ export class DeadlockDetector {
   readonly #reported = new WeakSet<Hold>();
   /** The names that have been reported as waiting for themselves. */
   readonly #selfWaits = new Set<string>();
+  /** Monotonic. */
+  #rejectedAtMs = -Infinity;
   #lastId = 0;
   #isSearching = false;
 
@@ -89,7 +92,7 @@ export class DeadlockDetector {
       untilMs,
       rejection,
       supplements: [],
-      intervalMs: FIRST_CHECK_MS,
+      intervalMs: this.#keeper.clock.monotonicMs() - this.#rejectedAtMs < RECENT_MS ? MIN_CHECK_MS : FIRST_CHECK_MS,
     };
     const onAbort = (): void => rejection?.abort(signal?.reason);
     if (signal?.aborted) onAbort();
@@ -213,6 +216,7 @@ export class DeadlockDetector {
 
   #rejectIfVictim(wait: Wait, cycle: readonly DeadlockMember[] | undefined): void {
     if (cycle === undefined || holdsIn(cycle, wait).length === 0) return;
+    this.#rejectedAtMs = this.#keeper.clock.monotonicMs();
     this.#publish(wait, cycle, true);
     wait.rejection?.abort(new DeadlockError(wait.resolved.name, cycle));
   }

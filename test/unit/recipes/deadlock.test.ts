@@ -81,6 +81,23 @@ for (const size of [1, 2, 5]) {
   });
 }
 
+test("soon after a rejection, the next deadlock is ended sooner", async () => {
+  const world = createWorld();
+  const shared = await world.join(REJECT);
+  for (const [pauseMs, expectedMs] of [
+    [0, 1_000],
+    [500, 100],
+    [10_000, 1_000],
+  ]) {
+    await world.clock.advance(pauseMs);
+    const [member] = await ring(world, [{}], { shared });
+    await world.clock.advance(expectedMs - 1);
+    assert.equal(member.status, "pending");
+    await world.clock.advance(1);
+    assert.equal(member.status, "DEADLOCK");
+  }
+});
+
 test("the defaults of a manager and a recipe apply unless the request overrides them", async (t) => {
   watchWarnings(t, "HOLDFAST_DEADLOCK");
   const world = createWorld();
