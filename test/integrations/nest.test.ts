@@ -64,7 +64,7 @@ test("a method runs under a lock that is named after its arguments", async () =>
   await app.close();
 });
 
-test("with ifAvailable a method whose lock is taken is left out", async () => {
+test("with ifAvailable a method whose lock is busy is skipped", async () => {
   const { app, jobs } = await start("nightly", { ifAvailable: true });
   jobs.end.resolve();
   assert.deepEqual(await Promise.all([jobs.run("a"), jobs.run("b")]), ["a", undefined]);

@@ -58,7 +58,7 @@ function valueOf(text: string, metric: string, labels: Readonly<Record<string, s
   return undefined;
 }
 
-test("metrics: what waits, what is held, time-outs, busy requests, losses, leaders", async () => {
+test("metrics: pending and held locks, timeouts, busy requests, losses and leaders", async () => {
   const lock = await locks.acquire("a");
   assert.equal(await locks.tryAcquire("a"), null);
   await assert.rejects(locks.acquire("a", { waitMs: 5 }));
@@ -116,7 +116,7 @@ test("metrics: deadlocks and calls of singleFlight, by outcome", async (t) => {
   assert.deepEqual(counts("holdfast_single_flight_calls_total"), { loaded: 1, merged: 2, read: 1 });
 });
 
-test("a trace: the lock's spans stand below the caller's, and what the callback does below the lock's", async () => {
+test("the lock's spans are children of the caller's span, and parents of the callback's spans", async () => {
   spans.reset();
   const tracer = tracerProvider.getTracer("program");
   await tracer.startActiveSpan("job", async (job) => {
@@ -142,7 +142,7 @@ test("a trace: the lock's spans stand below the caller's, and what the callback 
   assert.equal(trace.getSpan(context.active()), undefined);
 });
 
-test("a lost lock is an error of its span; names are told only when asked for", async () => {
+test("a lost lock is an error of its span; names are exported only with lockNames", async () => {
   spans.reset();
   await steal("secret");
   const shown = (each: readonly ReadableSpan[]): string =>

@@ -14,7 +14,7 @@ interface Closable {
 
 /** Marks the listener of every copy of this module: a program may have loaded several. */
 const OURS = Symbol.for("holdfast.closeOnSignal");
-/** Ctrl-C under `npm start` comes twice: from the terminal, and passed on by npm. */
+/** Ctrl-C under `npm start` arrives twice: from the terminal, and forwarded by npm. */
 const SAME_SIGNAL_MS = 500;
 
 const managers = new Map<Closable, CloseOptions>();

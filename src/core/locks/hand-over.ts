@@ -1,4 +1,4 @@
-/** The text with which a lock passes from one process to another. */
+/** The string that transfers ownership of a lock to another process. */
 import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { checkName } from "./options.ts";
@@ -7,11 +7,11 @@ import { checkName } from "./options.ts";
 export interface HandedOver {
   readonly name: string;
   readonly mode: LockMode;
-  /** How many may be held at once; see `QueueRequest.limit`. */
+  /** The maximum number of concurrent holders; see `QueueRequest.limit`. */
   readonly limit: number;
   /** Undefined unless above 1. */
   readonly weight?: number | undefined;
-  /** Of the holder that has handed it over. */
+  /** The token of the previous holder. */
   readonly token: bigint;
 }
 

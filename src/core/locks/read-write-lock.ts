@@ -1,7 +1,4 @@
-/**
- * Many readers or one writer, in the order in which they came: readers that come behind a waiting writer wait behind it,
- * so writers do not starve.
- */
+/** Many readers or one writer, in FIFO order: a reader queues behind a waiting writer, so writers do not starve. */
 import { type NamedLock, type RecipeOptions, RecipeLock } from "./named-lock.ts";
 import type { Requests } from "./requests.ts";
 

@@ -41,7 +41,7 @@ export function InjectLocks(): PropertyDecorator & ParameterDecorator {
  *
  * const module = HoldfastModule.forRoot({ engine: "sqlite:./locks.db" }); // for the `imports` of your AppModule
  */
-// oxlint-disable-next-line typescript/no-extraneous-class -- Nest knows modules by their class
+// oxlint-disable-next-line typescript/no-extraneous-class -- Nest identifies modules by their class
 export class HoldfastModule {
   static forRoot(options: HoldfastModuleOptions): DynamicModule {
     return HoldfastModule.forRootAsync({ useFactory: () => options });

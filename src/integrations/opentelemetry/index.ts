@@ -211,7 +211,7 @@ export class HoldfastInstrumentation {
   }
 
   /**
-   * Spans that the callback makes become children of the lock's span. Between two events that takes the storage behind the active
+   * Spans that the callback creates become children of the lock's span. Doing so from two events requires the storage behind the active
    * context, for which OpenTelemetry has no stable interface yet. Without it they are children of the caller's span.
    */
   #enterSpan(event: RunEvent): void {
