@@ -1,7 +1,7 @@
 /** Checks that the configured servers belong to one deployment, and explains the fix if they do not. */
 import { withListedAddresses } from "./aliases.ts";
 import { listOf, type MemberList } from "./members.ts";
-import { isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
+import { isReplaced, isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
 import type { Settings } from "./options.ts";
 
 export interface MembershipProblem {
@@ -31,7 +31,7 @@ export function membershipProblem(servers: readonly NodeView[], settings: Settin
   if (general !== undefined) return { tolerable: false, message: general };
   const positions = positionsOf(views, newest, settings.replaces);
   const strangers = views.filter(({ connected }, node) => connected && positions[node] === -1);
-  const problems = strangers.map(({ address }) => strangerProblem(address, newest));
+  const problems = strangers.map((view) => strangerProblem(view, newest));
   return problems.find(({ tolerable }) => !tolerable) ?? problems[0];
 }
 
@@ -56,7 +56,15 @@ export function disagreement(views: readonly NodeView[], newest: MemberList, set
   return `this deployment has a maxTtlMs of ${voter.record.maxTtlMs}, but this client has ${maxTtlMs}. All clients must use the same value`;
 }
 
-function strangerProblem(address: string, newest: MemberList): MembershipProblem {
+function strangerProblem(view: NodeView, newest: MemberList): MembershipProblem {
+  const { address } = view;
+  if (isReplaced(view) && newest.members.some((member) => member.address === address)) {
+    const message = `${address} still leads to a server that has been replaced`;
+    return {
+      tolerable: true,
+      message: `${message}. This client treats that node as unavailable until it reaches the new one`,
+    };
+  }
   const successor = newest.members.find(({ formerAddress }) => formerAddress === address);
   if (successor !== undefined) {
     const message = `${address} was replaced by ${successor.address}. Update this client's node list`;

@@ -172,3 +172,11 @@ test("clients that disagree about the number of nodes or the longest lease chang
     /c:1 belongs to a different/,
   );
 });
+
+test("a client that is still connected to a server that was replaced at the same address is not misconfigured", () => {
+  const list = withMember(LIST, 2, "c2", "c:1");
+  const former = server("c", { members: textOf(list), replacedRun: "former run" }, "former run");
+  const views = [voter("a", list), voter("b", list), former];
+  assert.deepEqual(next(views), { kind: "reconnect", nodes: [2] });
+  assert.equal(membershipProblem(views, settingsOf(3, {})).tolerable, true);
+});
