@@ -52,9 +52,12 @@ export class BlockedLoops implements Injector {
   }
 }
 
+/** The workloads cause these themselves. */
+const INTENDED = new Set(["evicted", "handed-over"]);
+
 /** The locks that were lost although the only fault was a blocked event loop. */
 export function needlessLosses(events: readonly HistoryEvent[]): string[] {
   return events.flatMap((event) =>
-    event.kind === "lost" && event.why !== "evicted" ? [`${event.id} lost its lock: ${event.why}`] : [],
+    event.kind === "lost" && !INTENDED.has(event.why) ? [`${event.id} lost its lock: ${event.why}`] : [],
   );
 }
