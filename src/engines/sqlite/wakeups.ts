@@ -215,9 +215,9 @@ export class Wakeups {
   }
 
   #receive(line: string, from: (peer: number) => void): void {
-    const [verb, subject = "", token = ""] = line.split(" ");
-    if (verb === "granted" && /^\d{1,16}$/.test(token)) this.#events.granted(subject, BigInt(token));
-    else if (verb === "check") this.#events.check(subject);
-    else if (verb === "from" && /^\d{1,16}$/.test(subject)) from(Number(subject));
+    const [kind, subject = "", token = ""] = line.split(" ");
+    if (kind === "granted" && /^\d{1,16}$/.test(token)) this.#events.granted(subject, BigInt(token));
+    else if (kind === "check") this.#events.check(subject);
+    else if (kind === "from" && /^\d{1,16}$/.test(subject)) from(Number(subject));
   }
 }

@@ -57,7 +57,7 @@ export class MarkerNodes implements Markers {
       const found = await this.#read(name);
       if (found === undefined) return null;
       const expiresMs = expiryOf(found.entry);
-      // The local clock only decides whether it is worth asking the server. A read-only account cannot ask.
+      // The local clock only decides whether to read the server's clock, which a read-only account cannot do.
       if (this.#session.clock.wallMs() <= expiresMs) return found.marker;
       const nowMs = await this.#serverTimeMs().catch(ignore("NO_AUTH"));
       return nowMs !== undefined && nowMs > expiresMs ? null : found.marker;

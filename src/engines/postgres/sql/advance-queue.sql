@@ -16,7 +16,7 @@ DECLARE
   request       record;
   from_position bigint;
   is_changed    boolean := p_left_limit IS NOT NULL OR p_kept_until IS NOT NULL;
-  -- No operation runs when a minimum hold ends, so the first waiter must ask when that will be.
+  -- No operation runs when a minimum hold ends, so the first waiter must check when that will be.
   tells_waiter  boolean := p_kept_until IS NOT NULL;
   has_new_front boolean := p_waiter_left;
   saw_min_hold  boolean := false;

@@ -1,5 +1,5 @@
--- Ends the held request that has this token, also one that is over and kept by its minimum hold. With a grace time the lock stays
--- taken for so long, as by a minimum hold, so that the evicted process can stop.
+-- Evicts the holder with this token, including a released one that its minimum hold keeps. With a grace period the lock stays
+-- reserved for that long, as by a minimum hold, so that the evicted process can stop.
 --
 -- KEYS[1]  the name's key
 -- ARGV[1]  the token       ARGV[2]  the channel of the caller's process       ARGV[3]  grace time in ms
