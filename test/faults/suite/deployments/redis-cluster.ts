@@ -3,7 +3,14 @@ import { moveSlot } from "../../../../servers/redis-slots.ts";
 import { startRedisCluster } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { hashSlot } from "../../../../src/clients/redis/slot.ts";
-import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
+import {
+  DEFAULT_TTL_MS,
+  engineFor,
+  type Deployment,
+  type EngineSpec,
+  type Scenario,
+  type Stage,
+} from "../deployment.ts";
 import type { Dice } from "../dice.ts";
 import { frozen, restarted } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
@@ -44,6 +51,13 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
     await replicating(async () => replica, 1);
     [nodes[shard], replicas[shard]] = [replica, master];
   };
+  const restartReplica = async (shard: number, stage: Stage): Promise<void> => {
+    await replicas[shard]?.restart();
+    // The configuration file has the short timeout with which the cluster was formed.
+    await replicas[shard]?.command("CONFIG", "SET", "cluster-node-timeout", topology.nodeTimeoutMs);
+    // An election fails until the node has reconnected to the cluster bus, and cannot be repeated for four node timeouts.
+    await stage.steady(2_000);
+  };
   return {
     engine: "redis-cluster",
     what: `a Cluster of three masters${isPlanned ? " with a replica each" : ""}, appendfsync always${unusual(settings)}`,
@@ -82,13 +96,11 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
       { name: "slots moved", run: ({ dice }) => move(dice.pick(LONG_HOLDS), 3_000, dice) },
       {
         name: "rolling restarts",
-        async run() {
+        async run(stage) {
           for (const shard of nodes.keys()) {
-            await replicas[shard]?.restart();
-            await group.serving();
+            await restartReplica(shard, stage);
             await failOver(shard);
-            await replicas[shard]?.restart();
-            await group.serving();
+            await restartReplica(shard, stage);
           }
         },
       },
