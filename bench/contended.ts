@@ -11,9 +11,9 @@ import type { Store } from "./store.ts";
 const PROCESSES = IS_SMOKE ? 2 : 8;
 const LOCAL_WAITERS = IS_SMOKE ? 5 : 50;
 const HOLD_MS = 5;
-const WARM_UP_MS = 700;
+const WARM_UP_MS = 500;
 const ROUND_MS = IS_SMOKE ? 60 : 500;
-const FINAL_ROUNDS = 7;
+const FINAL_ROUNDS = 5;
 const LOCAL_FINAL_ROUNDS = 3;
 const TUNED_POLL_MS = 1;
 /** With many waiters in one process, the shortest interval is not always the fastest. */

@@ -10,7 +10,7 @@ import { startStore, type Store } from "./store.ts";
 
 const ENGINES = ["redis", "redlock", "postgres", "mysql", "zookeeper"];
 /** Long enough that processing time does not make concurrent requests look serial. */
-const DELAY_MS = IS_SMOKE ? 4 : 40;
+const DELAY_MS = IS_SMOKE ? 4 : 30;
 const HOLD_MS = 2;
 const WARM_UP_HANDOFFS = IS_SMOKE ? 1 : 12;
 const HANDOFFS = IS_SMOKE ? 2 : 20;

@@ -11,9 +11,9 @@ import type { Store } from "./store.ts";
 const FIRST_WARM_UP_MS = 1_200;
 const WARM_UP_MS = 150;
 const ROUND_MS = 40;
-const ROUNDS = 7;
+const ROUNDS = 5;
 /** For the columns that the summary quotes. */
-const HEADLINE_ROUNDS = 15;
+const HEADLINE_ROUNDS = 13;
 
 interface Workload extends Partial<Omit<Load, "url" | "name">> {
   readonly title: string;
