@@ -16,8 +16,8 @@ const ROUND_MS = IS_SMOKE ? 60 : 500;
 const FINAL_ROUNDS = 5;
 const LOCAL_FINAL_ROUNDS = 3;
 const TUNED_POLL_MS = 1;
-/** With many waiters in one process, the shortest interval is not always the fastest. */
-const LOCAL_POLLS_MS = [TUNED_POLL_MS, 10];
+/** Many waiters in one process that poll every millisecond overload a SQL pool or five Redis nodes. */
+const localPollsMs = (engine: string): number[] => (["redis", "sqlite"].includes(engine) ? [1, 10] : [10, 50]);
 /** The longest lease that Redlock allows by default. */
 const LONG_TTL_MS = 60_000;
 /** One keep-alive interval of a Holdfast waiter. */
@@ -74,7 +74,7 @@ export async function contended(
     for (const settings of variants) spread.push({ library, programs, load: loadOf(1, settings) });
     if (library.command !== undefined) continue;
     const pipelines = library.usesIoredis === true;
-    for (const settings of library.polls ? LOCAL_POLLS_MS.map((pollMs) => ({ pollMs, pipelines })) : [{}])
+    for (const settings of library.polls ? localPollsMs(engine).map((pollMs) => ({ pollMs, pipelines })) : [{}])
       local.push({ library, programs: programs.slice(0, 1), load: loadOf(LOCAL_WAITERS, settings) });
   }
   // Connects through the relay, on names that nobody else wants.
