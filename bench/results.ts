@@ -7,17 +7,17 @@ export const RESULTS_DIRECTORY: string = join(import.meta.dirname, "results");
 
 /** In the order in which they run, with the seconds that each is expected to take on two cores. */
 export const SECTIONS: Readonly<Record<string, number>> = {
-  "cold-start": 25,
-  "round-trips": 45,
+  "cold-start": 15,
+  "round-trips": 35,
   redis: 125,
-  redlock: 110,
-  postgres: 65,
-  mysql: 60,
-  zookeeper: 55,
-  sqlite: 35,
+  redlock: 100,
+  postgres: 90,
+  mysql: 80,
+  zookeeper: 50,
+  sqlite: 45,
   memory: 10,
   scale: 70,
-  isolation: 50,
+  isolation: 55,
   costs: 55,
 };
 
