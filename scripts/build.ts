@@ -9,6 +9,7 @@ import { bundleLibrary } from "./bundle-library.ts";
 import { embedTexts } from "./embed-texts.ts";
 import { entryPoints } from "./entry-points.ts";
 import { nameLockThread, nameLockThreadInCopy } from "./name-lock-thread.ts";
+import { removeComments } from "./remove-comments.ts";
 
 rmSync("dist", { recursive: true, force: true });
 const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", "-p", "tsconfig.build.json"], {
@@ -17,6 +18,7 @@ const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc",
 if (compiler.status !== 0) process.exit(compiler.status ?? 1);
 embedTexts("src", "dist");
 nameLockThread("dist");
+await removeComments("dist");
 buildEngineKit();
 const entries = entryPoints().map(({ module }) => `${module}.js`);
 await buildCommonJs("dist", entries);
