@@ -35,7 +35,10 @@ for (const [name, connectDriver, extra] of [
       await locks.acquire(tables);
       for (const { packets, repliesBefore } of relay.connections) {
         assert.equal(repliesBefore, 0, "the connections open concurrently");
-        assert.ok(packets <= budget + extra, `${tables}: ${packets} packets, and ${String(budget)} for the driver`);
+        assert.ok(
+          packets <= budget + extra,
+          `${tables}: ${String(packets)} packets, and ${String(budget)} for the driver`,
+        );
       }
     }
   });

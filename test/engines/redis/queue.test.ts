@@ -85,7 +85,7 @@ const MAY_OVERTAKE = {
 
 /** Starts the operations together, and waits only where the store does not keep the order. */
 async function runInOrder(operations: PendingOperation[]): Promise<unknown[]> {
-  const results = [];
+  const results: Promise<unknown>[] = [];
   let running = [];
   for (const operation of operations) {
     if (running.some(({ name, kind }) => name === operation.name && MAY_OVERTAKE[operation.kind].includes(kind))) {

@@ -214,7 +214,11 @@ async function backUp(servers: readonly ZooKeeperServer[]): Promise<() => Promis
 
 async function asOperator(servers: readonly ZooKeeperServer[], work: (zk: ZooKeeper) => Promise<void>): Promise<void> {
   const zk = await ZooKeeper.connect(servers.map(({ address }) => address).join(","), { auth: ZOOKEEPER_ADMIN_AUTH });
-  await work(zk).finally(() => zk.close());
+  try {
+    await work(zk);
+  } finally {
+    await zk.close();
+  }
 }
 
 function rolling(
