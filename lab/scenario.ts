@@ -46,7 +46,7 @@ export interface Scenario<Name extends string = string> {
   /** The file in `lab/naive/` that implements the naive lock. The page shows its source. */
   readonly source: string;
   /** Uses a separate random source, so that both locks get the same values. */
-  plan(dice: World, settings: Readonly<Record<Name, number>>): Plan;
+  plan(random: World, settings: Readonly<Record<Name, number>>): Plan;
   /** By default, only mutual exclusion and a result for every client are required. */
   limits?(settings: Readonly<Record<Name, number>>): Limits;
   setUp(lock: Run["lock"], recording: Recording, settings: Readonly<Record<Name, number>>): Servers;

@@ -10,10 +10,10 @@ export const mysqlCrash: Scenario<"crashMs" | "leaseMs"> = {
     leaseMs: { least: 1_000, most: 6_000, step: 100, normal: 3_000 },
   },
   source: "mysql-lock.ts",
-  plan: (dice, { crashMs }) => ({
+  plan: (random, { crashMs }) => ({
     clients: [
-      { name: "A", atMs: dice.between(200, 500), workMs: 2_000 },
-      { name: "B", atMs: dice.between(900, 1_300), workMs: 1_500 },
+      { name: "A", atMs: random.between(200, 500), workMs: 2_000 },
+      { name: "B", atMs: random.between(900, 1_300), workMs: 1_500 },
     ],
     faults: [{ kind: "crash", client: "A", atMs: crashMs }],
     untilMs: 12_000,

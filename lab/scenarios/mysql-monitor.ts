@@ -11,14 +11,14 @@ export const mysqlMonitor: Scenario<"monitorCrashMs" | "timeoutMs"> = {
     timeoutMs: { least: 2_000, most: 6_000, step: 100, normal: 3_000 },
   },
   source: "mysql-monitor.ts",
-  plan: (dice, { monitorCrashMs }) => ({
+  plan: (random, { monitorCrashMs }) => ({
     clients: [
-      { name: "A", atMs: dice.between(200, 500), workMs: 2_000 },
-      { name: "B", atMs: dice.between(900, 1_300), workMs: 1_500 },
+      { name: "A", atMs: random.between(200, 500), workMs: 2_000 },
+      { name: "B", atMs: random.between(900, 1_300), workMs: 1_500 },
     ],
     faults: [
       { kind: "crash", client: "monitor", atMs: monitorCrashMs },
-      { kind: "crash", client: "A", atMs: dice.between(1_500, 2_000) },
+      { kind: "crash", client: "A", atMs: random.between(1_500, 2_000) },
     ],
     untilMs: 12_000,
   }),

@@ -10,10 +10,10 @@ export const mysqlPolling: Scenario<"pollMs" | "waiters"> = {
     waiters: { least: 1, most: 8, step: 1, normal: 3 },
   },
   source: "mysql-lock.ts",
-  plan: (dice, { waiters }) => ({
+  plan: (random, { waiters }) => ({
     clients: Array.from({ length: waiters + 1 }, (_, index) => ({
       name: clientName(index),
-      atMs: 200 + index * 150 + dice.between(0, 100),
+      atMs: 200 + index * 150 + random.between(0, 100),
       workMs: index === 0 ? 2_000 : 600,
     })),
     faults: [],

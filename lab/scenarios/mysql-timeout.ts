@@ -10,10 +10,10 @@ export const mysqlTimeout: Scenario<"workMs" | "timeoutMs"> = {
     timeoutMs: { least: 1_000, most: 8_000, step: 100, normal: 2_000 },
   },
   source: "mysql-monitor.ts",
-  plan: (dice, { workMs }) => ({
+  plan: (random, { workMs }) => ({
     clients: [
-      { name: "A", atMs: dice.between(200, 500), workMs },
-      { name: "B", atMs: dice.between(900, 1_300), workMs: dice.between(1_500, 1_900) },
+      { name: "A", atMs: random.between(200, 500), workMs },
+      { name: "B", atMs: random.between(900, 1_300), workMs: random.between(1_500, 1_900) },
     ],
     faults: [],
   }),

@@ -10,10 +10,10 @@ export const redisFailover: Scenario<"lagMs" | "failoverMs"> = {
     failoverMs: { least: 500, most: 4_000, step: 100, normal: 900 },
   },
   source: "redis-lock.ts",
-  plan: (dice, { failoverMs }) => ({
+  plan: (random, { failoverMs }) => ({
     clients: [
-      { name: "A", atMs: dice.between(200, 400), workMs: 3_000 },
-      { name: "B", atMs: failoverMs + dice.between(100, 500), workMs: 2_000 },
+      { name: "A", atMs: random.between(200, 400), workMs: 3_000 },
+      { name: "B", atMs: failoverMs + random.between(100, 500), workMs: 2_000 },
     ],
     faults: [{ kind: "failover", server: "Redis 1", atMs: failoverMs }],
   }),

@@ -11,12 +11,12 @@ export const redlockRelease: Scenario<"slowNodes" | "slowMs" | "leaseMs"> = {
     leaseMs: { least: 1_000, most: 6_000, step: 100, normal: 4_000 },
   },
   source: "redlock.ts",
-  plan(dice, { slowNodes, slowMs }) {
-    const atMs = dice.between(200, 500);
+  plan(random, { slowNodes, slowMs }) {
+    const atMs = random.between(200, 500);
     return {
       clients: [
         { name: "A", atMs, workMs: 1_000 },
-        { name: "B", atMs: atMs + dice.between(600, 900), workMs: 1_000 },
+        { name: "B", atMs: atMs + random.between(600, 900), workMs: 1_000 },
       ],
       faults: Array.from({ length: slowNodes }, (_, index) => ({
         kind: "freeze",

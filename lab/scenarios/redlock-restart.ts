@@ -12,12 +12,12 @@ export const redlockRestart: Scenario<"node" | "restartMs" | "leaseMs"> = {
     leaseMs: { least: 4_500, most: 10_000, step: 100, normal: 5_000 },
   },
   source: "redlock.ts",
-  plan(dice, { node, restartMs }) {
-    const atMs = restartMs + dice.between(-100, 100);
+  plan(random, { node, restartMs }) {
+    const atMs = restartMs + random.between(-100, 100);
     return {
       clients: [
-        { name: "A", atMs: dice.between(200, 500), workMs: 4_000 },
-        { name: "B", atMs: atMs + dice.between(300, 900), workMs: 3_500 },
+        { name: "A", atMs: random.between(200, 500), workMs: 4_000 },
+        { name: "B", atMs: atMs + random.between(300, 900), workMs: 3_500 },
       ],
       // A reaches nodes 1, 2 and 3 only.
       faults: [

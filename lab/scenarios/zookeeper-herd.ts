@@ -7,10 +7,10 @@ export const zookeeperHerd: Scenario<"waiters"> = {
   servers: "zookeeper",
   settings: { waiters: { least: 1, most: 15, step: 1, normal: 7 } },
   source: "zookeeper-lock.ts",
-  plan: (dice, { waiters }) => ({
+  plan: (random, { waiters }) => ({
     clients: Array.from({ length: waiters + 1 }, (_, index) => ({
       name: clientName(index),
-      atMs: 200 + index * 60 + dice.between(0, 50),
+      atMs: 200 + index * 60 + random.between(0, 50),
       workMs: index === 0 ? 200 + waiters * 60 : 300,
     })),
     faults: [],

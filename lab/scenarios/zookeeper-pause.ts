@@ -10,12 +10,12 @@ export const zookeeperPause: Scenario<"pauseMs" | "sessionMs"> = {
     sessionMs: { least: 1_000, most: 6_000, step: 100, normal: 3_000 },
   },
   source: "zookeeper-queue.ts",
-  plan: (dice, { pauseMs }) => ({
+  plan: (random, { pauseMs }) => ({
     clients: [
-      { name: "A", atMs: dice.between(200, 500), workMs: 2_000 },
-      { name: "B", atMs: dice.between(900, 1_300), workMs: dice.between(2_600, 2_900) },
+      { name: "A", atMs: random.between(200, 500), workMs: 2_000 },
+      { name: "B", atMs: random.between(900, 1_300), workMs: random.between(2_600, 2_900) },
     ],
-    faults: [{ kind: "pause", client: "A", atMs: dice.between(1_500, 2_000), forMs: pauseMs }],
+    faults: [{ kind: "pause", client: "A", atMs: random.between(1_500, 2_000), forMs: pauseMs }],
   }),
   setUp: (lock, recording, { sessionMs }) => zookeeperServers(lock, recording, { naive: "queue", sessionMs }),
 };

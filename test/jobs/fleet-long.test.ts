@@ -34,7 +34,7 @@ for (const engine of SHARED_ENGINES) {
     const url = engine === "zookeeper" ? `${store.url}?sessionTimeoutMs=3000` : store.url;
     const hosts = SKEWS_MS.map(() => host(t, url, log));
     t.after(() => store.stop());
-    const dice = new ManualClock({ seed: SEED });
+    const random = new ManualClock({ seed: SEED });
     for (const name of ["no faults", "at most once", "retry failed"]) {
       await t.test(name, async () => {
         writeFileSync(log, "");
@@ -44,7 +44,7 @@ for (const engine of SHARED_ENGINES) {
         for (let n = 0; n < 100; n++) {
           const fault = name === "no faults" || n % 10 !== 5 ? "ok" : n % 50 === 5 ? "kill" : "fail";
           const tick = (index, waitMs) => {
-            const jitterMs = dice.random() * 15;
+            const jitterMs = random.random() * 15;
             const options = { period: "1s", at: startMs + n * 1_000 + SKEWS_MS[index] + jitterMs, retryFailed, waitMs };
             return hosts[index]({ name, n, options, jitterMs, fault });
           };

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeCommand, ProtocolError, ReplyParser } from "../../src/clients/redis/resp.ts";
-import { Dice } from "../faults/suite/dice.ts";
+import { SeededRandom } from "../faults/suite/random.ts";
 import { SEED } from "../seed.ts";
 
 const ROUNDS = 300;
@@ -10,33 +10,33 @@ const FUZZ_SECONDS = Number(process.env["HOLDFAST_FUZZ_SECONDS"] ?? 0);
 const LIMITS = { maxBytes: 1e6, maxElements: 1e4, maxDepth: 8, maxLineBytes: 1e3 };
 const PIECES = ["a", "0", "-1", " ", "\0", "é", "日本", "🔒", "$3", "*2", "+", ":"];
 
-function textOf(dice, pieces = [...PIECES, "\r", "\n", "\r\n"]) {
-  return Array.from({ length: dice.whole(dice.chance(0.05) ? 200 : 8) }, () => dice.pick(pieces)).join("");
+function textOf(random, pieces = [...PIECES, "\r", "\n", "\r\n"]) {
+  return Array.from({ length: random.whole(random.chance(0.05) ? 200 : 8) }, () => random.pick(pieces)).join("");
 }
 
 /** A reply and its encoding. */
-function generate(dice, depth = 0) {
-  const kind = dice.whole(depth < 4 ? 7 : 5);
-  if (kind === 0) return [null, dice.pick(["$-1\r\n", "*-1\r\n"])];
+function generate(random, depth = 0) {
+  const kind = random.whole(depth < 4 ? 7 : 5);
+  if (kind === 0) return [null, random.pick(["$-1\r\n", "*-1\r\n"])];
   if (kind === 1) {
-    const edge = dice.pick([0n, 2n ** 31n, 2n ** 53n, 2n ** 63n - 3n]);
-    const digits = String((edge + BigInt(dice.whole(5) - 2)) * dice.pick([1n, -1n]));
+    const edge = random.pick([0n, 2n ** 31n, 2n ** 53n, 2n ** 63n - 3n]);
+    const digits = String((edge + BigInt(random.whole(5) - 2)) * random.pick([1n, -1n]));
     return [Number.isSafeInteger(Number(digits)) ? Number(digits) : digits, `:${digits}\r\n`];
   }
   if (kind === 2 || kind === 3) {
-    const line = textOf(dice, PIECES);
+    const line = textOf(random, PIECES);
     return kind === 2 ? [line, `+${line}\r\n`] : [new Error(line), `-${line}\r\n`];
   }
   if (kind === 4) {
-    const text = textOf(dice);
+    const text = textOf(random);
     return [text, `$${Buffer.byteLength(text)}\r\n${text}\r\n`];
   }
-  const items = Array.from({ length: dice.whole(5) }, () => generate(dice, depth + 1));
+  const items = Array.from({ length: random.whole(5) }, () => generate(random, depth + 1));
   return [items.map(([value]) => value), `*${items.length}\r\n${items.map(([, wire]) => wire).join("")}`];
 }
 
-function stream(dice) {
-  const all = Array.from({ length: 1 + dice.whole(5) }, () => generate(dice));
+function stream(random) {
+  const all = Array.from({ length: 1 + random.whole(5) }, () => generate(random));
   const wires = all.map(([, wire]) => Buffer.from(wire));
   return { replies: all.map(([value]) => value), wires, bytes: Buffer.concat(wires) };
 }
@@ -59,9 +59,9 @@ function parse(bytes, nextSize = () => Infinity, limits = LIMITS) {
   }
 }
 
-function anySplit(dice) {
-  const largest = dice.pick([1, 3, 20, 500]);
-  return () => 1 + dice.whole(largest);
+function anySplit(random) {
+  const largest = random.pick([1, 3, 20, 500]);
+  return () => 1 + random.whole(largest);
 }
 
 /** An independent parser of whole inputs, without limits. Throws "incomplete" or "malformed". */
@@ -94,30 +94,30 @@ function* reference(bytes) {
   while (!isAtEnd()) yield value();
 }
 
-function damage(dice, bytes) {
+function damage(random, bytes) {
   const damaged = [...bytes];
-  for (let edits = 1 + dice.whole(3); edits > 0; edits--) {
-    const byte = dice.chance(0.3) ? dice.whole(256) : dice.pick([...Buffer.from("\r\n+-:$*019")]);
-    damaged.splice(dice.whole(damaged.length), dice.whole(2), ...(dice.chance(0.7) ? [byte] : []));
+  for (let edits = 1 + random.whole(3); edits > 0; edits--) {
+    const byte = random.chance(0.3) ? random.whole(256) : random.pick([...Buffer.from("\r\n+-:$*019")]);
+    damaged.splice(random.whole(damaged.length), random.whole(2), ...(random.chance(0.7) ? [byte] : []));
   }
   return Buffer.from(damaged);
 }
 
 const PROPERTIES = {
-  "any split yields the same replies": (dice) => {
-    const { replies, bytes } = stream(dice);
-    assert.deepEqual(parse(bytes, anySplit(dice)), { replies });
+  "any split yields the same replies": (random) => {
+    const { replies, bytes } = stream(random);
+    assert.deepEqual(parse(bytes, anySplit(random)), { replies });
   },
-  "a truncated stream yields only its complete replies": (dice) => {
-    const { replies, wires, bytes } = stream(dice);
-    const length = dice.whole(bytes.length);
+  "a truncated stream yields only its complete replies": (random) => {
+    const { replies, wires, bytes } = stream(random);
+    const length = random.whole(bytes.length);
     let end = 0;
     const complete = wires.filter((wire) => (end += wire.length) <= length).length;
-    assert.deepEqual(parse(bytes.subarray(0, length), anySplit(dice)), { replies: replies.slice(0, complete) });
+    assert.deepEqual(parse(bytes.subarray(0, length), anySplit(random)), { replies: replies.slice(0, complete) });
   },
-  "a damaged stream is read like the reference does, whatever the split": (dice) => {
-    const bytes = damage(dice, stream(dice).bytes);
-    const actual = parse(bytes, anySplit(dice));
+  "a damaged stream is read like the reference does, whatever the split": (random) => {
+    const bytes = damage(random, stream(random).bytes);
+    const actual = parse(bytes, anySplit(random));
     assert.deepEqual(actual, parse(bytes));
     const expected = [];
     let outcome = "complete";
@@ -130,8 +130,8 @@ const PROPERTIES = {
     assert.deepEqual(actual.replies, hitLimit ? expected.slice(0, actual.replies.length) : expected);
     if (!hitLimit) assert.equal(actual.problem !== undefined, outcome === "malformed");
   },
-  "a command is an array of strings": (dice) => {
-    const command = Array.from({ length: 1 + dice.whole(5) }, () => textOf(dice, [...PIECES, "\r\n", "\ud83d"]));
+  "a command is an array of strings": (random) => {
+    const command = Array.from({ length: 1 + random.whole(5) }, () => textOf(random, [...PIECES, "\r\n", "\ud83d"]));
     const words = command.map((word) => word.toWellFormed());
     assert.deepEqual([...reference(Buffer.from(encodeCommand(command)))], [words]);
   },
@@ -140,10 +140,10 @@ const PROPERTIES = {
 for (const [title, property] of Object.entries(PROPERTIES)) {
   test(title, (t) => {
     const endMs = performance.now() + (FUZZ_SECONDS * 1_000) / Object.keys(PROPERTIES).length;
-    const dice = new Dice(SEED);
+    const random = new SeededRandom(SEED);
     let round = 0;
     try {
-      for (; round < ROUNDS || performance.now() < endMs; round++) property(dice);
+      for (; round < ROUNDS || performance.now() < endMs; round++) property(random);
     } finally {
       t.diagnostic(`HOLDFAST_SEED=${SEED}, ${round} rounds`);
     }

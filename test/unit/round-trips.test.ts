@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../src/runtime/clock.ts";
-import { Dice } from "../faults/suite/dice.ts";
+import { SeededRandom } from "../faults/suite/random.ts";
 import { SEED } from "../seed.ts";
 import { createWorld, track } from "./unreliable-store.ts";
 
@@ -74,7 +74,7 @@ test("a set that may not wait is batched too, also with the longest names and in
 });
 
 test("one of several overlapping sets that may not wait succeeds, in whatever order their requests arrive", async () => {
-  const dice = new Dice(SEED);
+  const random = new SeededRandom(SEED);
   for (let round = 0; round < 150; round++) {
     const { clock, join } = createWorld();
     const clients = await Promise.all(Array.from({ length: 2 + (round % 2) }, () => join()));
@@ -84,9 +84,9 @@ test("one of several overlapping sets that may not wait succeeds, in whatever or
         ["withdraw", 100],
       ] as const) {
         const send = store[operation];
-        store[operation] = (...args) => sleep(clock, dice.between(0, maxDelayMs)).then(() => send(...args));
+        store[operation] = (...args) => sleep(clock, random.between(0, maxDelayMs)).then(() => send(...args));
       }
-      return track(locks.acquireAll([`a${index}`, ...names(6).filter(() => dice.chance(0.7))], { waitMs: 0 }));
+      return track(locks.acquireAll([`a${index}`, ...names(6).filter(() => random.chance(0.7))], { waitMs: 0 }));
     });
     await clock.advance(3_000);
     const winners = sets.filter(({ status }) => status !== "LOCK_TIMEOUT");

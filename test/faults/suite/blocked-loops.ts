@@ -7,7 +7,7 @@ import type { HistoryEvent } from "../../../engine-kit/history/index.ts";
 import type { Client } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
-import { Dice } from "./dice.ts";
+import { SeededRandom } from "./random.ts";
 import type { Injector } from "./injector.ts";
 
 const NAME = "event loops blocked for longer than a lease";
@@ -43,10 +43,10 @@ export class BlockedLoops implements Injector {
   calmed(): void {}
 
   async #block(client: Client, seed: number, endMs: number): Promise<void> {
-    const dice = new Dice(seed);
+    const random = new SeededRandom(seed);
     while (performance.now() < endMs) {
-      await sleep(dice.between(...REST_MS));
-      await client.block?.(dice.between(this.#ttlMs, 3 * this.#ttlMs));
+      await sleep(random.between(...REST_MS));
+      await client.block?.(random.between(this.#ttlMs, 3 * this.#ttlMs));
       this.counts[NAME] = (this.counts[NAME] ?? 0) + 1;
     }
   }

@@ -6,7 +6,7 @@ import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Client, ClientContext } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment, FaultKind } from "./deployment.ts";
-import { Dice } from "./dice.ts";
+import { SeededRandom } from "./random.ts";
 import type { Injector } from "./injector.ts";
 import { QuietPeriods, settleMs } from "./quiet-periods.ts";
 
@@ -35,8 +35,8 @@ export class Crashes implements Injector {
   readonly #fleet: Fleet;
   readonly #recorder: HistoryRecorder;
   /** Separate generators, so that client faults do not depend on how long a server fault took. */
-  readonly #serverDice: Dice;
-  readonly #clientDice: Dice;
+  readonly #serverRandom: SeededRandom;
+  readonly #clientRandom: SeededRandom;
   readonly #now = new Set<string>();
   readonly #open = new Set<string>();
   readonly #pace: number;
@@ -56,8 +56,8 @@ export class Crashes implements Injector {
     this.#recorder = recorder;
     this.#pace = pace;
     this.#quiet = new QuietPeriods(deployment, fleet);
-    this.#serverDice = new Dice(2 * seed);
-    this.#clientDice = new Dice(2 * seed + 1);
+    this.#serverRandom = new SeededRandom(2 * seed);
+    this.#clientRandom = new SeededRandom(2 * seed + 1);
   }
 
   get quietPeriods(): QuietPeriods["periods"] {
@@ -86,22 +86,22 @@ export class Crashes implements Injector {
   }
 
   async #disturbServers(endMs: number): Promise<void> {
-    const dice = this.#serverDice;
+    const random = this.#serverRandom;
     const { faults, ttlMs } = this.#deployment;
     const inject = (choose: () => FaultKind): Promise<void> =>
       this.#quiet.inject(() => {
         const kind = choose();
         // Mostly within a lease, sometimes longer.
-        const forMs = dice.chance(0.75) ? dice.between(50, 0.7 * ttlMs) : dice.between(ttlMs, 2 * ttlMs);
-        return this.#during(kind, () => kind.run(forMs, dice));
+        const forMs = random.chance(0.75) ? random.between(50, 0.7 * ttlMs) : random.between(ttlMs, 2 * ttlMs);
+        return this.#during(kind, () => kind.run(forMs, random));
       });
     for (const kind of faults.filter(({ essential }) => essential)) {
       await sleep(SERVER_REST_MS[0]);
       if (kind.possible?.() === false) await this.#deployment.serving();
       await inject(() => kind);
     }
-    while (await this.#rested(dice, SERVER_REST_MS, endMs)) {
-      await inject(() => dice.pick(faults.filter(({ possible }) => possible?.() ?? true)));
+    while (await this.#rested(random, SERVER_REST_MS, endMs)) {
+      await inject(() => random.pick(faults.filter(({ possible }) => possible?.() ?? true)));
     }
   }
 
@@ -118,12 +118,12 @@ export class Crashes implements Injector {
   }
 
   async #disturbClients(endMs: number): Promise<void> {
-    const dice = this.#clientDice;
+    const random = this.#clientRandom;
     const { ttlMs } = this.#deployment;
-    while (await this.#rested(dice, CLIENT_REST_MS, endMs)) {
-      const client = dice.pick(this.#fleet.writers);
-      const fault = dice.pick(this.#clientFaults(client));
-      const forMs = dice.chance(0.7) ? dice.between(20, 0.7 * ttlMs) : dice.between(ttlMs, 2.2 * ttlMs);
+    while (await this.#rested(random, CLIENT_REST_MS, endMs)) {
+      const client = random.pick(this.#fleet.writers);
+      const fault = random.pick(this.#clientFaults(client));
+      const forMs = random.chance(0.7) ? random.between(20, 0.7 * ttlMs) : random.between(ttlMs, 2.2 * ttlMs);
       await this.#quiet.inject(() => this.#counted(fault.name, () => fault.run(client, forMs)));
     }
   }
@@ -173,9 +173,9 @@ export class Crashes implements Injector {
   }
 
   async #setClock(forMs: number): Promise<void> {
-    const dice = this.#clientDice;
-    const offsetMs = dice.chance(0.5) ? dice.between(20, 5_000) : dice.between(5_000, 3_600_000);
-    await this.#clock.setOffset(dice.chance(0.5) ? offsetMs : -offsetMs);
+    const random = this.#clientRandom;
+    const offsetMs = random.chance(0.5) ? random.between(20, 5_000) : random.between(5_000, 3_600_000);
+    await this.#clock.setOffset(random.chance(0.5) ? offsetMs : -offsetMs);
     await sleep(forMs);
     await this.#clock.setOffset(0);
   }
@@ -191,8 +191,8 @@ export class Crashes implements Injector {
   }
 
   /** Resolves to false if the run has ended. */
-  async #rested(dice: Dice, [least, most]: readonly [number, number], endMs: number): Promise<boolean> {
-    await sleep(Math.min(dice.between(least, most) / this.#pace, Math.max(0, endMs - performance.now())));
+  async #rested(random: SeededRandom, [least, most]: readonly [number, number], endMs: number): Promise<boolean> {
+    await sleep(Math.min(random.between(least, most) / this.#pace, Math.max(0, endMs - performance.now())));
     return performance.now() < endMs;
   }
 }

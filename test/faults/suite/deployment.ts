@@ -6,7 +6,7 @@ import type { RedlockOptions } from "../../../src/engines/redlock/index.ts";
 import type { SqliteOptions } from "../../../src/engines/sqlite/index.ts";
 import type { ZooKeeperOptions } from "../../../src/engines/zookeeper/index.ts";
 import type { Clock, Engine, Traits } from "../../../src/index.ts";
-import type { Dice } from "./dice.ts";
+import type { SeededRandom } from "./random.ts";
 import { product } from "./product.ts";
 
 /** A description of an engine that can be sent to another process. */
@@ -54,11 +54,11 @@ export type Scenario = (typeof SCENARIOS)[number];
 
 export const DEFAULT_TTL_MS = 30_000;
 
-export type StartDeployment = (dice: Dice, scenario: Scenario) => Promise<Deployment>;
+export type StartDeployment = (random: SeededRandom, scenario: Scenario) => Promise<Deployment>;
 
 /** What a procedure can do apart from operating the servers. */
 export interface Stage {
-  readonly dice: Dice;
+  readonly random: SeededRandom;
   /** Gives the clients `settleMs` to adapt, then requires every guarantee for `forMs` while the servers stay as they are. */
   steady(forMs: number, settleMs?: number): Promise<void>;
   pauseClient(forMs: number): Promise<void>;
@@ -89,7 +89,7 @@ export interface Procedure {
 export interface Condition {
   readonly name: string;
   /** Returns the function that ends it. */
-  readonly begin: (dice: Dice) => () => void;
+  readonly begin: (random: SeededRandom) => () => void;
 }
 
 /** A fault of the servers or the network in the "crashes" scenario. */
@@ -103,7 +103,7 @@ export interface FaultKind {
   /** Whether it may happen now. Default: always. */
   readonly possible?: () => boolean;
   /** Injects the fault for about `forMs`, and undoes it. */
-  run(forMs: number, dice: Dice): Promise<void>;
+  run(forMs: number, random: SeededRandom): Promise<void>;
 }
 
 export interface Deployment {

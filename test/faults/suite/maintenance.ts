@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder, Impact } from "../../../engine-kit/history/index.ts";
 import type { Deployment, Procedure, Stage } from "./deployment.ts";
-import { Dice } from "./dice.ts";
+import { SeededRandom } from "./random.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Injector } from "./injector.ts";
 
@@ -40,37 +40,37 @@ export class Maintenance implements Injector {
 
   async until(endMs: number): Promise<void> {
     const over = new AbortController();
-    const dice = (lane: number): Dice => new Dice(4 * this.#seed + lane);
+    const random = (lane: number): SeededRandom => new SeededRandom(4 * this.#seed + lane);
     await Promise.all([
-      this.#runProcedures(dice(0), endMs).finally(() => over.abort()),
-      this.#varyNetwork(dice(1), over.signal),
-      this.#disturbClients(dice(2), endMs, over.signal),
-      this.#sendVisitors(dice(3), over.signal),
+      this.#runProcedures(random(0), endMs).finally(() => over.abort()),
+      this.#varyNetwork(random(1), over.signal),
+      this.#disturbClients(random(2), endMs, over.signal),
+      this.#sendVisitors(random(3), over.signal),
     ]);
   }
 
   calmed(): void {}
 
   /** Runs every procedure once, in random order, before it repeats any. */
-  async #runProcedures(dice: Dice, endMs: number): Promise<void> {
+  async #runProcedures(random: SeededRandom, endMs: number): Promise<void> {
     const { procedures } = this.#deployment;
     let deck: Procedure[] = [];
     await sleep(SETTLE_MS);
     do {
       if (deck.length === 0) deck = [...procedures];
-      const [procedure] = deck.splice(dice.whole(deck.length), 1);
-      if (procedure !== undefined) await this.#run(procedure, dice);
-      await sleep(dice.between(...REST_MS));
+      const [procedure] = deck.splice(random.whole(deck.length), 1);
+      if (procedure !== undefined) await this.#run(procedure, random);
+      await sleep(random.between(...REST_MS));
     } while (performance.now() < endMs);
   }
 
-  async #run(procedure: Procedure, dice: Dice): Promise<void> {
+  async #run(procedure: Procedure, random: SeededRandom): Promise<void> {
     const { name, impact = "delay", breaksExclusion = false } = procedure;
     this.#count(name);
     this.now = name;
     let endTransition: (() => void) | undefined = this.#begin(name, impact, breaksExclusion);
     const stage: Stage = {
-      dice,
+      random,
       steady: async (forMs, settleMs = SETTLE_MS) => {
         await sleep(settleMs);
         endTransition?.();
@@ -79,7 +79,7 @@ export class Maintenance implements Injector {
         end();
         endTransition = this.#begin(name, impact === "outage" && !breaksExclusion ? impact : "delay");
       },
-      pauseClient: (forMs) => this.#exclusively(() => this.#fleet.pause(dice.pick(this.#fleet.writers), forMs)),
+      pauseClient: (forMs) => this.#exclusively(() => this.#fleet.pause(random.pick(this.#fleet.writers), forMs)),
       replaceClients: (login) => this.#withAllClients(() => this.#fleet.changeLogin(login)),
       withoutClients: (work) => this.#withAllClients(() => this.#fleet.suspend(work)),
     };
@@ -89,28 +89,28 @@ export class Maintenance implements Injector {
     this.now = "nothing";
   }
 
-  async #varyNetwork(dice: Dice, signal: AbortSignal): Promise<void> {
+  async #varyNetwork(random: SeededRandom, signal: AbortSignal): Promise<void> {
     const { conditions = [] } = this.#deployment;
-    while (conditions.length > 0 && (await rest(dice, REST_MS, signal))) {
-      const { name, begin } = dice.pick(conditions);
+    while (conditions.length > 0 && (await rest(random, REST_MS, signal))) {
+      const { name, begin } = random.pick(conditions);
       this.#count(name);
       const endRecord = this.#begin(name, "none");
-      const end = begin(dice);
-      await rest(dice, CLIENT_REST_MS, signal);
+      const end = begin(random);
+      await rest(random, CLIENT_REST_MS, signal);
       end();
       endRecord();
     }
   }
 
-  async #disturbClients(dice: Dice, endMs: number, signal: AbortSignal): Promise<void> {
+  async #disturbClients(random: SeededRandom, endMs: number, signal: AbortSignal): Promise<void> {
     const fleet = this.#fleet;
-    while (await rest(dice, CLIENT_REST_MS, signal)) {
+    while (await rest(random, CLIENT_REST_MS, signal)) {
       await this.#exclusively(async () => {
-        const client = dice.pick(fleet.writers);
-        const kind = dice.next();
+        const client = random.pick(fleet.writers);
+        const kind = random.next();
         if (kind < 0.5) {
           this.#count("clients paused");
-          await fleet.pause(client, dice.between(20, 1_500));
+          await fleet.pause(client, random.between(20, 1_500));
         } else if (kind < 0.8) {
           this.#count("clients closed");
           this.complaints.push(...(await fleet.retire(client)));
@@ -123,9 +123,9 @@ export class Maintenance implements Injector {
     }
   }
 
-  async #sendVisitors(dice: Dice, signal: AbortSignal): Promise<void> {
+  async #sendVisitors(random: SeededRandom, signal: AbortSignal): Promise<void> {
     if (this.#deployment.spec === undefined) return;
-    while (await rest(dice, VISITOR_REST_MS, signal)) {
+    while (await rest(random, VISITOR_REST_MS, signal)) {
       this.#count("processes that lock and exit");
       this.complaints.push(...(await this.#betweenVisits(() => this.#fleet.visit())));
     }
@@ -158,6 +158,6 @@ function serial(): <T>(task: () => Promise<T>) => Promise<T> {
 }
 
 /** Resolves to false if `signal` aborts first. */
-function rest(dice: Dice, [minMs, maxMs]: readonly [number, number], signal: AbortSignal): Promise<boolean> {
-  return sleep(dice.between(minMs, maxMs), true, { signal }).catch(() => false);
+function rest(random: SeededRandom, [minMs, maxMs]: readonly [number, number], signal: AbortSignal): Promise<boolean> {
+  return sleep(random.between(minMs, maxMs), true, { signal }).catch(() => false);
 }

@@ -15,9 +15,9 @@ export function networkFaults(proxies: readonly FaultProxy[]): FaultKind[] {
     resetsAfter = false,
   ): FaultKind => ({
     name,
-    async run(forMs, dice) {
-      const proxy = dice.pick(proxies);
-      proxy.set(faults(Math.round(dice.between(2, 60))));
+    async run(forMs, random) {
+      const proxy = random.pick(proxies);
+      proxy.set(faults(Math.round(random.between(2, 60))));
       if (resetsBefore) proxy.reset();
       await sleep(forMs);
       proxy.set(NOTHING);
@@ -26,7 +26,7 @@ export function networkFaults(proxies: readonly FaultProxy[]): FaultKind[] {
     },
   });
   return [
-    { name: "connections reset", run: async (_, dice) => dice.pick(proxies).reset() },
+    { name: "connections reset", run: async (_, random) => random.pick(proxies).reset() },
     during("connections reset and refused", () => ({ refuse: true }), true),
     during("networks cut off", () => ({ toServer: "stall", toClient: "stall" })),
     during("replies lost", () => ({ toClient: "drop" }), false, true),
@@ -37,8 +37,8 @@ export function networkFaults(proxies: readonly FaultProxy[]): FaultKind[] {
 export function networkConditions(proxies: readonly FaultProxy[]): Condition[] {
   const condition = (name: string, setting: "delayMs" | "jitterMs" | "batchMs", maxMs: number): Condition => ({
     name,
-    begin(dice) {
-      for (const proxy of proxies) proxy.set({ [setting]: dice.between(1, maxMs) });
+    begin(random) {
+      for (const proxy of proxies) proxy.set({ [setting]: random.between(1, maxMs) });
       return () => proxies.forEach((proxy) => proxy.set({ [setting]: 0 }));
     },
   });
@@ -53,8 +53,8 @@ export function networkConditions(proxies: readonly FaultProxy[]): Condition[] {
 export function lateDelivery(proxies: readonly FaultProxy[], replacedWithinMs: number): Procedure {
   return {
     name: "messages delivered after their connection was replaced",
-    async run({ dice }) {
-      const deliver = dice.pick(proxies).isolate("all");
+    async run({ random }) {
+      const deliver = random.pick(proxies).isolate("all");
       await sleep(replacedWithinMs);
       deliver();
     },

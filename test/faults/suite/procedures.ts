@@ -2,15 +2,15 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { DEFAULT_TTL_MS, type LoginChange, type Procedure } from "./deployment.ts";
 import { LONG_LEASE_STEP_MS } from "./fleet.ts";
-import type { Dice } from "./dice.ts";
+import type { SeededRandom } from "./random.ts";
 import type { FallibleServer } from "./server-faults.ts";
 
 /** Long enough for two generations of the workloads' names. */
 export const STEADY_MS = 12_000;
 
 /** How long a switchover or rotation refuses clients: longer than a waiter's keep-alive, and well within a default lease. */
-export function refusalMs(dice: Dice): number {
-  return dice.between(4_000, 7_000);
+export function refusalMs(random: SeededRandom): number {
+  return random.between(4_000, 7_000);
 }
 
 export function restart(server: () => Pick<FallibleServer, "restart">): Procedure {
@@ -18,11 +18,14 @@ export function restart(server: () => Pick<FallibleServer, "restart">): Procedur
 }
 
 /** One server of a group that tolerates its loss is down, and the clients must work without it. */
-export function oneDown(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): Procedure {
+export function oneDown(
+  name: string,
+  choose: (random: SeededRandom) => Promise<FallibleServer> | FallibleServer,
+): Procedure {
   return {
     name,
     async run(stage) {
-      const server = await choose(stage.dice);
+      const server = await choose(stage.random);
       await server.kill();
       await stage.steady(STEADY_MS);
       await server.restart();
@@ -63,9 +66,9 @@ export function loginProcedures(original: Login, second: Login, impact: Procedur
     {
       name: "logins revoked too early",
       impact,
-      async run({ dice }) {
+      async run({ random }) {
         await revoke(original);
-        await sleep(refusalMs(dice));
+        await sleep(refusalMs(random));
         await original.setAccepted(true);
       },
     },

@@ -18,7 +18,7 @@ import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
 import { Fleet } from "./fleet.ts";
 import type { Deployment, Scenario, StartDeployment } from "./deployment.ts";
 import { DEPLOYMENTS } from "./deployments/index.ts";
-import { Dice } from "./dice.ts";
+import { SeededRandom } from "./random.ts";
 import { BURST, MAX_HELD, Crashes } from "./crashes.ts";
 import { COMPILE_CACHE, historyPath, troubleFile } from "./client.ts";
 import type { Injector } from "./injector.ts";
@@ -69,7 +69,7 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
   const alive = setInterval(() => {}, 60_000); // Holdfast's timers do not keep a process alive.
   try {
     const clock = await createClockShim(directory.path);
-    const deployment = await start(new Dice(seed), scenario);
+    const deployment = await start(new SeededRandom(seed), scenario);
     try {
       const selected = select(deployment, scenario, options.only);
       const used = scenario === "blocked-loops" ? inThread(selected) : selected;

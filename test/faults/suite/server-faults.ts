@@ -1,7 +1,7 @@
 /** Faults of a server process. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { FaultKind } from "./deployment.ts";
-import type { Dice } from "./dice.ts";
+import type { SeededRandom } from "./random.ts";
 
 export interface FallibleServer {
   freeze(): void;
@@ -11,12 +11,15 @@ export interface FallibleServer {
 }
 
 /** `choose` selects the affected server. */
-export function frozen(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): FaultKind {
+export function frozen(
+  name: string,
+  choose: (random: SeededRandom) => Promise<FallibleServer> | FallibleServer,
+): FaultKind {
   return {
     name,
     essential: true,
-    async run(forMs, dice) {
-      const server = await choose(dice);
+    async run(forMs, random) {
+      const server = await choose(random);
       server.freeze();
       await sleep(forMs);
       server.thaw();
@@ -29,18 +32,21 @@ export function frozenInTurn(name: string, servers: readonly FallibleServer[]): 
   return {
     name,
     essential: true,
-    async run(forMs, dice) {
-      for (const server of servers) await frozen(name, () => server).run(forMs / 2, dice);
+    async run(forMs, random) {
+      for (const server of servers) await frozen(name, () => server).run(forMs / 2, random);
     },
   };
 }
 
-export function restarted(name: string, choose: (dice: Dice) => Promise<FallibleServer> | FallibleServer): FaultKind {
+export function restarted(
+  name: string,
+  choose: (random: SeededRandom) => Promise<FallibleServer> | FallibleServer,
+): FaultKind {
   return {
     name,
     essential: true,
-    async run(forMs, dice) {
-      const server = await choose(dice);
+    async run(forMs, random) {
+      const server = await choose(random);
       await server.kill();
       await sleep(forMs / 2);
       await server.restart();
@@ -52,14 +58,14 @@ export function restarted(name: string, choose: (dice: Dice) => Promise<Fallible
 export function clockJumps(
   name: string,
   maxMs: number,
-  choose: (dice: Dice) => { setClockOffset(offsetMs: number): Promise<void> },
+  choose: (random: SeededRandom) => { setClockOffset(offsetMs: number): Promise<void> },
 ): FaultKind {
   return {
     name,
     breaksExclusion: true,
-    async run(forMs, dice) {
-      const server = choose(dice);
-      await server.setClockOffset(dice.chance(0.7) ? dice.between(300, maxMs) : -dice.between(300, maxMs));
+    async run(forMs, random) {
+      const server = choose(random);
+      await server.setClockOffset(random.chance(0.7) ? random.between(300, maxMs) : -random.between(300, maxMs));
       await sleep(forMs);
       await server.setClockOffset(0);
     },

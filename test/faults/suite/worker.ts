@@ -2,7 +2,7 @@
 import type { HeldLock } from "../../../src/index.ts";
 import { sleep } from "../../../src/runtime/clock.ts";
 import { Actor, type ActorParts, type Held } from "./actor.ts";
-import { Dice } from "./dice.ts";
+import { SeededRandom } from "./random.ts";
 import { errorCode } from "./product.ts";
 import { NAMES } from "./workloads/contention.ts";
 import { WORKLOADS } from "./workloads/index.ts";
@@ -39,7 +39,7 @@ export class Worker {
       .filter(({ needs }) => needs?.(setting) ?? true)
       .flatMap((workload) => Array.from({ length: workload.lanes ?? 1 }, () => workload));
     this.#lanes = Promise.all(
-      lanes.map((workload, lane) => this.#repeat(workload, new Dice(setting.seed * 100 + lane))),
+      lanes.map((workload, lane) => this.#repeat(workload, new SeededRandom(setting.seed * 100 + lane))),
     );
   }
 
@@ -117,8 +117,8 @@ export class Worker {
     return this.#actor.finishing.aborted && traits.engine !== "redlock" ? FINAL_CHECK_MS : ttlMs;
   }
 
-  async #repeat(workload: Workload, dice: Dice): Promise<void> {
-    while (!this.#actor.finishing.aborted) await workload.round(this.#actor, dice);
+  async #repeat(workload: Workload, random: SeededRandom): Promise<void> {
+    while (!this.#actor.finishing.aborted) await workload.round(this.#actor, random);
   }
 }
 

@@ -4,7 +4,7 @@
  */
 import { heldPrefix, type LockMode } from "../../../src/core/contract/queue.ts";
 import type { HistoryEvent, Untold } from "../../../engine-kit/history/event.ts";
-import { Dice } from "../../faults/suite/dice.ts";
+import { SeededRandom } from "../../faults/suite/random.ts";
 
 export const TTL_MS = 300;
 /** How long a free lock may wait in these histories, with killed waiters in front. */
@@ -30,7 +30,7 @@ interface Queued {
 export class ValidWorld {
   readonly events: HistoryEvent[] = [];
   #nowMs = 1_000;
-  readonly #dice: Dice;
+  readonly #random: SeededRandom;
   #token = 0;
   #count = 0;
   #guard = 0;
@@ -40,9 +40,10 @@ export class ValidWorld {
   readonly #endMs: number;
 
   constructor(seed: number, lifeMs = 3_000) {
-    this.#dice = new Dice(seed);
+    this.#random = new SeededRandom(seed);
     this.#endMs = 1_000 + lifeMs;
-    for (let index = 0; index < 4; index++) this.#after(this.#dice.between(0, 50), () => this.#work(`client-${index}`));
+    for (let index = 0; index < 4; index++)
+      this.#after(this.#random.between(0, 50), () => this.#work(`client-${index}`));
     for (let next = this.#next(); next !== undefined; next = this.#next()) {
       this.#nowMs = next.atMs;
       next.run();
@@ -52,12 +53,12 @@ export class ValidWorld {
 
   #work(process: string): void {
     if (this.#nowMs > this.#endMs) return;
-    const { name, modes, limit } = this.#dice.pick(NAMES);
-    const mode = modes[Math.floor(this.#dice.next() * modes.length)] ?? "exclusive";
+    const { name, modes, limit } = this.#random.pick(NAMES);
+    const mode = modes[Math.floor(this.#random.next() * modes.length)] ?? "exclusive";
     const id = `${process}/${++this.#count}`;
     this.#tell(process, { kind: "requested", id, name, mode, limit: mode === "exclusive" ? 1 : limit });
-    const again = (): void => this.#after(this.#dice.between(1, 40), () => this.#work(process));
-    this.#after(this.#dice.between(0.1, 3), () => {
+    const again = (): void => this.#after(this.#random.between(1, 40), () => this.#work(process));
+    this.#after(this.#random.between(0.1, 3), () => {
       const queued: Queued = {
         id,
         process,
@@ -66,7 +67,7 @@ export class ValidWorld {
         held: false,
         expiresMs: Infinity,
         granted: (token, untilMs) =>
-          this.#after(this.#dice.between(0.1, 3), () => {
+          this.#after(this.#random.between(0.1, 3), () => {
             this.#tell(process, { kind: "granted", id, token: String(token), untilMs });
             this.#hold(name, queued, token, untilMs, again);
           }),
@@ -79,10 +80,10 @@ export class ValidWorld {
 
   #hold(name: string, queued: Queued, token: number, untilMs: number, again: () => void): void {
     const { process, id, mode } = queued;
-    const dice = this.#dice.next();
+    const random = this.#random.next();
     if (mode === "exclusive") this.#write(process, id, token);
-    if (dice < 0.05) this.#kill(name, queued);
-    else if (dice < 0.15) {
+    if (random < 0.05) this.#kill(name, queued);
+    else if (random < 0.15) {
       // The holder was paused past its lease: it writes late, learns of the loss, and releases without effect.
       this.#tell("judge", { kind: "stopped", victim: process });
       this.#after(TTL_MS * 2, () => {
@@ -92,11 +93,11 @@ export class ValidWorld {
         this.#release(name, queued, again);
       });
     } else {
-      if (dice < 0.5) {
+      if (random < 0.5) {
         queued.expiresMs = Math.max(queued.expiresMs, this.#nowMs + TTL_MS);
         this.#tell(process, { kind: "held", id, untilMs: Math.max(untilMs, this.#nowMs + TTL_MS - 10) });
       }
-      this.#after(this.#dice.between(1, 60), () => this.#release(name, queued, again));
+      this.#after(this.#random.between(1, 60), () => this.#release(name, queued, again));
     }
   }
 
@@ -110,10 +111,10 @@ export class ValidWorld {
   #release(name: string, queued: Queued, again: () => void): void {
     const { process, id } = queued;
     this.#tell(process, { kind: "releasing", id });
-    this.#after(this.#dice.between(0.1, 3), () => {
+    this.#after(this.#random.between(0.1, 3), () => {
       this.#remove(name, queued);
       this.#settle(name);
-      this.#after(this.#dice.between(0.1, 3), () => {
+      this.#after(this.#random.between(0.1, 3), () => {
         this.#tell(process, { kind: "released", id });
         again();
       });

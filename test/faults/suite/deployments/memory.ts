@@ -55,9 +55,9 @@ export async function memoryDeployment(
     procedures: [
       {
         name: "stores frozen",
-        async run({ dice }) {
+        async run({ random }) {
           faults.freeze();
-          await sleep(dice.between(100, 1_000));
+          await sleep(random.between(100, 1_000));
           faults.thaw();
         },
       },

@@ -2,13 +2,13 @@
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startGalera } from "../../../../servers/galera.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { frozen, until } from "../server-faults.ts";
 import { killSessions, mysqlLoginProcedures, OURS } from "./mysql.ts";
 import { COMMAND_TIMEOUT_MS } from "./redis.ts";
 
-export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+export async function mysqlGaleraDeployment(random: SeededRandom, scenario: Scenario): Promise<Deployment> {
   const cluster = await startGalera();
   const { nodes } = cluster;
   const proxies = await Promise.all(nodes.map((node) => startFaultProxy(node.port)));
@@ -18,7 +18,7 @@ export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Pro
     url.port = String(proxies[index]?.port);
     return { kind: "mysql", options: { url: url.href, commandTimeoutMs } };
   });
-  const first = engineFor(dice.pick(specs));
+  const first = engineFor(random.pick(specs));
   await first.open(); // creates the tables
   await first.close();
   const sessions = (): Promise<Record<string, unknown>[][]> => Promise.all(nodes.map((node) => node.query(OURS)));
@@ -28,13 +28,13 @@ export async function mysqlGaleraDeployment(dice: Dice, scenario: Scenario): Pro
     traits: first.traits,
     /** Each client gets a random node. */
     get spec() {
-      return dice.pick(specs);
+      return random.pick(specs);
     },
     ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 3_000,
     roundingMs: 2_500,
     faults: [
-      frozen("nodes frozen", () => dice.pick(nodes)),
-      { name: "sessions killed", run: () => killSessions(dice.pick(nodes)) },
+      frozen("nodes frozen", () => random.pick(nodes)),
+      { name: "sessions killed", run: () => killSessions(random.pick(nodes)) },
       ...networkFaults(proxies),
     ],
     procedures: [...mysqlLoginProcedures(() => nodes), lateDelivery(proxies, 7_000)],

@@ -14,7 +14,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
@@ -44,9 +44,9 @@ const SETTINGS = [
   ["max-statement-time=0", "max-statement-time=1"],
 ] as const;
 
-export async function mysqlDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+export async function mysqlDeployment(random: SeededRandom, scenario: Scenario): Promise<Deployment> {
   if (scenario === "maintenance") return await primaryAndStandby();
-  const settings = SETTINGS.map((choices) => dice.pick<string>(choices));
+  const settings = SETTINGS.map((choices) => random.pick<string>(choices));
   const server = await startMariadb({ clock: true, settings });
   const proxy = await startFaultProxy(server.port);
   const url = new URL(server.url);
@@ -56,7 +56,7 @@ export async function mysqlDeployment(dice: Dice, scenario: Scenario): Promise<D
   await first.open(); // creates the tables
   await first.close();
   // Not both in one run: see redis.ts.
-  const forgets = dice.chance(0.5);
+  const forgets = random.chance(0.5);
   return {
     engine: "mysql",
     what: `one MariaDB with ${settings.join(" ")}; ${forgets ? "forgets now and then" : "its clock jumps"}`,
@@ -122,11 +122,11 @@ async function primaryAndStandby(): Promise<Deployment> {
   };
   const switchover: Procedure = {
     name: "read-only switchovers",
-    async run({ dice }) {
+    async run({ random }) {
       await standby.query("START SLAVE");
       await catchUp();
       await primary.query("SET GLOBAL read_only = 1");
-      await Promise.all([catchUp(), sleep(refusalMs(dice))]);
+      await Promise.all([catchUp(), sleep(refusalMs(random))]);
       await standby.query("STOP SLAVE");
       [primary, standby] = [standby, primary];
       await demote();

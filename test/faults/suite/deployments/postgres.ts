@@ -14,7 +14,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, STEADY_MS, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
@@ -35,10 +35,10 @@ const SETTINGS = [
 const SECOND_USER = "app_2";
 const OURS = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'";
 
-export async function postgresDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
+export async function postgresDeployment(random: SeededRandom, scenario: Scenario): Promise<Deployment> {
   if (scenario === "maintenance") return await primaryWithSuccessors();
   const server = await startPostgres({ clock: true });
-  const settings = SETTINGS.filter(() => dice.chance(0.3));
+  const settings = SETTINGS.filter(() => random.chance(0.3));
   for (const setting of settings) await server.query(`ALTER DATABASE postgres SET ${setting}`);
   const proxy = await startFaultProxy(server.port);
   const url = new URL(server.url);
@@ -48,7 +48,7 @@ export async function postgresDeployment(dice: Dice, scenario: Scenario): Promis
   await first.open(); // creates the tables
   await first.close();
   // Not both in one run: see redis.ts.
-  const forgets = dice.chance(0.5);
+  const forgets = random.chance(0.5);
   return {
     engine: "postgres",
     what: [`one PostgreSQL; ${forgets ? "forgets now and then" : "its clock jumps"}`, ...settings].join("; "),
@@ -104,7 +104,7 @@ async function primaryWithSuccessors(): Promise<Deployment> {
         return row?.["transaction_read_only"] === "on";
       });
       await endSessions(former);
-      await sleep(refusalMs(stage.dice));
+      await sleep(refusalMs(stage.random));
       const [{ lsn } = {}] = await former.query("SELECT pg_current_wal_flush_lsn() AS lsn");
       await until("the replica has caught up", async () => {
         const [row] = await successor.query(`SELECT pg_last_wal_replay_lsn() >= '${String(lsn)}' AS done`);

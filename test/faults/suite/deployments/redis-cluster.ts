@@ -11,7 +11,7 @@ import {
   type Scenario,
   type Stage,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { frozen, restarted } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
 import { LONG_HOLDS } from "../workloads/elections.ts";
@@ -21,8 +21,8 @@ import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisLoginProcedures, 
 /** A slot has only a few keys. It is split between two nodes for one pause per key, plus one. */
 const PAUSES = 3;
 
-export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {
-  const settings = redisSettings(seedDice);
+export async function redisClusterDeployment(seedRandom: SeededRandom, scenario: Scenario): Promise<Deployment> {
+  const settings = redisSettings(seedRandom);
   const isPlanned = scenario === "maintenance";
   const topology = isPlanned ? { replicas: 1, nodeTimeoutMs: 15_000 } : { nodeTimeoutMs: 1_500 };
   const group = await startRedisCluster({ durable: true, settings, ...topology });
@@ -37,11 +37,11 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
       ...(isPlanned ? {} : { commandTimeoutMs: COMMAND_TIMEOUT_MS, connectTimeoutMs: 1_000 }),
     },
   };
-  const move = async (name: string, forMs: number, dice: Dice): Promise<void> => {
+  const move = async (name: string, forMs: number, random: SeededRandom): Promise<void> => {
     await group.serving(); // A node that has just started refuses every command for a while.
     const slot = hashSlot(name);
     const from = await ownerOf(nodes, slot);
-    await moveSlot(nodes, slot, from, dice.pick(nodes.filter((node) => node !== from)), forMs / PAUSES);
+    await moveSlot(nodes, slot, from, random.pick(nodes.filter((node) => node !== from)), forMs / PAUSES);
   };
   const failOver = async (shard: number): Promise<void> => {
     const [master, replica] = [nodes[shard], replicas[shard]];
@@ -66,13 +66,13 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
     ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 2_000,
     roundingMs: 0,
     faults: [
-      { name: "slots moved", run: (forMs, dice) => move(dice.pick(NAMES), forMs, dice) },
-      frozen("nodes frozen", (dice) => dice.pick(nodes)),
-      restarted("nodes killed and restarted", (dice) => dice.pick(nodes)),
+      { name: "slots moved", run: (forMs, random) => move(random.pick(NAMES), forMs, random) },
+      frozen("nodes frozen", (random) => random.pick(nodes)),
+      restarted("nodes killed and restarted", (random) => random.pick(nodes)),
       {
         name: "nodes emptied",
         breaksExclusion: true,
-        run: async (_, dice) => void (await dice.pick(nodes).command("FLUSHALL")),
+        run: async (_, random) => void (await random.pick(nodes).command("FLUSHALL")),
       },
       {
         name: "rolling restarts",
@@ -85,15 +85,15 @@ export async function redisClusterDeployment(seedDice: Dice, scenario: Scenario)
       },
       {
         name: "connections killed",
-        async run(_, dice) {
-          const node = dice.pick(nodes);
+        async run(_, random) {
+          const node = random.pick(nodes);
           for (const type of ["normal", "pubsub"]) await node.command("CLIENT", "KILL", "TYPE", type, "SKIPME", "yes");
         },
       },
     ],
     procedures: [
-      { name: "planned failovers", run: ({ dice }) => failOver(dice.whole(nodes.length)) },
-      { name: "slots moved", run: ({ dice }) => move(dice.pick(LONG_HOLDS), 3_000, dice) },
+      { name: "planned failovers", run: ({ random }) => failOver(random.whole(nodes.length)) },
+      { name: "slots moved", run: ({ random }) => move(random.pick(LONG_HOLDS), 3_000, random) },
       {
         name: "rolling restarts",
         async run(stage) {

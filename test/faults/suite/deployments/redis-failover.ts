@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startSentinelRedis } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { oneDown } from "../procedures.ts";
 import { until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
@@ -13,10 +13,10 @@ const DOWN_AFTER_MS = 700;
 
 export async function redisFailoverDeployment(
   minReplicas: 0 | 1,
-  seedDice: Dice,
+  seedRandom: SeededRandom,
   scenario: Scenario,
 ): Promise<Deployment> {
-  const settings = redisSettings(seedDice);
+  const settings = redisSettings(seedRandom);
   const isPlanned = scenario === "maintenance";
   const group = await startSentinelRedis({ durable: true, downAfterMs: isPlanned ? 10_000 : DOWN_AFTER_MS, settings });
   const servers = [group.master, ...group.replicas];
@@ -36,9 +36,9 @@ export async function redisFailoverDeployment(
     return server;
   };
   const inStep = (): Promise<void> => replicating(master, 2);
-  const replica = async (dice: Dice): Promise<RedisServer> => {
+  const replica = async (random: SeededRandom): Promise<RedisServer> => {
     const current = await master();
-    return dice.pick(servers.filter((each) => each !== current));
+    return random.pick(servers.filter((each) => each !== current));
   };
   const restartReplica = async (server: RedisServer): Promise<void> => {
     await server.restart();
@@ -105,8 +105,8 @@ export async function redisFailoverDeployment(
       },
       {
         name: "replicas frozen",
-        async run(forMs, dice) {
-          const server = await replica(dice);
+        async run(forMs, random) {
+          const server = await replica(random);
           server.freeze();
           await sleep(forMs);
           server.thaw();
@@ -136,12 +136,12 @@ export async function redisFailoverDeployment(
           await inStep();
         },
       },
-      oneDown("replicas down", async (dice) => {
+      oneDown("replicas down", async (random) => {
         await inStep();
-        return await replica(dice);
+        return await replica(random);
       }),
       // The first Sentinel runs the failovers, and a restarted one needs time to find the others.
-      oneDown("Sentinels down", (dice) => dice.pick(group.sentinels.slice(1))),
+      oneDown("Sentinels down", (random) => random.pick(group.sentinels.slice(1))),
       {
         name: "rolling restarts",
         impact: breaksExclusion ? "outage" : "delay",

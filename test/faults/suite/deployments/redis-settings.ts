@@ -1,5 +1,5 @@
 /** Redis settings that administrators change. Locks must work with all of them. */
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 
 /** One value is chosen from each line. The first is the default. */
 const SETTINGS = [
@@ -10,8 +10,8 @@ const SETTINGS = [
   ["hz 10", "hz 1"],
 ] as const;
 
-export function redisSettings(dice: Dice): string[] {
-  return SETTINGS.map((choices) => dice.pick<string>(choices));
+export function redisSettings(random: SeededRandom): string[] {
+  return SETTINGS.map((choices) => random.pick<string>(choices));
 }
 
 /** Describes the settings that differ from the defaults. */

@@ -12,7 +12,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
@@ -21,9 +21,9 @@ import { redisSettings, unusual } from "./redis-settings.ts";
 /** Shorter than a lease, so that lost replies are noticed in time. */
 export const COMMAND_TIMEOUT_MS = 900;
 
-export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<Deployment> {
-  if (scenario === "maintenance") return await primaryAndReplica(dice);
-  const settings = redisSettings(dice);
+export async function redisDeployment(random: SeededRandom, scenario: Scenario): Promise<Deployment> {
+  if (scenario === "maintenance") return await primaryAndReplica(random);
+  const settings = redisSettings(random);
   const server = await startRedis({ durable: true, clock: true, settings });
   const proxy = await startFaultProxy(server.port);
   const options = {
@@ -33,7 +33,7 @@ export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<D
   };
   const spec: EngineSpec = { kind: "redis", options };
   // Never both in one run: tokens may repeat if a server loses a name and its clock also goes back.
-  const forgets = dice.chance(0.5);
+  const forgets = random.chance(0.5);
   const breaking: FaultKind[] = forgets
     ? [
         { name: "servers restarted empty", breaksExclusion: true, run: () => server.restartEmpty() },
@@ -86,8 +86,8 @@ export async function redisDeployment(dice: Dice, scenario: Scenario): Promise<D
 }
 
 /** A primary and a replica behind one address, as with a DNS name: a switchover moves only new connections. */
-async function primaryAndReplica(dice: Dice): Promise<Deployment> {
-  const settings = redisSettings(dice);
+async function primaryAndReplica(random: SeededRandom): Promise<Deployment> {
+  const settings = redisSettings(random);
   const group = await startReplicatedRedis(1, { durable: true, settings });
   const servers = [group.master, ...group.replicas];
   let [primary, replica] = servers as [RedisServer, RedisServer];
@@ -102,7 +102,7 @@ async function primaryAndReplica(dice: Dice): Promise<Deployment> {
       await primary.command("FAILOVER");
       [primary, replica] = [replica, primary];
       await serving();
-      await sleep(refusalMs(stage.dice));
+      await sleep(refusalMs(stage.random));
       proxy.moveTo(primary.port);
     },
   };

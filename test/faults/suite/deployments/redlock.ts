@@ -13,7 +13,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 import { clockJumps, frozen, frozenInTurn, until } from "../server-faults.ts";
@@ -147,8 +147,8 @@ function restarts(nodes: Nodes): FaultKind[] {
     name,
     // Losing a majority stops all grants until the quarantine ends, which is a separate fault.
     possible: () => nodes.away < nodes.minority,
-    async run(forMs, dice) {
-      const server = dice.pick(nodes.voting());
+    async run(forMs, random) {
+      const server = random.pick(nodes.voting());
       await nodes.whileAway(server, async () => {
         await server.kill();
         await sleep(forMs / 2);
@@ -158,10 +158,10 @@ function restarts(nodes: Nodes): FaultKind[] {
   });
   const all = (name: string, restart: (server: RedisServer) => Promise<void>): FaultKind => ({
     name,
-    async run(_, dice) {
+    async run(_, random) {
       for (const server of nodes.servers) {
         await nodes.whileAway(server, () => restart(server));
-        await sleep(dice.between(0, 300));
+        await sleep(random.between(0, 300));
       }
       await nodes.allVote();
     },
@@ -181,27 +181,27 @@ function replacements(nodes: Nodes): FaultKind[] {
       name: "nodes replaced",
       // Clients with the first list of nodes must still know a majority of the current one.
       possible: () => isCalm() && nodes.replaced < nodes.minority,
-      run: (_, dice) => nodes.replace(dice.pick([...nodes.servers.keys()])),
+      run: (_, random) => nodes.replace(random.pick([...nodes.servers.keys()])),
     },
     {
       name: "nodes replaced at the same address",
       possible: isCalm,
-      run: (_, dice) => nodes.move(dice.pick([...nodes.servers.keys()])),
+      run: (_, random) => nodes.move(random.pick([...nodes.servers.keys()])),
     },
   ];
 }
 
 function procedures(nodes: Nodes): Procedure[] {
   const { servers, proxies, minority, awayMs } = nodes;
-  const pickMinority = (dice: Dice): RedisServer[] => {
-    const first = dice.whole(servers.length);
+  const pickMinority = (random: SeededRandom): RedisServer[] => {
+    const first = random.whole(servers.length);
     return [...servers, ...servers].slice(first, first + minority);
   };
   return [
     {
       name: "minorities down, then quarantined",
       async run(stage) {
-        const victims = pickMinority(stage.dice);
+        const victims = pickMinority(stage.random);
         await Promise.all(victims.map((server) => server.kill()));
         await stage.steady(STEADY_MS);
         await Promise.all(victims.map((server) => server.restart()));
@@ -211,7 +211,7 @@ function procedures(nodes: Nodes): Procedure[] {
     {
       name: "minorities frozen",
       async run(stage) {
-        const victims = pickMinority(stage.dice);
+        const victims = pickMinority(stage.random);
         for (const server of victims) server.freeze();
         await stage.steady(STEADY_MS);
         for (const server of victims) server.thaw();
@@ -249,8 +249,12 @@ function procedures(nodes: Nodes): Procedure[] {
   ];
 }
 
-export async function redlockDeployment(size: 3 | 5, seedDice: Dice, scenario: Scenario): Promise<Deployment> {
-  const nodes = new Nodes(size, scenario, redisSettings(seedDice));
+export async function redlockDeployment(
+  size: 3 | 5,
+  seedRandom: SeededRandom,
+  scenario: Scenario,
+): Promise<Deployment> {
+  const nodes = new Nodes(size, scenario, redisSettings(seedRandom));
   await nodes.start();
   const { ttlMs, maxTtlMs } = nodes.leases;
   let wrongClockAtMs = -Infinity;
@@ -268,7 +272,7 @@ export async function redlockDeployment(size: 3 | 5, seedDice: Dice, scenario: S
     withoutWorkloads: scenario === "crashes" ? ["jobs"] : [],
     roundingMs: 500,
     faults: [
-      frozen("nodes frozen", (dice) => dice.pick(nodes.servers)),
+      frozen("nodes frozen", (random) => random.pick(nodes.servers)),
       frozenInTurn("all nodes frozen in turn", nodes.servers),
       ...restarts(nodes),
       ...replacements(nodes),
@@ -281,8 +285,8 @@ export async function redlockDeployment(size: 3 | 5, seedDice: Dice, scenario: S
           for (const server of frozenOnes) server.thaw();
         },
       },
-      clockJumps("clock jumps of a node", 2_500, (dice) => {
-        const server = dice.pick(nodes.servers);
+      clockJumps("clock jumps of a node", 2_500, (random) => {
+        const server = random.pick(nodes.servers);
         return {
           async setClockOffset(offsetMs) {
             wrongClockAtMs = performance.now();

@@ -6,10 +6,10 @@ import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
 import { temporaryDirectory } from "../../../../servers/exit-cleanup.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 
-export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Deployment> {
+export async function sqliteDeployment(_: SeededRandom, scenario: Scenario): Promise<Deployment> {
   const directory = await temporaryDirectory("faults");
   const path = join(directory.path, "locks.db");
   const spec: EngineSpec = { kind: "sqlite", options: { path } };
@@ -54,7 +54,7 @@ export async function sqliteDeployment(_: Dice, scenario: Scenario): Promise<Dep
       },
     ],
     procedures: [
-      { name: "write locks held by others", run: ({ dice }) => hold(dice.between(500, 4_000), "BEGIN IMMEDIATE") },
+      { name: "write locks held by others", run: ({ random }) => hold(random.between(500, 4_000), "BEGIN IMMEDIATE") },
       {
         name: "long readers",
         async run(stage) {

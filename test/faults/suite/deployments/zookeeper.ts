@@ -15,7 +15,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import { hoarderKilled } from "../hoarder.ts";
 import { networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, oneDown, STEADY_MS } from "../procedures.ts";
@@ -36,10 +36,10 @@ const LOW_SESSION_LIMIT_MS = 10_000;
  */
 const HOARD = Array.from({ length: 1_000 }, (_, n) => `${"é".repeat(250)}${n}`);
 
-export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): Promise<Deployment> {
+export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Scenario): Promise<Deployment> {
   const isPlanned = scenario === "maintenance";
-  const forgets = !isPlanned && seedDice.chance(0.5);
-  const timing = isPlanned ? seedDice.pick([DEFAULTS, SHORT_TICKS]) : SHORT_SESSIONS;
+  const forgets = !isPlanned && seedRandom.chance(0.5);
+  const timing = isPlanned ? seedRandom.pick([DEFAULTS, SHORT_TICKS]) : SHORT_SESSIONS;
   const { tickTimeMs, syncLimit, sessionTimeoutMs } = timing;
   const lagMs = (syncLimit + 1) * tickTimeMs;
   const ensemble = await startEnsemble({ tickTimeMs, syncLimit });
@@ -55,7 +55,7 @@ export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): P
     },
   };
   const leader = (): Promise<ZooKeeperServer> => ensemble.leader();
-  const follower = async (dice: Dice): Promise<ZooKeeperServer> => dice.pick(await ensemble.followers());
+  const follower = async (random: SeededRandom): Promise<ZooKeeperServer> => random.pick(await ensemble.followers());
   const count = async (what: string): Promise<number> => {
     const [first] = servers;
     const answer = (await first?.ask("mntr")) ?? "";
@@ -135,11 +135,15 @@ export async function zookeeperDeployment(seedDice: Dice, scenario: Scenario): P
   };
 }
 
-function staysFrozen(name: string, choose: (dice: Dice) => Promise<ZooKeeperServer>, settleMs: number): Procedure {
+function staysFrozen(
+  name: string,
+  choose: (random: SeededRandom) => Promise<ZooKeeperServer>,
+  settleMs: number,
+): Procedure {
   return {
     name,
     async run(stage) {
-      const server = await choose(stage.dice);
+      const server = await choose(stage.random);
       server.freeze();
       // A new client may try the frozen server first, so requests can be slow for as long as it is frozen.
       await sleep(settleMs + STEADY_MS / 2);

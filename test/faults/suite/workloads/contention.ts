@@ -3,7 +3,7 @@ import type { RecordedRequest } from "../../../../engine-kit/history/index.ts";
 import type { AcquireOptions, LockMode, NamedLock } from "../../../../src/index.ts";
 import { sleep } from "../../../../src/runtime/clock.ts";
 import { type Actor, Cancelled, type Held } from "../actor.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 import type { Workload } from "./workload.ts";
 
 const PERMITS = 3;
@@ -19,29 +19,29 @@ interface Wish {
 
 export const contention: Workload = {
   lanes: 4,
-  async round(actor, dice) {
-    const wish = chooseWish(actor, dice);
+  async round(actor, random) {
+    const wish = chooseWish(actor, random);
     const request = actor.request(wish);
     actor.pending.set(request, actor.clock.monotonicMs());
     try {
-      await (dice.chance(0.25) ? withCallback : withHandle)(actor, wish, request, dice);
+      await (random.chance(0.25) ? withCallback : withHandle)(actor, wish, request, random);
     } catch (error) {
       actor.pending.delete(request);
       request.refused(actor.explain(error));
-      await actor.pause(dice.between(20, 150));
+      await actor.pause(random.between(20, 150));
     }
     // New names come with long runs, in which an idle moment exposes a lost wake-up that more traffic would hide.
-    await actor.pause(dice.between(0, actor.setting.renameEveryMs === undefined ? 6 : 200));
+    await actor.pause(random.between(0, actor.setting.renameEveryMs === undefined ? 6 : 200));
   },
 };
 
-function chooseWish(actor: Actor, dice: Dice): Wish {
+function chooseWish(actor: Actor, random: SeededRandom): Wish {
   const { shared, limits } = actor.setting.traits;
-  const kind = dice.next();
+  const kind = random.next();
   if (shared && kind < 0.3)
-    return { name: actor.name("page"), mode: dice.chance(0.3) ? "exclusive" : "shared", limit: undefined };
+    return { name: actor.name("page"), mode: random.chance(0.3) ? "exclusive" : "shared", limit: undefined };
   if (limits && kind < 0.55) return { name: actor.name("pool"), mode: "shared", limit: PERMITS };
-  return { name: actor.name(dice.pick(ACCOUNTS)), mode: "exclusive", limit: undefined };
+  return { name: actor.name(random.pick(ACCOUNTS)), mode: "exclusive", limit: undefined };
 }
 
 function recipe({ locks, setting }: Actor, { name, mode, limit }: Wish): NamedLock {
@@ -50,30 +50,30 @@ function recipe({ locks, setting }: Actor, { name, mode, limit }: Wish): NamedLo
   return locks.readWriteLock(name)[mode === "shared" ? "read" : "write"];
 }
 
-async function withHandle(actor: Actor, wish: Wish, request: RecordedRequest, dice: Dice): Promise<void> {
+async function withHandle(actor: Actor, wish: Wish, request: RecordedRequest, random: SeededRandom): Promise<void> {
   const named = recipe(actor, wish);
-  const lock = dice.chance(0.15)
+  const lock = random.chance(0.15)
     ? await named.tryAcquire({ ttlMs: actor.setting.ttlMs })
-    : await waiting(actor, dice, (options) => named.acquire(options));
+    : await waiting(actor, random, (options) => named.acquire(options));
   actor.pending.delete(request);
   if (lock === null) return request.refused("busy");
   const held = actor.granted(lock, request);
-  const writes = await work(actor, held, dice);
+  const writes = await work(actor, held, random);
   await actor.release(held);
-  if (dice.chance(0.05)) await lock.release();
+  if (random.chance(0.05)) await lock.release();
   // The fence must reject this write once it has seen the next holder.
-  if (writes && dice.chance(0.05)) await actor.write(held);
+  if (writes && random.chance(0.05)) await actor.write(held);
 }
 
-async function withCallback(actor: Actor, wish: Wish, request: RecordedRequest, dice: Dice): Promise<void> {
+async function withCallback(actor: Actor, wish: Wish, request: RecordedRequest, random: SeededRandom): Promise<void> {
   let isGranted = false;
   try {
-    await waiting(actor, dice, (options, onGrant) =>
+    await waiting(actor, random, (options, onGrant) =>
       recipe(actor, wish).request(options, async (lock) => {
         isGranted = true;
         onGrant();
         actor.pending.delete(request);
-        await work(actor, actor.granted(lock, request), dice);
+        await work(actor, actor.granted(lock, request), random);
         request.releasing();
       }),
     );
@@ -87,15 +87,15 @@ async function withCallback(actor: Actor, wish: Wish, request: RecordedRequest, 
 /** Calls `wait` with a timeout, with a signal that aborts unless `onGrant` is called first, or with neither. */
 async function waiting<T>(
   { clock, setting }: Actor,
-  dice: Dice,
+  random: SeededRandom,
   wait: (options: AcquireOptions, onGrant: () => void) => Promise<T>,
 ): Promise<T> {
   const { ttlMs, stepMs, renameEveryMs } = setting;
-  const how = dice.next();
-  if (how < 0.2) return await wait({ ttlMs, waitMs: dice.between(0, stepMs / 2) }, () => {});
+  const how = random.next();
+  if (how < 0.2) return await wait({ ttlMs, waitMs: random.between(0, stepMs / 2) }, () => {});
   if (how < 0.3) {
     const cancel = new AbortController();
-    const timer = clock.after(dice.between(0, stepMs / 2), () => cancel.abort(new Cancelled("cancelled")));
+    const timer = clock.after(random.between(0, stepMs / 2), () => cancel.abort(new Cancelled("cancelled")));
     return await wait({ ttlMs, signal: cancel.signal }, () => timer.cancel()).finally(() => timer.cancel());
   }
   // Otherwise every lane would soon wait for the same abandoned long lease.
@@ -104,20 +104,20 @@ async function waiting<T>(
 }
 
 /** Resolves to whether the holder writes to the fenced resource. */
-async function work(actor: Actor, held: Held, dice: Dice): Promise<boolean> {
+async function work(actor: Actor, held: Held, random: SeededRandom): Promise<boolean> {
   const { stepMs, traits } = actor.setting;
-  const writes = held.lock.mode === "exclusive" && dice.chance(0.6);
+  const writes = held.lock.mode === "exclusive" && random.chance(0.6);
   if (writes) await actor.write(held);
-  if (traits.lease === "lease" && dice.chance(0.05)) await changeLease(actor, held, dice);
-  if (dice.chance(0.03)) await actor.hold(held, dice.between(0, 2 * stepMs));
-  else if (dice.chance(0.9)) await sleep(actor.clock, dice.between(0, 15));
+  if (traits.lease === "lease" && random.chance(0.05)) await changeLease(actor, held, random);
+  if (random.chance(0.03)) await actor.hold(held, random.between(0, 2 * stepMs));
+  else if (random.chance(0.9)) await sleep(actor.clock, random.between(0, 15));
   // A holder that does not check its lock, or is paused after the check, relies on the fence.
-  if (writes && dice.chance(0.5)) await actor.write(held);
+  if (writes && random.chance(0.5)) await actor.write(held);
   return writes;
 }
 
-async function changeLease(actor: Actor, { lock, request }: Held, dice: Dice): Promise<void> {
-  const ttlMs = Math.round(dice.between(actor.setting.ttlMs / 2, actor.setting.maxTtlMs));
+async function changeLease(actor: Actor, { lock, request }: Held, random: SeededRandom): Promise<void> {
+  const ttlMs = Math.round(random.between(actor.setting.ttlMs / 2, actor.setting.maxTtlMs));
   request.renewing(ttlMs);
   await lock.renew({ ttlMs }).catch((error: unknown) => actor.explain(error));
   if (!lock.signal.aborted) request.look(lock);

@@ -12,21 +12,21 @@ const OBSERVER_LAG_MS = 2_000;
 
 /** Holds locks for up to several leases while other clients wait for them. */
 export const longHolds: Workload = {
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
-    const name = dice.pick(LONG_HOLDS);
+    const name = random.pick(LONG_HOLDS);
     const held = await actor.acquire({ name }, () => actor.locks.acquire(name, { ttlMs, signal: actor.finishing }));
-    if (held === null) return await actor.pause(dice.between(0, stepMs / 4));
-    await actor.hold(held, dice.between(0, ttlMs > stepMs ? 16 * stepMs : 2 * ttlMs));
+    if (held === null) return await actor.pause(random.between(0, stepMs / 4));
+    await actor.hold(held, random.between(0, ttlMs > stepMs ? 16 * stepMs : 2 * ttlMs));
     await actor.release(held);
   },
 };
 
 /** The end of the run does not withdraw a candidate, so one that has silently stopped campaigning never finishes. */
 export const elections: Workload = {
-  async round(actor, dice) {
-    await leadOnce(actor, actor.locks, ELECTION, dice.between(0, 4 * actor.setting.stepMs));
-    await actor.pause(dice.between(0, 50));
+  async round(actor, random) {
+    await leadOnce(actor, actor.locks, ELECTION, random.between(0, 4 * actor.setting.stepMs));
+    await actor.pause(random.between(0, 50));
   },
 };
 
@@ -66,12 +66,12 @@ export async function leadOnce(actor: Actor, locks: LockManager, name: string, t
 }
 
 export const reads: Workload = {
-  async round(actor, dice) {
-    const how = dice.next();
-    const name = dice.chance(0.5) ? dice.pick(LONG_HOLDS) : actor.name(dice.pick(ACCOUNTS));
+  async round(actor, random) {
+    const how = random.next();
+    const name = random.chance(0.5) ? random.pick(LONG_HOLDS) : actor.name(random.pick(ACCOUNTS));
     const read = how < 0.4 ? readLeader(actor) : how < 0.97 ? query(actor, name) : queryAll(actor);
     await read.catch((error: unknown) => actor.explain(error));
-    await actor.pause(dice.between(0, actor.setting.stepMs / 4));
+    await actor.pause(random.between(0, actor.setting.stepMs / 4));
   },
 };
 

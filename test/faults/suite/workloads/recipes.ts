@@ -8,33 +8,33 @@ const JOB_RETENTION_MS = 120_000;
 
 /** Dozens of requests from one process at once, for a name that was never used. */
 export const queues: Workload = {
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs, traits } = actor.setting;
-    await actor.pause(dice.between(0, 4 * stepMs));
+    await actor.pause(random.between(0, 4 * stepMs));
     if (actor.finishing.aborted) return;
     const name = `queue:${actor.recorder.newId()}`;
-    const limit = traits.limits && dice.chance(0.5) ? 2 + dice.whole(3) : undefined;
+    const limit = traits.limits && random.chance(0.5) ? 2 + random.whole(3) : undefined;
     const named = limit === undefined ? actor.locks.mutex(name) : actor.locks.semaphore(name, { permits: limit });
     const serve = async (): Promise<void> => {
       const wish = { name, limit, mode: limit === undefined ? "exclusive" : "shared" } as const;
       const held = await actor.acquire(wish, () => named.acquire({ ttlMs }));
       if (held === null) return;
-      await actor.hold(held, dice.between(0, 10));
+      await actor.hold(held, random.between(0, 10));
       await actor.release(held);
     };
-    await Promise.all(Array.from({ length: 2 + dice.whole(46) }, serve));
+    await Promise.all(Array.from({ length: 2 + random.whole(46) }, serve));
   },
 };
 
 export const sets: Workload = {
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
-    const omitted = dice.pick(SET_MEMBERS);
+    const omitted = random.pick(SET_MEMBERS);
     const names = SET_MEMBERS.filter((base) => base !== omitted).map((base) => actor.name(base));
     const requests = new Map(names.map((name) => [name, actor.request({ name, indirect: true })]));
     let set: LockSet | undefined;
     try {
-      set = await actor.locks.acquireAll(dice.chance(0.5) ? names : names.toReversed(), { ttlMs, waitMs: stepMs });
+      set = await actor.locks.acquireAll(random.chance(0.5) ? names : names.toReversed(), { ttlMs, waitMs: stepMs });
     } catch (error) {
       const why = actor.explain(error);
       for (const request of requests.values()) request.refused(why);
@@ -45,19 +45,19 @@ export const sets: Workload = {
         if (request === undefined) throw new Error(`the set contains ${lock.name}, which was not requested`);
         actor.granted(lock, request);
       }
-      await actor.pause(dice.between(0, 20));
+      await actor.pause(random.between(0, 20));
       for (const request of requests.values()) request.releasing();
       await set.release();
       for (const request of requests.values()) request.released();
     }
-    await actor.pause(dice.between(0, stepMs / 3));
+    await actor.pause(random.between(0, stepMs / 3));
   },
 };
 
 /** Permits that return when their minimum hold ends, which no client announces. */
 export const rateLimits: Workload = {
   needs: ({ traits }) => traits.minHold,
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
     const name = actor.name("rate:limit");
     const minHoldMs = Math.round(stepMs / 4);
@@ -65,19 +65,19 @@ export const rateLimits: Workload = {
       actor.locks.semaphore(name, { permits: 2 }).acquire({ ttlMs, minHoldMs, waitMs: 3 * stepMs }),
     );
     if (held !== null) {
-      await actor.hold(held, dice.between(0, minHoldMs));
+      await actor.hold(held, random.between(0, minHoldMs));
       await actor.release(held);
     }
-    await actor.pause(dice.between(0, stepMs / 2));
+    await actor.pause(random.between(0, stepMs / 2));
   },
 };
 
 /** Transfers a lock and claims it twice, as when a message is delivered twice. */
 export const transfers: Workload = {
   needs: ({ traits }) => traits.handOver,
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
-    await actor.pause(dice.between(0, stepMs));
+    await actor.pause(random.between(0, stepMs));
     const name = actor.name("transfer:lock");
     const held = await actor.acquire({ name }, () => actor.locks.acquire(name, { ttlMs, waitMs: stepMs }));
     if (held === null) return;
@@ -99,9 +99,9 @@ async function takeOver(actor: Actor, name: string, text: string): Promise<void>
 
 /** Alternates between holding a lock and evicting its holder. */
 export const evictions: Workload = {
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
-    await actor.pause(dice.between(0, stepMs / 2));
+    await actor.pause(random.between(0, stepMs / 2));
     const name = actor.name("evicted:lock");
     const held = await actor.acquire({ name }, () => actor.locks.tryAcquire(name, { ttlMs }));
     if (held === null) return await evictHolders(actor, name, 0).catch((error: unknown) => void actor.explain(error));
@@ -120,16 +120,16 @@ export async function evictHolders({ locks, recorder }: Actor, name: string, gra
 
 /** All clients attempt the same runs. The run key does not depend on the wall clock, which faults move. */
 export const jobs: Workload = {
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
     const job = actor.name("job:report");
     const runKey = String(Math.floor(actor.clock.monotonicMs() / stepMs));
     await actor.locks
       .oncePer(job, { period: JOB_RETENTION_MS, runKey, ttlMs }, async () => {
         actor.recorder.tell({ kind: "ran", job, period: runKey });
-        await actor.pause(dice.between(0, 50));
+        await actor.pause(random.between(0, 50));
       })
       .catch((error: unknown) => actor.explain(error));
-    await actor.pause(dice.between(0, stepMs));
+    await actor.pause(random.between(0, stepMs));
   },
 };

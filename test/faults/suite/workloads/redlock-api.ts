@@ -7,7 +7,7 @@ const RESOURCES = ["holdfast-api:0", "holdfast-api:1"];
 
 export const redlockApi: Workload = {
   needs: ({ compat }) => compat !== undefined,
-  async round(actor, dice) {
+  async round(actor, random) {
     const { compat, seed, ttlMs, stepMs } = actor.setting;
     const { Redis } = await import("ioredis");
     const { Redlock, ExecutionError } = product("integrations/redlock-compat");
@@ -17,7 +17,7 @@ export const redlockApi: Workload = {
     const redlock = new Redlock(clients, { legacyKeys: seed % 2 === 0, maxTtlMs: compat?.maxTtlMs, retryCount: 3 });
     redlock.on("error", () => {});
     while (!actor.finishing.aborted) {
-      const name = dice.pick(RESOURCES);
+      const name = random.pick(RESOURCES);
       // The legacy keys are a second lock, which the request may wait for.
       const request = actor.request({ name, indirect: true });
       const lock = await redlock.acquire([name], ttlMs).catch((error: unknown) => {
@@ -29,13 +29,13 @@ export const redlockApi: Workload = {
         request.granted({ token: lock.tokens.get(name), remainingMs });
         const onAbort = (): void => request.lost("expired");
         lock.signal.addEventListener("abort", onAbort);
-        await actor.pause(dice.between(0, dice.chance(0.5) ? 50 : 0.7 * remainingMs()));
+        await actor.pause(random.between(0, random.chance(0.5) ? 50 : 0.7 * remainingMs()));
         lock.signal.removeEventListener("abort", onAbort);
         request.releasing();
         await lock.release().catch(() => {});
         request.released();
       }
-      await actor.pause(dice.between(0, stepMs / 4));
+      await actor.pause(random.between(0, stepMs / 4));
     }
     await redlock.quit().catch(() => {});
     for (const client of clients) client.disconnect();

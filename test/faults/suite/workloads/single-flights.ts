@@ -7,7 +7,7 @@ import type { Workload } from "./workload.ts";
 
 export const singleFlights: Workload = {
   needs: () => "singleFlight" in product("."),
-  async round(actor, dice) {
+  async round(actor, random) {
     const { stepMs } = actor.setting;
     const name = actor.name("flight:value");
     const holds = new WeakMap<object, Held>();
@@ -23,8 +23,8 @@ export const singleFlights: Workload = {
     const loads: Promise<bigint>[] = [];
     const load = async (held: Held): Promise<bigint> => {
       await actor.write(held);
-      await actor.hold(held, dice.between(0, 100));
-      if (dice.chance(0.2)) throw new Cancelled("the load fails");
+      await actor.hold(held, random.between(0, 100));
+      if (random.chance(0.2)) throw new Cancelled("the load fails");
       return (stored = held.lock.token);
     };
     const call = async (): Promise<void> => {
@@ -34,12 +34,12 @@ export const singleFlights: Workload = {
           if (stored !== undefined) actor.surprises.push(`${name} was loaded although it was stored`);
           return (loads[loads.length] = load(holds.get(lock) as Held));
         },
-        waitMs: dice.between(0, 2 * stepMs),
+        waitMs: random.between(0, 2 * stepMs),
       });
       if (typeof value !== "bigint") actor.surprises.push(`singleFlight returned ${String(value)}`);
     };
     await Promise.all(Array.from({ length: 5 }, () => call().catch((error: unknown) => actor.explain(error))));
     await Promise.allSettled(loads);
-    await actor.pause(dice.between(0, stepMs / 2));
+    await actor.pause(random.between(0, stepMs / 2));
   },
 };

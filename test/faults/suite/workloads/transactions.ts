@@ -5,9 +5,9 @@ import type { Workload } from "./workload.ts";
 
 export const transactions: Workload = {
   needs: () => "fencedTransaction" in product("fence"),
-  async round(actor, dice) {
+  async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
-    await actor.pause(dice.between(0, stepMs / 2));
+    await actor.pause(random.between(0, stepMs / 2));
     const name = actor.name("transaction:ledger");
     const request = actor.request({ name });
     let held: Held | undefined;
@@ -27,7 +27,7 @@ export const transactions: Workload = {
         }
       },
     };
-    const callback = () => actor.hold(held, dice.between(0, dice.chance(0.1) ? stepMs : 30)).then(() => undefined);
+    const callback = () => actor.hold(held, random.between(0, random.chance(0.1) ? stepMs : 30)).then(() => undefined);
     const failure = await product("fence")
       .fencedTransaction(actor.locks, name, options, callback)
       .catch((error: unknown) => actor.explain(error));

@@ -1,5 +1,5 @@
 import type { Actor, WorkerSetting } from "../actor.ts";
-import type { Dice } from "../dice.ts";
+import type { SeededRandom } from "../random.ts";
 
 /** A way to use locks. A workload knows nothing about faults or checks; it only records what it does. */
 export interface Workload {
@@ -8,5 +8,5 @@ export interface Workload {
   /** Whether the deployment supports it. Default: always. */
   readonly needs?: (setting: WorkerSetting) => boolean;
   /** Repeated until the run ends. */
-  round(actor: Actor, dice: Dice): Promise<void>;
+  round(actor: Actor, random: SeededRandom): Promise<void>;
 }
