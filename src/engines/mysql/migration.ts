@@ -1,6 +1,6 @@
 /** Creates, checks and migrates the tables. Any number of clients may do so concurrently. */
 import { ConfigError } from "../../runtime/errors.ts";
-import { errorNumber, isConflict, isLostRace, isMissingTable } from "./errors.ts";
+import { errorNumber, isConflict, isMissingTable } from "./errors.ts";
 import { allInOrder } from "./query-batches.ts";
 import { FORMAT, MIGRATIONS, STORED_VERSION, TABLES } from "./schema.ts";
 import type { Session } from "./session.ts";
@@ -24,14 +24,11 @@ export async function checkStoredVersion(session: Session): Promise<boolean> {
 }
 
 async function readVersions(session: Session): Promise<number[]> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return (await session.query("SELECT version FROM holdfast_schema")).map((row) => Number(row["version"]));
-    } catch (error) {
-      if (isMissingTable(error)) return [];
-      // On Galera, another client's schema change aborts even a read of the table.
-      if (attempt === MAX_ATTEMPTS || !isLostRace(error)) throw error;
-    }
+  try {
+    return (await session.query("SELECT version FROM holdfast_schema")).map((row) => Number(row["version"]));
+  } catch (error) {
+    if (isMissingTable(error)) return [];
+    throw error;
   }
 }
 

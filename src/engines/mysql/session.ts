@@ -3,12 +3,14 @@ import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, Result, Row } from "./mysql2.ts";
-import { classify } from "./errors.ts";
+import { classify, isLostRace } from "./errors.ts";
 import { runOnGalera } from "./galera.ts";
 import { QueryBatches } from "./query-batches.ts";
 import { allRows } from "./replies.ts";
 import { packet, type Packet, plainPacket, type Prepared } from "./statements.ts";
 import { WakeupLocks } from "./wakeup-locks.ts";
+
+const MAX_QUERY_ATTEMPTS = 30;
 
 export class Session {
   readonly locks: WakeupLocks;
@@ -71,9 +73,16 @@ export class Session {
     }
   }
 
-  /** Runs constant SQL outside the pool, with a timeout. Concurrent calls share a round trip. */
+  /** Runs constant, repeatable SQL outside the pool, with a timeout. Concurrent calls share a round trip. */
   async query(sql: string, timeoutMs: number = this.#timeoutMs): Promise<readonly Row[]> {
-    return allRows(await this.#queries.add(plainPacket(sql), timeoutMs));
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return allRows(await this.#queries.add(plainPacket(sql), timeoutMs));
+      } catch (error) {
+        // On Galera, another client's schema change aborts even a read, and a later statement may report that.
+        if (attempt === MAX_QUERY_ATTEMPTS || !isLostRace(error)) throw error;
+      }
+    }
   }
 
   runWithin(timeoutMs: number, sent: Packet, isBackground = false): Promise<readonly Result[]> {
