@@ -24,6 +24,6 @@ function integer(value: unknown): bigint | undefined {
 
 export function unreadableRowError(): ConfigError {
   return new ConfigError(
-    "the fence could not read back its row. query must run the statement in the current transaction and return rows, { rows } or [rows, metadata].",
+    "the fence could not read back its row. The transaction must be open, and query must run the statement in it and return rows, { rows } or [rows, metadata].",
   );
 }

@@ -5,7 +5,7 @@
 import { systemClock, type Timer } from "../runtime/clock.ts";
 import { ConfigError } from "../runtime/errors.ts";
 import { type Fencing, isSame, type Mark } from "./mark.ts";
-import { readMark } from "./sql-result.ts";
+import { readMark, unreadableRowError } from "./sql-result.ts";
 import type { Arguments, SqlQuery, Statements } from "./sql-statements.ts";
 
 const LEASE_MS = Symbol.for("holdfast.leaseMs");
@@ -101,10 +101,15 @@ export class FenceRow {
     return await entry;
   }
 
-  /** Locks the row without a token, and resolves to the stored mark. */
-  async lock(waitMs: number = 2 * this.#stallMs): Promise<Mark | undefined> {
+  /** Locks the row without a token. */
+  async lock(waitMs: number = 2 * this.#stallMs): Promise<void> {
     await this.#withSetting("innodb_lock_wait_timeout", waitMs, () => this.#lock({ epoch: 0, token: 0n }, waitMs));
-    return readMark(await this.run("locked"));
+    await this.assertLocked();
+  }
+
+  /** Rejects if the transaction that locked the row is not open. MySQL and SQLite cannot tell. */
+  async assertLocked(): Promise<void> {
+    if (readMark(await this.run("locked")) === undefined) throw unreadableRowError();
   }
 
   /**

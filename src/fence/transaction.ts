@@ -12,7 +12,8 @@ import type { SqlQuery } from "./sql-statements.ts";
 
 /** Return it from `transaction` unchanged. It carries the type of your transaction object to `query` and the callback. */
 export interface TransactionResult<Tx> {
-  readonly transaction?: Tx;
+  // A method, so that a generic function, whose result TypeScript infers with `unknown`, is accepted too.
+  transaction?(tx: Tx): void;
 }
 
 /** Enters the fence and runs the callback. Call it with the open transaction; commit if it resolves, and otherwise roll back. */
@@ -49,7 +50,8 @@ const OPTIONS = ["fence", "transaction", "query", "resource", ...ACQUIRE_OPTIONS
  * Acquires the exclusive lock `name`, begins a transaction, enters the fence, runs `callback`, checks that the lock is still
  * held, commits, and releases the lock. Resolves to the callback's result if the commit succeeded, even if the lock was lost
  * during the commit, because the fence has kept other holders out.
- * Errors: those of `locks.request`, `fence.enter`, `transaction` and the callback.
+ * Errors: those of `locks.request`, `fence.enter`, `transaction` and the callback. On PostgreSQL and MariaDB it also rejects if
+ * `query` runs outside the transaction, or an error that the callback caught has ended the transaction.
  * @example
  * import { DatabaseSync } from "node:sqlite";
  * import { fencedTransaction, sqlFence, type TransactionBody } from "holdfast/fence";
@@ -87,13 +89,18 @@ export async function fencedTransaction<Tx, T>(
 
   const run = async (lock: HeldLock, tx: Tx): Promise<Awaited<T>> => {
     const inTransaction: SqlQuery = (sql, values) => query(tx, sql, values);
+    const row = openRow(fence, inTransaction, resource, lock);
     const work = async (): Promise<Awaited<T>> => {
       await fence.enter(inTransaction, resource, lock);
+      await row?.assertLocked();
       // The wait for a connection or for the row may have outlasted the lock.
       lock.assertHeld();
-      return await callback(tx, lock);
+      const result = await callback(tx, lock);
+      lock.assertHeld();
+      // An error that the callback caught may have ended the transaction, and PostgreSQL answers its COMMIT without an error.
+      await row?.assertLocked();
+      return result;
     };
-    const row = openRow(fence, inTransaction, resource, lock);
     const result = await (row?.whileHeld(() => lock.isHeld(), work) ?? work());
     lock.assertHeld();
     return result;

@@ -37,6 +37,27 @@ describe("stalled transactions", { concurrency: true }, () => {
         { code: "CONFIG" },
       );
     });
+
+    test(`${dialect}: a fenced transaction whose query runs outside it does not start its callback`, async (t) => {
+      const { fence, locks, transaction } = await openClient(t, url, dialect);
+      const { pool } = await openClient(t, url, dialect);
+      const query = (_, text, values) => pool.query(text, values);
+      const callback = t.mock.fn();
+      await assert.rejects(fencedTransaction(locks, `pool ${dialect}`, { fence, transaction, query }, callback), {
+        code: "CONFIG",
+      });
+      assert.equal(callback.mock.callCount(), 0);
+    });
+
+    test(`${dialect}: a fenced transaction that has ended during its callback is not reported as committed`, async (t) => {
+      const { fence, locks, query, transaction } = await openClient(t, url, dialect);
+      // MariaDB ends the whole transaction only for some errors, such as a deadlock.
+      const [statement, code] = dialect === "postgres" ? ["SELECT 1 / 0", "25P02"] : ["ROLLBACK", "CONFIG"];
+      const callback = (tx) => tx.query(statement).catch(() => {});
+      await assert.rejects(fencedTransaction(locks, `ended ${dialect}`, { fence, transaction, query }, callback), {
+        code,
+      });
+    });
   }
 
   test("MariaDB: a heartbeat keeps a slow fenced transaction open until its lock is lost", { timeout }, async (t) => {

@@ -56,6 +56,7 @@ const none: Record<keyof RequestOptions, undefined> = {
   ifAvailable: undefined,
   steal: undefined,
   label: undefined,
+  onDeadlock: undefined,
 };
 await locks.request("name", none, () => {});
 
