@@ -83,7 +83,8 @@ const UNTRUSTED = /self.signed certificate|unable to (verify the first|get (loca
 
 /** The fix for a rejected certificate. It matches the message, because some drivers replace the error code. */
 export function certificateAdvice(message: string): string | undefined {
-  if (UNTRUSTED.test(message)) return "supply the server's CA certificate, for example with ca=FILE in the URL";
+  if (UNTRUSTED.test(message))
+    return "supply the certificate of the CA that signed the server's, for example with ca=FILE in the URL";
   if (!message.includes("does not match certificate")) return undefined;
   return "connect with a host name that the certificate lists; ca=FILE does not disable this check";
 }

@@ -11,7 +11,7 @@ export interface LockRequester {
 }
 
 export interface WaitUntilFreeOptions extends Pick<AcquireOptions, "waitMs" | "signal" | "ttlMs" | "label"> {
-  /** "exclusive" also waits for readers and the holders of a semaphore. Default: "shared", if the engine supports it. */
+  /** "exclusive" waits for all readers and semaphore holders; "shared" only until a semaphore has room. Default: "shared", if the engine supports it. */
   mode?: AcquireOptions["mode"];
 }
 

@@ -90,7 +90,7 @@ function judgeFormat(marker: unknown): Finding {
   return broken(
     "format",
     `the locks are stored in ${found}, and this release supports up to version ${FORMAT}`,
-    "upgrade Holdfast",
+    Number.isNaN(version) ? "check that the URL leads to a Redis server, or upgrade Holdfast" : "upgrade Holdfast",
   );
 }
 
