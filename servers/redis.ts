@@ -114,6 +114,7 @@ class PrivateRedis implements RedisServer {
   readonly #shim: ClockShim | undefined;
   #process: ServerProcess | undefined;
   #admin: Redis | undefined;
+  #usedAtMs = 0;
   #backups = 0;
 
   constructor(
@@ -159,6 +160,12 @@ class PrivateRedis implements RedisServer {
 
   async command(...args: readonly (string | number)[]): Promise<unknown> {
     const [name = "PING", ...rest] = args;
+    // With `timeout 1`, the server may be closing an idle connection just now.
+    if (this.#options.settings?.includes("timeout 1") && performance.now() - this.#usedAtMs > 500) {
+      this.#admin?.quit().catch(() => {});
+      this.#admin = undefined;
+    }
+    this.#usedAtMs = performance.now();
     this.#admin ??= this.#connect();
     return this.#admin.call(String(name), ...rest.map(String));
   }

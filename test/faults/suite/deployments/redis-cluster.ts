@@ -12,7 +12,7 @@ import {
   type Stage,
 } from "../deployment.ts";
 import type { SeededRandom } from "../random.ts";
-import { frozen, restarted } from "../server-faults.ts";
+import { frozen, restarted, until } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
 import { LONG_HOLDS } from "../workloads/elections.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
@@ -47,7 +47,13 @@ export async function redisClusterDeployment(seedRandom: SeededRandom, scenario:
     const [master, replica] = [nodes[shard], replicas[shard]];
     if (master === undefined || replica === undefined) throw new Error(`shard ${shard} has no replica`);
     await replicating(async () => master, 1);
-    await replica.command("CLUSTER", "FAILOVER");
+    const isMaster = async () => String(await replica.command("INFO", "replication")).includes("role:master");
+    const attempt = async (): Promise<boolean> => {
+      await replica.command("CLUSTER", "FAILOVER");
+      return await until("the attempt succeeds", isMaster, 6_000).then(() => true);
+    };
+    // Redis abandons an attempt after five seconds, and holds no other election for four node timeouts.
+    await until("the replica is promoted", async () => (await isMaster()) || (await attempt()), 150_000);
     await replicating(async () => replica, 1);
     [nodes[shard], replicas[shard]] = [replica, master];
   };
