@@ -24,6 +24,6 @@ function integer(value: unknown): bigint | undefined {
 
 export function unreadableRowError(): ConfigError {
   return new ConfigError(
-    "the fence could not read back its row. The transaction must be open, and query must run the statement in it and return rows, { rows } or [rows, metadata].",
+    "the fence could not read back its row. Either the transaction has ended, as after a deadlock, or query does not run the statement in it and return rows, { rows } or [rows, metadata].",
   );
 }
