@@ -42,10 +42,11 @@ test(
     const redis = await server(t);
     const proxy = await startFaultProxy(redis.port);
     t.after(() => proxy.close());
-    let lost = 0;
-    proxy.set({ lose: (bytes) => bytes.includes("$7\r\nmessage\r\n") && ++lost > 0 });
     const locks = await locksOn(t, redis);
     const deaf = await locksOn(t, `redis://${REDIS_AUTH}${proxy.address}`);
+    // Not before connecting: the reply to SUBSCRIBE can share a chunk with the message that tests PUBLISH.
+    let lost = 0;
+    proxy.set({ lose: (bytes) => bytes.includes("$7\r\nmessage\r\n") && ++lost > 0 });
     const holder = await locks.acquire("name");
     const readers = Array.from({ length: 10 }, () => deaf.acquire("name", { mode: "shared" }));
     await eventually("they wait", async () => (await pending(locks, "name")) === 10);
