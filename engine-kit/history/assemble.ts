@@ -178,7 +178,7 @@ class Assembly {
         this.#alive.get(operation.process)?.delete(operation);
         break;
       case "refused":
-        operation.refused ??= { atMs, why: event.why };
+        operation.refused ??= { atMs, why: event.why, message: event.message };
         this.#alive.get(operation.process)?.delete(operation);
         break;
       default:

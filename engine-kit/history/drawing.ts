@@ -117,7 +117,7 @@ function account(history: History, operation: Operation): string[] {
     [requestedAtMs, "asks"],
     [queuedAtMs, "is in the queue"],
     [grantedAtMs, "is granted"],
-    [refused?.atMs, `ends without it: ${refused?.why}`],
+    [refused?.atMs, `ends without it: ${refused?.why}${refused?.message === undefined ? "" : ` (${refused.message})`}`],
     [lost?.atMs, `is lost: ${lost?.why}`],
     [Number.isFinite(untilMs) ? untilMs : undefined, "its deadline, as last seen"],
     [releasingAtMs, "releases"],

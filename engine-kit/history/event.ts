@@ -129,6 +129,8 @@ export interface Refused extends Told {
   readonly kind: "refused";
   readonly id: string;
   readonly why: string;
+  /** The error's message and those of its causes, for diagnosis. No check reads it. */
+  readonly message?: string | undefined;
 }
 
 /** Before a fenced write under the grant of `id`. `write` is unique in the history. */

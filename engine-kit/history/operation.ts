@@ -23,7 +23,7 @@ export interface Operation {
   lost: { readonly atMs: number; readonly why: string } | undefined;
   releasingAtMs: number | undefined;
   releasedAtMs: number | undefined;
-  refused: { readonly atMs: number; readonly why: string } | undefined;
+  refused: { readonly atMs: number; readonly why: string; readonly message?: string | undefined } | undefined;
   /** When its process was killed, if that was before anything else had ended it. */
   killedAtMs: number | undefined;
   /** Every lease length that the request named. */

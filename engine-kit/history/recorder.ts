@@ -167,8 +167,8 @@ export class RecordedRequest {
     this.#recorder.tell({ kind: "released", id: this.id });
   }
 
-  refused(why: string): void {
-    this.#recorder.tell({ kind: "refused", id: this.id, why });
+  refused(why: string, message?: string): void {
+    this.#recorder.tell({ kind: "refused", id: this.id, why, ...(message === undefined ? {} : { message }) });
   }
 
   /** Call before a fenced write. Store `write` with the data, and pass the fence's response to `done`. */

@@ -109,7 +109,7 @@ export class Actor {
       if (lock !== null) return this.granted(lock, request);
       request.refused("busy");
     } catch (error) {
-      request.refused(this.explain(error));
+      this.refused(request, error);
     }
     return null;
   }
@@ -148,6 +148,11 @@ export class Actor {
     if (this.#released.length < MAX_TRACKED_LOCKS) this.#released.push(new WeakRef(lock));
   }
 
+  /** Records that the request ended with `error`. */
+  refused(request: RecordedRequest, error: unknown): void {
+    request.refused(this.explain(error), error instanceof Cancelled ? undefined : messagesOf(error));
+  }
+
   /** Names `error` for the history, and notes it if it is not one of Holdfast's. */
   explain(error: unknown): string {
     if (error instanceof Cancelled) return "cancelled";
@@ -164,4 +169,9 @@ export class Actor {
     const { length } = this.#released.filter((reference) => reference.deref() !== undefined);
     return length > MAX_RETAINED_LOCKS ? [`${length} of ${this.#released.length} released locks on the heap`] : [];
   }
+}
+
+function messagesOf(error: unknown): string {
+  if (!(error instanceof Error)) return String(error);
+  return error.cause === undefined ? error.message : `${error.message}; caused by: ${messagesOf(error.cause)}`;
 }

@@ -1,5 +1,6 @@
 /** The program of a client process: connects, works, and executes the controller's commands. */
 import { appendFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { census } from "./census.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import type { LockManager } from "../../../src/index.ts";
@@ -22,6 +23,8 @@ process.on("unhandledRejection", (reason) => trouble(`unhandled rejection: ${sta
 process.on("uncaughtException", (error) => trouble(`uncaught exception: ${stackOf(error)}`));
 process.on("warning", (warning) => {
   if (warning.name === "MaxListenersExceededWarning") trouble(stackOf(warning));
+  const line = `${systemClock.monotonicMs().toFixed(1)} ${config.name}: ${String(warning)}\n`;
+  appendFileSync(join(dirname(config.historyPath), "warnings.log"), line);
 });
 
 const newEngine = () => engineFor(config.spec);

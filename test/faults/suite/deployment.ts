@@ -133,5 +133,7 @@ export interface Deployment {
   leftovers(): Promise<readonly string[]>;
   /** The same when all clients have closed. */
   remains(): Promise<readonly string[]>;
+  /** The recent log output of each server, which is kept with the history of a failed run. */
+  logs?(): readonly string[];
   stop(): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /** One run: starts the servers and clients, injects faults, lets everything recover, and checks the history. */
 import { existsSync, readFileSync } from "node:fs";
-import { cp, readdir } from "node:fs/promises";
+import { cp, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createClockShim, type ClockShim } from "../../../servers/clock-shim.ts";
@@ -76,7 +76,10 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
       const result = await new Run(used, directory.path, clock, options).go();
       if (keep !== undefined && !isClean(result)) {
         const filter = (path: string): boolean => !path.endsWith(COMPILE_CACHE);
-        await cp(directory.path, join(keep, `${engine}-${scenario}-${seed}`), { recursive: true, filter });
+        const kept = join(keep, `${engine}-${scenario}-${seed}`);
+        await cp(directory.path, kept, { recursive: true, filter });
+        for (const [index, log] of (deployment.logs?.() ?? []).entries())
+          await writeFile(join(kept, `server-${index}.log`), log);
       }
       return result;
     } finally {

@@ -91,7 +91,7 @@ export class Worker {
     const ttlMs = this.#ttlMs;
     const request = actor.request({ name, ttlMs });
     const held = actor.locks.acquire(name, { ttlMs }).then((lock) => actor.granted(lock, request));
-    held.catch((error: unknown) => request.refused(actor.explain(error)));
+    held.catch((error: unknown) => actor.refused(request, error));
     this.#line.set(name, held);
     if (ahead === 0) await held;
     else if (actor.setting.traits.fair) {

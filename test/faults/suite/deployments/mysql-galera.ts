@@ -49,6 +49,7 @@ export async function mysqlGaleraDeployment(random: SeededRandom, scenario: Scen
       return Number(row?.["n"]) === 0 ? [] : [`${String(row?.["n"])} rows of requests`];
     },
     remains: async () => (await sessions()).flat().map(({ id }) => `the session ${String(id)}`),
+    logs: () => nodes.map((node) => node.output()),
     stop: async () => {
       await Promise.all(proxies.map((proxy) => proxy.close()));
       await cluster.stop();

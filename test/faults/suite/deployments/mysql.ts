@@ -83,6 +83,7 @@ export async function mysqlDeployment(random: SeededRandom, scenario: Scenario):
     serving: () => until("MariaDB serves", async () => (await server.query("SELECT 1")).length === 1),
     leftovers: () => leftovers(server),
     remains: () => sessions(server),
+    logs: () => [server.output()],
     stop: async () => {
       await proxy.close();
       await server.stop();
@@ -153,6 +154,7 @@ async function primaryAndStandby(): Promise<Deployment> {
     serving: async () => {},
     leftovers: () => leftovers(primary),
     remains: async () => (await Promise.all(servers.map(sessions))).flat(),
+    logs: () => servers.map((server) => server.output()),
     stop: async () => {
       await proxy.close();
       await Promise.all(servers.map((server) => server.stop()));

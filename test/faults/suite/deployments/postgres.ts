@@ -75,6 +75,7 @@ export async function postgresDeployment(random: SeededRandom, scenario: Scenari
     serving: () => until("PostgreSQL serves", async () => (await server.query("SELECT 1")).length === 1),
     leftovers: () => leftovers(server),
     remains: () => sessions(server),
+    logs: () => [server.output()],
     stop: async () => {
       await proxy.close();
       await server.stop();
@@ -142,6 +143,7 @@ async function primaryWithSuccessors(): Promise<Deployment> {
     serving: async () => {},
     leftovers: () => leftovers(primary),
     remains: () => sessions(primary),
+    logs: () => [primary.output()],
     stop: async () => {
       await proxy.close();
       await primary.stop();

@@ -27,7 +27,7 @@ export const contention: Workload = {
       await (random.chance(0.25) ? withCallback : withHandle)(actor, wish, request, random);
     } catch (error) {
       actor.pending.delete(request);
-      request.refused(actor.explain(error));
+      actor.refused(request, error);
       await actor.pause(random.between(20, 150));
     }
     // New names come with long runs, in which an idle moment exposes a lost wake-up that more traffic would hide.

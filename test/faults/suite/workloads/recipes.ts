@@ -36,8 +36,7 @@ export const sets: Workload = {
     try {
       set = await actor.locks.acquireAll(random.chance(0.5) ? names : names.toReversed(), { ttlMs, waitMs: stepMs });
     } catch (error) {
-      const why = actor.explain(error);
-      for (const request of requests.values()) request.refused(why);
+      for (const request of requests.values()) actor.refused(request, error);
     }
     if (set !== undefined) {
       for (const lock of set.locks) {

@@ -24,7 +24,7 @@ export async function recordedRequest<T>(
       }
     });
   } catch (error) {
-    if (granted === undefined) request.refused(actor.explain(error));
+    if (granted === undefined) actor.refused(request, error);
     throw error;
   } finally {
     if (granted !== undefined) request.released();

@@ -30,9 +30,11 @@ export const transactions: Workload = {
     const callback = () => actor.hold(held, random.between(0, random.chance(0.1) ? stepMs : 30)).then(() => undefined);
     const failure = await product("fence")
       .fencedTransaction(actor.locks, name, options, callback)
-      .catch((error: unknown) => actor.explain(error));
-    if (held === undefined) request.refused(failure);
-    else request.released();
+      .catch((error: unknown) => {
+        if (held === undefined) actor.refused(request, error);
+        return actor.explain(error);
+      });
+    if (held !== undefined) request.released();
     if (isCommitted !== (failure === undefined))
       actor.surprises.push(
         `a transaction that ${isCommitted ? "committed" : "rolled back"} ended with ${String(failure)}`,
