@@ -85,8 +85,11 @@ export interface LeaseStore {
   renew(renewals: readonly Renewal[]): Promise<readonly Answer[]>;
   /** Releases the request that holds `token`, subject to its `minHoldMs`. Ignores an unknown request. */
   release(name: string, requestId: string, token: bigint): Promise<void>;
-  /** Removes a pending or held request regardless of `minHoldMs`. Ignores an unknown request. */
-  withdraw(name: string, requestId: string): Promise<void>;
+  /**
+   * Removes a pending or held request regardless of `minHoldMs`. Ignores an unknown request. With `isSteal`, a store can record
+   * the id, so that a steal that is still in the network has no effect.
+   */
+  withdraw(name: string, requestId: string, isSteal?: boolean): Promise<void>;
   /**
    * Acts like `evict(name, token, ttlMs)` if the request still holds the lock. Otherwise it changes nothing and resolves to
    * false. Without this method the engine renews and then evicts, which is not atomic.

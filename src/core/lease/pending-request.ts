@@ -231,10 +231,10 @@ export class PendingRequest {
 
   #withdraw(retryForMs: number): void {
     const { clock, releases, store } = this.#connection;
-    const { name, requestId } = this.request;
+    const { name, requestId, steal } = this.request;
     const added = this.#added ?? Promise.resolve();
     // The withdrawal must not overtake the command that adds the request.
-    void releases.release(() => added.then(() => store.withdraw(name, requestId)), clock.monotonicMs() + retryForMs);
+    void releases.release(() => added.then(() => store.withdraw(name, requestId, steal)), clock.monotonicMs() + retryForMs);
   }
 
   #addFailed(error: unknown, attempt: number): void {

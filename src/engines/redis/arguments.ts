@@ -4,6 +4,9 @@ import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 /** The limit of a reader. An exclusive request has the limit 0. */
 export const NO_LIMIT = 999_999_999_999_999;
 
+/** "1" keeps a minimum hold, "0" ends it, and "s" also blocks a late copy of a steal. */
+export type Removal = "0" | "1" | "s";
+
 export class ArgumentEncoder {
   readonly #wakeups: { readonly channel: string };
   readonly #rememberMs: number;
@@ -31,8 +34,8 @@ export class ArgumentEncoder {
     return request.requestId + this.#terms;
   }
 
-  release(requestId: string, keepsMinHold: "0" | "1"): string {
-    return `${requestId}\0${keepsMinHold}\0${this.#wakeups.channel}`;
+  release(requestId: string, removal: Removal): string {
+    return `${requestId}\0${removal}\0${this.#wakeups.channel}`;
   }
 
   /** The channel, the client, its published value and its weight. */

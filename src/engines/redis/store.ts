@@ -5,7 +5,7 @@ import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../
 import { type Finding, heed } from "../../core/diagnostics/finding.ts";
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
-import { ArgumentEncoder, requestIdOf } from "./arguments.ts";
+import { ArgumentEncoder, type Removal, requestIdOf } from "./arguments.ts";
 import { CallOrder } from "./call-order.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
@@ -83,6 +83,8 @@ export class RedisStore implements LeaseStore {
     const args = [encoder.request(request)];
     const answered = order.request({ key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
+      // A withdrawn steal cannot be retried. The engine withdraws it after the last attempt.
+      if (request.steal) throw runner.tooFewReplicas();
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
     });
     wakeups.activate();
@@ -110,8 +112,8 @@ export class RedisStore implements LeaseStore {
     return this.#remove(this.#key(name), requestId, "1");
   }
 
-  withdraw(name: string, requestId: string): Promise<void> {
-    return this.#remove(this.#key(name), requestId, "0");
+  withdraw(name: string, requestId: string, isSteal?: boolean): Promise<void> {
+    return this.#remove(this.#key(name), requestId, isSteal === true ? "s" : "0");
   }
 
   async inspect(name: string, options?: InspectOptions): Promise<Queue> {
@@ -228,9 +230,9 @@ export class RedisStore implements LeaseStore {
     return keyOf(this.#options.prefix, name);
   }
 
-  #remove(key: string, requestId: string, keepsMinHold: "0" | "1"): Promise<void> {
+  #remove(key: string, requestId: string, removal: Removal): Promise<void> {
     const { batches, order, releases, encoder } = this.#open;
-    const args = [encoder.release(requestId, keepsMinHold)];
+    const args = [encoder.release(requestId, removal)];
     return order.removal(key, batches.call(releases, { key, args }, ignore));
   }
 

@@ -2,8 +2,8 @@
 -- An unknown request is ignored.
 --
 -- KEYS[n]  the names' keys (in a Cluster all the same)
--- ARGV[n]  three fields separated by NUL: the request id, '1' to keep a minimum hold or '0' to end it, and the channel of the
---          caller's process
+-- ARGV[n]  three fields separated by NUL: the request id; '1' to keep a minimum hold, '0' to end it, or 's' to end it and
+--          withdraw a steal, which may still arrive; and the channel of the caller's process
 -- Returns  0, or a 0 for each request followed by the wake-ups for the caller's process
 
 local redis, KEYS, ARGV = redis, KEYS, ARGV
@@ -40,6 +40,7 @@ for _, n in ipairs(others) do
   openQueue(KEYS[n], #KEYS == 1 and state)
   local id, keepsMinHold = struct.unpack('ss', ARGV[n])
   local request = findRequest(id)
+  if keepsMinHold == 's' then recordSteal(id) end
   local keepsHold = false
   local wasFirst = request and request.token == 0 and queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER) == request
   if request and request.token >= 0 then

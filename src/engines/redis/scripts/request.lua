@@ -10,9 +10,9 @@
 --            TTL in ms while pending
 --            'w' wait, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
--- Returns  for each request its token (held), 'p' .. the ms until the next check (pending) or 'b' (busy). The latter two are
---          followed by a space and the description of a holder, if known. Wake-ups for the caller's process follow the answers.
---          A single entry is returned without the list.
+-- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or 'x' (a steal that has
+--          already ended). 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for the
+--          caller's process follow the answers. A single entry is returned without the list.
 
 local call, KEYS, ARGV = redis.call, KEYS, ARGV
 local time = call('TIME')
@@ -20,8 +20,10 @@ local now = time[1] * 1000000 + time[2]
 local answers, others, state
 
 -- Free names first, without the code of the queue: their whole state is one string. See queue/storage.lua.
+-- Requests for one name stay in order.
 for n = 1, #KEYS do
   local key, token = KEYS[n], nil
+  local id, ttl, expiry, minHold, limit, _, manner, at = struct.unpack('sssssss', ARGV[n])
   -- MGET does not fail when the key is a hash.
   state = call('MGET', key)[1] or call('EXISTS', key) == 1 and (call('HGET', key, 'queue') or '')
   if not state then
@@ -30,15 +32,15 @@ for n = 1, #KEYS do
     local kind, last = struct.unpack('<Bd', state)
     if kind == 70 then token = now > last and now or last + 1 end
   end
-  if token then
+  if token and manner ~= 's' and not (others and others[key]) then
     if token >= 9007199254740991 then error('the token would not be exact any more') end
-    local id, ttl, expiry, minHold, limit, _, _, at = struct.unpack('sssssss', ARGV[n])
     local held = struct.pack('<BdddddB', 72, token, now + ttl * 1000, now, minHold, limit, #id) .. id .. string.sub(ARGV[n], at)
     call('SET', key, held, 'PX', expiry)
     if #KEYS == 1 then return token end
   else
     others = others or {}
     others[#others + 1] = n
+    others[key] = true
   end
   answers = answers or {}
   answers[n] = token or false
@@ -58,7 +60,10 @@ end
 local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
   local known = findRequest(id)
   if known and known.token >= 0 then return renewRequest(known, ttl, pendingTtl) end
-  if manner == 's' then stealLock() end
+  if manner == 's' then
+    if not recordSteal(id) then return 'x' end
+    stealLock()
+  end
   if queue.isReadOnly then return (manner == 'n' and 'b' or POLL_READ_ONLY) .. holderText() end
   if isWeighted(client) then
     -- A limit of 1 is always safe, and exact behind another such limit. That saves reading a long queue.

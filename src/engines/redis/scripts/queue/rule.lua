@@ -129,3 +129,18 @@ local function endRequest(request, reason)
   countRequest(request)
   wake(request, 'c' .. request.id)
 end
+
+-- Records a steal, so that a late copy cannot end a later holder's lock. Returns false if it is already recorded. The record has the
+-- form of an ended request, which earlier releases preserve. It is kept for 15 minutes, as long as Linux retransmits, and has room
+-- for about 1,000 ids.
+local function recordSteal(id)
+  local ids = (findRequest('!steals') or { client = '\0' }).client
+  if string.find(ids, '\0' .. id .. '\0', 1, true) then return false end
+  local record = {
+    id = '!steals', token = STOLEN, ends = now + 900e6, since = now, minHold = 0, limit = 0, position = 0,
+    client = string.sub(ids, -1000 * (#id + 1) - 1) .. id .. '\0',
+  }
+  putRequest(record)
+  countRequest(record)
+  return true
+end

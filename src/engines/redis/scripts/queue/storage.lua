@@ -5,6 +5,7 @@
 --   string  'H' held request                  one holder and no waiters
 --   hash    queue         -> 'Q' numbers ..   see openQueue; behind them the client of one holder
 --           REQUEST ID    -> request          held, pending, or ended by others (kept until its lease would have ended)
+--           '!steals'     -> request          lists the ids of recent steals in `client`; see recordSteal
 --           '#' POSITION  -> request id       the pending requests in their order; a position may be missing
 --           '#holder'     -> request id       a hint that saves reading the waiters; it may be missing or outdated
 --
