@@ -184,7 +184,7 @@ class Table {
       return this.#request(store, fresh);
     }
     if (verb < 6) return this.#renew(store, request);
-    if (verb === 6 && this.#present.has(request)) return this.#request(store, request);
+    if (verb === 6 && this.#present.has(request)) return this.#request(store, request, true);
     if (verb <= 7) return this.#leave(store, request, false);
     if (verb === 10) return this.#evict(store, name);
     return this.#leave(
@@ -220,14 +220,19 @@ class Table {
     }
   }
 
-  #request(store: RedisStore, request: LeaseRequest): PendingOperation {
+  #request(store: RedisStore, request: LeaseRequest, isCopy = false): PendingOperation {
     const { requestId, mode, limit, weight = 1, wait, steal, minHoldMs } = request;
+    // The reference receives no late copies, so it has no record of steals that have ended.
+    const hasEnded =
+      isCopy && steal && !this.#list(request.name).some(({ spec, events }) => spec === request && events !== undefined);
     return {
       what: `request ${request.name} ${requestId} ${mode} ${weight}/${limit}${wait ? "" : " no wait"}${steal ? " steal" : ""} hold ${minHoldMs}`,
       name: request.name,
       kind: "request",
       ours: () => store.request(request).then(plain),
-      theirs: plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
+      theirs: hasEnded
+        ? { state: "gone" }
+        : plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
     };
   }
 
