@@ -12,6 +12,7 @@ import {
   RedisOutcomeUnknownError,
   sendAgain,
   translate,
+  withPlaintextAdvice,
 } from "./errors.ts";
 import { closesConnection, ProxyRefusalError } from "./proxy.ts";
 import { type Replicated, Replicator, type Wait } from "./replicator.ts";
@@ -292,7 +293,7 @@ export class RedisClient {
         () => new RedisOutcomeUnknownError(`no connection within ${connectTimeoutMs} ms`),
       );
     } catch (error) {
-      throw translate(error, secrets);
+      throw withPlaintextAdvice(translate(error, secrets), this.#source.tlsAddresses);
     } finally {
       alive.cancel();
     }

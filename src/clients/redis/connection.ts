@@ -33,6 +33,8 @@ export interface Source {
   readonly mayBeProxy?: boolean;
   /** Whether the subscriber may connect before the first connection is open. Default: false. */
   readonly subscribesEarly?: boolean;
+  /** The addresses in the URL if it enables TLS, for error messages. */
+  readonly tlsAddresses?: string | undefined;
   /** Reads the settings that the first connection depends on. */
   prepare?(): Promise<void>;
   /** The key as a command must contain it: with the prefix, unless the driver adds that. */

@@ -119,3 +119,13 @@ export function withTlsAdvice(message: string): string {
       : message,
   );
 }
+
+/** A plaintext port waits for the rest of what it takes for a command, or sends an error that is not a TLS record. */
+const NO_HANDSHAKE = /within \d+ ms$|wrong version number|packet length too long/;
+
+/** Adds the likely cause to a failure to connect with TLS. */
+export function withPlaintextAdvice(error: Error, tlsAddresses: string | undefined): Error {
+  if (tlsAddresses === undefined || !NO_HANDSHAKE.test(error.message)) return error;
+  const advice = `the server at ${tlsAddresses} may not use TLS. Check the port, or use redis:// for a plaintext server.`;
+  return new RedisOutcomeUnknownError(`${error.message.trim()}; ${advice}`);
+}

@@ -34,6 +34,7 @@ export function sourceFromDialer(url: RedisUrl, dialAs: Dial, settings: SourceSe
     library: url.library,
     cluster: false,
     subscribesEarly: true,
+    tlsAddresses: url.tls && (url.path ?? seedsOf(url).join(", ")),
     keyPrefix: url.keyPrefix,
     written: (key) => url.keyPrefix + key,
     open: (address = "") => routing.openDedicated(address),
