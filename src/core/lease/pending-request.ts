@@ -91,6 +91,8 @@ export class PendingRequest {
   /** A wake-up that came while `adding`. */
   #earlyGrant: readonly [token: bigint, lease: Lease | undefined] | undefined;
   #refreshes = 0;
+  /** The time of the store's last answer, or of the first command. An outage cannot have begun earlier. */
+  #heardAtMs: number;
   /** Whether this request, or the lapsed one that it replaces, has been queued. Only then does it outlast an outage. */
   #wasQueued: boolean;
   #failures: Failures | undefined;
@@ -102,6 +104,7 @@ export class PendingRequest {
     this.#connection = connection;
     this.#signal = signal;
     this.#lease = { from: this.#now(), ttlMs: this.request.pendingTtlMs };
+    this.#heardAtMs = this.#lease.from.monoMs;
     this.#trustsWakeups = this.request.pendingTtlMs === spec.ttlMs;
     this.#wasQueued = wasQueued;
   }
@@ -196,6 +199,7 @@ export class PendingRequest {
       return;
     }
     const now = this.#now();
+    this.#heardAtMs = now.monoMs;
     // A store that says when the lease began runs in this process, so no copy of a command is on its way to it.
     if (answer.from === undefined && remainingMs(this.#lease, now) <= 0) this.#trustsWakeups = false;
     this.#lease = laterLease(this.#lease, { from: answer.from ?? sentAt, ttlMs: answer.ttlMs });
@@ -277,7 +281,7 @@ export class PendingRequest {
   }
 
   #untilOutageMs(): number {
-    return this.#lease.from.monoMs + this.request.pendingTtlMs - this.#connection.clock.monotonicMs();
+    return this.#heardAtMs + this.request.pendingTtlMs - this.#connection.clock.monotonicMs();
   }
 
   #outlasts(error: unknown): boolean {
