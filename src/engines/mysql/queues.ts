@@ -29,7 +29,7 @@ export class Queues {
   /** Whether this client left each name free, or else when it granted a waiter. It only selects the first statement to try. */
   readonly #lastSeen = new Map<string, "free" | number>();
   /**
-   * The latest waiting request of each name, until it is answered. lock.sql gives a request no position, so a later one must
+   * The latest request of each name, until it is answered. lock.sql gives a request no position, so a later one must
    * neither try it too nor join the queue before `locking`, the first request's attempt, has finished.
    */
   readonly #arrivals = new Map<string, { readonly locking: Promise<bigint> | undefined }>();
@@ -53,7 +53,7 @@ export class Queues {
     const mayBeFree = known === undefined && earlier === undefined && !request.steal && !isContended;
     const locking = mayBeFree ? this.#lock(own, values, wait) : undefined;
     const arrival = { locking: earlier?.locking ?? locking };
-    if (wait) this.#arrivals.set(name, arrival);
+    this.#arrivals.set(name, arrival);
     try {
       if (locking !== undefined) {
         const token = await locking;
