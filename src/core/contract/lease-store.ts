@@ -53,8 +53,11 @@ export type Answer =
    * null if there is none. Too small a value costs a command, too large a value delays the grant.
    */
   | ({ readonly state: "pending"; readonly recheckMs: number | null } & AnsweredLease & Held)
-  /** From `request`: not granted and not queued. From `renew`: not renewed this time. */
-  | ({ readonly state: "busy" } & Held)
+  /**
+   * From `request`: not granted and not queued. From `renew`: not renewed this time. If the store is still renewing the request,
+   * `outcome` settles with that result, and the caller waits for it instead of retrying.
+   */
+  | ({ readonly state: "busy"; readonly outcome?: (() => Promise<Answer>) | undefined } & Held)
   /** Not in the queue. The reason for an unknown request is "expired". `detail` names the cause in the error message. */
   | { readonly state: "gone"; readonly reason: LossReason; readonly detail?: string | undefined };
 

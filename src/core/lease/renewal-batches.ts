@@ -32,7 +32,9 @@ export class RenewalBatches {
 
   /** Rejects if the whole batch failed. */
   renew(renewal: Renewal): Promise<Answer> {
-    return (renewal.isWaiting === true ? this.#waiters : this.#holders).add(renewal);
+    return (renewal.isWaiting === true ? this.#waiters : this.#holders)
+      .add(renewal)
+      .then((answer) => (answer.state === "busy" && answer.outcome?.()) || answer);
   }
 }
 

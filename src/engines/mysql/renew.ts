@@ -20,7 +20,6 @@ const MAX_SHARED_SIZE = 16;
 /** How long the answers for other names are held back for a locked one, as a fraction of the shortest lease. */
 const PATIENCE = 1 / 10;
 const MAX_PATIENCE_MS = 1_000;
-const BUSY: Answer = { state: "busy" };
 
 /** Renewals with the same TTLs. */
 type Batch = readonly [Renewal, ...Renewal[]];
@@ -47,20 +46,29 @@ export class Renewals {
       const unfinished = batch.filter(({ requestId }) => !answers.has(requestId) || isOverdue(answers.get(requestId)));
       separate.push(...batches(unfinished, (each) => each.name));
     }
-    const work = separate.map((batch) => this.#renewName(batch, answers));
-    if (hasOneName(renewals)) await Promise.all(work);
-    else if (work.length > 0) {
+    const work = new Map<Renewal, Promise<void>>();
+    for (const batch of separate) {
+      const renewing = this.#renewName(batch, answers);
+      for (const renewal of batch) work.set(renewal, renewing);
+    }
+    if (hasOneName(renewals)) await Promise.all(work.values());
+    else if (work.size > 0) {
       const patienceMs = Math.min(MAX_PATIENCE_MS, ...renewals.map((each) => each.ttlMs * PATIENCE));
       const { promise, resolve } = Promise.withResolvers<void>();
       const timer = startTimeout(this.#clock, patienceMs, resolve);
-      await Promise.race([Promise.allSettled(work), promise]);
+      await Promise.race([Promise.allSettled(work.values()), promise]);
       timer.cancel();
     }
     for (const { name, requestId } of renewals) {
       const request = this.#requests.get(requestId);
       if (request?.isWeighted === true && request.isQueued) this.#queues.refreshLimits(name);
     }
-    return renewals.map((each) => answers.get(each.requestId) ?? BUSY);
+    // A retry would only queue behind the command that is still running, and add to the load that delays it.
+    const outcomeOf = async (renewal: Renewal): Promise<Answer> => {
+      await work.get(renewal);
+      return answers.get(renewal.requestId) ?? { state: "busy" };
+    };
+    return renewals.map((each) => answers.get(each.requestId) ?? { state: "busy", outcome: () => outcomeOf(each) });
   }
 
   /** Leaves the renewals of locked names unanswered. */

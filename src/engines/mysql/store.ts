@@ -103,14 +103,9 @@ export class MysqlStore implements LeaseStore {
   }
 
   async renew(batch: readonly Renewal[]): Promise<readonly Answer[]> {
-    const { recovery, renewals, requests } = this.#parts;
+    const { renewals } = this.#parts;
     this.#sweeper.touch();
-    const answers = await recovery.renew(batch, () => renewals.renew(batch));
-    for (const [index, renewal] of batch.entries()) {
-      const answer = answers[index];
-      if (answer?.state === "gone") requests.lost(renewal, answer.reason);
-    }
-    return answers;
+    return await this.#guardRenewals(batch, () => renewals.renew(batch));
   }
 
   release(name: string, requestId: string): Promise<void> {
@@ -210,6 +205,20 @@ export class MysqlStore implements LeaseStore {
 
   async #guarded<T>(operation: (parts: Parts) => Promise<T>): Promise<T> {
     return await this.#parts.recovery.run(() => operation(this.#parts));
+  }
+
+  async #guardRenewals(batch: readonly Renewal[], send: () => Promise<readonly Answer[]>): Promise<readonly Answer[]> {
+    const { recovery, requests } = this.#parts;
+    const answers = await recovery.renew(batch, send);
+    return batch.map((renewal, index) => {
+      const answer = answers[index] as Answer;
+      if (answer.state === "gone") requests.lost(renewal, answer.reason);
+      if (answer.state !== "busy" || answer.outcome === undefined) return answer;
+      const { outcome } = answer;
+      const guarded = async (): Promise<Answer> =>
+        (await this.#guardRenewals([renewal], () => Promise.all([outcome()])))[0] as Answer;
+      return { state: "busy", outcome: guarded };
+    });
   }
 
   async #read(names: readonly string[], maxRows: number): Promise<readonly Queue[]> {

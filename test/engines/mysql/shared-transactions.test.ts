@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Session } from "../../../src/engines/mysql/session.ts";
 import { createConnection } from "mysql2/promise";
 import { pause, within } from "../../../engine-kit/expect.ts";
-import { ask, counter, database, deadlocksOf, quietStoreOn, storeOn } from "./database.ts";
+import { ask, counter, database, deadlocksOf, locksOn, openTransaction, quietStoreOn, storeOn } from "./database.ts";
 
 const server = database();
 
@@ -87,24 +87,35 @@ test("engines that request the same names in opposite orders cause no deadlock o
   assert.equal((await deadlocksOf(await server())) - before, 0);
 });
 
-test("a request is not overtaken by a later one of the same client while it tries the uncontended statement", async (t) => {
-  const [{ store }, other] = [await quietStoreOn(t, await server()), await quietStoreOn(t, await server())];
-  const [held, first, second] = ["held", "first", "second"].map((clientId) =>
-    ask("overtaking", { client: { clientId, host: "here", pid: 1 } }),
-  );
-  await other.store.request(held);
-  const { value: run } = Object.getOwnPropertyDescriptor(Session.prototype, "run");
-  let later;
-  t.mock.method(Session.prototype, "run", async function (sent) {
-    const results = await run.call(this, sent);
-    // The first request has found the name held. It becomes free before that request joins the queue.
-    if (later === undefined) {
-      later = null;
-      await other.store.withdraw(held.name, held.requestId);
-      later = store.request(second);
-    }
-    return results;
+for (const wait of [true, false]) {
+  test(`a request with wait: ${wait} is not overtaken by a later one of the same client while it tries the uncontended statement`, async (t) => {
+    const [{ store }, other] = [await quietStoreOn(t, await server()), await quietStoreOn(t, await server())];
+    const [held, first, second] = [true, wait, true].map((each) => ask(`overtaking ${wait}`, { wait: each }));
+    // With a queue, the uncontended statement cannot tell whether the name is available.
+    for (let copy = 0; copy < 2; copy++) await other.store.request(held);
+    const { value: run } = Object.getOwnPropertyDescriptor(Session.prototype, "run");
+    let later;
+    t.mock.method(Session.prototype, "run", async function (sent) {
+      const results = await run.call(this, sent);
+      // The first request has found the name held. It becomes free before that request joins the queue.
+      if (later === undefined) {
+        later = null;
+        await other.store.withdraw(held.name, held.requestId);
+        later = store.request(second);
+      }
+      return results;
+    });
+    assert.equal((await store.request(first)).state, "held");
+    assert.equal((await later).state, "pending");
   });
-  assert.equal((await store.request(first)).state, "held");
-  assert.equal((await later).state, "pending");
+}
+
+test("a renewal that waits for its row succeeds after the rest of its batch has been answered", async (t) => {
+  const running = await server();
+  const locks = await locksOn(t, running, {}, { ttlMs: 600_000 });
+  const [free, delayed] = [await locks.acquire("renewal free"), await locks.acquire("renewal delayed")];
+  const sql = "SELECT 1 FROM holdfast_names WHERE name = 'renewal delayed' FOR UPDATE";
+  const operator = await openTransaction(t, running, sql);
+  await Promise.all([delayed.renew(), free.renew().then(() => operator.query("COMMIT"))]);
+  assert.ok(delayed.isHeld());
 });
