@@ -216,7 +216,7 @@ export class MysqlStore implements LeaseStore {
       if (answer.state !== "busy" || answer.outcome === undefined) return answer;
       const { outcome } = answer;
       const guarded = async (): Promise<Answer> =>
-        (await this.#guardRenewals([renewal], () => Promise.all([outcome()])))[0] as Answer;
+        (await this.#guardRenewals([renewal], async () => [await outcome()]))[0] as Answer;
       return { state: "busy", outcome: guarded };
     });
   }
