@@ -22,6 +22,8 @@ export class Room {
   #freeSinceMs: number | undefined;
   #freeFor: Operation | undefined;
   #why = "";
+  /** Whether a permit was held before the current instant. */
+  #wasHeld = false;
   /** Since when a reader could have been granted. */
   #openSinceMs: number | undefined;
 
@@ -63,11 +65,15 @@ export class Room {
   turn(atMs: number, judge: Judge): void {
     this.#turnReaders(atMs, judge);
     const waiter = this.#served();
-    if (this.#freeSinceMs !== undefined && this.#freeFor !== undefined && waiter === undefined)
-      judge(this.#freeFor, this.#freeSinceMs, atMs, this.#why);
-    if (waiter === undefined) this.#freeSinceMs = undefined;
-    else this.#freeSinceMs ??= atMs;
+    // Like a mutex, a semaphore without holders has been passed on once its longest waiter is granted.
+    if (waiter === undefined || (!this.#wasHeld && this.#freeFor?.grantedAtMs === atMs)) {
+      if (this.#freeSinceMs !== undefined && this.#freeFor !== undefined)
+        judge(this.#freeFor, this.#freeSinceMs, atMs, this.#why);
+      this.#freeSinceMs = undefined;
+    }
+    if (waiter !== undefined) this.#freeSinceMs ??= atMs;
     this.#freeFor = waiter;
+    this.#wasHeld = this.#shared.size > 0;
     this.#why = this.#situation();
   }
 

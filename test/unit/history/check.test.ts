@@ -182,6 +182,23 @@ void describe("L1 and L5", () => {
     assert.deepEqual(told.verdict(), { L1: 1 });
   });
 
+  /** Requests overlap, and each is granted in order after 300 ms and released at once. */
+  function slowGrants(limit: number): Story {
+    const told = story();
+    for (let atMs = 400; atMs < 3_000; atMs += 200)
+      told.holds(`a${atMs}`, [atMs, 9_000], { limit, ask: atMs - 300 }).releases(`a${atMs}`, atMs + 5);
+    return told;
+  }
+
+  void test("a semaphore whose holds are shorter than its handoffs is as valid as a mutex", () => {
+    for (const limit of [1, 3]) assert.deepEqual(slowGrants(limit).verdict(), {});
+  });
+
+  void test("a permit that stays unused beside a holder is reported although waiters are served in order", () => {
+    const told = slowGrants(3).holds("long", [10, 9_000], { limit: 3 }).releases("long", 3_000);
+    assert.deepEqual(told.verdict(), { L1: 1 });
+  });
+
   void test("a succession of readers is valid, but a compatible reader that keeps waiting is reported", () => {
     const told = story();
     const shared = true;
