@@ -6,8 +6,17 @@ import type { Clock } from "./clock.ts";
 import { ConfigError, EngineUnavailableError } from "./errors.ts";
 import { warn } from "./warning.ts";
 
-/** `read-only`: a replica, or a primary during a switchover. `credentials`: the server rejected the login. */
-export type TemporaryCondition = "read-only" | "credentials";
+/**
+ * `read-only`: a replica, or a primary during a switchover. `credentials`: the server rejected the login. `membership`: the
+ * servers of a connected client no longer form the deployment that it is configured for.
+ */
+export type TemporaryCondition = "read-only" | "credentials" | "membership";
+
+const STATES: Record<TemporaryCondition, string> = {
+  "read-only": "is read-only",
+  credentials: "rejects the credentials",
+  membership: "does not match this client's configuration",
+};
 
 /** A process can contain several copies of the library. */
 const CONDITION = Symbol.for("holdfast.temporaryCondition");
@@ -45,8 +54,7 @@ export function warnOfRetry(engine: { readonly clock: Clock }, error: unknown): 
   const isNew = nowMs - (episodes.get(engine) ?? -Infinity) > EPISODE_GAP_MS;
   episodes.set(engine, nowMs);
   if (!isNew) return;
-  const state = condition === "read-only" ? "is read-only" : "rejects the credentials";
-  warn("HOLDFAST_RETRYING", `retrying while the store ${state}: ${(error as Error).message}`);
+  warn("HOLDFAST_RETRYING", `retrying while the store ${STATES[condition]}: ${(error as Error).message}`);
 }
 
 /** Called when an operation that had failed succeeds, so that the next condition warns again. */

@@ -5,16 +5,17 @@
  * had them. Either gets its vote only after every lease that the lost votes may have been part of has ended, with counters that
  * are as high as those of a majority of the others. See docs/design/redlock.md.
  */
-import { withListedAddresses } from "./aliases.ts";
 import { firstList, listOf, type Member, type MemberList, textOf, withMember } from "./members.ts";
-import { disagreement } from "./membership-check.ts";
-import { isReplaced, isVoter, newestList, type NodeView, positionsOf } from "./node-view.ts";
+import { disagreement, duplicateServer, membershipOf } from "./membership-check.ts";
+import { isReplaced, isVoter, type NodeView, positionsOf } from "./node-view.ts";
 import { quarantineMs, type Settings } from "./options.ts";
 
 export interface Situation {
   readonly settings: Settings;
-  /** The user declares that no lock is held. True only while connecting. */
-  readonly bootstrap: boolean;
+  /** True during the first check, which is the only one that `bootstrap` applies to. */
+  readonly isConnecting: boolean;
+  /** The nodes whose connections were replaced recently enough to show where their addresses lead. */
+  readonly reconnected: readonly number[];
   /** This client has seen a majority that could vote. */
   readonly sawVotes: boolean;
 }
@@ -32,17 +33,26 @@ export type Step =
   | { readonly kind: "admit"; readonly nodes: readonly number[]; readonly sources: readonly number[] }
   /** Fewer than a majority may vote. All nodes get their votes together, once `waitMs` have passed. */
   | { readonly kind: "start"; readonly members: string; readonly waitMs: number }
-  /** These addresses now lead to other servers and need a new connection. */
+  /** These addresses may now lead to other servers and need a new connection. */
   | { readonly kind: "reconnect"; readonly nodes: readonly number[] }
   /** Nothing can be done from here. */
   | { readonly kind: "stuck"; readonly why: string };
 
 /** Returns the next step for the servers that may not vote. */
-export function nextStep(servers: readonly NodeView[], { settings, bootstrap, sawVotes }: Situation): Step {
-  const newest = newestList(servers);
-  const views = withListedAddresses(servers, newest);
-  const disagrees = newest === undefined ? undefined : disagreement(views, newest, settings);
+export function nextStep(servers: readonly NodeView[], situation: Situation): Step {
+  const { settings, isConnecting, reconnected, sawVotes } = situation;
+  const { newest, views, isMixed, foreign } = membershipOf(servers, settings);
+  const duplicate = duplicateServer(servers);
+  if (!isConnecting && (isMixed || duplicate !== undefined)) {
+    // Former servers may still be running, and they may be the majority, so any of the connections can be the stale one.
+    const suspects = nodesOf(servers, ({ connected }, node) => connected && !reconnected.includes(node));
+    if (suspects.length > 0) return { kind: "reconnect", nodes: suspects };
+  }
+  // A node list that has never worked is probably a mistake, so its client changes nothing.
+  const mistake = duplicate ?? (isConnecting ? foreign[0] : undefined);
+  const disagrees = mistake ?? (newest && disagreement(views, newest, settings));
   if (disagrees !== undefined) return { kind: "stuck", why: disagrees };
+  const bootstrap = settings.bootstrap && isConnecting;
   const voters = nodesOf(views, (view) => isVoter(view, newest));
   const fill = bootstrap && voters.length < settings.quorum;
   const positions = newest === undefined ? [...views.keys()] : positionsOf(views, newest, settings.replaces, fill);
@@ -53,7 +63,8 @@ export function nextStep(servers: readonly NodeView[], { settings, bootstrap, sa
   const isListed = (wanted: Partial<Member>): boolean =>
     newest?.members.some(({ id, address }) => id === wanted.id || address === wanted.address) ?? false;
   const moved = nodesOf(views, (view, node) => {
-    return view.connected && positions[node] === -1 && isReplaced(view) && isListed({ address: view.address });
+    const isFormer = view.connected && positions[node] === -1 && isReplaced(view);
+    return isFormer && isListed({ address: view.address }) && !reconnected.includes(node);
   });
   if (moved.length > 0) return { kind: "reconnect", nodes: moved };
   const durable = among(waiting, ({ record }) => {
@@ -66,7 +77,8 @@ export function nextStep(servers: readonly NodeView[], { settings, bootstrap, sa
   const behind = newest === undefined ? [] : nodesOf(views, (view) => isBehind(view, newest));
   if (newest !== undefined && behind.length > 0) return { kind: "write-list", nodes: behind, members: textOf(newest) };
   if (newest === undefined || voters.length < settings.quorum) {
-    return start(views, positions, voters, newest, { settings, bootstrap, sawVotes });
+    if (foreign[0] !== undefined) return { kind: "stuck", why: foreign[0] };
+    return start(views, positions, voters, newest, settings, bootstrap);
   }
   if (waiting.length === 0) return { kind: "none" };
   const listed = withServers(newest, views, positions);
@@ -84,7 +96,8 @@ function start(
   positions: readonly number[],
   voters: readonly number[],
   newest: MemberList | undefined,
-  { settings, bootstrap }: Situation,
+  settings: Settings,
+  bootstrap: boolean,
 ): Step {
   const missing = newest?.members.filter((_, position) => !positions.includes(position));
   const unreachable = (missing ?? views.filter(({ connected }) => !connected)).map(({ address }) => address);

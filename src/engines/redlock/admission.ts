@@ -7,7 +7,7 @@ import { nextStep, type Step } from "./admission-rule.ts";
 import { aliasesOf, aliasesToStore } from "./aliases.ts";
 import { copyMarkers } from "./marker-copy.ts";
 import { migrate, needsMigration } from "./migration.ts";
-import { listOf, textOf, voteKey } from "./members.ts";
+import { hashOf, listOf, textOf, voteKey } from "./members.ts";
 import type { RedlockNode } from "./node.ts";
 import { isVoter, newestList } from "./node-view.ts";
 import {
@@ -30,6 +30,8 @@ const RETRY_MS = 500;
 /** The limit on consecutive steps without a pause. */
 const MAX_STEPS = 20;
 const MAX_READS = 10;
+/** How often the client checks whether the address of a former or foreign server has moved. */
+const RECONNECT_INTERVAL_MS = 5_000;
 
 export interface AdmissionParts {
   readonly nodes: readonly RedlockNode[];
@@ -47,8 +49,8 @@ export class Admission {
   /** When this client saw each quarantine begin, on the monotonic clock. */
   readonly #sinceMs = new Map<string, number>();
   readonly #warned = new Set<string>();
-  /** The run ids of replaced servers from which this client has disconnected. */
-  readonly #leftRuns = new Set<string>();
+  /** When each suspect connection was last replaced, since all nodes last had a vote. */
+  readonly #reconnectedAtMs = new Map<RedlockNode, number>();
   #alarm: Alarm | undefined;
   #pass: Promise<void> | undefined;
   #again = false;
@@ -148,7 +150,8 @@ export class Admission {
       await this.#refresh();
     }
     if (!settings.restartGuard) return { kind: "none" };
-    const situation = { settings, bootstrap: settings.bootstrap && this.#connecting, sawVotes: this.#sawVotes };
+    const reconnected = this.#reconnected();
+    const situation = { settings, isConnecting: this.#connecting, reconnected, sawVotes: this.#sawVotes };
     return nextStep(
       nodes.map(({ view }) => view),
       situation,
@@ -172,7 +175,8 @@ export class Admission {
   /** Updates the vote key of each node. */
   #assignVotes(): void {
     const { nodes, settings } = this.#parts;
-    const newest = newestList(nodes.map(({ view }) => view));
+    const views = nodes.map(({ view }) => view);
+    const newest = newestList(views);
     const members = newest?.members.length === settings.nodes ? textOf(newest) : "";
     const changed: RedlockNode[] = [];
     for (const node of nodes) {
@@ -180,8 +184,11 @@ export class Admission {
       const may = !node.isOutdated && members !== "" && isVoter(view, newest) && view.record.members === members;
       const key = may ? voteKey(view.run, settings.maxTtlMs, members) : undefined;
       const unguarded = view.connected && !needsMigration(node) ? "" : undefined;
-      if (node.setVoteKey(settings.restartGuard ? key : unguarded)) changed.push(node);
+      // A server confirms a repeated vote, so it would count once for each address that leads to it.
+      const isDuplicate = views.slice(0, node.index).some(({ connected, run }) => connected && run === view.run);
+      if (node.setVoteKey(isDuplicate ? undefined : settings.restartGuard ? key : unguarded)) changed.push(node);
     }
+    if (nodes.every((node) => node.hasVote)) this.#reconnectedAtMs.clear();
     if (nodes.filter((node) => node.hasVote).length >= settings.quorum) this.#sawVotes = true;
     if (changed.length > 0) this.#parts.votesChanged(changed.some((node) => node.hasVote));
   }
@@ -202,7 +209,10 @@ export class Admission {
         await Promise.all(this.#nodes(step.nodes).map((node) => this.#admit(node, step.members)));
         return true;
       case "reconnect":
-        this.#reconnect(this.#nodes(step.nodes));
+        for (const node of this.#nodes(step.nodes)) {
+          this.#reconnectedAtMs.set(node, this.#now());
+          node.reconnect();
+        }
         return false;
       case "admit":
         return await this.#admitAfterWait(this.#nodes(step.nodes), this.#nodes(step.sources));
@@ -213,14 +223,13 @@ export class Admission {
     }
   }
 
-  /** Once for each server: an address may lead to several. */
-  #reconnect(nodes: readonly RedlockNode[]): void {
-    for (const node of nodes) {
-      const { run } = node.view;
-      if (this.#leftRuns.has(run)) continue;
-      this.#leftRuns.add(run);
-      node.reconnect();
-    }
+  /** The connections of a working majority are replaced once. The others are replaced periodically, because DNS may lag. */
+  #reconnected(): number[] {
+    const { nodes, settings } = this.#parts;
+    const hasQuorum = nodes.filter((node) => node.hasVote).length >= settings.quorum;
+    return [...this.#reconnectedAtMs]
+      .filter(([node, atMs]) => (hasQuorum && node.hasVote) || this.#now() - atMs < RECONNECT_INTERVAL_MS)
+      .map(([node]) => node.index);
   }
 
   /** A server that restarted with data may lack the latest counters, so its names are deleted and restart from the floor. */
@@ -257,18 +266,29 @@ export class Admission {
 
   async #start(members: string, waitMs: number): Promise<boolean> {
     const { nodes } = this.#parts;
-    const ids = nodes.map(({ view }) => view.record.id).sort();
-    const leftMs = waitMs === 0 ? 0 : await this.#leftMs(ids.join("-"), nodes, nodes.length);
+    // A reconnection updates a node's view, but the decision to start rests on these.
+    const seen = nodes.map((node) => ({ node, view: node.view }));
+    // A quarantine counts for one list only: under another, the same servers may have voted since.
+    const subject = hashOf(members);
+    const leftMs = waitMs === 0 ? 0 : await this.#leftMs(subject, nodes, nodes.length);
     if (leftMs > 0) {
       const why = `these ${nodes.length} nodes are new, or most of them have restarted; they may vote in ${seconds(leftMs)}`;
       const advice = ". For a new deployment, connect once with bootstrap: true to skip the wait";
-      this.#warn(ids.join(), why + (this.#sawVotes ? "" : advice));
+      this.#warn(subject, why + (this.#sawVotes ? "" : advice));
       this.#checkAt(this.#now() + leftMs);
       return false;
     }
     if (waitMs > 0) await copyMarkers(nodes, nodes);
     const floor = await this.#highestCounter(nodes, nodes.length);
-    await Promise.all(nodes.map((node) => this.#admit(node, members, floor)));
+    // Clients with different lists meet at their first common server, and only one continues. Concurrent writes could give
+    // each of them a majority.
+    for (const { node, view } of seen.toSorted((left, right) =>
+      left.view.record.id < right.view.record.id ? -1 : 1,
+    )) {
+      if (await this.#admit(node, members, floor, view)) continue;
+      await node.refresh();
+      if (node.view.record.members !== members) break;
+    }
     return true;
   }
 
@@ -311,14 +331,14 @@ export class Admission {
     return Math.max(...bounds.map(({ high }) => high), ...clocks);
   }
 
-  /** Stores the list and, for a member, the vote key. Does nothing if the node has changed since it was read. */
-  async #admit(node: RedlockNode, members: string, floor = 0): Promise<void> {
-    const { run, record } = node.view;
+  /** Stores the list and, for a member, the vote key. Returns false if the node has changed since it was read. */
+  async #admit(node: RedlockNode, members: string, floor = 0, { run, record } = node.view): Promise<boolean> {
     const { maxTtlMs } = this.#parts.settings;
     const isMember = listOf(members)?.members.some(({ id }) => id === record.id) ?? false;
     const key = isMember ? voteKey(run, maxTtlMs, members) : "";
     const args = [record.id, record.members, run, String(maxTtlMs), members, key, String(floor)];
-    await node.eval(ADMIT, [NODE_KEY], args);
+    const [done] = await node.eval(ADMIT, [NODE_KEY], args);
+    return Number(done) === 1;
   }
 
   #nodes(indices: readonly number[]): RedlockNode[] {

@@ -129,7 +129,7 @@ function checkVotes(all: readonly RedlockNode[], settings: Settings): Finding {
   ) {
     return good("votes", "all nodes will vote after the migration");
   }
-  const step = nextStep(views, { settings, bootstrap, sawVotes: false });
+  const step = nextStep(views, { settings, isConnecting: true, reconnected: [], sawVotes: false });
   if (step.kind === "stuck") return broken("votes", step.why, "");
   if (views.every(({ record }) => !record.locksMayExist) && (bootstrap || durableNodes)) {
     return good("votes", `${found}: they are new`, "the first connection initializes them");

@@ -86,6 +86,6 @@ export function voteKey(run: string, maxTtlMs: number, members: string): string 
   return hashOf(`${run} ${maxTtlMs} ${members}`);
 }
 
-function hashOf(text: string): string {
+export function hashOf(text: string): string {
   return createHash("sha256").update(text).digest("hex").slice(0, 16);
 }

@@ -3,7 +3,7 @@ import { withTlsAdvice } from "../../clients/redis/index.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import { markTemporary, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
+import { markTemporary, temporaryConditionOf, temporaryError } from "../../runtime/temporary-condition.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { warn } from "../../runtime/warning.ts";
 import { Admission } from "./admission.ts";
@@ -73,8 +73,10 @@ export class NodeGroup {
     try {
       await this.#connectNodes();
       await this.#admission.connect();
-      const error = this.#serverError() ?? this.#membershipError();
+      const error = this.#serverError();
       if (error !== undefined) throw error;
+      const membership = this.#membershipProblem();
+      if (membership?.tolerable === false) throw new ConfigError(membership.message);
       this.#warnOfServers();
       this.#warnOfClocks();
     } finally {
@@ -164,19 +166,17 @@ export class NodeGroup {
     if (this.#serverError() !== undefined) {
       await Promise.allSettled(this.nodes.filter((node) => node.refusal ?? node.problem).map((node) => node.open()));
     }
-    return this.#serverError() ?? this.#membershipError();
-  }
-
-  #membershipError(): ConfigError | undefined {
+    const error = this.#serverError();
+    if (error !== undefined) return error;
+    // These addresses passed the checks of `connect`, so the servers have changed, and may change back.
     const membership = this.#membershipProblem();
-    return membership?.tolerable === false ? new ConfigError(membership.message) : undefined;
+    const isFatal = membership?.tolerable === false && membership.preventsQuorum;
+    return isFatal ? temporaryError("membership", membership.message) : undefined;
   }
 
   #serverError(): ConfigError | undefined {
     const problem = this.nodes.find((node) => node.problem && !node.refusal)?.problem;
     if (problem !== undefined) return problem;
-    const duplicate = duplicateServer(this.nodes.map(({ view }) => view));
-    if (duplicate !== undefined) return new ConfigError(duplicate);
     const tolerated = this.settings.nodes - this.settings.quorum;
     const refusing = this.nodes.filter(({ refusal }) => refusal !== undefined);
     if (refusing.length <= tolerated) return undefined;
@@ -196,7 +196,7 @@ export class NodeGroup {
     const now = this.clock.monotonicMs();
     if (voting.length < quorum && here.length >= quorum) {
       const { stuck, readyAtMs = now } = this.#admission;
-      const obstacles = [stuck, this.#membershipProblem()?.message].filter((each) => each !== undefined);
+      const obstacles = [...new Set([stuck, this.#membershipProblem()?.message])].filter((each) => each !== undefined);
       if (obstacles.length > 0) return { message: obstacles.join(". "), passes: false };
       const leftSeconds = Math.ceil(Math.max(0, readyAtMs - now) / 1_000);
       const what = `${voting.length} of ${nodes} nodes may vote and ${quorum} are required`;
@@ -253,6 +253,8 @@ export class NodeGroup {
     });
     const error = this.#serverError();
     if (error !== undefined) throw error;
+    const duplicate = duplicateServer(this.nodes.map(({ view }) => view));
+    if (duplicate !== undefined) throw new ConfigError(duplicate);
     if (connected >= quorum) return;
     throw new EngineUnavailableError(
       `${connected} of ${nodes} nodes are reachable; ${quorum} are required (${withTlsAdvice(failures.join("; "))})`,

@@ -179,9 +179,9 @@ export class RedlockNode {
     await this.source.close();
   }
 
-  /** Reconnects, because the address now leads to another server. */
+  /** Reconnects, because the address may now lead to another server. */
   reconnect(): void {
-    this.#connection.reopen(new Error("another server has replaced this node"));
+    this.#connection.reopen(new Error("another server may have replaced this node"));
   }
 
   /** Sends a vote or a release at the end of this event loop turn, or immediately if the node is idle and `withNext` is false. */

@@ -33,7 +33,13 @@ const restarted = (view: NodeView): NodeView => ({ ...view, run: "another run" }
 
 function next(views: readonly NodeView[], options: RedlockSettings = {}, connecting = false, sawVotes = false): Step {
   const settings = settingsOf(views.length, options);
-  return nextStep(views, { settings, bootstrap: connecting && settings.bootstrap, sawVotes });
+  return nextStep(views, { settings, isConnecting: connecting, reconnected: [], sawVotes });
+}
+
+/** The step of a running client that has just replaced all its connections. */
+function afterReconnecting(views: readonly NodeView[]): Step {
+  const settings = settingsOf(views.length, {});
+  return nextStep(views, { settings, isConnecting: false, reconnected: [...views.keys()], sawVotes: true });
 }
 
 test("no step is needed while all connected servers may vote", () => {
@@ -179,4 +185,27 @@ test("a client that is still connected to a server that was replaced at the same
   const views = [voter("a", list), voter("b", list), former];
   assert.deepEqual(next(views), { kind: "reconnect", nodes: [2] });
   assert.equal(membershipProblem(views, settingsOf(3, {})).tolerable, true);
+});
+
+const OLDER = firstList(["a", "b", "c", "d", "e"].map((name) => ({ id: `${name}0`, address: `${name}:1` })));
+const FIVE = firstList(["a", "b", "c", "d", "e"].map((id) => ({ id, address: `${id}:1` })));
+
+test("a former or foreign server that remains after a reconnection does not delay the admission of others", () => {
+  const list = withMember(FIVE, 4, "e2", "e:1");
+  const former = server("e", { members: textOf(list), replacedRun: "former run" }, "former run");
+  const backup = restarted(voter("e", OLDER, "e0"));
+  for (const last of [former, voter("e", OLDER, "e0"), backup]) {
+    const views = [...["a", "b", "c"].map((name) => voter(name, list)), server("d"), last];
+    assert.equal(next(views).kind, "reconnect");
+    assert.deepEqual(afterReconnecting(views), { kind: "identify", nodes: [3] });
+    if (last !== former) assert.equal(next(views, { bootstrap: true }, true).kind, "stuck");
+  }
+});
+
+test("a majority that was restored from an older deployment does not start while a node has the current one", () => {
+  const restored = ["a", "b", "c", "d"].map((id) =>
+    server(id, { id: `${id}2`, formerId: `${id}0`, members: textOf(OLDER), locksMayExist: true }),
+  );
+  const step = afterReconnecting([...restored, voter("e", FIVE)]);
+  assert.match(step.kind === "stuck" ? step.why : "", /e:1 belongs to a different/);
 });
