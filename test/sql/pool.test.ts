@@ -292,3 +292,19 @@ test("requests leave an awaited connection free, and open a second one if necess
   await send("b");
   assert.equal(batches[1].connection, connections[1]);
 });
+
+for (const [heardAtMs, expected] of [
+  [4_000, ["a1", "b", "a1"]],
+  [1_000, ["a1", "b", "a2"]],
+]) {
+  test(`a command that times out keeps its place only if the server still responds (last at ${heardAtMs} ms)`, async (t) => {
+    const { send, sent, batches, pass, outcomes } = setUp(t, { open: 2, size: 2, maxBatchSize: 1 });
+    for (const command of ["a1", "b"]) await send(command);
+    await pass(heardAtMs);
+    batches[1].answer();
+    await send("a2");
+    await pass(5_100 - heardAtMs);
+    assert.deepEqual(sent(), expected);
+    assert.equal(outcomes.has("a1"), expected[2] !== "a1");
+  });
+}

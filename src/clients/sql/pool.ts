@@ -278,7 +278,9 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     const sentAtMs = options.clock.monotonicMs();
     const wasIdle = sentAtMs - slot.heardAtMs >= IDLE_MS;
     const isPinging = wasIdle && calls.some((call) => call.options.isIdempotent === false);
-    const timeOut = (): void => this.#abandon(flight, this.#timeoutError(), false);
+    // While other connections get responses, the batch is resent, because later commands would overtake the caller's retry.
+    const timeOut = (): void =>
+      this.#abandon(flight, this.#timeoutError(), this.#heardAtMs > sentAtMs + options.commandTimeoutMs / 2);
     const timers = [this.#timeouts.add(options.commandTimeoutMs, timeOut, sentAtMs)];
     const isBlocked = calls[0]?.retry?.isBlocked === true;
     const flight: Flight<Connection, Command, Result> = { slot, calls, isBlocked, sentAtMs, timers, isPinging };
