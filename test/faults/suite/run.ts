@@ -70,25 +70,28 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
   try {
     const clock = await createClockShim(directory.path);
     const deployment = await start(new SeededRandom(seed), scenario);
+    let result: RunResult | undefined;
     try {
       const selected = select(deployment, scenario, options.only);
       const used = scenario === "blocked-loops" ? inThread(selected) : selected;
-      const result = await new Run(used, directory.path, clock, options).go();
-      if (keep !== undefined && !isClean(result)) {
-        const filter = (path: string): boolean => !path.endsWith(COMPILE_CACHE);
-        const kept = join(keep, `${engine}-${scenario}-${seed}`);
-        await cp(directory.path, kept, { recursive: true, filter });
-        for (const [index, log] of (deployment.logs?.() ?? []).entries())
-          await writeFile(join(kept, `server-${index}.log`), log);
-      }
+      result = await new Run(used, directory.path, clock, options).go();
       return result;
     } finally {
+      const logs = deployment.logs?.() ?? [];
       await deployment.stop();
+      // A run without a result is kept too: a server may have crashed.
+      if (keep !== undefined && (result === undefined || !isClean(result)))
+        await keepRun(directory.path, logs, join(keep, `${engine}-${scenario}-${seed}`));
     }
   } finally {
     await directory.remove();
     clearInterval(alive);
   }
+}
+
+async function keepRun(directory: string, logs: readonly string[], target: string): Promise<void> {
+  await cp(directory, target, { recursive: true, filter: (path) => !path.endsWith(COMPILE_CACHE) });
+  for (const [index, log] of logs.entries()) await writeFile(join(target, `server-${index}.log`), log);
 }
 
 function select(deployment: Deployment, scenario: Scenario, only: readonly string[] | undefined): Deployment {
