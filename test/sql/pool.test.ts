@@ -297,7 +297,7 @@ for (const [heardAtMs, expected] of [
   [4_000, ["a1", "b", "a1"]],
   [1_000, ["a1", "b", "a2"]],
 ]) {
-  test(`a command that times out keeps its place only if the server still responds (last at ${heardAtMs} ms)`, async (t) => {
+  test(`a command that times out keeps its place only if the server still responds (last at ${String(heardAtMs)} ms)`, async (t) => {
     const { send, sent, batches, pass, outcomes } = setUp(t, { open: 2, size: 2, maxBatchSize: 1 });
     for (const command of ["a1", "b"]) await send(command);
     await pass(heardAtMs);
