@@ -1,5 +1,5 @@
 /**
- * Keeps the calls on one key in order. Pipelining does not: a command that the server refuses with NOSCRIPT or a redirection is
+ * Keeps the calls on one name in order. Pipelining does not: a command that the server refuses with NOSCRIPT or a redirection is
  * sent again, and the one behind it may have succeeded by then. See docs/design/redis.md.
  */
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -24,7 +24,8 @@ interface Unanswered {
 export class CallOrder {
   readonly #batches: ScriptBatches;
   readonly #lane: Lane;
-  readonly #keys = new Map<string, Unanswered>();
+  /** By name and not by key: a key is a new string in every call, which would have to be hashed again. */
+  readonly #names = new Map<string, Unanswered>();
 
   /** `lane` is that of the requests. */
   constructor(batches: ScriptBatches, lane: Lane) {
@@ -32,19 +33,25 @@ export class CallOrder {
     this.#lane = lane;
   }
 
+  /** Whether every call has been answered. */
+  get isIdle(): boolean {
+    return this.#names.size === 0;
+  }
+
   /**
-   * Sends a request once the earlier requests for its key have been answered. Unless it `queues`, it waits for earlier removals too.
-   * A request that queues may overtake a release, which then grants it.
+   * Sends a request once the earlier requests for its name have been answered. Unless it `queues`, it waits for earlier removals
+   * too. A request that queues may overtake a release, which then grants it.
    */
-  request<T>(item: Item, queues: boolean, read: (answer: unknown) => T | Promise<T>): Promise<T> {
-    const calls = this.#callsOn(item.key);
+  request<T>(name: string, item: Item, queues: boolean, read: (answer: unknown) => T | Promise<T>): Promise<T> {
+    const { isIdle } = this;
+    const calls = this.#callsOn(name);
     const removals = queues ? undefined : calls.removals;
     if (calls.requests === undefined && removals === undefined) {
-      const answered = this.#batches.call(this.#lane, item, read);
-      this.#track(item.key, calls, "requests", answered);
+      const answered = this.#batches.call(this.#lane, item, isIdle, read);
+      this.#track(name, calls, "requests", answered);
       return answered;
     }
-    const group = calls.group ?? this.#openGroup(item.key, calls);
+    const group = calls.group ?? this.#openGroup(name, calls);
     if (removals !== undefined) group.earlier.add(removals);
     const index = group.items.push(item) - 1;
     if (group.items.length === MAX_ITEMS) calls.group = undefined;
@@ -52,22 +59,22 @@ export class CallOrder {
   }
 
   /** Records a release, withdrawal or eviction. A release never waits, because that would delay the handoff. */
-  removal<T>(key: string, answered: Promise<T>): Promise<T> {
-    const calls = this.#callsOn(key);
+  removal<T>(name: string, answered: Promise<T>): Promise<T> {
+    const calls = this.#callsOn(name);
     const latest = (): Promise<T> => answered;
-    this.#track(key, calls, "removals", calls.removals?.then(latest, latest) ?? answered);
+    this.#track(name, calls, "removals", calls.removals?.then(latest, latest) ?? answered);
     return answered;
   }
 
-  /** Resolves when the calls made so far on `keys` (default: all) have settled. Undefined if there are none. */
-  settled(keys: Iterable<string> = this.#keys.keys()): Promise<unknown> | undefined {
-    const earlier = Array.from(keys, (key) => this.#keys.get(key)).flatMap((calls) =>
+  /** Resolves when the calls made so far on `names` (default: all) have settled. Undefined if there are none. */
+  settled(names: Iterable<string> = this.#names.keys()): Promise<unknown> | undefined {
+    const earlier = Array.from(names, (name) => this.#names.get(name)).flatMap((calls) =>
       [calls?.requests, calls?.removals].filter((each) => each !== undefined),
     );
     return earlier.length === 0 ? undefined : Promise.allSettled(earlier);
   }
 
-  #openGroup(key: string, calls: Unanswered): Group {
+  #openGroup(name: string, calls: Unanswered): Group {
     const items: Item[] = [];
     const earlier = new Set([calls.requests ?? Promise.resolve()]);
     const send = async (): Promise<readonly unknown[]> => {
@@ -80,25 +87,25 @@ export class CallOrder {
     };
     const group = { items, earlier, answers: send() };
     calls.group = group;
-    this.#track(key, calls, "requests", group.answers);
+    this.#track(name, calls, "requests", group.answers);
     return group;
   }
 
-  #callsOn(key: string): Unanswered {
-    let calls = this.#keys.get(key);
+  #callsOn(name: string): Unanswered {
+    let calls = this.#names.get(name);
     if (calls === undefined) {
       calls = { requests: undefined, removals: undefined, group: undefined };
-      this.#keys.set(key, calls);
+      this.#names.set(name, calls);
     }
     return calls;
   }
 
-  #track(key: string, calls: Unanswered, kind: "requests" | "removals", answered: Promise<unknown>): void {
+  #track(name: string, calls: Unanswered, kind: "requests" | "removals", answered: Promise<unknown>): void {
     calls[kind] = answered;
     const forget = (): void => {
       if (calls[kind] !== answered) return;
       calls[kind] = undefined;
-      if ((calls.requests ?? calls.removals) === undefined) this.#keys.delete(key);
+      if ((calls.requests ?? calls.removals) === undefined) this.#names.delete(name);
     };
     answered.then(forget, forget);
   }

@@ -20,7 +20,6 @@ export interface Lane {
 export class ScriptBatches {
   readonly #runner: ScriptRunner;
   readonly #lanes: Lane[] = [];
-  #unanswered = 0;
 
   constructor(runner: ScriptRunner) {
     this.#runner = runner;
@@ -39,41 +38,35 @@ export class ScriptBatches {
     return lane;
   }
 
-  /** Resolves to what `read` makes of the item's answer. Rejects with a Holdfast error. */
-  call<T>(lane: Lane, item: Item, read: (answer: unknown) => T | Promise<T>): Promise<T> {
-    const answered = (answer: unknown): T | Promise<T> => {
-      this.#unanswered--;
-      return read(answer);
-    };
+  /**
+   * Resolves to what `read` makes of the item's answer. Rejects with a Holdfast error. With `isAlone`, no other call is unanswered.
+   */
+  call<T>(lane: Lane, item: Item, isAlone: boolean, read: (answer: unknown) => T | Promise<T>): Promise<T> {
     // A lone call skips the batcher, whose promises are a measurable part of an uncontended lock.
-    if (this.#unanswered++ === 0) {
+    if (isAlone) {
       const options = lane.optionsFor([item]);
       return this.#runner
         .send(lane.script, [item.key], item.args, options)
-        .then((reply) => answered(this.#runner.read(reply, 1, options)[0]), this.#failed);
+        .then((reply) => read(this.#runner.read(reply, 1, options)[0]), rethrow);
     }
-    const sameKey = ({ key }: Item): boolean => key === item.key;
-    const cannotShare = (other: Item): boolean => this.#runner.isSharded && !sameKey(other);
+    if (this.#runner.isSharded && lane.batcher.some(({ key }) => key !== item.key)) lane.batcher.flush();
     for (const { batcher } of this.#lanes)
-      if (batcher.some(batcher === lane.batcher ? cannotShare : sameKey)) batcher.flush();
-    return lane.batcher.add(item).then(answered, this.#failed);
+      if (batcher !== lane.batcher && batcher.some(({ key }) => key === item.key)) batcher.flush();
+    return lane.batcher.add(item).then(read, rethrow);
   }
 
   /** Sends the items, which have one key, in one command. Rejects with a Holdfast error. */
   callTogether(lane: Lane, items: readonly Item[]): Promise<readonly unknown[]> {
     this.flush();
-    return this.#runner.run(lane.script, [], items, lane.optionsFor(items)).catch((error: unknown) => {
-      throw toEngineError(error);
-    });
+    return this.#runner.run(lane.script, [], items, lane.optionsFor(items)).catch(rethrow);
   }
 
   /** Must precede any command that may not overtake earlier calls. */
   flush(): void {
     for (const { batcher } of this.#lanes) batcher.flush();
   }
+}
 
-  readonly #failed = (error: unknown): never => {
-    this.#unanswered--;
-    throw toEngineError(error);
-  };
+function rethrow(error: unknown): never {
+  throw toEngineError(error);
 }

@@ -8,7 +8,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, type Removal, requestIdOf } from "./arguments.ts";
 import { CallOrder } from "./call-order.ts";
 import { toEngineError } from "./errors.ts";
-import { keyOf } from "./keys.ts";
+import { keyOf, nameOf } from "./keys.ts";
 import { candidateNames } from "./listing.ts";
 import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
@@ -81,7 +81,7 @@ export class RedisStore implements LeaseStore {
     const { name, requestId, ttlMs, pendingTtlMs } = request;
     const { runner, order, wakeups, encoder } = this.#open;
     const args = [encoder.request(request)];
-    const answered = order.request({ key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
+    const answered = order.request(name, { key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       // A withdrawn steal cannot be retried. The engine withdraws it after the last attempt.
       if (request.steal) throw runner.tooFewReplicas();
@@ -109,11 +109,11 @@ export class RedisStore implements LeaseStore {
   }
 
   release(name: string, requestId: string): Promise<void> {
-    return this.#remove(this.#key(name), requestId, "1");
+    return this.#remove(name, requestId, "1");
   }
 
   withdraw(name: string, requestId: string, isSteal?: boolean): Promise<void> {
-    return this.#remove(this.#key(name), requestId, isSteal === true ? "s" : "0");
+    return this.#remove(name, requestId, isSteal === true ? "s" : "0");
   }
 
   async inspect(name: string, options?: InspectOptions): Promise<Queue> {
@@ -217,7 +217,8 @@ export class RedisStore implements LeaseStore {
   #withdrawEnded(items: readonly Item[], events: StoreEvents): void {
     for (const { key, args } of items) {
       const requestId = requestIdOf(args[0] ?? "");
-      if (events.requests?.has(requestId) === false) this.#remove(key, requestId, "0").catch(() => {});
+      if (events.requests?.has(requestId) === false)
+        this.withdraw(nameOf(this.#options.prefix, key) ?? "", requestId).catch(ignore);
     }
   }
 
@@ -230,17 +231,17 @@ export class RedisStore implements LeaseStore {
     return keyOf(this.#options.prefix, name);
   }
 
-  #remove(key: string, requestId: string, removal: Removal): Promise<void> {
+  #remove(name: string, requestId: string, removal: Removal): Promise<void> {
     const { batches, order, releases, encoder } = this.#open;
     const args = [encoder.release(requestId, removal)];
-    return order.removal(key, batches.call(releases, { key, args }, ignore));
+    return order.removal(name, batches.call(releases, { key: this.#key(name), args }, order.isIdle, ignore));
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
     const { scripts, order, wakeups } = this.#open;
     const callNumber = -1 - Buffer.from(this.#options.clock.randomBytes(6)).readUIntBE(0, 6);
     const args = [String(token), wakeups.channel, String(graceMs), String(callNumber), requestId];
-    const [found] = await order.removal(this.#key(name), this.#run(scripts.evict, args, [name]));
+    const [found] = await order.removal(name, this.#run(scripts.evict, args, [name]));
     return Number(found) === 1;
   }
 
@@ -253,7 +254,7 @@ export class RedisStore implements LeaseStore {
   async #run(script: Script, args: readonly string[], names: readonly string[], options = PLAIN): Promise<unknown[]> {
     const items = names.map((name) => ({ key: this.#key(name), args: [] }));
     const { order, runner } = this.#open;
-    const earlier = order.settled(items.map(({ key }) => key));
+    const earlier = order.settled(names);
     if (earlier !== undefined) await earlier;
     const replies = await runner.runMany(script, args, items, options);
     for (const reply of replies) this.#check(reply);
