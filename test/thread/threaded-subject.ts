@@ -17,7 +17,7 @@ export async function threadedSubject(engine: string): Promise<Subject> {
   return {
     ...subject,
     name: `${subject.name}, in a thread`,
-    connect: (defaults) => connect(threaded(subject.url?.() ?? "", { maxBlockedMs: 60_000 }), defaults),
+    connect: (defaults) => connect(threaded(subject.url?.(defaults) ?? "", { maxBlockedMs: 60_000 }), defaults),
     hooks: Object.fromEntries(hooks) as Partial<FaultHooks>,
     whyNot: { ...subject.whyNot, ...Object.fromEntries(missing.map((name) => [name, ELSEWHERE])) },
   };
