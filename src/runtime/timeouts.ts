@@ -1,21 +1,10 @@
 /** Timeouts for I/O. They share one timer, and a blocked event loop does not count as a silent server. */
 import type { Clock, Timer } from "./clock.ts";
 
-/** A pending reply. It is its own linked-list entry, so adding and removing it costs only a few assignments. */
-export class AwaitedReply {
+/** A pending reply. */
+export interface AwaitedReply {
   readonly untilMs: number;
   readonly expire: () => void;
-  /** @internal */
-  previous: AwaitedReply | undefined;
-  /** @internal */
-  next: AwaitedReply | undefined;
-  /** @internal */
-  listed = false;
-
-  constructor(untilMs: number, expire: () => void) {
-    this.untilMs = untilMs;
-    this.expire = expire;
-  }
 }
 
 /** A timer that fires this late indicates a blocked event loop. */
@@ -26,8 +15,7 @@ const MAX_EXTENSION_MS = 1_000;
 export class Timeouts {
   readonly #clock: Clock;
   /** In the order in which they were added. */
-  #first: AwaitedReply | undefined;
-  #last: AwaitedReply | undefined;
+  readonly #replies = new Set<AwaitedReply>();
   #timer: Timer | undefined;
   #timerAtMs = Infinity;
 
@@ -40,29 +28,15 @@ export class Timeouts {
    * `nowMs`.
    */
   add(timeoutMs: number, expire: () => void, nowMs: number = this.#clock.monotonicMs()): AwaitedReply {
-    const reply = new AwaitedReply(nowMs + timeoutMs, expire);
-    reply.listed = true;
-    reply.previous = this.#last;
-    if (this.#last === undefined) this.#first = reply;
-    else this.#last.next = reply;
-    this.#last = reply;
+    const reply = { untilMs: nowMs + timeoutMs, expire };
+    this.#replies.add(reply);
     if (reply.untilMs < this.#timerAtMs) this.#setTimer(reply.untilMs, timeoutMs);
     return reply;
   }
 
   /** Removes a reply that has arrived. Returns false if it has already expired. */
   remove(reply: AwaitedReply): boolean {
-    if (!reply.listed) return false;
-    reply.listed = false;
-    const { previous, next } = reply;
-    if (previous === undefined) this.#first = next;
-    else previous.next = next;
-    if (next === undefined) this.#last = previous;
-    else next.previous = previous;
-    // Otherwise a caller that still has this entry would keep all later ones in memory.
-    reply.previous = undefined;
-    reply.next = undefined;
-    return true;
+    return this.#replies.delete(reply);
   }
 
   /** Expires everything now. */
@@ -102,7 +76,7 @@ export class Timeouts {
   #expireUntil(dueMs: number): number {
     const due: AwaitedReply[] = [];
     let nextMs = Infinity;
-    for (let reply = this.#first; reply !== undefined; reply = reply.next) {
+    for (const reply of this.#replies) {
       if (reply.untilMs > dueMs) nextMs = Math.min(nextMs, reply.untilMs);
       else due.push(reply);
     }
