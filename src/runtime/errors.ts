@@ -160,6 +160,8 @@ const LOSS_TEXT: Record<LossReason, string> = {
   closed: "its lock manager was closed",
 };
 
+export const LOSS_REASONS: readonly LossReason[] = Object.keys(LOSS_TEXT) as LossReason[];
+
 /** The lock was lost before it was released, and another client may hold it. See `reason`. */
 export class LockLostError extends HoldfastError {
   override readonly name: string = "LockLostError";

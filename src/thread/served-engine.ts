@@ -3,11 +3,10 @@ import { Alarms } from "../runtime/alarms.ts";
 import type { Client, Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec } from "../core/contract/engine.ts";
 import { inspectMany } from "../core/contract/inspect-many.ts";
 import type { Marker } from "../core/contract/markers.ts";
-import { ClosedError, ConfigError, NotSupportedError } from "../runtime/errors.ts";
+import { ClosedError, ConfigError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import type { FromThread, Granted, Opened, Operations } from "./messages.ts";
 import { RenewedGrant } from "./renewed-grant.ts";
-import { ForwardedObstacle } from "./forwarded-obstacle.ts";
 import type { Heartbeat } from "./shared-lease.ts";
 
 /** The maximum number of names per message. */
@@ -105,8 +104,17 @@ export class ServedEngine implements Operations {
   /** Returns `spec` with an obstacle that forwards its updates to the main thread. */
   #withForwarding(request: number, spec: RequestSpec): RequestSpec {
     if (spec.obstacle === undefined) return spec;
-    const send = (obstacle: Obstacle): void => this.#service.send(["obstacle", request, obstacle]);
-    return { ...spec, obstacle: new ForwardedObstacle(send) };
+    // The main thread begins with the same reason.
+    const initial: Obstacle = { holder: undefined, reason: NOT_ANSWERED, isOutage: undefined };
+    const obstacle = new Proxy(initial, {
+      set: (target, field, value) => {
+        const before = summaryOf(target);
+        Reflect.set(target, field, value);
+        if (summaryOf(target) !== before) this.#service.send(["obstacle", request, { ...target }]);
+        return true;
+      },
+    });
+    return { ...spec, obstacle };
   }
 
   async abort(request: number): Promise<void> {
@@ -213,4 +221,9 @@ export class ServedEngine implements Operations {
     if (this.#opened === undefined) throw new Error("the engine is not open");
     return this.#opened;
   }
+}
+
+/** Engines assign the same values after every keep-alive, which must not cost a message. */
+function summaryOf({ holder, reason, isOutage }: Obstacle): string {
+  return JSON.stringify([holder?.clientId, holder?.host, reason, Boolean(isOutage)]);
 }

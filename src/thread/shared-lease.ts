@@ -3,7 +3,7 @@
  * prevent reordering.
  */
 import type { Lease } from "../core/contract/engine.ts";
-import type { LossReason } from "../runtime/errors.ts";
+import { LOSS_REASONS, type LossReason } from "../runtime/errors.ts";
 
 const micros = (ms: number): bigint => BigInt(Math.floor(ms * 1_000));
 const millis = (us: bigint): number => Number(us) / 1_000;
@@ -30,6 +30,7 @@ export class Heartbeat {
 
 /** How often the lease has been written. */
 const VERSION = 0;
+/** The position in `LOSS_REASONS`, counted from 1; 0: not lost. */
 const LOSS = 1;
 /** When the main thread took the grant; 0: not yet. */
 const TAKEN = 2;
@@ -46,18 +47,6 @@ const CELLS = 10;
 const leaseAt = (version: bigint): number => LEASES + 3 * Number(version % 2n);
 
 const WITHDRAWN = -1n;
-const LOSS_NUMBERS: Record<LossReason, bigint> = {
-  expired: 1n,
-  stolen: 2n,
-  evicted: 3n,
-  session: 4n,
-  deleted: 5n,
-  "max-hold": 6n,
-  forgotten: 7n,
-  closed: 8n,
-  closing: 9n,
-  "handed-over": 10n,
-};
 
 /** The lease of one grant. The lock thread writes it; the main thread reads it and claims the grant. */
 export class SharedLease {
@@ -95,12 +84,11 @@ export class SharedLease {
   /** Why the lock is lost; undefined: it is not. */
   get loss(): LossReason | undefined {
     const number = Atomics.load(this.#cells, LOSS);
-    if (number === 0n) return undefined;
-    return (Object.keys(LOSS_NUMBERS) as LossReason[]).find((reason) => LOSS_NUMBERS[reason] === number);
+    return number === 0n ? undefined : LOSS_REASONS[Number(number) - 1];
   }
 
   lose(reason: LossReason): void {
-    Atomics.store(this.#cells, LOSS, LOSS_NUMBERS[reason]);
+    Atomics.store(this.#cells, LOSS, BigInt(LOSS_REASONS.indexOf(reason) + 1));
   }
 
   /** Main thread: takes the grant. False when the lock thread has withdrawn it. */

@@ -1,14 +1,7 @@
 /** One lock thread, seen from the main thread: calls and their results, until the thread ends. */
 import { pathToFileURL } from "node:url";
 import { Worker, type WorkerOptions } from "node:worker_threads";
-import type { Obstacle } from "../core/contract/engine.ts";
-import {
-  ClosedError,
-  ConfigError,
-  EngineUnavailableError,
-  type HoldfastError,
-  type LossReason,
-} from "../runtime/errors.ts";
+import { ClosedError, ConfigError, EngineUnavailableError, type HoldfastError } from "../runtime/errors.ts";
 import type { FromThread, ThreadData, ToThread, Operations } from "./messages.ts";
 import { Outbox } from "./outbox.ts";
 import { fromPlain } from "./plain-error.ts";
@@ -19,11 +12,11 @@ import { fromPlain } from "./plain-error.ts";
  */
 const FLAG_FOR_THREAD = /^--(experimental-(strip|transform)-types$|conditions=|no-warnings$|disable-warning=)/;
 
+/** A message that is not the result of a call. */
+export type Notice = Exclude<FromThread, readonly ["answer" | "failure", ...unknown[]]>;
+
 export interface ThreadEvents {
-  lost(request: number, reason: LossReason, detail?: string): void;
-  shortened(request: number): void;
-  obstacle(request: number, obstacle: Obstacle): void;
-  changed(watch: number): void;
+  notice(message: Notice): void;
   /** The thread exited unexpectedly. */
   died(cause: Error): void;
 }
@@ -106,18 +99,11 @@ export class ThreadConnection {
   }
 
   #receive(message: FromThread): void {
-    const [kind, number] = message;
-    if (kind === "lost") this.#events.lost(number, message[2], message[3]);
-    else if (kind === "shortened") this.#events.shortened(number);
-    else if (kind === "obstacle") this.#events.obstacle(number, message[2]);
-    else if (kind === "warning") process.emitWarning(message[2], message[3]);
-    else if (kind === "changed") this.#events.changed(number);
-    else {
-      const call = this.#calls.get(number);
-      this.#calls.delete(number);
-      if (kind === "answer") call?.resolve(message[2]);
-      else call?.reject(fromPlain(message[2]));
-    }
+    if (message[0] !== "answer" && message[0] !== "failure") return this.#events.notice(message);
+    const call = this.#calls.get(message[1]);
+    this.#calls.delete(message[1]);
+    if (message[0] === "answer") call?.resolve(message[2]);
+    else call?.reject(fromPlain(message[2]));
   }
 
   #exited(code: number): void {

@@ -8,7 +8,7 @@ import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
 import type { Granted, Opened } from "./messages.ts";
 import { Heartbeat } from "./shared-lease.ts";
-import { ThreadConnection } from "./thread-connection.ts";
+import { type Notice, ThreadConnection } from "./thread-connection.ts";
 import { ThreadedGrant } from "./threaded-grant.ts";
 
 /** The heartbeat interval while locks are held: a fraction of `maxBlockedMs`, and at most a second. */
@@ -63,23 +63,20 @@ export class ThreadedEngine implements Engine {
     }
   }
 
-  /** Only a thread can load the engine. This one ends again, so that an unused manager costs nothing. */
   async prepare(): Promise<void> {
-    const alive = this.clock.stayAlive();
-    const thread = this.#newThread(() => {});
-    try {
-      this.#adopt(await thread.call("describe"));
-    } finally {
-      await thread.end();
-      alive.cancel();
-    }
+    this.#adopt(await this.#inOwnThread((thread) => thread.call("describe")));
   }
 
-  async diagnose(): Promise<readonly Finding[]> {
+  diagnose(): Promise<readonly Finding[]> {
+    return this.#inOwnThread((thread) => thread.call("diagnose"));
+  }
+
+  /** Only a thread can load the engine. This one ends again, so that an unused manager costs nothing. */
+  async #inOwnThread<T>(work: (thread: ThreadConnection) => Promise<T>): Promise<T> {
     const alive = this.clock.stayAlive();
     const thread = this.#newThread(() => {});
     try {
-      return await thread.call("diagnose");
+      return await work(thread);
     } finally {
       await thread.end();
       alive.cancel();
@@ -197,13 +194,16 @@ export class ThreadedEngine implements Engine {
 
   #newThread(died: (cause: Error) => void): ThreadConnection {
     const data = { source: this.#source, maxBlockedMs: this.#maxBlockedMs, heartbeat: this.#heartbeat.buffer };
-    return new ThreadConnection(data, {
-      lost: (request, reason, detail) => this.#grants.get(request)?.lost(reason, detail),
-      shortened: (request) => this.#grants.get(request)?.shortened?.(),
-      obstacle: (request, obstacle) => void Object.assign(this.#obstacles.get(request) ?? {}, obstacle),
-      changed: (watch) => this.#watches.get(watch)?.changed(),
-      died,
-    });
+    return new ThreadConnection(data, { notice: (message) => this.#notice(message), died });
+  }
+
+  #notice(message: Notice): void {
+    const [kind, number] = message;
+    if (kind === "lost") this.#grants.get(number)?.lost(message[2], message[3]);
+    else if (kind === "shortened") this.#grants.get(number)?.shortened?.();
+    else if (kind === "obstacle") Object.assign(this.#obstacles.get(number) ?? {}, message[2]);
+    else if (kind === "warning") process.emitWarning(message[2], message[3]);
+    else this.#watches.get(number)?.changed();
   }
 
   #died(cause: Error): void {
