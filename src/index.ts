@@ -54,10 +54,11 @@ async function engineOf(given: string | URL | CompatibleEngine): Promise<Compati
   throw new ConfigError(`the first argument must be a URL or an engine; received ${describe(given)}`);
 }
 
-export type { Engine, Traits } from "./core/contract/engine.ts";
-export { type CompatibleEngine, type CompatibleTraits, LockStolenError } from "./core/locks/deprecated.ts";
+export * from "./core/locks/exports.ts";
+export type { CompatibleEngine, CompatibleTraits } from "./core/locks/deprecated.ts";
 export type {
   Client,
+  Engine,
   Grant,
   InspectOptions,
   Lease,
@@ -65,34 +66,24 @@ export type {
   Queue,
   QueueEntry,
   RequestSpec,
+  Traits,
 } from "./core/contract/engine.ts";
 export type { Clock, Instant, Timer } from "./runtime/clock.ts";
 export type { Finding } from "./core/diagnostics/finding.ts";
 export type { LockMode } from "./core/contract/queue.ts";
-export {
-  ClosedError,
-  ConfigError,
-  DeadlockError,
-  EngineUnavailableError,
-  HoldfastError,
-  LockLostError,
-  LockTimeoutError,
-  NotSupportedError,
-  StaleTokenError,
-} from "./runtime/errors.ts";
 export type { DeadlockMember, ErrorCode, LockHolder, LossReason } from "./runtime/errors.ts";
 export type { CampaignOptions, Election, LeadOptions } from "./core/locks/election.ts";
 export type { AcquireEvent, DeadlockEvent, HoldEvent, RunEvent, SingleFlightEvent } from "./core/locks/channels.ts";
 export type { HeldName } from "./core/locks/codec.ts";
 export type { HeldLock } from "./core/locks/held-lock.ts";
-export type { EvictOptions, LockManager } from "./core/locks/lock-manager.ts";
+export type { EvictOptions } from "./core/locks/lock-manager.ts";
 export type { Leader, ObserveOptions } from "./core/locks/leader.ts";
 export type { LockSet } from "./core/locks/lock-set.ts";
 export type { Mutex, MutexOptions, NamedLock, RecipeOptions } from "./core/locks/named-lock.ts";
 export type { ReadWriteLock } from "./core/locks/read-write-lock.ts";
 export type { Semaphore, SemaphoreOptions } from "./core/locks/semaphore.ts";
-export { singleFlight, type SingleFlightOptions } from "./core/locks/single-flight.ts";
-export { type LockRequester, waitUntilFree, type WaitUntilFreeOptions } from "./core/locks/wait-until-free.ts";
+export type { SingleFlightOptions } from "./core/locks/single-flight.ts";
+export type { LockRequester, WaitUntilFreeOptions } from "./core/locks/wait-until-free.ts";
 export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/query.ts";
 export type {
   AcquireOptions,
@@ -125,6 +116,5 @@ export type {
   JobWarning,
   ScheduledJobs,
 } from "./core/jobs/job.ts";
-export { describeJob, forgetJob, listJobs } from "./core/jobs/job-summary.ts";
 export type { JobPeriod } from "./core/jobs/period.ts";
 export { type EngineFactory, registerEngine } from "./engines/registry.ts";

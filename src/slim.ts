@@ -52,19 +52,4 @@ function checkEngine(given: CompatibleEngine): CompatibleEngine {
   );
 }
 
-export { describeJob, forgetJob, listJobs } from "./core/jobs/job-summary.ts";
-export { LockStolenError } from "./core/locks/deprecated.ts";
-export type { LockManager } from "./core/locks/lock-manager.ts";
-export { singleFlight } from "./core/locks/single-flight.ts";
-export { waitUntilFree } from "./core/locks/wait-until-free.ts";
-export {
-  ClosedError,
-  ConfigError,
-  DeadlockError,
-  EngineUnavailableError,
-  HoldfastError,
-  LockLostError,
-  LockTimeoutError,
-  NotSupportedError,
-  StaleTokenError,
-} from "./runtime/errors.ts";
+export * from "./core/locks/exports.ts";

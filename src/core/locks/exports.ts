@@ -1,0 +1,17 @@
+/** The exports that `holdfast` and `holdfast/slim` have in common. */
+export { describeJob, forgetJob, listJobs } from "../jobs/job-summary.ts";
+export { LockStolenError } from "./deprecated.ts";
+export type { LockManager } from "./lock-manager.ts";
+export { singleFlight } from "./single-flight.ts";
+export { waitUntilFree } from "./wait-until-free.ts";
+export {
+  ClosedError,
+  ConfigError,
+  DeadlockError,
+  EngineUnavailableError,
+  HoldfastError,
+  LockLostError,
+  LockTimeoutError,
+  NotSupportedError,
+  StaleTokenError,
+} from "../../runtime/errors.ts";
