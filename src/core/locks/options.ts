@@ -99,7 +99,7 @@ export interface RenewOptions {
   ttlMs?: number | undefined;
 }
 
-/** A request after the checks, with defaults filled in. It becomes a `RequestSpec` when it is sent. */
+/** A validated request: the `RequestSpec` except for what is decided when it is sent, and how the manager waits for it. */
 export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | "outageMs"> {
   readonly maxHoldMs: number;
   readonly waitMs: number;
@@ -168,11 +168,9 @@ export function checkRequest(
   };
 }
 
-/** The part of `request` that an engine receives. */
+/** Every field reaches the engine except the signal, which cannot be sent to another thread. */
 export function specOf(request: ResolvedRequest, wait: boolean, isInner: boolean, outageMs: number): RequestSpec {
-  const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, obstacle, value } = request;
-  // prettier-ignore
-  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, wait, outageMs, steal, client, isInner, obstacle, value };
+  return { ...request, signal: undefined, wait, isInner, outageMs } as RequestSpec;
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
