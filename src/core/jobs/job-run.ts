@@ -94,7 +94,8 @@ export class JobRun {
     if (result.status === "running" && result.skipped) warn(warnings.skipped(this.#name, result));
     if (result.status === "ran" || this.period.startMs === null || backfill) return result;
     // The result stands even if this read fails.
-    const state = await this.#requests.interruptible(this.#records.readState(), resolved.signal).catch(() => null);
+    const reading = this.#requests.lifecycle.interruptible(this.#records.readState(), resolved.signal);
+    const state = await reading.catch(() => null);
     if (state !== null) warn(await warnings.disagreement(this.#name, this.#occurrence, state));
     if (result.status === "done") {
       // The history has the time on a host's clock, which is comparable even if the store's clock is wrong.
@@ -118,7 +119,7 @@ export class JobRun {
         if (leftMs() === 0 || !restarts.allows(error, this.#phase === "locked")) throw beforeStart(error);
       }
       this.#phase = "unlocked";
-      await this.#requests.interruptible(restarts.pause(resolved.signal, leftMs()), resolved.signal);
+      await restarts.pause(resolved.signal, leftMs());
     }
   }
 
@@ -128,11 +129,11 @@ export class JobRun {
     for (let attempts = 1; ; attempts++) {
       const waitMs = attempts === 1 ? resolved.waitMs : 0;
       // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
-      const status = await this.#requests.interruptible(this.#state(), resolved.signal);
+      const status = await this.#requests.lifecycle.interruptible(this.#state(), resolved.signal);
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
       let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
-        this.#requests.checkOpen();
+        this.#requests.lifecycle.checkOpen();
         return await this.#requests.scoped({ ...resolved, waitMs, value: this.#id }, (lock) => {
           result = this.#run(lock as HeldLock, resolved.client, attempt);
           return result;

@@ -78,7 +78,7 @@ export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boo
 function requestsOf(locks: ScheduledJobs): Requests {
   const requests = internals.get(locks);
   if (requests === undefined) throw new TypeError("the first argument must be a lock manager that connect() returned");
-  requests.checkOpen();
+  requests.lifecycle.checkOpen();
   return requests;
 }
 

@@ -56,7 +56,7 @@ export async function oncePer<T>(
   const occurrence = selected instanceof Promise ? await selected : selected;
   const run = new JobRun(requests, name, occurrence);
   resolved.signal?.throwIfAborted();
-  requests.checkOpen();
+  requests.lifecycle.checkOpen();
   // An exception in the listener must not interrupt the run between two writes.
   const warn = (warning: JobWarning | undefined): void => warning && queueMicrotask(() => onWarning(warning));
   let outcome: JobEvent["outcome"] = "failed";
@@ -106,7 +106,7 @@ export async function clearJob(requests: Requests, name: string, schedule?: Give
 
 async function currentRun(requests: Requests, name: string, given: GivenSchedule | undefined): Promise<JobRun | null> {
   checkName(name);
-  requests.checkOpen();
+  requests.lifecycle.checkOpen();
   if (given !== undefined && given !== null) {
     checkObject(given, JOB_OPTIONS);
     return new JobRun(requests, name, await occurrenceOf(requests, given));

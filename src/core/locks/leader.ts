@@ -36,7 +36,7 @@ const MAX_EVERY_MS = 3_600_000;
 const LOST_MESSAGE_CHECK_MS = 30_000;
 
 export async function currentLeader(requests: Requests, name: string): Promise<Leader | null> {
-  requests.checkOpen();
+  requests.lifecycle.checkOpen();
   const queue = await requests.keeper.during(requests.reads.holders(name));
   // A released entry only reserves the name: during a minimum hold, the grace period of an eviction, or a transfer.
   const held = queue.find((entry) => entry.mode === "exclusive" && entry.isReleased !== true);
@@ -60,11 +60,11 @@ export async function* observeLeader(
   }
   warnUnknown(options, ["signal", "everyMs"], "observe");
   if (signal.aborted) return;
-  requests.checkOpen();
+  requests.lifecycle.checkOpen();
   const { clock, engine, keeper, lifecycle } = requests;
   const patiently = <T>(read: () => Promise<T>): Promise<T> =>
     new Restarts(requests, { waitMs: Infinity, isPatient: true }).repeat(
-      () => requests.interruptible(read(), signal),
+      () => lifecycle.interruptible(read(), signal),
       signal,
     );
   let change = new AbortController();

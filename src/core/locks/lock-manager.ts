@@ -293,7 +293,7 @@ class EngineLockManager implements LockManager {
 
   async query(filter: QueryFilter = {}): Promise<QueryResult> {
     checkFilter(filter);
-    this.#requests.checkOpen();
+    this.#requests.lifecycle.checkOpen();
     return await this.#requests.keeper.during(detached(() => this.#requests.reads.query(filter)));
   }
 
@@ -301,7 +301,7 @@ class EngineLockManager implements LockManager {
     checkName(name);
     const graceMs = checkGrace(options);
     if (typeof token !== "bigint") throw new TypeError("token must be a bigint. Convert a string with BigInt(token).");
-    this.#requests.checkOpen();
+    this.#requests.lifecycle.checkOpen();
     // No engine issues such a token, and some cannot represent it.
     if (token < 1n || token > MAX_TOKEN) return false;
     const { backlog, engine, keeper } = this.#requests;
@@ -323,7 +323,7 @@ class EngineLockManager implements LockManager {
 
   closeOnSignal(options: CloseOptions = {}): void {
     checkFinish(options);
-    this.#requests.checkOpen();
+    this.#requests.lifecycle.checkOpen();
     this.#requests.lifecycle.closesOnSignal = true;
     closeOnSignal(this, { ...options });
   }

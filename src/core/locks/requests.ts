@@ -57,18 +57,10 @@ export class Requests {
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
 
-  checkOpen(): void {
-    this.lifecycle.checkOpen();
-  }
-
-  interruptible<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    return this.lifecycle.interruptible(work, signal);
-  }
-
   /** Validates the arguments, before an aborted signal is noticed and before any I/O. */
   check(name: string, options: RequestOptions, defaults: RequestDefaults = this.defaults): ResolvedRequest {
     const resolved = checkRequest(name, options, defaults, this.engine.traits, this.client);
-    this.checkOpen();
+    this.lifecycle.checkOpen();
     return resolved;
   }
 
@@ -204,7 +196,7 @@ export class Requests {
       // Granted at the moment of an abort. The caller does not wait for the release.
       void this.keeper.during(grant.discard());
       resolved.signal?.throwIfAborted();
-      this.checkOpen();
+      this.lifecycle.checkOpen();
     }
     return new Hold(this.keeper, this.lifecycle, grant, resolved);
   }
@@ -265,7 +257,7 @@ export class Requests {
 
   #request(resolved: ResolvedRequest): Promise<Grant | null> {
     resolved.signal?.throwIfAborted();
-    this.checkOpen();
+    this.lifecycle.checkOpen();
     const spec = this.#specOf(resolved);
     if (!spec.wait || !resolved.isPatient) return this.engine.request(spec, resolved.signal);
     return this.inTime(resolved, (signal) =>
@@ -288,7 +280,7 @@ export class Requests {
       try {
         obstacle.reason = NOT_ANSWERED;
         await restarts.pause(signal);
-        this.checkOpen();
+        this.lifecycle.checkOpen();
         const grant = await this.engine.request(spec, signal);
         this.engine.endEpisode();
         return grant;

@@ -7,6 +7,7 @@ import { type Clock, sleep } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import { isRetryable, temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
+import type { Lifecycle } from "./lifecycle.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
 import type { ResolvedRequest } from "./options.ts";
 
@@ -20,7 +21,7 @@ interface Requests {
   readonly clock: Clock;
   readonly engine: ManagedEngine;
   readonly keeper: HoldKeeper;
-  interruptible<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T>;
+  readonly lifecycle: Lifecycle;
 }
 
 export class Restarts {
@@ -62,8 +63,8 @@ export class Restarts {
 
   /** Rejects when `signal` aborts or the manager begins to close. */
   pause(signal: AbortSignal | undefined, maxMs: number = Infinity): Promise<void> {
-    const { clock, keeper } = this.#requests;
-    return keeper.during(this.#requests.interruptible(sleep(clock, Math.min(this.#backoff.next(), maxMs)), signal));
+    const { clock, keeper, lifecycle } = this.#requests;
+    return keeper.during(lifecycle.interruptible(sleep(clock, Math.min(this.#backoff.next(), maxMs)), signal));
   }
 
   /** Calls `work` until it resolves or `allows` returns false. */

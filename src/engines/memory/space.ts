@@ -1,4 +1,5 @@
 /** The queues that the memory engines of one name share. Also the reference for the engine kit and the simulation. */
+import type { Instant } from "../../runtime/clock.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { QueueRequest } from "../../core/contract/queue.ts";
@@ -28,11 +29,6 @@ const ENDINGS_BEFORE_SWEEP = 1_000;
 const QUEUES_BEFORE_SWEEP = 1_000;
 const MICROS_PER_MS = 1_000;
 
-export interface Moment {
-  readonly monoMs: number;
-  readonly wallMs: number;
-}
-
 export class MemorySpace {
   readonly #queues = new Map<string, NameQueue>();
   /** The requests that are not released, by request id. */
@@ -45,7 +41,7 @@ export class MemorySpace {
   #sweepAtQueues = QUEUES_BEFORE_SWEEP;
   #sweepAtEndings = ENDINGS_BEFORE_SWEEP;
 
-  request(spec: LeaseRequest, events: StoreEvents, now: Moment): Answer {
+  request(spec: LeaseRequest, events: StoreEvents, now: Instant): Answer {
     const queue = this.#queueFor(spec.name, now);
     const present = this.#byId.get(spec.requestId);
     if (present !== undefined) return this.#renewed(queue, present, spec.ttlMs, spec.pendingTtlMs, now);
@@ -70,7 +66,7 @@ export class MemorySpace {
     return this.#renewed(queue, request, spec.ttlMs, spec.pendingTtlMs, now);
   }
 
-  renew(name: string, requestId: string, ttlMs: number, pendingTtlMs: number, now: Moment): Answer {
+  renew(name: string, requestId: string, ttlMs: number, pendingTtlMs: number, now: Instant): Answer {
     const queue = this.#queues.get(name);
     if (queue !== undefined) {
       this.#dropExpired(name, queue, now);
@@ -81,7 +77,7 @@ export class MemorySpace {
   }
 
   /** Releases or withdraws the request. With `keepHold`, its `minHoldMs` still applies. */
-  release(name: string, requestId: string, keepHold: boolean, now: Moment): void {
+  release(name: string, requestId: string, keepHold: boolean, now: Instant): void {
     const queue = this.#queues.get(name);
     if (queue === undefined) return;
     const request = this.#byId.get(requestId);
@@ -94,13 +90,13 @@ export class MemorySpace {
     if (keepsHold || wasFirstPending) this.#checkFirstPending(queue);
   }
 
-  isHeldBy(name: string, requestId: string, now: Moment): boolean {
+  isHeldBy(name: string, requestId: string, now: Instant): boolean {
     const queue = this.#queues.get(name);
     if (queue !== undefined) this.#dropExpired(name, queue, now);
     return this.#byId.get(requestId)?.token !== undefined;
   }
 
-  evict(name: string, token: bigint, now: Moment, graceMs = 0): boolean {
+  evict(name: string, token: bigint, now: Instant, graceMs = 0): boolean {
     const queue = this.#queueFor(name, now);
     const victim = this.#holderOf(name, token);
     const events = victim?.events;
@@ -119,7 +115,7 @@ export class MemorySpace {
   }
 
   /** Transfers the reserved hold with this token to the request. */
-  takeOver(spec: LeaseRequest, token: bigint, events: StoreEvents, now: Moment): Answer {
+  takeOver(spec: LeaseRequest, token: bigint, events: StoreEvents, now: Instant): Answer {
     const queue = this.#queueFor(spec.name, now);
     const present = this.#byId.get(spec.requestId);
     if (present !== undefined) return this.#renewed(queue, present, spec.ttlMs, spec.pendingTtlMs, now);
@@ -142,7 +138,7 @@ export class MemorySpace {
   }
 
   /** The queue of `name` in order, without expired requests. */
-  list(name: string, now: Moment, holdersOnly = false): readonly MemoryRequest[] {
+  list(name: string, now: Instant, holdersOnly = false): readonly MemoryRequest[] {
     const queue = this.#queues.get(name);
     if (queue === undefined) return [];
     this.#dropExpired(name, queue, now);
@@ -172,7 +168,7 @@ export class MemorySpace {
     for (const changed of this.#watchers.get(name) ?? []) changed();
   }
 
-  #queueFor(name: string, now: Moment): NameQueue {
+  #queueFor(name: string, now: Instant): NameQueue {
     const queue = this.#queues.get(name);
     if (queue !== undefined) {
       this.#dropExpired(name, queue, now);
@@ -186,12 +182,12 @@ export class MemorySpace {
   }
 
   /** Removes names whose last minimum hold has expired. */
-  #sweep(now: Moment): void {
+  #sweep(now: Instant): void {
     for (const [name, queue] of this.#queues) this.#dropExpired(name, queue, now);
     this.#sweepAtQueues = Math.max(QUEUES_BEFORE_SWEEP, 2 * this.#queues.size);
   }
 
-  #renewed(queue: NameQueue, request: MemoryRequest, ttlMs: number, pendingTtlMs: number, now: Moment): Answer {
+  #renewed(queue: NameQueue, request: MemoryRequest, ttlMs: number, pendingTtlMs: number, now: Instant): Answer {
     const ttl = request.token === undefined ? pendingTtlMs : ttlMs;
     request.expiresAtMs = Math.max(request.expiresAtMs, now.monoMs + ttl);
     queue.earliestEndMs = Math.min(queue.earliestEndMs, request.expiresAtMs);
@@ -201,7 +197,7 @@ export class MemorySpace {
   }
 
   /** Removes expired requests, except for their minimum holds, and grants the next waiters. */
-  #dropExpired(name: string, queue: NameQueue, now: Moment): void {
+  #dropExpired(name: string, queue: NameQueue, now: Instant): void {
     if (now.monoMs >= queue.earliestEndMs) {
       let keepsHold = false;
       for (const request of queue) {
@@ -236,7 +232,7 @@ export class MemorySpace {
   }
 
   /** Grants eligible waiters and wakes them, except for `caller`, which gets a reply instead. */
-  #grant(queue: NameQueue, now: Moment, caller?: MemoryRequest): void {
+  #grant(queue: NameQueue, now: Instant, caller?: MemoryRequest): void {
     let request = queue.grantNext();
     if (request === undefined) return;
     for (; request !== undefined; request = queue.grantNext()) {
@@ -250,7 +246,7 @@ export class MemorySpace {
   }
 
   /** Tokens come from one counter that never falls behind the wall clock, so they increase even for a deleted queue. */
-  #assignToken(request: MemoryRequest, now: Moment): bigint {
+  #assignToken(request: MemoryRequest, now: Instant): bigint {
     const clockToken = BigInt(Math.floor(now.wallMs * MICROS_PER_MS));
     this.#lastToken = clockToken > this.#lastToken ? clockToken : this.#lastToken + 1n;
     if (request.mode === "shared") this.#byToken.set(this.#lastToken, request).delete(request.token);
@@ -269,7 +265,7 @@ export class MemorySpace {
     head?.events?.check(head.spec.requestId);
   }
 
-  #endHeld(queue: NameQueue, reason: LossReason, now: Moment): void {
+  #endHeld(queue: NameQueue, reason: LossReason, now: Instant): void {
     for (const victim of queue) {
       if (victim.token === undefined) return;
       this.#remove(queue, victim);
@@ -278,7 +274,7 @@ export class MemorySpace {
     }
   }
 
-  #remember(victim: MemoryRequest, reason: LossReason, now: Moment): void {
+  #remember(victim: MemoryRequest, reason: LossReason, now: Instant): void {
     if (this.#endings.size >= this.#sweepAtEndings) {
       for (const [requestId, ending] of this.#endings)
         if (ending.untilMs <= now.monoMs) this.#endings.delete(requestId);

@@ -1,9 +1,9 @@
 /** A connection to a memory space: the lease store that `LeaseEngine` drives. */
-import type { Clock } from "../../runtime/clock.ts";
+import type { Clock, Instant } from "../../runtime/clock.ts";
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
-import type { MemorySpace, Moment } from "./space.ts";
+import type { MemorySpace } from "./space.ts";
 
 const TRAITS: Traits = {
   engine: "memory",
@@ -94,7 +94,7 @@ export class MemoryStore implements LeaseStore {
     this.#events = undefined;
   }
 
-  #now(): Moment {
+  #now(): Instant {
     return { monoMs: this.#clock.monotonicMs(), wallMs: this.#clock.wallMs() };
   }
 

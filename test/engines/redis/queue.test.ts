@@ -4,7 +4,7 @@ import { after, before, test } from "node:test";
 import { startRedis, type RedisServer } from "../../../servers/redis.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../../src/core/contract/lease-store.ts";
-import { MemorySpace, type MemoryRequest, type Moment } from "../../../src/engines/memory/space.ts";
+import { MemorySpace, type MemoryRequest } from "../../../src/engines/memory/space.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
@@ -277,7 +277,7 @@ class Table {
     return this.#space.list(name, this.#moment());
   }
 
-  #moment(): Moment {
+  #moment() {
     return { monoMs: this.#nowMs, wallMs: this.#nowMs };
   }
 }
