@@ -2,6 +2,7 @@
 import { appendFileSync, readFileSync, renameSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { stateDirectory } from "../platform/state-directory.ts";
+import { parseJson } from "../runtime/json.ts";
 import { describeMs } from "./duration.ts";
 import { isoTime } from "./lock-table.ts";
 import { createDirectories, type Store } from "./store.ts";
@@ -81,11 +82,7 @@ function linesOf(suffix: string): string[] {
 
 /** Undefined for a line that was cut off by a full disk. */
 function parse(line: string): (FinishedRun & { readonly store: string }) | undefined {
-  try {
-    return JSON.parse(line) as FinishedRun & { readonly store: string };
-  } catch {
-    return undefined;
-  }
+  return parseJson(line) as (FinishedRun & { readonly store: string }) | undefined;
 }
 
 function fileOfRuns(): string {

@@ -1,4 +1,4 @@
-/** JSON support for objects that carry fencing tokens, because `JSON.stringify` throws on a bigint. */
+/** Parses JSON that may be malformed, and writes objects that carry fencing tokens: `JSON.stringify` throws on a bigint. */
 
 /** A shallow copy in which bigints are decimal strings. */
 export function jsonFields(value: object): Record<string, unknown> {
@@ -14,4 +14,13 @@ function toJSON(this: object): object {
 /** Adds a non-enumerable `toJSON`, so that `value` still compares equal to a plain object. */
 export function serializable<T extends object>(value: T): T {
   return Object.defineProperty(value, "toJSON", { value: toJSON, writable: true, configurable: true });
+}
+
+/** Returns undefined if `text` is not JSON. */
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
 }

@@ -3,6 +3,7 @@
  * parent.
  */
 import type { LockManager } from "../../index.ts";
+import { parseJson } from "../../runtime/json.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
 
 export const HELD_VARIABLE = "HOLDFAST_HELD";
@@ -13,13 +14,9 @@ export type HeldNames = ReadonlyMap<string, string>;
 /** Reads HOLDFAST_HELD. Throws `Failure` 78 if it is malformed. */
 export function readHeldNames(text: string | undefined): HeldNames {
   if (text === undefined || text === "") return new Map();
-  try {
-    const value: unknown = JSON.parse(text);
-    if (typeof value === "object" && value !== null && !Array.isArray(value)) {
-      return new Map(Object.entries(value).map(([name, token]) => [name, String(token)]));
-    }
-  } catch {
-    // reported below
+  const value = parseJson(text);
+  if (typeof value === "object" && value !== null && !Array.isArray(value)) {
+    return new Map(Object.entries(value).map(([name, token]) => [name, String(token)]));
   }
   throw new Failure(EXIT.config, `${HELD_VARIABLE} must be the JSON object that holdfast run sets. Unset it.`);
 }

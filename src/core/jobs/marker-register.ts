@@ -2,6 +2,7 @@
  * A replaceable JSON value in the labels of two markers. Replacing a marker takes a deletion and a write, so writers alternate
  * between the two: neither a reader nor a crash can then find the value missing. The higher version wins.
  */
+import { parseJson } from "../../runtime/json.ts";
 import type { Client } from "../contract/engine.ts";
 import type { Marker, Markers } from "../contract/markers.ts";
 import { labelled, withLabel } from "../locks/codec.ts";
@@ -43,10 +44,6 @@ export class MarkerRegister<T> {
 /** Undefined for a marker in any other format. */
 export function parseVersioned<T>(marker: Marker | null): Versioned<T> | undefined {
   if (marker === null) return undefined;
-  try {
-    const { version, value } = JSON.parse(labelled(marker.client).label) as Versioned<T>;
-    return Number.isSafeInteger(version) && value ? { version, value, marker } : undefined;
-  } catch {
-    return undefined;
-  }
+  const { version, value } = (parseJson(labelled(marker.client).label) ?? {}) as Versioned<T>;
+  return Number.isSafeInteger(version) && value ? { version, value, marker } : undefined;
 }

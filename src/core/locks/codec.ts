@@ -7,6 +7,7 @@
  * - The `value` of a nested request is `holdfast:wait:ID:POLICY:["NAME","TOKEN",…]`, with the locks that its caller holds. POLICY is
  *   `r` if the request may be rejected to end a deadlock, and `w` otherwise.
  */
+import { parseJson } from "../../runtime/json.ts";
 import type { Client } from "../contract/engine.ts";
 import type { LockHolder } from "../../runtime/errors.ts";
 import { MAX_VALUE_BYTES, nameProblem } from "../contract/name.ts";
@@ -111,11 +112,7 @@ export function unpackWait(value: string = ""): PackedWait | undefined {
 
 /** An election can publish any string, including one that resembles packed data. */
 function parseList(list: string): unknown[] {
-  try {
-    return JSON.parse(list) as unknown[];
-  } catch {
-    return [];
-  }
+  return (parseJson(list) ?? []) as unknown[];
 }
 
 function isName(name: unknown): name is string {

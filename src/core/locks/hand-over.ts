@@ -1,4 +1,5 @@
 /** The string that transfers ownership of a lock to another process. */
+import { parseJson } from "../../runtime/json.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { checkName } from "./options.ts";
@@ -29,7 +30,8 @@ export function textOf({ name, mode, limit, weight, token }: HandedOver): string
 /** Throws `TypeError` or `ConfigError`. */
 export function readHandedOver(text: unknown): HandedOver {
   if (typeof text !== "string") throw new TypeError("takeOver requires the string that handOver() returned");
-  const { lock, mode, limit, weight, token } = text.length > MAX_TEXT_LENGTH ? {} : parsed(text);
+  const fields = text.length > MAX_TEXT_LENGTH ? undefined : parseJson(text);
+  const { lock, mode, limit, weight, token } = (fields ?? {}) as Record<string, unknown>;
   const isWeighted =
     mode === WEIGHTED && Number.isInteger(weight) && Number(weight) > 1 && Number(weight) <= Number(limit);
   const isRight =
@@ -47,12 +49,4 @@ export function readHandedOver(text: unknown): HandedOver {
     weight: isWeighted ? Number(weight) : undefined,
     token: BigInt(token),
   };
-}
-
-function parsed(text: string): Partial<Record<string, unknown>> {
-  try {
-    return { ...(JSON.parse(text) as object | null) };
-  } catch {
-    return {};
-  }
 }
