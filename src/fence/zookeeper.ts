@@ -6,11 +6,20 @@ import {
   TransactionError,
   type TransactionResult,
   type ZooKeeper,
-  ZooKeeperError,
 } from "../clients/zookeeper/index.ts";
+import { hasCode, ignore } from "../clients/zookeeper/errors.ts";
 import { createWithParents } from "../clients/zookeeper/parents.ts";
 import { warnUnknown } from "../config/known-options.ts";
-import { checkEpoch, checkResource, type FenceOptions, type Fencing, isStale, type Mark, markOf } from "./mark.ts";
+import {
+  checkEpoch,
+  checkResource,
+  type FenceOptions,
+  type Fencing,
+  isSame,
+  isStale,
+  type Mark,
+  markOf,
+} from "./mark.ts";
 
 export interface ZooKeeperFenceOptions extends FenceOptions {
   /** The parent znode of the marks, created if missing. Default: "/holdfast-fence". */
@@ -71,19 +80,20 @@ class VersionFence implements ZooKeeperFence {
       const seen = parse(data, path);
       if (isStale(mark, seen)) throw new StaleTokenError(resource, mark.token, seen.token);
       // A lagging server may return an old version, in which case the first transaction's check fails.
-      if (seen.epoch === mark.epoch && seen.token === mark.token) return stat.version;
+      if (isSame(mark, seen)) return stat.version;
       return (await this.#client.setData(path, format(mark), { version: stat.version })).version;
     } catch (error) {
-      if (isCode(error, "BAD_VERSION")) return undefined;
-      if (!isCode(error, "NO_NODE")) throw error;
+      if (hasCode(error, "BAD_VERSION")) return undefined;
+      if (!hasCode(error, "NO_NODE")) throw error;
     }
     return await this.#create(path, mark);
   }
 
   async #create(path: string, mark: Mark): Promise<number | undefined> {
-    const create = (): Promise<CreatedNode | undefined> => unlessThere(this.#client.create(path, format(mark)));
+    const create = (): Promise<CreatedNode | undefined> =>
+      this.#client.create(path, format(mark)).catch(ignore("NODE_EXISTS"));
     const created = await create().catch(async (error: unknown) => {
-      if (!isCode(error, "NO_NODE")) throw error;
+      if (!hasCode(error, "NO_NODE")) throw error;
       await createWithParents(this.#client, this.#root);
       return await create();
     });
@@ -98,7 +108,7 @@ class VersionFence implements ZooKeeperFence {
         try {
           return (await this.#client.multi([check, ...parts])).slice(1);
         } catch (error) {
-          const refused = error instanceof TransactionError && error.index === 0 && isCode(error, "BAD_VERSION");
+          const refused = error instanceof TransactionError && error.index === 0 && hasCode(error, "BAD_VERSION");
           throw refused ? new StaleTokenError(resource, mark.token, undefined, { cause: error }) : error;
         }
       },
@@ -121,19 +131,6 @@ function parse(data: Buffer, path: string): Mark {
   if (epoch === undefined || token === undefined)
     throw new ConfigError(`${path} contains data that is not a fence mark. Choose another root.`);
   return { epoch: Number(epoch), token: BigInt(token) };
-}
-
-function isCode(error: unknown, code: ZooKeeperError["code"]): boolean {
-  return error instanceof ZooKeeperError && error.code === code;
-}
-
-async function unlessThere<T>(created: Promise<T>): Promise<T | undefined> {
-  try {
-    return await created;
-  } catch (error) {
-    if (!isCode(error, "NODE_EXISTS")) throw error;
-    return undefined;
-  }
 }
 
 /** Creates a fence that stores its marks in the ensemble it protects. Takes a `holdfast/zookeeper` client. */

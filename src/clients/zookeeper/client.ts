@@ -3,7 +3,7 @@ import type { Instant } from "../../runtime/clock.ts";
 import { type Acl, CREATOR_ACL, OPEN_ACL } from "./acl.ts";
 import { type AuthOptions, type ClientOptions, credential, sessionOptions } from "./client-options.ts";
 import { EphemeralPaths } from "./ephemeral-paths.ts";
-import { invalidArgument, NO_NODE } from "./errors.ts";
+import { ignore, invalidArgument, NO_NODE } from "./errors.ts";
 import type { Host } from "./hosts.ts";
 import * as operations from "./operations.ts";
 import type {
@@ -270,7 +270,7 @@ export class ZooKeeper {
         // its path, and a new watch may have been set meanwhile. The remaining watches are therefore set again.
         answered: () => this.#session.resetWatches(server),
       };
-      await this.#session.submit(operation, options).catch(ignoreNoWatcher);
+      await this.#session.submit(operation, options).catch(ignore("NO_WATCHER")); // the watch had already fired
     });
   }
 
@@ -377,9 +377,4 @@ function attempt<T>(start: () => Promise<T>): Promise<T> {
 
 function bytes(data: Data): Uint8Array {
   return typeof data === "string" ? Buffer.from(data) : data;
-}
-
-/** The watch had already fired. */
-function ignoreNoWatcher(error: unknown): void {
-  if (!(error instanceof Error && "code" in error && error.code === "NO_WATCHER")) throw error;
 }

@@ -124,3 +124,14 @@ export function serverError(serverCode: number, label: string, path: string | un
 export function invalidArgument(message: string): ZooKeeperError {
   return new ZooKeeperError("INVALID_ARGUMENT", message);
 }
+
+export function hasCode(error: unknown, code: ZooKeeperErrorCode): error is ZooKeeperError {
+  return error instanceof ZooKeeperError && error.code === code;
+}
+
+/** For `catch`: turns the given errors into undefined. */
+export function ignore(...codes: readonly ZooKeeperErrorCode[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!codes.some((code) => hasCode(error, code))) throw error;
+  };
+}

@@ -2,7 +2,10 @@
 import { withCertificateAdvice } from "../../config/tls.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
+import { hasCode } from "../../clients/zookeeper/errors.ts";
 import { ConnectionLossError, ZooKeeperError, type ZooKeeperErrorCode } from "../../clients/zookeeper/index.ts";
+
+export { hasCode, ignore } from "../../clients/zookeeper/errors.ts";
 
 /** Errors that require a configuration change. */
 const SETTINGS = new Set<ZooKeeperErrorCode>([
@@ -20,17 +23,6 @@ const ADVICE: Partial<Record<ZooKeeperErrorCode, string>> = {
   SASL_REQUIRED: ". The server requires authentication: add user:password to the URL, and sasl=true if it uses SASL.",
   UNIMPLEMENTED: ". ZooKeeper 3.6 or later is required.",
 };
-
-export function hasCode(error: unknown, code: ZooKeeperErrorCode): error is ZooKeeperError {
-  return error instanceof ZooKeeperError && error.code === code;
-}
-
-/** For `catch`: turns the given errors into undefined. */
-export function ignore(...codes: readonly ZooKeeperErrorCode[]): (error: unknown) => undefined {
-  return (error) => {
-    if (!codes.some((code) => hasCode(error, code))) throw error;
-  };
-}
 
 /** The request was sent and its reply was lost: the server may have applied it. */
 export function maybeApplied(error: unknown): boolean {

@@ -2,7 +2,7 @@
 import type { Queue, QueueEntry } from "../../core/contract/engine.ts";
 import { heldPrefix, type QueueRequest } from "../../core/contract/queue.ts";
 import type { NodeData, ZooKeeper } from "../../clients/zookeeper/index.ts";
-import { hasCode, ignore } from "./errors.ts";
+import { ignore } from "./errors.ts";
 import { SEALED } from "./generations.ts";
 import { lockPath, nameOf } from "./lock-path.ts";
 import { parseClient } from "./request.ts";
@@ -120,13 +120,7 @@ function read(zk: ZooKeeper, path: string): Promise<NodeData | undefined> {
 }
 
 async function hasRemoved(remove: () => Promise<unknown>): Promise<boolean> {
-  try {
-    await remove();
-    return true;
-  } catch (error) {
-    if (hasCode(error, "NO_NODE")) return false;
-    throw error;
-  }
+  return (await remove().then(() => true, ignore("NO_NODE"))) ?? false;
 }
 
 /** `sinceMs` is the time of queueing even for a holder, because the server does not record grants. */
