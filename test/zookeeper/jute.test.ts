@@ -22,16 +22,19 @@ const field: fc.Arbitrary<Field> = fc.oneof(
   fc
     .bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n })
     .map((value) => ({ value, write: (w: JuteWriter) => w.int64(value), read: (r: JuteReader) => r.int64() })),
-  fc.option(fc.string({ unit: "grapheme", maxLength: 400 })).map((value) => ({
+  fc.string({ unit: "grapheme", maxLength: 400 }).map((value) => ({
     value,
     write: (w: JuteWriter) => w.string(value),
-    read: (r: JuteReader) => r.nullableString(),
+    read: (r: JuteReader) => r.string(),
   })),
-  fc.option(fc.uint8Array({ maxLength: 400 }).map((bytes) => Buffer.from(bytes))).map((value) => ({
-    value,
-    write: (w: JuteWriter) => w.buffer(value),
-    read: (r: JuteReader) => r.nullableBuffer(),
-  })),
+  fc
+    .uint8Array({ maxLength: 400 })
+    .map((bytes) => Buffer.from(bytes))
+    .map((value) => ({
+      value,
+      write: (w: JuteWriter) => w.buffer(value),
+      read: (r: JuteReader) => r.buffer(),
+    })),
   fc.array(fc.string({ maxLength: 20 })).map((value) => ({
     value,
     write: (w: JuteWriter) => w.vector(value, (out, item) => out.string(item)),
@@ -45,7 +48,6 @@ test("any sequence of fields round-trips", () => {
       const writer = new JuteWriter();
       for (const each of fields) each.write(writer);
       const bytes = writer.finish();
-      assert.equal(bytes.length, writer.length);
       const reader = new JuteReader(bytes);
       for (const each of fields) assert.deepEqual(each.read(reader), each.value);
       assert.equal(reader.remaining, 0);
@@ -59,14 +61,19 @@ test("known bytes", () => {
     .int64(2n ** 62n)
     .bool(true)
     .string("é/")
-    .string(null)
     .buffer(Buffer.from([7]))
     .vector(["a"], (out, item) => out.string(item))
     .finish();
   assert.equal(
     bytes.toString("hex"),
-    ["fffffffe", "4000000000000000", "01", "00000003c3a92f", "ffffffff", "0000000107", "000000010000000161"].join(""),
+    ["fffffffe", "4000000000000000", "01", "00000003c3a92f", "0000000107", "000000010000000161"].join(""),
   );
+});
+
+test("null is read as an empty value", () => {
+  const reader = new JuteReader(Buffer.alloc(12, 0xff));
+  assert.deepEqual([reader.string(), reader.buffer(), reader.vector(4, assert.fail)], ["", Buffer.alloc(0), []]);
+  assert.equal(reader.remaining, 0);
 });
 
 test("a truncated record is an error, at every length", () => {
@@ -83,8 +90,8 @@ test("a truncated record is an error, at every length", () => {
 
 test("arbitrary bytes yield a value or a ProtocolError, and never allocate more than their length", () => {
   const reads: readonly ((reader: JuteReader) => unknown)[] = [
-    (reader) => reader.nullableString(),
-    (reader) => reader.nullableBuffer(),
+    (reader) => reader.string(),
+    (reader) => reader.buffer(),
     (reader) => reader.vector(4, (item) => item.string()),
     (reader) => reader.vector(1, (item) => item.bool()),
     (reader) => reader.int64(),
@@ -110,8 +117,8 @@ test("impossible lengths and counts are rejected before any allocation", () => {
     for (const number of numbers) writer.int32(number);
     return new JuteReader(writer.finish());
   };
-  assert.throws(() => reader(-2).nullableString(), /length: -2/);
-  assert.throws(() => reader(2 ** 31 - 1).nullableBuffer(), /expected 2147483647 bytes, found 0/);
+  assert.throws(() => reader(-2).string(), /length: -2/);
+  assert.throws(() => reader(2 ** 31 - 1).buffer(), /expected 2147483647 bytes, found 0/);
   assert.throws(() => reader(2 ** 31 - 1, 0, 0).vector(4, (item) => item.int32()), /a vector of 2147483647 items/);
   assert.throws(() => reader(3, 0, 0).vector(4, (item) => item.int32()), /a vector of 3 items/);
   assert.deepEqual(

@@ -10,10 +10,6 @@ export class JuteWriter {
   #bytes = Buffer.allocUnsafe(FIRST_CAPACITY);
   #length = 0;
 
-  get length(): number {
-    return this.#length;
-  }
-
   bool(value: boolean): this {
     this.#reserve(1);
     this.#length = this.#bytes.writeUInt8(value ? 1 : 0, this.#length);
@@ -33,16 +29,14 @@ export class JuteWriter {
   }
 
   /** Encoded as UTF-8. */
-  string(value: string | null): this {
-    if (value === null) return this.int32(-1);
+  string(value: string): this {
     const size = Buffer.byteLength(value);
     this.int32(size).#reserve(size);
     this.#length += this.#bytes.write(value, this.#length);
     return this;
   }
 
-  buffer(value: Uint8Array | null): this {
-    if (value === null) return this.int32(-1);
+  buffer(value: Uint8Array): this {
     this.int32(value.length).#reserve(value.length);
     this.#bytes.set(value, this.#length);
     this.#length += value.length;
@@ -71,11 +65,10 @@ export class JuteWriter {
 
 export class JuteReader {
   readonly #bytes: Buffer;
-  #offset: number;
+  #offset = 0;
 
-  constructor(bytes: Buffer, offset = 0) {
+  constructor(bytes: Buffer) {
     this.#bytes = bytes;
-    this.#offset = offset;
   }
 
   /** The number of unread bytes. */
@@ -95,27 +88,16 @@ export class JuteReader {
     return this.#bytes.readBigInt64BE(this.#take(8));
   }
 
-  nullableString(): string | null {
-    const size = this.#size();
-    if (size < 0) return null;
-    const start = this.#take(size);
-    return this.#bytes.toString("utf8", start, start + size);
-  }
-
+  /** Null is read as an empty string. */
   string(): string {
-    return this.nullableString() ?? "";
+    const start = this.#take(this.#size());
+    return this.#bytes.toString("utf8", start, this.#offset);
   }
 
-  /** Returns a copy, so that it does not retain the entire packet. */
-  nullableBuffer(): Buffer | null {
-    const size = this.#size();
-    if (size < 0) return null;
-    const start = this.#take(size);
-    return Buffer.from(this.#bytes.subarray(start, start + size));
-  }
-
+  /** Returns a copy, so that it does not retain the entire packet. Null is read as an empty buffer. */
   buffer(): Buffer {
-    return this.nullableBuffer() ?? Buffer.alloc(0);
+    const start = this.#take(this.#size());
+    return Buffer.from(this.#bytes.subarray(start, this.#offset));
   }
 
   /**
@@ -124,7 +106,7 @@ export class JuteReader {
    */
   vector<T>(smallest: number, read: (reader: this) => T): T[] {
     const count = this.#size();
-    if (count > 0 && count * smallest > this.remaining) {
+    if (count * smallest > this.remaining) {
       throw new ProtocolError(`a vector of ${count} items does not fit in the remaining ${this.remaining} bytes`);
     }
     const items: T[] = [];
@@ -132,11 +114,11 @@ export class JuteReader {
     return items;
   }
 
-  /** −1 is null, and lower values are invalid. */
+  /** −1 is null, which counts as empty. Lower values are invalid. */
   #size(): number {
     const size = this.int32();
     if (size < -1) throw new ProtocolError(`invalid field length: ${size}`);
-    return size;
+    return Math.max(size, 0);
   }
 
   #take(size: number): number {

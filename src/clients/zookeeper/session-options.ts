@@ -38,9 +38,3 @@ export interface SessionOptions {
   readonly latePingMs: number;
   readonly showPath: (path: string) => string;
 }
-
-export interface SubmitOptions {
-  readonly signal?: AbortSignal | undefined;
-  /** Another request follows in this turn and may go out in the same write. */
-  readonly more?: boolean | undefined;
-}

@@ -12,8 +12,9 @@ import { HostList } from "./host-list.ts";
 import { type Host, hostText } from "./hosts.ts";
 import { closeSession, type Operation } from "./operations.ts";
 import { type ConnectResponse, NO_PASSWORD } from "./records.ts";
+import type { RequestOptions } from "./request-options.ts";
 import { RequestQueue } from "./request-queue.ts";
-import type { SessionIdentity, SessionOptions, SessionState, SubmitOptions } from "./session-options.ts";
+import type { SessionIdentity, SessionOptions, SessionState } from "./session-options.ts";
 import { openSocket } from "./socket.ts";
 import { type SessionTiming, sessionTiming } from "./timing.ts";
 import { Watches } from "./watches.ts";
@@ -152,7 +153,7 @@ export class Session {
     }
   }
 
-  submit<T>(operation: Operation<T>, { signal, more = false }: SubmitOptions = {}): Promise<T> {
+  submit<T>(operation: Operation<T>, { signal, more = false }: RequestOptions = {}): Promise<T> {
     if (this.#endedBy !== undefined) return Promise.reject(this.#endedBy);
     const answer = this.#requests.add(operation, this.#options.clock.monotonicMs(), signal);
     if (this.#connection?.attached === true) this.#connection.flush(more);
