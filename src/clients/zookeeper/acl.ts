@@ -31,8 +31,8 @@ export function digestId(user: string, password: string): string {
 
 const MIN_ENTRY_BYTES = 12;
 
-export function writeAcl(writer: JuteWriter, acl: Acl): void {
-  writer.vector(acl, (out, { permissions, scheme, id }) => out.int32(permissions).string(scheme).string(id));
+export function writeAcl(writer: JuteWriter, acl: Acl): JuteWriter {
+  return writer.vector(acl, (out, { permissions, scheme, id }) => out.int32(permissions).string(scheme).string(id));
 }
 
 export function readAcl(reader: JuteReader): AclEntry[] {

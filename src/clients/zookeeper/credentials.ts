@@ -10,8 +10,8 @@ export interface Credential {
 }
 
 interface Item extends Credential {
-  /** Settles the promise returned by `add`; undefined afterwards. */
-  settle: ((error?: ZooKeeperError) => void) | undefined;
+  /** Settles with the first response. */
+  readonly accepted: PromiseWithResolvers<void>;
   /** The session requires it, because it is an initial credential or a server has accepted it. */
   isRequired: boolean;
 }
@@ -24,7 +24,7 @@ export class Credentials {
   #inFlight: Item[] = [];
 
   constructor(initial: readonly Credential[]) {
-    this.accepted = Promise.all(initial.map((credential) => this.#add(credential, true).accepted));
+    this.accepted = Promise.all(initial.map((credential) => this.#add(credential, true).accepted.promise));
     this.accepted.catch(() => {}); // awaited by `Session.start`
   }
 
@@ -34,12 +34,12 @@ export class Credentials {
 
   /** Passes the packet to `send` if there is a connection. Otherwise it is sent on the next one. */
   add(credential: Credential, send: ((bytes: Buffer) => void) | undefined): Promise<void> {
-    const { item, accepted } = this.#add(credential, false);
+    const item = this.#add(credential, false);
     if (send !== undefined) {
       this.#inFlight.push(item);
       send(authPacket(item));
     }
-    return accepted;
+    return item.accepted.promise;
   }
 
   /** The first packets of a new connection. */
@@ -55,32 +55,28 @@ export class Credentials {
   answer(errorCode: number): ZooKeeperError | undefined {
     const item = this.#inFlight.shift();
     if (item === undefined) return undefined;
-    const { isRequired, settle } = item;
-    item.settle = undefined;
     if (errorCode === 0) {
       item.isRequired = true;
-      settle?.();
+      item.accepted.resolve();
       return undefined;
     }
     const error = serverError(errorCode, `authentication with scheme ${JSON.stringify(item.scheme)}`, undefined);
     this.#items = this.#items.filter((other) => other !== item);
-    settle?.(error);
-    return isRequired ? error : undefined;
+    item.accepted.reject(error);
+    return item.isRequired ? error : undefined;
   }
 
   /** Called when the session ends. */
   failAll(error: ZooKeeperError): void {
-    for (const item of this.#items) item.settle?.(error);
+    for (const item of this.#items) item.accepted.reject(error);
     this.#items = [];
     this.#inFlight = [];
   }
 
-  #add(credential: Credential, isRequired: boolean): { item: Item; accepted: Promise<void> } {
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const settle = (error?: ZooKeeperError): void => (error === undefined ? resolve() : reject(error));
-    const item: Item = { ...credential, settle, isRequired };
+  #add(credential: Credential, isRequired: boolean): Item {
+    const item: Item = { ...credential, accepted: Promise.withResolvers(), isRequired };
     this.#items.push(item);
-    return { item, accepted: promise };
+    return item;
   }
 }
 

@@ -72,7 +72,7 @@ export function writeCreate(writer: JuteWriter, { path, data, acl, mode, ttlMs }
   if (isTtl(mode)) writer.int64(BigInt(ttlMs));
 }
 
-const readNothing = (): void => {};
+const nothing = (): void => {};
 
 /** `showPath` removes the chroot from a server path. */
 export function create(request: CreateRequest, showPath: (path: string) => string): Operation<CreatedNode> {
@@ -86,130 +86,67 @@ export function create(request: CreateRequest, showPath: (path: string) => strin
   };
 }
 
+/** A request that starts with a path and is named like its op code. `encode` writes the remaining fields. */
+function read<T>(
+  verb: keyof typeof OpCode,
+  path: string,
+  encode: Operation<T>["encode"],
+  decode: Operation<T>["decode"],
+): Operation<T> {
+  return { opCode: OpCode[verb], verb, path, changes: false, encode: (writer) => encode(writer.string(path)), decode };
+}
+
+function write<T>(...parameters: Parameters<typeof read<T>>): Operation<T> {
+  return { ...read(...parameters), changes: true };
+}
+
 export function remove(path: string, version: number): Operation<void> {
-  return {
-    opCode: OpCode.delete,
-    verb: "delete",
-    path,
-    changes: true,
-    encode: (writer) => writer.string(path).int32(version),
-    decode: readNothing,
-  };
+  return write("delete", path, (writer) => writer.int32(version), nothing);
 }
 
 export function exists(path: string, watch: boolean): Operation<Stat | null> {
   return {
-    opCode: OpCode.exists,
-    verb: "exists",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path).bool(watch),
-    decode: readStat,
+    ...read("exists", path, (writer) => writer.bool(watch), readStat),
     recover: (errorCode) => (errorCode === NO_NODE ? { value: null } : undefined),
   };
 }
 
 export function getData(path: string, watch: boolean): Operation<NodeData> {
-  return {
-    opCode: OpCode.getData,
-    verb: "getData",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path).bool(watch),
-    decode: (reader) => ({ data: reader.buffer(), stat: readStat(reader) }),
-  };
+  const decode = (reader: JuteReader): NodeData => ({ data: reader.buffer(), stat: readStat(reader) });
+  return read("getData", path, (writer) => writer.bool(watch), decode);
 }
 
 export function setData(path: string, data: Uint8Array, version: number): Operation<Stat> {
-  return {
-    opCode: OpCode.setData,
-    verb: "setData",
-    path,
-    changes: true,
-    encode: (writer) => writer.string(path).buffer(data).int32(version),
-    decode: readStat,
-  };
+  return write("setData", path, (writer) => writer.buffer(data).int32(version), readStat);
 }
 
 export function getChildren(path: string, watch: boolean): Operation<NodeChildren> {
-  return {
-    opCode: OpCode.getChildren2,
-    verb: "getChildren",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path).bool(watch),
-    decode: (reader) => ({ children: readPaths(reader), stat: readStat(reader) }),
-  };
+  const decode = (reader: JuteReader): NodeChildren => ({ children: readPaths(reader), stat: readStat(reader) });
+  return read("getChildren", path, (writer) => writer.bool(watch), decode);
 }
 
 export function sync(path: string): Operation<void> {
-  return {
-    opCode: OpCode.sync,
-    verb: "sync",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path),
-    decode: readNothing,
-  };
+  return read("sync", path, nothing, nothing);
 }
 
 export function getAcl(path: string): Operation<NodeAcl> {
-  return {
-    opCode: OpCode.getAcl,
-    verb: "getAcl",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path),
-    decode: (reader) => ({ acl: readAcl(reader), stat: readStat(reader) }),
-  };
+  return read("getAcl", path, nothing, (reader) => ({ acl: readAcl(reader), stat: readStat(reader) }));
 }
 
 export function setAcl(path: string, acl: Acl, version: number): Operation<Stat> {
-  return {
-    opCode: OpCode.setAcl,
-    verb: "setAcl",
-    path,
-    changes: true,
-    encode: (writer) => {
-      writer.string(path);
-      writeAcl(writer, acl);
-      writer.int32(version);
-    },
-    decode: readStat,
-  };
+  return write("setAcl", path, (writer) => writeAcl(writer, acl).int32(version), readStat);
 }
 
 export function addWatch(path: string, mode: number): Operation<void> {
-  return {
-    opCode: OpCode.addWatch,
-    verb: "addWatch",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path).int32(mode),
-    decode: readNothing,
-  };
+  return read("addWatch", path, (writer) => writer.int32(mode), nothing);
 }
 
 export function removeWatches(path: string, kind: number): Operation<void> {
-  return {
-    opCode: OpCode.removeWatches,
-    verb: "removeWatches",
-    path,
-    changes: false,
-    encode: (writer) => writer.string(path).int32(kind),
-    decode: readNothing,
-  };
+  return read("removeWatches", path, (writer) => writer.int32(kind), nothing);
 }
 
 export function getEphemerals(prefix: string): Operation<string[]> {
-  return {
-    opCode: OpCode.getEphemerals,
-    verb: "getEphemerals",
-    path: prefix,
-    changes: false,
-    encode: (writer) => writer.string(prefix),
-    decode: readPaths,
-  };
+  return read("getEphemerals", prefix, nothing, readPaths);
 }
 
 export function whoAmI(): Operation<AuthenticatedId[]> {
@@ -217,11 +154,11 @@ export function whoAmI(): Operation<AuthenticatedId[]> {
     opCode: OpCode.whoAmI,
     verb: "whoAmI",
     changes: false,
-    encode: readNothing,
+    encode: nothing,
     decode: (reader) => reader.vector(8, (entry) => ({ scheme: entry.string(), id: entry.string() })),
   };
 }
 
 export function closeSession(): Operation<void> {
-  return { opCode: OpCode.closeSession, verb: "close", changes: true, encode: readNothing, decode: readNothing };
+  return { opCode: OpCode.closeSession, verb: "close", changes: true, encode: nothing, decode: nothing };
 }

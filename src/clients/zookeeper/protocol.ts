@@ -10,7 +10,8 @@ export const OpCode = {
   setAcl: 7,
   sync: 9,
   ping: 11,
-  getChildren2: 12,
+  /** `getChildren2`, which also returns the stat. */
+  getChildren: 12,
   check: 13,
   multi: 14,
   create2: 15,

@@ -152,17 +152,11 @@ export class RequestQueue {
     const kept: Entry[] = [];
     entries.forEach((entry, index) => {
       if (entry?.promise === undefined) return;
-      const { changes, path } = entry.operation;
       if (index >= this.#sent) kept.push(entry);
-      else if (changes)
-        this.#fail(entry, new ConnectionLossError(this.#label(entry), "unknown", { cause, path: this.#show(path) }));
+      else if (entry.operation.changes) this.#failWithLoss(entry, "unknown", cause);
       else if (wouldRecur && index === 0) this.#fail(entry, cause);
       else if (entry.sends < MAX_SENDS) kept.push(entry);
-      else
-        this.#fail(
-          entry,
-          new ConnectionLossError(this.#label(entry), "not-applied", { cause, path: this.#show(path) }),
-        );
+      else this.#failWithLoss(entry, "not-applied", cause);
     });
     this.#entries = kept;
     this.#head = 0;
@@ -173,12 +167,8 @@ export class RequestQueue {
   failWaiting(sinceMs: number, cause: Error): void {
     for (const entry of this.#entries.splice(this.#head + this.#sent)) {
       if (entry?.promise === undefined) continue;
-      if (entry.addedMs > sinceMs) {
-        this.#entries.push(entry);
-        continue;
-      }
-      const path = this.#show(entry.operation.path);
-      this.#fail(entry, new ConnectionLossError(this.#label(entry), "not-applied", { cause, path }));
+      if (entry.addedMs > sinceMs) this.#entries.push(entry);
+      else this.#failWithLoss(entry, "not-applied", cause);
     }
   }
 
@@ -242,6 +232,11 @@ export class RequestQueue {
     entry.promise = undefined;
     this.#callers--;
     if (this.#callers === 0) this.#options.onIdle();
+  }
+
+  #failWithLoss(entry: Entry, outcome: ConnectionLossError["outcome"], cause: Error): void {
+    const path = this.#show(entry.operation.path);
+    this.#fail(entry, new ConnectionLossError(this.#label(entry), outcome, { cause, path }));
   }
 
   #fail(entry: Entry, error: unknown): void {

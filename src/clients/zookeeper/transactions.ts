@@ -53,24 +53,10 @@ function writeHeader(writer: JuteWriter, opCode: number, done: boolean): void {
 }
 
 function writePart(writer: JuteWriter, part: TransactionPart): void {
-  switch (part.kind) {
-    case "create":
-      writeHeader(writer, createOpCode(part.mode), false);
-      writeCreate(writer, part);
-      return;
-    case "delete":
-      writeHeader(writer, OpCode.delete, false);
-      writer.string(part.path).int32(part.version);
-      return;
-    case "setData":
-      writeHeader(writer, OpCode.setData, false);
-      writer.string(part.path).buffer(part.data).int32(part.version);
-      return;
-    case "check":
-      writeHeader(writer, OpCode.check, false);
-      writer.string(part.path).int32(part.version);
-      return;
-  }
+  writeHeader(writer, part.kind === "create" ? createOpCode(part.mode) : OpCode[part.kind], false);
+  if (part.kind === "create") writeCreate(writer, part);
+  else if (part.kind === "setData") writer.string(part.path).buffer(part.data).int32(part.version);
+  else writer.string(part.path).int32(part.version);
 }
 
 /**

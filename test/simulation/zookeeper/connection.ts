@@ -122,7 +122,7 @@ export class ServerConnection {
         return this.#multi(reader, session);
       case OpCode.exists:
       case OpCode.getData:
-      case OpCode.getChildren2:
+      case OpCode.getChildren:
         return this.#read(opCode, reader.string(), reader.bool());
       case OpCode.setWatches:
       case OpCode.setWatches2:
@@ -205,11 +205,11 @@ export class ServerConnection {
     const node = this.#server.tree.find(path);
     // Only `exists` leaves a watch on a missing node.
     if (watch && (node !== undefined || opCode === OpCode.exists))
-      this.#watches[opCode === OpCode.getChildren2 ? "children" : "data"].add(path);
+      this.#watches[opCode === OpCode.getChildren ? "children" : "data"].add(path);
     if (node === undefined) throw new Refusal(NO_NODE);
     return (writer) => {
       if (opCode === OpCode.getData) writer.buffer(node.data);
-      if (opCode === OpCode.getChildren2) writePaths(writer, [...node.children]);
+      if (opCode === OpCode.getChildren) writePaths(writer, [...node.children]);
       writeStat(writer, node);
     };
   }
