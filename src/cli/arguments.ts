@@ -72,6 +72,14 @@ export class Arguments {
     return this.#options.get(long)?.flatMap(({ value }) => value ?? []) ?? [];
   }
 
+  /** Throws `UsageError`, which names the upper bound as `maxText`. */
+  integer(long: string, min: number, max: number, maxText: string = String(max)): number | undefined {
+    const text = this.text(long);
+    if (text === undefined) return undefined;
+    if (/^\d+$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+    throw this.invalid(long, `must be an integer between ${min} and ${maxText}`);
+  }
+
   /** Milliseconds. Throws `UsageError`. */
   time(long: string): number | undefined {
     const token = this.#options.get(long)?.at(-1);

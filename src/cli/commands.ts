@@ -10,8 +10,6 @@ export interface OptionSpec {
   /** Other spellings, with their dashes. These are the names that flock(1) uses. */
   readonly aliases?: readonly string[];
   readonly argument?: Argument;
-  /** May be given several times. */
-  readonly repeatable?: boolean;
   readonly help: string;
 }
 
@@ -61,7 +59,7 @@ const STORE: OptionGroup = {
   options: [
     { long: "url", argument: "URL", help: "URL of the store" },
     { long: "url-file", argument: "FILE", help: "read the URL from FILE, which hides it from ps" },
-    { long: "import", argument: "MODULE", repeatable: true, help: "load a module that registers a third-party engine" },
+    { long: "import", argument: "MODULE", help: "load a module that registers a third-party engine" },
   ],
 };
 
@@ -184,7 +182,7 @@ const RUN: CommandSpec = {
         { long: "shared", short: "s", help: "acquire a shared lock" },
         { long: "permits", argument: "N", help: "allow N concurrent holders" },
         { long: "weight", argument: "N", help: "occupy N of the --permits (default: 1)" },
-        { long: "also", argument: "NAME", repeatable: true, help: "also acquire NAME (all locks or none); repeatable" },
+        { long: "also", argument: "NAME", help: "also acquire NAME (all locks or none); repeatable" },
         { long: "close", short: "o", help: "ignored, for compatibility with flock" },
       ],
     },

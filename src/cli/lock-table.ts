@@ -7,13 +7,8 @@ import { alignedLines, type Row } from "./table.ts";
 
 /** Sorts by name, then holders before waiters, and waiters in queue order. */
 export function inOrder({ held, pending }: QueryResult): LockInfo[] {
-  const names = new Map<string, LockInfo[]>();
-  for (const info of [...held, ...pending]) {
-    const group = names.get(info.name);
-    if (group === undefined) names.set(info.name, [info]);
-    else group.push(info);
-  }
-  return [...names.entries()].sort(([left], [right]) => (left < right ? -1 : 1)).flatMap(([, infos]) => infos);
+  // The sort is stable.
+  return [...held, ...pending].sort((left, right) => (left.name < right.name ? -1 : Number(left.name > right.name)));
 }
 
 /** Tokens are strings, because they can exceed the precision of a JSON number. Times are in ISO 8601. */

@@ -150,11 +150,11 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
 async function runCommand(holding: Holding, run: Run): Promise<number | Failure> {
   const { options, store, signals, launched } = run;
   if (options.verbose) say(`acquired ${options.name}, token ${holding.token}${scopeOf(store)}`);
-  const supervisor = new Supervisor(holding, launched, options);
+  const supervisor = new Supervisor(holding.lock, launched, options);
   signals.passTo(launched, supervisor);
   const beganMs = Date.now();
-  const outcome = await supervisor.run(writeHeldNames(run.outer, holding.tokens));
-  const loss: unknown = holding.signal.reason;
+  const outcome = await supervisor.run(holding.token, writeHeldNames(run.outer, holding.tokens));
+  const loss: unknown = holding.lock.signal.reason;
   const end = loss instanceof LockLostError ? lostFailure(loss) : endOf(outcome, options);
   const exitCode = end instanceof Failure ? end.exitCode : end;
   recordRun(store, { name: options.name, token: String(holding.token), beganMs, endedMs: Date.now(), exitCode });

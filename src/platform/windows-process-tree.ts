@@ -1,5 +1,6 @@
 /** Terminates a process with its descendants. Windows has no signal for a process group. */
 import { spawnSync } from "node:child_process";
+import { kill } from "./process-tree.ts";
 import { systemProgram } from "./windows-command.ts";
 
 const TOOL_OPTIONS = { timeout: 10_000, windowsHide: true, encoding: "latin1" } as const;
@@ -11,13 +12,7 @@ export function killWindowsTree(pid: number): void {
   // Wine's taskkill has no /t.
   const query = ["process", "get", "ParentProcessId,ProcessId"];
   const listing: string | null = spawnSync(systemProgram("wbem\\wmic.exe"), query, TOOL_OPTIONS).stdout;
-  for (const member of treeIn(listing ?? "", pid)) {
-    try {
-      process.kill(member, "SIGKILL");
-    } catch {
-      // It has already exited.
-    }
-  }
+  for (const member of treeIn(listing ?? "", pid)) kill(member, "SIGKILL");
 }
 
 /**

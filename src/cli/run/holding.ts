@@ -1,17 +1,14 @@
 /** Holds a lock, a permit or a set of locks while COMMAND runs. */
-import type { AcquireOptions, HeldLock, LockManager } from "../../index.ts";
+import type { AcquireOptions, HeldLock, LockManager, LockSet } from "../../index.ts";
 import type { RunOptions } from "./options.ts";
 
 /** One or more held locks. */
 export interface Holding {
-  readonly signal: AbortSignal;
+  readonly lock: HeldLock | LockSet;
   /** The token of NAME: HOLDFAST_TOKEN. */
   readonly token: bigint;
   /** Maps each held name to its token. */
   readonly tokens: ReadonlyMap<string, bigint>;
-  isHeld(): boolean;
-  remainingMs(): number;
-  renew(): Promise<void>;
 }
 
 /** Acquires the lock, runs `work` and releases. Errors: those of `LockManager.request`, including `LockLostError`. */
@@ -29,15 +26,7 @@ export async function holdWhile<T>(
   if (also.length === 0) return await locks.request(name, { ...options, ifAvailable: false }, withOne);
   const set = await locks.acquireAll([name, ...also], options);
   try {
-    const holding: Holding = {
-      signal: set.signal,
-      token: set.tokens.get(name) ?? 0n,
-      tokens: set.tokens,
-      isHeld: () => set.isHeld(),
-      remainingMs: () => set.remainingMs(),
-      renew: () => set.renew(),
-    };
-    const result = await work(holding);
+    const result = await work({ lock: set, token: set.tokens.get(name) ?? 0n, tokens: set.tokens });
     // After a suspend the clocks may disagree, so the store must confirm the locks.
     if (!set.isHeld()) await set.renew().catch(() => {});
     set.signal.throwIfAborted();
@@ -49,12 +38,5 @@ export async function holdWhile<T>(
 }
 
 export function holdingOne(lock: HeldLock): Holding {
-  return {
-    signal: lock.signal,
-    token: lock.token,
-    tokens: new Map([[lock.name, lock.token]]),
-    isHeld: () => lock.isHeld(),
-    remainingMs: () => lock.remainingMs(),
-    renew: () => lock.renew(),
-  };
+  return { lock, token: lock.token, tokens: new Map([[lock.name, lock.token]]) };
 }

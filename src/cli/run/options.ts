@@ -57,15 +57,18 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
   const ttlMs = given.time("ttl") ?? DEFAULT_TTL_MS;
   if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) throw given.invalid("ttl", "must be between 100ms and 24h");
   const slackMs = Math.min(MAX_SLACK_MS, Math.max(MIN_SLACK_MS, ttlMs * SLACK_SHARE));
+  const isScheduled = given.has("once") || schedule !== undefined;
+  const busyCode = given.integer("busy-code", 0, 255);
+  const permits = given.integer("permits", 1, MAX_PERMITS);
   return {
     name,
     command,
     schedule,
     retryFailed: given.has("retry-failed"),
-    doneCode: readBusyCode(given, EXIT.ok),
+    doneCode: busyCode ?? EXIT.ok,
     shared: given.has("shared"),
-    permits: readPermits(given),
-    weight: readWeight(given),
+    permits,
+    weight: readWeight(given, permits),
     also: readAlso(given),
     ttlMs,
     storeWaitMs: given.time("store-wait") ?? 0,
@@ -75,7 +78,7 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
     foreground: given.has("foreground") || stdinIsTerminal,
     quiet: given.has("quiet"),
     verbose: given.has("verbose"),
-    ...(given.has("once") || schedule !== undefined ? readScheduled(given) : readWait(given)),
+    ...(isScheduled ? readScheduled(given, busyCode) : readWait(given, busyCode)),
   };
 }
 
@@ -85,21 +88,21 @@ type WaitOptions = Pick<RunOptions, "waitMs" | "busyCode" | "quietWhenBusy" | "a
  * A job that runs on another host is the normal case, so by default the others exit with 0 and print nothing. A caller that
  * retries or names its run takes 0 to mean that the work was done, and the holder may have crashed, so that caller waits.
  */
-function readScheduled(given: Arguments): WaitOptions {
-  if (["retry-failed", "run-key", "at"].some((option) => given.has(option))) return readWait(given);
+function readScheduled(given: Arguments, busyCode: number | undefined): WaitOptions {
+  if (["retry-failed", "run-key", "at"].some((option) => given.has(option))) return readWait(given, busyCode);
   const quietWhenBusy = !given.has("verbose");
   return {
     waitMs: given.time("wait") ?? 0,
-    busyCode: readBusyCode(given, EXIT.ok),
+    busyCode: busyCode ?? EXIT.ok,
     quietWhenBusy,
     atLeastMs: readHold(given, "once"),
   };
 }
 
-function readWait(given: Arguments): WaitOptions {
+function readWait(given: Arguments, busyCode: number | undefined): WaitOptions {
   return {
     waitMs: given.has("no-wait") ? 0 : given.time("wait"),
-    busyCode: readBusyCode(given, EXIT.busy),
+    busyCode: busyCode ?? EXIT.busy,
     quietWhenBusy: given.has("quiet"),
     atLeastMs: readHold(given, "at-least"),
   };
@@ -122,26 +125,10 @@ function readCommand(given: Arguments): readonly string[] | string {
   return given.rest;
 }
 
-function readPermits(given: Arguments): number | undefined {
-  const text = given.text("permits");
-  if (text === undefined) return undefined;
-  const permits = Number(text);
-  if (!/^\d+$/.test(text) || permits < 1 || permits > MAX_PERMITS) {
-    throw given.invalid("permits", `must be an integer between 1 and ${MAX_PERMITS}`);
-  }
-  return permits;
-}
-
-function readWeight(given: Arguments): number | undefined {
-  const text = given.text("weight");
-  if (text === undefined) return undefined;
-  const permits = readPermits(given);
-  if (permits === undefined) throw new UsageError("--weight requires --permits");
-  const weight = Number(text);
-  if (!/^\d+$/.test(text) || weight < 1 || weight > permits) {
-    throw given.invalid("weight", `must be an integer between 1 and --permits (${permits})`);
-  }
-  return weight;
+function readWeight(given: Arguments, permits: number | undefined): number | undefined {
+  if (permits !== undefined) return given.integer("weight", 1, permits, `--permits (${permits})`);
+  if (given.has("weight")) throw new UsageError("--weight requires --permits");
+  return undefined;
 }
 
 function readAlso(given: Arguments): readonly string[] {
@@ -151,14 +138,6 @@ function readAlso(given: Arguments): readonly string[] {
     if (problem !== undefined) throw new UsageError(`--also: ${problem}`);
   }
   return names;
-}
-
-function readBusyCode(given: Arguments, otherwise: number): number {
-  const text = given.text("busy-code");
-  if (text === undefined) return otherwise;
-  if (!/^\d{1,3}$/.test(text) || Number(text) > 255)
-    throw given.invalid("busy-code", "must be an integer between 0 and 255");
-  return Number(text);
 }
 
 function readMaxHold(given: Arguments): number | undefined {

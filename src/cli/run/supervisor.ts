@@ -1,5 +1,5 @@
 /** Supervises COMMAND: stops it before the lease expires, and leaves none of its processes running after a stop. */
-import { setImmediate } from "node:timers/promises";
+import { setImmediate, setTimeout as pause } from "node:timers/promises";
 import { systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import { signalBehind } from "../exit-signal.ts";
@@ -25,7 +25,7 @@ export type Outcome = Ended & {
 };
 
 export class Supervisor implements SignalListener {
-  readonly #lock: Holding;
+  readonly #lock: Holding["lock"];
   readonly #launched: Launched;
   readonly #watchdog: Watchdog;
   readonly #options: RunOptions;
@@ -35,7 +35,7 @@ export class Supervisor implements SignalListener {
   #endRequested = false;
   #watchdogKnowsUntilMs = 0;
 
-  constructor(lock: Holding, launched: Launched, options: RunOptions) {
+  constructor(lock: Holding["lock"], launched: Launched, options: RunOptions) {
     this.#lock = lock;
     this.#launched = launched;
     this.#watchdog = launched.watchdog;
@@ -43,8 +43,8 @@ export class Supervisor implements SignalListener {
   }
 
   /** Starts COMMAND. Resolves when it exits or, after a stop or a signal, when all of its processes have exited. */
-  async run(held: string): Promise<Outcome> {
-    const { signal, token } = this.#lock;
+  async run(token: bigint, held: string): Promise<Outcome> {
+    const { signal } = this.#lock;
     signal.throwIfAborted();
     const onLoss = (): void => void this.#stop();
     signal.addEventListener("abort", onLoss);
@@ -147,8 +147,4 @@ export class Supervisor implements SignalListener {
     if (reason instanceof LockLostError && (reason.reason === "evicted" || reason.reason === "stolen")) return dueMs;
     return Math.min(dueMs, this.#lock.remainingMs() - this.#options.slackMs);
   }
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((done) => setTimeout(done, ms));
 }

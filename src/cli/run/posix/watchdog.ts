@@ -6,6 +6,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
+import { kill } from "../../../platform/process-tree.ts";
 import { systemClock } from "../../../runtime/clock.ts";
 import { notStarted, type Watchdog } from "../launched.ts";
 
@@ -101,12 +102,7 @@ export class ShellWatchdog implements Watchdog {
   /** The watchdog and its countdown are a process group of their own. */
   #kill(): void {
     const pid = this.#child?.pid;
-    if (pid === undefined) return;
-    try {
-      process.kill(-pid, "SIGKILL");
-    } catch {
-      // It has already exited.
-    }
+    if (pid !== undefined) kill(-pid, "SIGKILL");
   }
 }
 
