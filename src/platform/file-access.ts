@@ -1,5 +1,5 @@
 /** The permissions of a lock file, for its owner or for a group. The auxiliary files get the same permissions. */
-import { accessSync, chmodSync, chownSync, constants, statSync } from "node:fs";
+import { accessSync, chmodSync, chownSync, constants, statSync, unlinkSync } from "node:fs";
 
 const OWNER_ONLY = 0o600;
 const OWNER_AND_GROUP = 0o660;
@@ -56,4 +56,11 @@ export function accessProblem(lockFile: string): string | undefined {
     }
   }
   return undefined;
+}
+
+/** Ignores a failure: another process may have deleted the file, or it may belong to another user. */
+export function tryUnlink(path: string): void {
+  try {
+    unlinkSync(path);
+  } catch {}
 }

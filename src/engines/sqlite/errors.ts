@@ -20,13 +20,8 @@ const LITTLE_SPACE_BYTES = 64 * 1024;
 export class TryAgain extends Error {}
 
 /** Reads a field without `instanceof`, which fails for errors from another realm, as in Jest. */
-function field(error: unknown, name: "code" | "errcode"): unknown {
+function field(error: unknown, name: "code" | "errcode" | "message"): unknown {
   return typeof error === "object" && error !== null ? (error as Record<string, unknown>)[name] : undefined;
-}
-
-/** The `code` of a system error, such as "ENOENT". */
-export function systemCode(error: unknown): unknown {
-  return field(error, "code");
 }
 
 /** Deno leaves the result code out of some errors. The texts are SQLite's own and never change. */
@@ -57,7 +52,7 @@ export function isBusy(error: unknown): boolean {
 }
 
 export function isDiskFull(error: unknown): boolean {
-  const code = systemCode(error);
+  const code = field(error, "code");
   return resultCode(error) === FULL || code === "ENOSPC" || code === "EDQUOT";
 }
 
@@ -112,6 +107,5 @@ export function hasLittleSpace(path: string): boolean {
 }
 
 function messageOf(error: unknown): string {
-  const message = typeof error === "object" && error !== null && "message" in error ? error.message : error;
-  return String(message);
+  return String(field(error, "message") ?? error);
 }

@@ -5,10 +5,10 @@
  * notices. Never open presence files through node:fs: closing any descriptor of a file drops all of the process's POSIX
  * locks on it.
  */
-import { existsSync, mkdirSync, readdirSync, statSync, unlinkSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, statSync } from "node:fs";
 import { basename, isAbsolute, join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
-import { shareAs } from "../../platform/file-access.ts";
+import { shareAs, tryUnlink } from "../../platform/file-access.ts";
 import { SOCKET_SUFFIX } from "../../platform/local-socket.ts";
 import { isBusy } from "./errors.ts";
 
@@ -99,11 +99,8 @@ export class PresenceFolder {
   /** Removes a file of this folder, or a socket in the temporary directory. Names come from the lock file and are not trusted. */
   remove(name: string): void {
     const isFallbackSocket = isAbsolute(name) && basename(name).startsWith("holdfast-") && name.endsWith(SOCKET_SUFFIX);
-    try {
-      unlinkSync(isFallbackSocket ? name : join(this.path, basename(name)));
-    } catch {
-      // Already deleted, or owned by another user. A later sweep retries.
-    }
+    // After a failure, a later sweep retries.
+    tryUnlink(isFallbackSocket ? name : join(this.path, basename(name)));
   }
 
   /** The names of the files that end with one of `suffixes`. */
@@ -146,10 +143,6 @@ export class OwnPresence {
   /** Unlocks and deletes the file. No row may refer to it any longer. */
   leave(): void {
     this.#database.close();
-    try {
-      unlinkSync(this.#path);
-    } catch {
-      // Already deleted.
-    }
+    tryUnlink(this.#path);
   }
 }

@@ -3,10 +3,10 @@
  * start of its wait, and only the oldest ticket's owner tries the lock. Tickets affect order, never mutual exclusion.
  * docs/design/sqlite.md describes how stalled tickets are skipped.
  */
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmdirSync, unlinkSync } from "node:fs";
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Clock } from "../../runtime/clock.ts";
-import { shareAs } from "../../platform/file-access.ts";
+import { shareAs, tryUnlink } from "../../platform/file-access.ts";
 import { randomId } from "./machine.ts";
 
 export const QUEUE_AFTER_MS = 200;
@@ -88,7 +88,8 @@ export class WriteQueue {
   /** Removes the ticket after the write lock was acquired or the attempt failed. */
   leave(hasLock: boolean): void {
     if (this.#ticket === undefined) return;
-    for (const ticket of hasLock ? [...this.#before, this.#ticket] : [this.#ticket]) remove(join(this.#folder, ticket));
+    for (const ticket of hasLock ? [...this.#before, this.#ticket] : [this.#ticket])
+      tryUnlink(join(this.#folder, ticket));
     this.#ticket = undefined;
     this.#before = [];
     this.#oldest = undefined;
@@ -107,7 +108,7 @@ export class WriteQueue {
     if (tickets === undefined) return true;
     const before = tickets.filter((ticket) => ticket < own);
     if (this.#ticket !== own) {
-      if (this.#ticket !== undefined) remove(join(this.#folder, this.#ticket));
+      if (this.#ticket !== undefined) tryUnlink(join(this.#folder, this.#ticket));
       this.#ticket = own;
       this.#queuedAtMs = now;
       this.#firstBefore = before.length;
@@ -141,7 +142,7 @@ export class WriteQueue {
     const latest = ticketTime(now + 1);
     const tickets = readdirSync(this.#folder).sort();
     // A ticket from the future was created before a reboot.
-    for (const ticket of tickets.filter((each) => each > latest)) remove(join(this.#folder, ticket));
+    for (const ticket of tickets.filter((each) => each > latest)) tryUnlink(join(this.#folder, ticket));
     return tickets;
   }
 }
@@ -149,12 +150,4 @@ export class WriteQueue {
 /** Zero-padded, so that tickets sort by time. */
 function ticketTime(ms: number): string {
   return String(Math.max(0, Math.floor(ms * 1_000))).padStart(TIME_DIGITS, "0");
-}
-
-function remove(path: string): void {
-  try {
-    unlinkSync(path);
-  } catch {
-    // Removed by another process.
-  }
 }

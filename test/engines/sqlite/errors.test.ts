@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { engineError, isBusy, isDiskFull, systemCode } from "../../../src/engines/sqlite/errors.ts";
+import { engineError, isBusy, isDiskFull } from "../../../src/engines/sqlite/errors.ts";
 import { ConfigError } from "../../../src/index.ts";
 
 /** An error that is not an instance of this realm's `Error`. */
@@ -15,7 +15,6 @@ function foreignError(fields: Readonly<Record<string, unknown>>): unknown {
 test("an error from another realm is recognized by its code", () => {
   assert.equal(isBusy(foreignError({ code: "ERR_SQLITE_ERROR", errcode: 261 })), true);
   assert.equal(isDiskFull(foreignError({ errcode: 13 })), true);
-  assert.equal(systemCode(foreignError({ code: "EPERM" })), "EPERM");
   const error = engineError(foreignError({ errcode: 26 }), "locks.db");
   assert.ok(error instanceof ConfigError);
   assert.match(error.message, /^locks.db is not a lock file/);
