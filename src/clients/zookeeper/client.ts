@@ -46,7 +46,7 @@ const EPHEMERAL_PATHS_SHARE = 1 / 2;
  * `SessionExpiredError` if the session has expired, and the code "CLOSED" after `close()`.
  */
 export class ZooKeeper {
-  readonly #session: Session;
+  readonly #session: Readonly<Session>;
   readonly #chroot: Chroot;
   readonly #ephemerals: EphemeralPaths;
 
@@ -169,24 +169,14 @@ export class ZooKeeper {
 
   /** Resolves to null if the node does not exist. A watch is set in either case. */
   exists(path: string, options: ReadOptions = {}): Promise<Stat | null> {
-    const { watch } = options;
-    return attempt(() => {
-      const server = this.#server(path);
-      const operation = operations.exists(server, watch !== undefined);
-      const type = (errorCode: number): WatchType | undefined =>
-        errorCode === 0 ? "data" : errorCode === NO_NODE ? "exists" : undefined;
-      return this.#session.submit(this.#watching(operation, server, watch, type), options);
-    });
+    const type = (errorCode: number): WatchType | undefined =>
+      errorCode === 0 ? "data" : errorCode === NO_NODE ? "exists" : undefined;
+    return this.#read(operations.exists, path, options, type);
   }
 
   /** Rejects with "NO_NODE"; no watch is set then. */
   getData(path: string, options: ReadOptions = {}): Promise<NodeData> {
-    const { watch } = options;
-    return attempt(() => {
-      const server = this.#server(path);
-      const operation = operations.getData(server, watch !== undefined);
-      return this.#session.submit(this.#watching(operation, server, watch, onSuccess("data")), options);
-    });
+    return this.#read(operations.getData, path, options, onSuccess("data"));
   }
 
   /** Rejects with "NO_NODE" or "BAD_VERSION". */
@@ -197,12 +187,7 @@ export class ZooKeeper {
 
   /** Lists the direct children, unordered. Rejects with "NO_NODE", in which case no watch is set. */
   getChildren(path: string, options: ReadOptions = {}): Promise<NodeChildren> {
-    const { watch } = options;
-    return attempt(() => {
-      const server = this.#server(path);
-      const operation = operations.getChildren(server, watch !== undefined);
-      return this.#session.submit(this.#watching(operation, server, watch, onSuccess("children")), options);
-    });
+    return this.#read(operations.getChildren, path, options, onSuccess("children"));
   }
 
   /** Waits until the current server has caught up with the leader, so that later reads are up to date. */
@@ -246,13 +231,9 @@ export class ZooKeeper {
     options: RequestOptions & { readonly recursive?: boolean | undefined } = {},
   ): Promise<void> {
     const { recursive = false } = options;
-    return attempt(() => {
-      const server = this.#server(path);
-      const mode = recursive ? AddWatchMode.persistentRecursive : AddWatchMode.persistent;
-      const operation = operations.addWatch(server, mode);
-      const type = onSuccess(recursive ? "recursive" : "persistent");
-      return this.#session.submit(this.#watching(operation, server, watcher, type), options);
-    });
+    const mode = recursive ? AddWatchMode.persistentRecursive : AddWatchMode.persistent;
+    const type = onSuccess(recursive ? "recursive" : "persistent");
+    return this.#read((server) => operations.addWatch(server, mode), path, { ...options, watch: watcher }, type);
   }
 
   /** Removes `watcher`, or all watchers, from `path`. It takes effect locally at once. */
@@ -348,21 +329,23 @@ export class ZooKeeper {
   }
 
   /** Registers the watcher while the reply is read, so that it receives any event that follows. */
-  #watching<T>(
-    operation: Operation<T>,
+  #read<T>(
+    build: (server: string, watch: boolean) => Operation<T>,
     path: string,
-    watcher: Watcher | undefined,
+    options: ReadOptions,
     type: (errorCode: number) => WatchType | undefined,
-  ): Operation<T> {
-    if (watcher === undefined) return operation;
-    const { watches } = this.#session;
-    return {
-      ...operation,
-      answered(errorCode) {
+  ): Promise<T> {
+    const { watch } = options;
+    return attempt(() => {
+      const server = this.#server(path);
+      const operation = build(server, watch !== undefined);
+      if (watch === undefined) return this.#session.submit(operation, options);
+      const answered = (errorCode: number): void => {
         const kind = type(errorCode);
-        if (kind !== undefined) watches.add(kind, path, watcher);
-      },
-    };
+        if (kind !== undefined) this.#session.watches.add(kind, server, watch);
+      };
+      return this.#session.submit({ ...operation, answered }, options);
+    });
   }
 }
 

@@ -35,21 +35,23 @@ const WAIT_CHECKS = 10;
 export class Session {
   readonly watches: Watches;
   readonly shortenedListeners: Set<() => void> = new Set();
+  state: SessionState = "connecting";
+  identity: SessionIdentity;
+  /** The shortest timeout that a server has negotiated. A new leader restores the original, so a longer one is unsafe. */
+  timeoutMs: number;
+  syncLimitMs: number;
+  /** The latest transaction reported in a reply. */
+  lastZxid: bigint = 0n;
+  /** The send time of the latest acknowledged packet. */
+  confirmedAt: Instant;
   readonly #options: SessionOptions;
   readonly #hosts: HostList;
   readonly #requests: RequestQueue;
   readonly #credentials: Credentials;
   readonly #listeners = new Set<(state: SessionState) => void>();
   readonly #over = new AbortController();
-  #state: SessionState = "connecting";
   #endedBy: ZooKeeperError | undefined;
-  #identity: SessionIdentity;
-  #timeoutMs: number;
-  #syncLimitMs: number;
   #timing: SessionTiming;
-  #lastZxid = 0n;
-  /** The send time of the latest acknowledged packet. */
-  #confirmedAt: Instant;
   #connection: Connection | undefined;
   /** Handshakes that have timed out since the last successful one. */
   #timeouts = 0;
@@ -65,17 +67,13 @@ export class Session {
     this.#options = options;
     this.#hosts = new HostList(options.hosts, options.clock);
     this.#credentials = new Credentials(options.auth);
-    this.#confirmedAt = instant(options.clock);
+    this.confirmedAt = instant(options.clock);
     this.#requests = new RequestQueue({ ...options, onIdle: () => this.#updateAlive() });
     this.watches = new Watches(options.showPath);
-    this.#identity = options.identity ?? { id: 0n, password: NO_PASSWORD };
-    this.#timeoutMs = options.sessionTimeoutMs;
-    this.#syncLimitMs = options.syncLimitMs;
+    this.identity = options.identity ?? { id: 0n, password: NO_PASSWORD };
+    this.timeoutMs = options.sessionTimeoutMs;
+    this.syncLimitMs = options.syncLimitMs;
     this.#timing = this.#newTiming();
-  }
-
-  get state(): SessionState {
-    return this.#state;
   }
 
   get server(): string | undefined {
@@ -87,28 +85,6 @@ export class Session {
     return this.#connection?.host;
   }
 
-  get syncLimitMs(): number {
-    return this.#syncLimitMs;
-  }
-
-  get identity(): SessionIdentity {
-    return this.#identity;
-  }
-
-  /** The shortest timeout that a server has negotiated. A new leader restores the original, so a longer one is unsafe. */
-  get timeoutMs(): number {
-    return this.#timeoutMs;
-  }
-
-  get confirmedAt(): Instant {
-    return this.#confirmedAt;
-  }
-
-  /** The latest transaction reported in a reply. */
-  get lastZxid(): bigint {
-    return this.#lastZxid;
-  }
-
   get hasCredentials(): boolean {
     return this.#credentials.size > 0 || this.#options.sasl !== undefined;
   }
@@ -118,7 +94,7 @@ export class Session {
    * because the monotonic clock stops during a suspend.
    */
   remainingMs(): number {
-    const { monoMs, wallMs } = this.#confirmedAt;
+    const { monoMs, wallMs } = this.confirmedAt;
     const { clock } = this.#options;
     return this.#timing.validMs - Math.max(clock.monotonicMs() - monoMs, clock.wallMs() - wallMs);
   }
@@ -172,13 +148,13 @@ export class Session {
   /** Sets the watches on `path` again, after the server was asked to remove some of them. */
   resetWatches(path: string): void {
     if (this.#connection?.attached !== true) return;
-    for (const bytes of this.watches.resetPackets(this.#lastZxid, path)) this.#connection.send(bytes);
+    for (const bytes of this.watches.resetPackets(this.lastZxid, path)) this.#connection.send(bytes);
     this.watches.deliverMissed(path);
   }
 
   /** See `ClientOptions.syncLimitMs`. */
   setSyncLimit(syncLimitMs: number): void {
-    this.#syncLimitMs = syncLimitMs;
+    this.syncLimitMs = syncLimitMs;
     this.#updateTiming();
   }
 
@@ -190,7 +166,7 @@ export class Session {
   }
 
   #newTiming(): SessionTiming {
-    return sessionTiming(this.#timeoutMs, this.#syncLimitMs, this.#options.hosts.length);
+    return sessionTiming(this.timeoutMs, this.syncLimitMs, this.#options.hosts.length);
   }
 
   /** Whether an idle session keeps the process alive. A pending request always does. */
@@ -251,7 +227,7 @@ export class Session {
   /** Infinite if there is no session yet, or its deadline has passed. */
   #timeToReconnectMs(): number {
     const remainingMs = this.remainingMs();
-    return this.#state === "suspended" && remainingMs > 0 ? remainingMs : Infinity;
+    return this.state === "suspended" && remainingMs > 0 ? remainingMs : Infinity;
   }
 
   /** Doubles after each round of timeouts, for slow servers, but leaves time to try every server before the deadline. */
@@ -263,7 +239,7 @@ export class Session {
   }
 
   #connect(host: Host): Promise<ConnectionEnd> {
-    return this.#open(host, this.#lastZxid, (response, sentAt) => this.#attach(response, sentAt));
+    return this.#open(host, this.lastZxid, (response, sentAt) => this.#attach(response, sentAt));
   }
 
   /**
@@ -271,7 +247,7 @@ export class Session {
    * because it has seen fewer transactions, but it reports the expiry to a client that claims to have seen none.
    */
   async #probe(host: Host): Promise<boolean> {
-    if (this.#lastZxid === 0n || this.#endedBy !== undefined) return false;
+    if (this.lastZxid === 0n || this.#endedBy !== undefined) return false;
     let isKnown = false;
     await this.#open(host, 0n, (response) => {
       isKnown = this.#isOurs(response);
@@ -284,7 +260,7 @@ export class Session {
   /** Resolves when the connection has ended. */
   #open(host: Host, lastZxid: bigint, onAttach: ConnectionOptions["onAttach"]): Promise<ConnectionEnd> {
     const { clock } = this.#options;
-    const { id: sessionId, password } = this.#identity;
+    const { id: sessionId, password } = this.identity;
     const { promise, resolve } = Promise.withResolvers<ConnectionEnd>();
     const startMs = clock.monotonicMs();
     let stage: "handshake" | "attached" | "used" = "handshake";
@@ -295,7 +271,7 @@ export class Session {
         host,
         requests: this.#requests,
         connectTimeoutMs: this.#handshakeTimeoutMs(),
-        connectRequest: { lastZxid, timeoutMs: this.#timeoutMs, sessionId, password },
+        connectRequest: { lastZxid, timeoutMs: this.timeoutMs, sessionId, password },
         onResponse: (response, sentAt) => this.#renegotiate(response, sentAt),
         onAttach: (response, sentAt) => {
           stage = "attached";
@@ -305,7 +281,7 @@ export class Session {
         },
         onAnswer: (sentAt, zxid) => {
           stage = "used";
-          if (zxid > 0n) this.#lastZxid = zxid;
+          if (zxid > 0n) this.lastZxid = zxid;
           this.#confirm(sentAt);
         },
         onEvent: (event) => this.watches.deliver(event),
@@ -317,7 +293,7 @@ export class Session {
           this.#connection = undefined;
           if (failure === "timed-out") this.#timeouts++;
           const isRejected = isAuthFailure(cause);
-          if (isRejected && (this.#state !== "suspended" || stage !== "handshake")) this.#end("closed", cause);
+          if (isRejected && (this.state !== "suspended" || stage !== "handshake")) this.#end("closed", cause);
           this.#connectionLost(cause);
           resolve(failure ?? (isRejected ? "rejected" : stage === "used" ? "used" : "failed"));
         },
@@ -332,33 +308,33 @@ export class Session {
 
   /** Each handshake sets the timeout again, within the limits of that server. */
   #renegotiate(response: ConnectResponse, sentAt: Instant): void {
-    if (this.#state !== "suspended" || !this.#isOurs(response) || response.timeoutMs >= this.#timeoutMs) return;
-    this.#timeoutMs = response.timeoutMs;
+    if (this.state !== "suspended" || !this.#isOurs(response) || response.timeoutMs >= this.timeoutMs) return;
+    this.timeoutMs = response.timeoutMs;
     this.#confirm(sentAt);
     this.#updateTiming();
   }
 
   #attach(response: ConnectResponse, sentAt: Instant): { first: Buffer[]; timing: SessionTiming } | undefined {
-    if (this.#identity.id !== 0n && !this.#isOurs(response)) {
+    if (this.identity.id !== 0n && !this.#isOurs(response)) {
       this.#end("expired", new SessionExpiredError());
       return undefined;
     }
     if (response.timeoutMs <= 0) return undefined;
-    this.#identity = { id: response.sessionId, password: response.password };
-    if (this.#state === "connecting") {
-      this.#timeoutMs = response.timeoutMs;
+    this.identity = { id: response.sessionId, password: response.password };
+    if (this.state === "connecting") {
+      this.timeoutMs = response.timeoutMs;
       this.#timing = this.#newTiming();
     }
     this.#confirm(sentAt);
-    const first = [...this.#credentials.packets(), ...this.watches.resetPackets(this.#lastZxid)];
-    const before = this.#state;
+    const first = [...this.#credentials.packets(), ...this.watches.resetPackets(this.lastZxid)];
+    const before = this.state;
     this.#setState("connected");
     if (before === "suspended") this.watches.deliverMissed();
     return { first, timing: this.#timing };
   }
 
   #isOurs({ timeoutMs, sessionId }: ConnectResponse): boolean {
-    return timeoutMs > 0 && sessionId === this.#identity.id;
+    return timeoutMs > 0 && sessionId === this.identity.id;
   }
 
   #connectionLost(cause: Error): void {
@@ -366,12 +342,12 @@ export class Session {
     this.#requests.connectionLost(cause);
     if (this.#endedBy !== undefined) return;
     if (this.#closing !== undefined) this.#end("closed", closedError());
-    else if (this.#state === "connected") this.#setState("suspended");
+    else if (this.state === "connected") this.#setState("suspended");
     this.#limitWaiting();
   }
 
   #confirm(sentAt: Instant): void {
-    if (sentAt.monoMs > this.#confirmedAt.monoMs) this.#confirmedAt = sentAt;
+    if (sentAt.monoMs > this.confirmedAt.monoMs) this.confirmedAt = sentAt;
   }
 
   /** While disconnected, a request waits for up to one lease and then fails. */
@@ -401,8 +377,8 @@ export class Session {
   }
 
   #setState(state: SessionState): void {
-    if (this.#state === state || this.#state === "expired" || this.#state === "closed") return;
-    this.#state = state;
+    if (this.state === state || this.state === "expired" || this.state === "closed") return;
+    this.state = state;
     for (const listener of this.#listeners) listener(state);
   }
 

@@ -61,7 +61,6 @@ const CONSUMED_BY: Readonly<Record<number, readonly WatchType[]>> = {
   [EventType.childrenChanged]: ["children"],
 };
 
-const ONE_SHOT = ["data", "exists", "children"] as const;
 const PERSISTENT = ["persistent", "recursive"] as const;
 /** Well below the server's packet limit. The Java client uses the same size. */
 const BATCH_BYTES = 128 * 1024;
@@ -161,7 +160,7 @@ export class Watches {
   resetPackets(lastZxid: bigint, path?: string): Buffer[] {
     const packets: Buffer[] = [];
     let batch = new Batch();
-    for (const type of [...ONE_SHOT, ...PERSISTENT]) {
+    for (const type of WATCH_TYPES) {
       for (const candidate of path === undefined ? this.#byType[type].keys() : [path]) {
         if (!this.#byType[type].has(candidate)) continue;
         batch.add(type, candidate);
