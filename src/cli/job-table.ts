@@ -1,7 +1,7 @@
 /** The health of scheduled jobs as JSON, as a table and as sentences. */
+import { isoTime } from "../core/jobs/time-zone.ts";
 import type { JobSummary } from "../index.ts";
 import { describeMs } from "./duration.ts";
-import { isoTime } from "./lock-table.ts";
 import type { OutputStyle } from "./output.ts";
 import { jsonTime } from "./schedule.ts";
 import { printable } from "./shell-words.ts";

@@ -1,10 +1,10 @@
 /** The outcomes of local runs, one JSON line each, in the state directory. A store keeps nothing about a released lock. */
 import { appendFileSync, readFileSync, renameSync, statSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { isoTime } from "../core/jobs/time-zone.ts";
 import { stateDirectory } from "../platform/state-directory.ts";
 import { parseJson } from "../runtime/json.ts";
 import { describeMs } from "./duration.ts";
-import { isoTime } from "./lock-table.ts";
 import { createDirectories, type Store } from "./store.ts";
 
 /** The size at which the file is rotated. One old file is kept. */

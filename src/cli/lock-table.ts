@@ -79,8 +79,3 @@ function modeOf({ mode, limit, weight = 1 }: LockInfo): string {
 export function holderOf({ label }: LockInfo): string {
   return printable(label);
 }
-
-/** Uses whole seconds, because the times are not more accurate than that. */
-export function isoTime(ms: number): string {
-  return new Date(ms).toISOString().replace(/\.\d+Z$/, "Z");
-}

@@ -5,12 +5,11 @@
  */
 import { closeSync, constants, fstatSync, openSync, writeSync } from "node:fs";
 import { Writable } from "node:stream";
-import { isatty } from "node:tty";
 import { systemClock } from "../runtime/clock.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 
-const STDERR = 2;
+export const STDERR = 2;
 /** How long the final message may block on a full pipe. No lock needs renewal by then. */
 const LAST_LINE_MS = 1_000;
 const RETRY_MS = 20;
@@ -67,8 +66,4 @@ export async function sayLast(line: string): Promise<void> {
   while (!write(line) && systemClock.monotonicMs() < until) await new Promise((done) => setTimeout(done, RETRY_MS));
   if (channel !== undefined && channel !== STDERR) closeSync(channel);
   channel = undefined;
-}
-
-export function stderrIsTerminal(): boolean {
-  return isatty(STDERR);
 }

@@ -2,10 +2,9 @@
 import type { CronSchedule, JobSchedule, JobStatus } from "../core/jobs/job.ts";
 import type { JobPeriod } from "../core/jobs/period.ts";
 import { checkSchedule, type Occurrence, occurrenceAt, type Schedule } from "../core/jobs/schedule.ts";
-import { DAY_MS, firstInstant, localClock } from "../core/jobs/time-zone.ts";
+import { DAY_MS, firstInstant, isoTime, localClock } from "../core/jobs/time-zone.ts";
 import { describeJob, type LockManager } from "../index.ts";
 import { type Arguments, UsageError } from "./arguments.ts";
-import { isoTime } from "./lock-table.ts";
 import { redactArgument } from "./secrets.ts";
 
 export type GivenSchedule = JobSchedule | CronSchedule;

@@ -16,8 +16,8 @@ interface ManualTimer {
 }
 
 const START_OF_2025_MS = 1_735_689_600_000;
-/** More timers than this at one instant are a program that re-arms a timer of 0 ms for ever. */
-const MOST_TIMERS_AT_ONCE = 100_000;
+/** More timers than this at one instant are a program that re-arms a timer of 0 ms forever. */
+const MAX_TIMERS_AT_ONCE = 100_000;
 
 /**
  * A deterministic clock that advances only when the test says so. Pass it to the memory engine.
@@ -69,9 +69,9 @@ export class ManualClock implements Clock {
     await this.settle();
     for (let next = this.#earliest(endMs); next !== undefined; next = this.#earliest(endMs)) {
       fired = next.dueMs > this.#monotonicMs ? 0 : fired + 1;
-      if (fired > MOST_TIMERS_AT_ONCE)
+      if (fired > MAX_TIMERS_AT_ONCE)
         throw new Error(
-          `${MOST_TIMERS_AT_ONCE} timers fired in one instant. Check for a 0 ms timer that restarts itself.`,
+          `${MAX_TIMERS_AT_ONCE} timers fired in one instant. Check for a 0 ms timer that restarts itself.`,
         );
       this.#move(Math.max(next.dueMs - this.#monotonicMs, 0));
       this.#timers.delete(next);

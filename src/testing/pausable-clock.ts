@@ -4,19 +4,17 @@ import { systemClock, type Clock, type Timer } from "../runtime/clock.ts";
 /** The system clock, with timers that can be paused to simulate a stopped process. */
 export class PausableClock implements Clock {
   readonly #late: { readonly run: () => void; cancelled: boolean }[] = [];
-  #resumed: Promise<void> | undefined;
-  #resume: (() => void) | undefined;
+  #resumed: PromiseWithResolvers<void> | undefined;
 
   /** Stops timers from firing. Time continues to pass. */
   pause(): void {
-    this.#resumed ??= new Promise((resolve) => (this.#resume = resolve));
+    this.#resumed ??= Promise.withResolvers();
   }
 
   /** Fires the timers that became due during the pause, in order. */
   resume(): void {
-    this.#resume?.();
+    this.#resumed?.resolve();
     this.#resumed = undefined;
-    this.#resume = undefined;
     for (const timer of this.#late.splice(0)) if (!timer.cancelled) timer.run();
   }
 
@@ -26,7 +24,7 @@ export class PausableClock implements Clock {
 
   /** Resolves when the clock is not paused. */
   async running(): Promise<void> {
-    await this.#resumed;
+    await this.#resumed?.promise;
   }
 
   monotonicMs(): number {

@@ -1,9 +1,11 @@
 /** The messages of `holdfast run` about a busy lock. */
+import { isatty } from "node:tty";
+import { isoTime } from "../../core/jobs/time-zone.ts";
 import { LockTimeoutError } from "../../runtime/errors.ts";
 import type { LockManager } from "../../index.ts";
 import { Failure, QuietExit } from "../exit-codes.ts";
-import { holderOf, isoTime } from "../lock-table.ts";
-import { say, stderrIsTerminal } from "../report.ts";
+import { holderOf } from "../lock-table.ts";
+import { say, STDERR } from "../report.ts";
 import type { RunOptions } from "./options.ts";
 import { printable } from "../shell-words.ts";
 import { scopeOf, type Store } from "../store.ts";
@@ -15,7 +17,7 @@ const LISTED = 100;
 
 /** Reports the holder after a second. Returns a function that cancels the report. */
 export function explainWait(locks: LockManager, options: RunOptions, store: Store): () => void {
-  if (options.quiet || !(options.verbose || stderrIsTerminal())) return () => {};
+  if (options.quiet || !(options.verbose || isatty(STDERR))) return () => {};
   let over = false;
   const timer = setTimeout(() => {
     void describeHolder(locks, options.name).then((holder) => {

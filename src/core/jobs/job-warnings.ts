@@ -5,7 +5,7 @@ import { isBackfill } from "./job-history.ts";
 import type { JobState } from "./job-records.ts";
 import { windowAt } from "./period.ts";
 import { describeSchedule, type Occurrence, occurrenceAt } from "./schedule.ts";
-import { canonicalZone, HOUR_MS, hostOffsetsMs, isAmbiguousZone } from "./time-zone.ts";
+import { canonicalZone, HOUR_MS, hostOffsetsMs, isAmbiguousZone, isoTime } from "./time-zone.ts";
 
 /** The messages apply to the library and the CLI. */
 const USE_CRON = "Pass the scheduler's expression as cron (--cron)";
@@ -19,10 +19,6 @@ export const JOB_WARNINGS = {
 
 function warning(kind: keyof typeof JOB_WARNINGS, name: string, text: string): JobWarning {
   return { code: JOB_WARNINGS[kind], message: printable(`job ${JSON.stringify(name)}: ${text}`) };
-}
-
-function isoTime(ms: number): string {
-  return `${new Date(ms).toISOString().slice(0, 19)}Z`;
 }
 
 export function skipped(name: string, { period, by, sinceMs }: JobRunning): JobWarning {

@@ -74,3 +74,8 @@ export function shown(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.slice(0, 40));
   return typeof value === "number" ? String(value) : typeof value;
 }
+
+/** Uses whole seconds, because the times are not more accurate than that. */
+export function isoTime(ms: number): string {
+  return new Date(ms).toISOString().replace(/\.\d+Z$/, "Z");
+}

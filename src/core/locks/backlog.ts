@@ -1,5 +1,6 @@
 /** Bounds the pending requests and reads of a lock manager, so that a backlog is refused before it exhausts the heap. */
 import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { ResolvedRequest } from "./options.ts";
 
 /** The measured heap usage of each kind of call, plus about a third for the application. */
 const REQUEST_BYTES = 6_000;
@@ -18,13 +19,7 @@ const MAX_YOUNG_BYTES = 200 * 2 ** 20;
 let budgetBytes: number | undefined;
 
 /** A nested request is recognized by its published value. */
-export function requestBytes({
-  waitMs,
-  value,
-}: {
-  readonly waitMs: number;
-  readonly value?: string | undefined;
-}): number {
+export function requestBytes({ waitMs, value }: ResolvedRequest): number {
   return REQUEST_BYTES + (waitMs === Infinity ? 0 : TIMEOUT_BYTES) + (value === undefined ? 0 : NESTED_BYTES);
 }
 

@@ -14,7 +14,7 @@ import { internals } from "./internals.ts";
 import { acquireSet, inByteOrder, type LockSet } from "./lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "./named-lock.ts";
-import { checkFilter, type LockInfo, type QueryFilter, type QueryResult } from "./query.ts";
+import { checkFilter, type QueryFilter, type QueryResult } from "./query.ts";
 import { readWriteLock, type ReadWriteLock } from "./read-write-lock.ts";
 import { Requests } from "./requests.ts";
 import { type Semaphore, semaphore, type SemaphoreOptions } from "./semaphore.ts";
@@ -191,8 +191,6 @@ export interface EvictOptions {
    */
   graceMs?: number | undefined;
 }
-
-export type { LockInfo };
 
 /** The largest integer that databases keep. */
 const MAX_TOKEN = 2n ** 63n - 1n;

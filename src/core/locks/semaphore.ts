@@ -19,15 +19,6 @@ export interface Semaphore extends NamedLock<WeightOptions> {
 
 const MAX_PERMITS = 1_000_000;
 
-class QueueSemaphore extends RecipeLock implements Semaphore {
-  readonly permits: number;
-
-  constructor(requests: Requests, name: string, permits: number, weight: number, defaults: RecipeOptions) {
-    super(requests, name, { mode: "shared", limit: permits, weight }, defaults);
-    this.permits = permits;
-  }
-}
-
 /** Errors: `ConfigError` for invalid `permits` or `weight`, `NotSupportedError` without `traits.limits` or `traits.weights`. */
 export function semaphore(requests: Requests, name: string, options: SemaphoreOptions): Semaphore {
   const { permits, weight = 1, ...defaults } = options ?? {};
@@ -38,5 +29,7 @@ export function semaphore(requests: Requests, name: string, options: SemaphoreOp
   if (!traits.limits) {
     throw new NotSupportedError(`the ${traits.engine} engine, as configured, does not support semaphores`);
   }
-  return new QueueSemaphore(requests, name, permits, weight, defaults);
+  return Object.assign(new RecipeLock(requests, name, { mode: "shared", limit: permits, weight }, defaults), {
+    permits,
+  });
 }

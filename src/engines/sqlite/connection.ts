@@ -159,11 +159,6 @@ export class Connection {
     return this.#isRegistered;
   }
 
-  /** Calls `run` once the current transaction is committed. */
-  afterCommit(run: () => void): void {
-    this.#transactions.afterCommit(run);
-  }
-
   #register(now: Instant): void {
     if (this.#presence === undefined) throw new Error("this connection has no presence file");
     this.peers.register(this.#presence, this.#socket, this.#guarded, this.#holdersLiveOn);
@@ -203,7 +198,7 @@ export class Connection {
 
   /** After the commit, tells a request's connection that it was granted or, without a token, that it must check. */
   wake(peer: number, requestId: string, token?: bigint): void {
-    this.afterCommit(() => {
+    this.#transactions.afterCommit(() => {
       if (peer === this.peers.self) {
         if (token === undefined) this.#events.check(requestId);
         else this.#wasGranted(requestId, token);
