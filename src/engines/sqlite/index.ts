@@ -1,49 +1,10 @@
 /** The embedded engine: locks in one SQLite file, for all processes of one machine. */
-import {
-  booleanOption,
-  checkUnknownParameters,
-  factoryOption,
-  readOptions,
-  stringOption,
-} from "../../config/option-table.ts";
 import type { Engine } from "../../core/contract/engine.ts";
 import { LeaseEngine } from "../../core/lease/lease-engine.ts";
-import { describeGroup } from "../../platform/process-group.ts";
-import { systemClock, type Clock } from "../../runtime/clock.ts";
-import { ConfigError } from "../../runtime/errors.ts";
+import { readSettings, type SqliteOptions, type SqliteUrlOptions } from "./options.ts";
 import { SqliteStore } from "./store.ts";
-import { parseSqliteUrl } from "./url.ts";
 
-export interface SqliteOptions {
-  /** The lock file, on a local disk. It is created if necessary; its directory must exist. */
-  path: string;
-  /**
-   * The id of a process or process group that works under this connection's locks. If the current process crashes, its
-   * locks stay held until that group exits. Default: none.
-   */
-  guardedPid?: number | undefined;
-  /**
-   * Set this if the process exits right after `close()`. It skips the checkpoint of the write-ahead log, so a power failure
-   * before the next checkpoint can lose the latest changes. Default: false.
-   */
-  endsWithProcess?: boolean | undefined;
-  /** Default: the system clock. */
-  clock?: Clock | undefined;
-}
-
-export interface SqliteUrlOptions extends Omit<SqliteOptions, "path"> {
-  /** A `sqlite:` URL; see `fromUrl`. */
-  url: string | URL;
-}
-
-const { expected, accepts } = stringOption("the path of the lock file, without NUL characters", /^[^\0]+$/);
-const OPTIONS = {
-  url: factoryOption<string | URL>(),
-  path: { expected, accepts },
-  guardedPid: factoryOption<number>(),
-  endsWithProcess: booleanOption,
-  clock: factoryOption<Clock>(),
-};
+export type { SqliteOptions, SqliteUrlOptions };
 
 /**
  * Creates the SQLite engine. Throws `ConfigError` for an invalid option; `connect` opens the file.
@@ -55,20 +16,8 @@ const OPTIONS = {
  * await locks.close();
  */
 export function sqlite(options: SqliteOptions | SqliteUrlOptions): Engine {
-  const { url, ...given } = readOptions(OPTIONS, options);
-  if (url !== undefined && given.path !== undefined) throw new ConfigError("pass either path or url, not both");
-  const { parameters, ...location } =
-    url === undefined ? { parameters: new Map<string, string>() } : parseSqliteUrl(url);
-  const {
-    path,
-    guardedPid,
-    endsWithProcess,
-    clock = systemClock,
-  } = readOptions(OPTIONS, { ...given, ...location }, parameters);
-  checkUnknownParameters(parameters, [OPTIONS]);
-  if (path === undefined) throw new ConfigError("sqlite() requires the path of the lock file, or a url");
-  const guarded = guardedPid === undefined ? undefined : describeGroup(guardedPid);
-  return new LeaseEngine(new SqliteStore({ path, clock, guarded, endsWithProcess }), clock);
+  const settings = readSettings(options);
+  return new LeaseEngine(new SqliteStore(settings), settings.clock);
 }
 
 /**

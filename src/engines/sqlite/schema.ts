@@ -1,4 +1,4 @@
-/** The format version of a lock file, and the migrations from earlier formats. */
+/** The tables and the format version of a lock file. */
 import { readFileSync } from "node:fs";
 import type { DatabaseSync } from "node:sqlite";
 import { ConfigError } from "../../runtime/errors.ts";
@@ -9,13 +9,8 @@ export const EMPTY = 0;
 /** "Hold", as in schema.sql. */
 const APPLICATION_ID = 0x486f6c64;
 
-const SCHEMA = readFileSync(new URL("./schema.sql", import.meta.url), "utf8");
+export const SCHEMA: string = readFileSync(new URL("./schema.sql", import.meta.url), "utf8");
 export const INDEXES: string = readFileSync(new URL("./indexes.sql", import.meta.url), "utf8");
-/** In order, starting from format 1. */
-const MIGRATIONS = [
-  readFileSync(new URL("./migrations/2-rename-tables.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./migrations/3-holders-live-on.sql", import.meta.url), "utf8"),
-];
 
 /** Throws `ConfigError` for a newer format or another application's database. */
 export function readFormat(database: DatabaseSync, path: string): number {
@@ -33,12 +28,6 @@ export function unsupportedFormat(path: string, version: unknown): ConfigError {
   return new ConfigError(
     `the lock file ${path} has format version ${String(version)}, but this release supports versions 1 to ${FORMAT}. Upgrade Holdfast.`,
   );
-}
-
-/** Creates or migrates the tables. The caller's write transaction makes this atomic and serializes concurrent clients. */
-export function migrate(database: DatabaseSync, path: string): void {
-  const format = readFormat(database, path);
-  for (const sql of format === EMPTY ? [SCHEMA, INDEXES] : MIGRATIONS.slice(format - 1)) database.exec(sql);
 }
 
 /** The first column of the first row. */
