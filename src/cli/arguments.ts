@@ -121,7 +121,7 @@ export class Arguments {
     if (spec.argument === undefined) {
       // No suggestion: dropping "=false" would reverse the meaning.
       if (inlineValue) throw new UsageError(`${rawName} does not take a value`);
-    } else if (!value || (value.startsWith("-") && !inlineValue)) {
+    } else if (!value || (value.startsWith("-") && !inlineValue && !isNegativeNumber(spec, value))) {
       throw new UsageError(`${rawName} requires ${spec.argument}`);
     }
     this.#options.set(spec.long, [...(this.#options.get(spec.long) ?? []), token]);
@@ -145,6 +145,11 @@ export class Arguments {
     const at = inlineValue ? index : index + 1;
     return [this.command.name, ...this.#words.with(at, `${this.#words[at]?.slice(0, -value.length)}${fixed}`)];
   }
+}
+
+/** It is not another option, so the option's own check reports it with the valid range. */
+function isNegativeNumber({ argument }: OptionSpec, value: string): boolean {
+  return (argument === "N" || argument === "TIME") && /^-\.?\d/.test(value);
 }
 
 function spellings({ long, short, aliases = [] }: OptionSpec): string[] {

@@ -127,7 +127,7 @@ function readCommand(given: Arguments): readonly string[] | string {
 
 function readWeight(given: Arguments, permits: number | undefined): number | undefined {
   if (permits !== undefined) return given.integer("weight", 1, permits, `--permits (${permits})`);
-  if (given.has("weight")) throw new UsageError("--weight requires --permits");
+  if (given.has("weight")) throw new UsageError("--weight requires --permits, and must be between 1 and that number");
   return undefined;
 }
 
