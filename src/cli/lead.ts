@@ -1,7 +1,12 @@
 /** `holdfast lead`: runs the command whenever this process is the leader. */
 import { Backoff } from "../runtime/backoff.ts";
 import { systemClock } from "../runtime/clock.ts";
-import { isRetryable, type TemporaryCondition, temporaryConditionOf } from "../runtime/temporary-condition.ts";
+import {
+  hasWarnedOf,
+  isRetryable,
+  type TemporaryCondition,
+  temporaryConditionOf,
+} from "../runtime/temporary-condition.ts";
 import type { Arguments } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { say } from "./report.ts";
@@ -33,7 +38,7 @@ export async function lead(given: Arguments): Promise<number> {
       if (systemClock.monotonicMs() - startedMs > MAX_RETRY_MS) [backoff, reported] = [newBackoff(), undefined];
       const condition = temporaryConditionOf(error);
       const cause = lost ? undefined : (condition ?? "unavailable");
-      const isNew = lost || cause !== reported;
+      const isNew = lost || (cause !== reported && !hasWarnedOf(condition, systemClock.monotonicMs()));
       reported = cause;
       // A temporary condition may also be a mistake in the URL, so -q does not hide its first report.
       if (verbose || (isNew && (!quiet || condition !== undefined)))

@@ -46,6 +46,9 @@ const EPISODE_GAP_MS = 30_000;
 /** When each engine last reported a temporary condition. Monotonic. */
 const episodes = new WeakMap<object, number>();
 
+/** The latest retry of any engine. It or an earlier one of its episode has caused a warning. */
+let latest: { readonly condition: TemporaryCondition; readonly atMs: number } | undefined;
+
 /** Called before a retry. Warns once per episode of `engine` if `error` is a temporary condition. */
 export function warnOfRetry(engine: { readonly clock: Clock }, error: unknown): void {
   const condition = temporaryConditionOf(error);
@@ -53,11 +56,17 @@ export function warnOfRetry(engine: { readonly clock: Clock }, error: unknown): 
   const nowMs = engine.clock.monotonicMs();
   const isNew = nowMs - (episodes.get(engine) ?? -Infinity) > EPISODE_GAP_MS;
   episodes.set(engine, nowMs);
+  latest = { condition, atMs: nowMs };
   if (!isNew) return;
   warn("HOLDFAST_RETRYING", `retrying while the store ${STATES[condition]}: ${(error as Error).message}`);
 }
 
 /** Called when an operation that had failed succeeds, so that the next condition warns again. */
 export function endEpisode(engine: object): void {
-  episodes.delete(engine);
+  if (episodes.delete(engine)) latest = undefined;
+}
+
+/** Whether a warning has reported the current episode of `condition`. For a process with one engine at a time. */
+export function hasWarnedOf(condition: TemporaryCondition | undefined, nowMs: number): boolean {
+  return latest !== undefined && latest.condition === condition && nowMs - latest.atMs <= EPISODE_GAP_MS;
 }

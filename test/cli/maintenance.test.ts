@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { currentLogin, followLogins } from "../../src/config/rotated-login.ts";
 import { connect } from "../../src/index.ts";
 import { startStore } from "../support/stores.ts";
-import { folder, holdfast } from "./command-line.ts";
+import { folder, holdfast, until } from "./command-line.ts";
 
 const PASSWORD = "rotated&p@ss";
 
@@ -70,6 +70,21 @@ test("lead and --store-wait outlast a stale password, and a plain run fails at o
   for (const each of waiting) await each.shows(/password/, "stderr");
   writeFileSync(file, rotatedUrl);
   for (const each of waiting) assert.equal((await each.finished).code, 7);
+});
+
+test("a leader reports a rejected login once, although its renewals and its next campaign both meet it", async (t) => {
+  const { url, servers, rotate } = await storeWithFile(t, "postgres");
+  const leading = holdfast(["lead", "a", "--ttl", "2s", "--url", url, "-c", "echo started; exec sleep 600"]);
+  await leading.shows(/started/);
+  await rotate();
+  await leading.shows(/leadership lost/, "stderr");
+  const rejections = () => servers[0].output().split("password authentication failed").length;
+  const before = rejections();
+  await until(() => rejections() >= before + 3, "further campaigns");
+  leading.child.kill("SIGTERM");
+  const { stderr } = await leading.finished;
+  const reports = stderr.split("\n").filter((line) => /refused the login/.test(line) && !/leadership lost/.test(line));
+  assert.equal(reports.length, 1, stderr);
 });
 
 test("lead and --store-wait outlast a read-only server", async (t) => {
