@@ -23,25 +23,17 @@ const FUSE_TYPE = 0x65735546;
 /** FUSE file systems that store their data locally and pass locks to the local kernel. */
 const LOCAL_FUSE = new Set(["fuse.fuse-overlayfs", "fuseblk"]);
 
-/** Describes a directory's file system. Tests inject it, because they cannot mount every type. */
-export interface FileSystemFacts {
-  /** `f_type` of statfs. */
-  type(directory: string): number;
-  /** The contents of /proc/self/mountinfo, or empty if it does not exist. */
-  mounts(): string;
+/** `f_type` of statfs. */
+function typeOf(directory: string): number {
+  return process.platform === "linux" ? statfsSync(directory).type >>> 0 : 0;
 }
-
-const SYSTEM: FileSystemFacts = {
-  type: (directory) => (process.platform === "linux" ? statfsSync(directory).type >>> 0 : 0),
-  mounts: () => readFileSync("/proc/self/mountinfo", "utf8"),
-};
 
 /** tmpfs and ramfs. */
 const IN_MEMORY = new Set([0x01021994, 0x858458f6]);
 
 /** Where `directory` is stored, beyond what `refuseNetworkFileSystem` rules out. Only Linux has fixed statfs type numbers. */
 export function storageOf(directory: string): "disk" | "memory" | "network" | "unknown" {
-  if (process.platform === "linux") return IN_MEMORY.has(SYSTEM.type(directory)) ? "memory" : "disk";
+  if (process.platform === "linux") return IN_MEMORY.has(typeOf(directory)) ? "memory" : "disk";
   if (process.platform !== "win32") return "unknown";
   try {
     // The native call resolves a mapped drive to its UNC path.
@@ -56,12 +48,11 @@ export function withoutSlashesBeforeDrive(path: string): string {
   return process.platform === "win32" ? path.replace(/^\/+(?=[a-z](:|%3A))/i, "") : path;
 }
 
-/** Throws `ConfigError` if `directory` is on a detectable network or shared file system. */
-export function refuseNetworkFileSystem(directory: string, facts: FileSystemFacts = SYSTEM): void {
-  const type = facts.type(directory);
+/** Throws `ConfigError` if `directory` is on a detectable network or shared file system. Tests pass `type` and `mounts`. */
+export function refuseNetworkFileSystem(directory: string, type: number = typeOf(directory), mounts?: string): void {
   let kind = NETWORK_TYPES.get(type);
   if (type === FUSE_TYPE) {
-    const name = mountedType(directory, facts.mounts());
+    const name = mountedType(directory, mounts ?? readFileSync("/proc/self/mountinfo", "utf8"));
     if (!LOCAL_FUSE.has(name)) kind = name === "" ? "FUSE" : name;
   }
   if (kind === undefined) return;

@@ -199,11 +199,9 @@ export class Connection {
   /** After the commit, tells a request's connection that it was granted or, without a token, that it must check. */
   wake(peer: number, requestId: string, token?: bigint): void {
     this.#transactions.afterCommit(() => {
-      if (peer === this.peers.self) {
-        if (token === undefined) this.#events.check(requestId);
-        else this.#wasGranted(requestId, token);
-      } else if (token === undefined) this.wakeups.sendCheck(this.peers.address(peer), requestId);
-      else this.wakeups.sendGranted(this.peers.address(peer), requestId, token);
+      if (peer !== this.peers.self) this.wakeups.send(this.peers.address(peer), requestId, token);
+      else if (token === undefined) this.#events.check(requestId);
+      else this.#wasGranted(requestId, token);
     });
   }
 

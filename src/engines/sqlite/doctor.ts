@@ -102,7 +102,7 @@ async function checkSockets(folder: PresenceFolder, clock: Clock): Promise<Findi
   try {
     const send = async (onArrival: () => void): Promise<void> => {
       arrived = onArrival;
-      sockets.sendCheck({ peer: 1, socket: await sockets.listen(randomId(clock)) }, "doctor");
+      sockets.send({ peer: 1, socket: await sockets.listen(randomId(clock)) }, "doctor");
     };
     return await checkWakeups(clock, send, `allow this user to create sockets in ${folder.path}`);
   } finally {

@@ -4,16 +4,10 @@ import type { DatabaseSync, StatementSync } from "node:sqlite";
 
 const STATEMENTS = readFileSync(new URL("./statements.sql", import.meta.url), "utf8");
 
-let texts: Map<string, string> | undefined;
-
-function statementTexts(): Map<string, string> {
-  if (texts !== undefined) return texts;
-  texts = new Map();
-  for (const part of STATEMENTS.split(/^-- name: /m).slice(1)) {
-    const end = part.indexOf("\n");
-    texts.set(part.slice(0, end).trim(), part.slice(end + 1).replace(/^--.*$/gm, ""));
-  }
-  return texts;
+const TEXTS = new Map<string, string>();
+for (const part of STATEMENTS.split(/^-- name: /m).slice(1)) {
+  const end = part.indexOf("\n");
+  TEXTS.set(part.slice(0, end).trim(), part.slice(end + 1).replace(/^--.*$/gm, ""));
 }
 
 export class Statements {
@@ -28,7 +22,7 @@ export class Statements {
   get(name: string): StatementSync {
     const known = this.#prepared.get(name);
     if (known !== undefined) return known;
-    const text = statementTexts().get(name);
+    const text = TEXTS.get(name);
     if (text === undefined) throw new Error(`statements.sql has no statement ${name}`);
     const statement = this.#database.prepare(text);
     this.#prepared.set(name, statement);

@@ -87,14 +87,11 @@ export class Wakeups {
     });
   }
 
-  /** Tells another connection that its request was granted. */
-  sendGranted(address: Address, requestId: string, token: bigint): void {
-    this.#send(address, `granted ${requestId} ${token}\n`);
-  }
-
-  /** Tells another connection to check its request. */
-  sendCheck(address: Address, requestId: string): void {
-    this.#send(address, `check ${requestId}\n`);
+  /** Tells another connection that its request was granted or, without a token, that it must check. */
+  send(address: Address, requestId: string, token?: bigint): void {
+    const line = token === undefined ? `check ${requestId}\n` : `granted ${requestId} ${token}\n`;
+    const socket = this.#callers.get(address.peer) ?? this.#linkTo(address)?.socket;
+    if (socket !== undefined && socket.writableLength < MAX_UNSENT_BYTES) socket.write(line);
   }
 
   /**
@@ -148,11 +145,6 @@ export class Wakeups {
     this.#callers.clear();
     this.#watching.clear();
     this.#directory.close();
-  }
-
-  #send(address: Address, line: string): void {
-    const socket = this.#callers.get(address.peer) ?? this.#linkTo(address)?.socket;
-    if (socket !== undefined && socket.writableLength < MAX_UNSENT_BYTES) socket.write(line);
   }
 
   #linkTo({ peer, socket }: Address): Link | undefined {

@@ -172,10 +172,6 @@ test("an unwritable file or directory is rejected with advice", async (t) => {
 });
 
 test("recognized network and shared file systems are rejected", () => {
-  const facts = (type: number, mounts = ""): Parameters<typeof refuseNetworkFileSystem>[1] => ({
-    type: () => type,
-    mounts: () => mounts,
-  });
   const mounts = [
     "22 1 8:1 / / rw - ext4 /dev/root rw",
     "30 22 0:40 / /mnt/far\\040away rw - fuse.sshfs host: rw",
@@ -188,13 +184,13 @@ test("recognized network and shared file systems are rejected", () => {
     [0x01021997, "/srv", "9p"],
     [0x65735546, "/mnt/far away/locks", "fuse.sshfs"],
   ] as const) {
-    assert.throws(() => refuseNetworkFileSystem(folder, facts(type, mounts)), {
+    assert.throws(() => refuseNetworkFileSystem(folder, type, mounts), {
       name: "ConfigError",
       message: new RegExp(`is on ${kind}, where file locks do not work`),
     });
   }
-  refuseNetworkFileSystem("/srv", facts(0xef53));
-  refuseNetworkFileSystem("/mnt/over/locks", facts(0x65735546, mounts));
+  refuseNetworkFileSystem("/srv", 0xef53);
+  refuseNetworkFileSystem("/mnt/over/locks", 0x65735546, mounts);
 });
 
 test("URLs: relative and absolute, percent-decoded", async (t) => {
