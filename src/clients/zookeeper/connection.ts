@@ -1,6 +1,6 @@
 /** One connection to one server: handshake, pings, timeouts, replies and events. */
 import { currentLogin } from "../../config/rotated-login.ts";
-import { type Clock, instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
+import { instant, type Instant, nextTick, type Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { codeOf, ProtocolError, serverError, ZooKeeperError } from "./errors.ts";
@@ -18,7 +18,8 @@ import {
 } from "./records.ts";
 import type { RequestQueue } from "./request-queue.ts";
 import { SaslExchange, type SaslOptions } from "./sasl.ts";
-import type { OpenSocket, TlsOptions, ClientSocket } from "./socket.ts";
+import type { SessionOptions } from "./session-options.ts";
+import type { OpenSocket, ClientSocket } from "./socket.ts";
 import type { SessionTiming } from "./timing.ts";
 
 /**
@@ -28,16 +29,13 @@ import type { SessionTiming } from "./timing.ts";
  */
 export type HandshakeFailure = "refused" | "timed-out";
 
-export interface ConnectionOptions {
+export interface ConnectionOptions extends Pick<
+  SessionOptions,
+  "tls" | "sasl" | "clock" | "maxReplyBytes" | "latePingMs"
+> {
   readonly host: Host;
-  readonly tls: TlsOptions | undefined;
-  readonly sasl: SaslOptions | undefined;
   readonly openSocket: OpenSocket;
-  readonly clock: Clock;
   readonly requests: RequestQueue;
-  readonly maxReplyBytes: number;
-  /** Sends a ping when the oldest request has waited this long. 0 disables it. */
-  readonly latePingMs: number;
   readonly connectTimeoutMs: number;
   readonly connectRequest: ConnectRequest;
   /** The server has responded to the connect request and applied the timeout, even if authentication then fails. */
@@ -92,10 +90,10 @@ export class Connection {
     );
     this.#socket = socket;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    socket.on("error", (error) => this.#end(error));
-    socket.on("close", () => this.#end(this.#loss("the server closed the connection")));
+    socket.on("error", (error) => this.end(error));
+    socket.on("close", () => this.end(this.#loss("the server closed the connection")));
     this.#timer = startTimeout(clock, connectTimeoutMs, () =>
-      this.#end(this.#loss(`no response within ${Math.round(connectTimeoutMs)} ms`), "timed-out"),
+      this.end(this.#loss(`no response within ${Math.round(connectTimeoutMs)} ms`), "timed-out"),
     );
   }
 
@@ -141,10 +139,6 @@ export class Connection {
     this.#checkTimes();
   }
 
-  destroy(cause: Error): void {
-    this.#end(cause);
-  }
-
   #flush(): void {
     if (!this.attached) return;
     const { clock, requests } = this.#options;
@@ -165,7 +159,7 @@ export class Connection {
       }
       if (this.#options.requests.shouldRefill) this.flush(true);
     } catch (error) {
-      this.#end(error instanceof Error ? error : new ProtocolError(String(error)));
+      this.end(error instanceof Error ? error : new ProtocolError(String(error)));
     }
   }
 
@@ -194,7 +188,7 @@ export class Connection {
     this.#lastReceivedMs = this.#options.clock.monotonicMs();
     const attached = this.#options.onAttach(response, this.#connectSentAt);
     if (attached === undefined) {
-      this.#end(this.#loss("the server does not know the session"));
+      this.end(this.#loss("the server does not know the session"));
       return;
     }
     this.#timing = attached.timing;
@@ -263,7 +257,7 @@ export class Connection {
   /** This process may have been paused, so pending input is read before the connection is dropped. */
   #silent(silentMs: number): void {
     if (this.#isFinalPingSent) {
-      this.#end(this.#loss(`no response for ${Math.round(silentMs)} ms`));
+      this.end(this.#loss(`no response for ${Math.round(silentMs)} ms`));
       return;
     }
     this.#isFinalPingSent = true;
@@ -296,7 +290,7 @@ export class Connection {
     return new ZooKeeperError("CONNECTION_LOSS", `${hostText(this.#options.host)}: ${reason}`);
   }
 
-  #end(cause: Error, failure?: "timed-out"): void {
+  end(cause: Error, failure?: "timed-out"): void {
     if (this.#ended) return;
     this.#ended = true;
     this.#timer.cancel();

@@ -35,6 +35,7 @@ export interface SessionOptions {
   readonly maxPacketBytes: number;
   readonly maxReplyBytes: number;
   readonly maxRequests: number;
+  /** Sends a ping when the oldest request has waited this long. 0 disables it. */
   readonly latePingMs: number;
   readonly showPath: (path: string) => string;
 }

@@ -368,7 +368,7 @@ export class Session {
     this.#endedBy = error;
     this.#over.abort();
     this.#waitTimer?.cancel();
-    this.#connection?.destroy(error);
+    this.#connection?.end(error);
     this.#requests.failAll(error);
     this.#credentials.failAll(error);
     this.#setState(state);

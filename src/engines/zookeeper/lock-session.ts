@@ -13,15 +13,7 @@ import { Generations } from "./generations.ts";
 import type { RootState } from "./root.ts";
 import { SessionQueue } from "./session-queue.ts";
 
-export interface LockSessionOptions {
-  readonly clock: Clock;
-  readonly alarms: Alarms;
-  readonly root: string;
-  readonly acl: Acl | undefined;
-  readonly rootState: RootState;
-  /** Shared by all sessions, because a burst can fill one and continue in the next. */
-  readonly creations: CreationOrder;
-}
+type LockSessionOptions = Pick<LockSession, "clock" | "alarms" | "root" | "acl" | "rootState" | "creations">;
 
 /** A session with a smaller budget for ephemeral paths accepts no new requests. It far exceeds any single path. */
 const MIN_PATH_BYTES = 64 * 1024;
@@ -41,6 +33,7 @@ export class LockSession {
   readonly root: string;
   readonly acl: Acl | undefined;
   readonly rootState: RootState;
+  /** Shared by all sessions, because a burst can fill one and continue in the next. */
   readonly creations: CreationOrder;
   readonly containers: Containers;
   readonly generations: Generations = new Generations();
@@ -151,10 +144,6 @@ export class LockSession {
   retire(): void {
     this.#retired = true;
     this.#closeIfUnused();
-  }
-
-  remove(path: string): Promise<void> {
-    return this.deleteWithRetry(() => this.zk.delete(path));
   }
 
   /**

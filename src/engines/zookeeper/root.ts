@@ -2,24 +2,19 @@
  * Initializes the root and tracks the offset of its tokens. Transaction ids restart when the servers lose their data. The root
  * is then recreated at a later time, so an offset derived from that time keeps tokens increasing.
  */
-import type { Acl, NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
+import type { NodeData, WatchEvent, ZooKeeper } from "../../clients/zookeeper/index.ts";
 import { createWithParents } from "../../clients/zookeeper/parents.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, ignore, loginError, maybeApplied } from "./errors.ts";
 import { LOCKS_NODE, readFormat, RECIPE_NODE, UPGRADE_NOTICE } from "./schema.ts";
 import { childPath } from "./lock-path.ts";
+import type { SessionSettings } from "./options.ts";
 
 /** Each new leader advances transaction ids by 2^32, which corresponds to about one second. */
 const TOKENS_PER_MS: bigint = 2n ** 22n;
 /** 2020-01-01. Tokens stay below 2^63 until 2089. */
 const EPOCH_MS = 1_577_836_800_000;
 const MAX_STEPS = 20;
-
-export interface RootOptions {
-  readonly root: string;
-  readonly acl: Acl | undefined;
-  readonly fair: boolean;
-}
 
 /** What the previous session of the same engine had seen. */
 export interface PreviousSession {
@@ -29,13 +24,13 @@ export interface PreviousSession {
 
 export class RootState {
   readonly #zk: ZooKeeper;
-  readonly #options: RootOptions;
+  readonly #options: SessionSettings;
   #tokenOffset = 0n;
   #isStale = false;
   #hasWritten = false;
   #refreshing: Promise<void> | undefined;
 
-  constructor(zk: ZooKeeper, options: RootOptions) {
+  constructor(zk: ZooKeeper, options: SessionSettings) {
     this.#zk = zk;
     this.#options = options;
     // After a reconnect, missed events arrive by type instead of in order, so a grant could precede the creation of ~locks.

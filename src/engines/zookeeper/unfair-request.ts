@@ -84,7 +84,7 @@ export class UnfairRequest extends LockRequest {
   protected override cleanUp(): void {
     this.#watcher.stop();
     void this.session.deleteWithRetry(() => this.session.zk.multi(releaseOf(this.#container, this.#requestId)));
-    if (this.#isListed) void this.session.remove(this.#waitingPath);
+    if (this.#isListed) void this.session.deleteWithRetry(() => this.session.zk.delete(this.#waitingPath));
   }
 
   /** Tries to create the node and reads it in the same round trip. Returns undefined if it does not exist. */

@@ -8,19 +8,13 @@ import { readFileSync } from "node:fs";
 import type { Writable } from "node:stream";
 import { kill } from "../../../platform/process-tree.ts";
 import { systemClock } from "../../../runtime/clock.ts";
-import { notStarted, type Watchdog } from "../launched.ts";
+import { type LaunchOptions, notStarted, type Watchdog } from "../launched.ts";
 
 const SHELL = "/bin/sh";
 /** A killed watchdog is replaced immediately. Repeated failures back off up to this delay. */
 const MAX_PAUSE_MS = 5_000;
 
-export interface WatchdogOptions {
-  readonly pid: number;
-  readonly foreground: boolean;
-  readonly killAfterMs: number;
-  /** How long before the lease expires COMMAND must have exited. */
-  readonly slackMs: number;
-}
+type WatchdogOptions = Pick<LaunchOptions, "foreground" | "killAfterMs" | "slackMs"> & { readonly pid: number };
 
 export class ShellWatchdog implements Watchdog {
   readonly #options: WatchdogOptions;
