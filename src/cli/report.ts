@@ -25,8 +25,8 @@ function open(): number {
   }
 }
 
-/** Writes exactly one line, whatever the text contains. Returns false if the pipe is full. Never throws, even on EPIPE. */
-function write(line: string): boolean {
+/** Writes `holdfast: line` as exactly one line. Drops it and returns false if the pipe is full. Never throws, even on EPIPE. */
+export function say(line: string): boolean {
   return writeRaw(`holdfast: ${printable(withoutSecrets(line))}\n`);
 }
 
@@ -55,15 +55,10 @@ export function keepStderrBlocking(): void {
   Object.defineProperty(process, "stderr", { value: stderr, configurable: true, enumerable: true });
 }
 
-/** Writes `holdfast: line`, or drops it when it would block. */
-export function say(line: string): void {
-  write(line);
-}
-
 /** Writes `holdfast: line`, blocking for up to a second. Use it only when no lock is held. */
 export async function sayLast(line: string): Promise<void> {
   const until = systemClock.monotonicMs() + LAST_LINE_MS;
-  while (!write(line) && systemClock.monotonicMs() < until) await new Promise((done) => setTimeout(done, RETRY_MS));
+  while (!say(line) && systemClock.monotonicMs() < until) await new Promise((done) => setTimeout(done, RETRY_MS));
   if (channel !== undefined && channel !== STDERR) closeSync(channel);
   channel = undefined;
 }

@@ -97,7 +97,9 @@ export class Scopes {
   /** For requests that deadlock detection does not cover: warns if `wait` lasts a second inside a scope that holds `name`. */
   waiting<T>(name: string, wait: Promise<T>): Promise<T> {
     const scope = this.#warned ? undefined : this.holding(name);
-    return scope === undefined ? wait : this.#watched(scope, wait);
+    if (scope === undefined) return wait;
+    const alarm = this.#keeper.alarms.set(this.#keeper.clock.monotonicMs() + WARN_AFTER_MS, () => this.#warn(scope));
+    return wait.finally(() => alarm.cancel());
   }
 
   /** Whether the caller runs in a callback that holds a lock. */
@@ -128,15 +130,6 @@ export class Scopes {
     while (scope !== undefined && !(scope.reentrant && scope.hold.name === name && !scope.hold.wasReleasedByCaller))
       scope = scope.outer;
     return scope;
-  }
-
-  async #watched<T>(scope: Scope, wait: Promise<T>): Promise<T> {
-    const alarm = this.#keeper.alarms.set(this.#keeper.clock.monotonicMs() + WARN_AFTER_MS, () => this.#warn(scope));
-    try {
-      return await wait;
-    } finally {
-      alarm.cancel();
-    }
   }
 
   #warn(scope: Scope): void {
