@@ -115,13 +115,17 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
     child.once("exit", (code) => {
       running.delete(child);
       if (running.size === 0) process.off("exit", killAll);
-      const gone = { name: "PeerGone", message: "the peer process is gone", code: undefined, reason: undefined };
-      for (const [id, settle] of waiting) settle([id, undefined, gone]);
       resolve(code);
     });
   });
+  // "exit" can precede the last replies.
+  const disconnected = new Promise((resolve) => child.once("disconnect", resolve));
+  void Promise.all([exited, disconnected]).then(() => {
+    const gone = { name: "PeerGone", message: "the peer process is gone", code: undefined, reason: undefined };
+    for (const [id, settle] of waiting) settle([id, undefined, gone]);
+  });
   child.on("message", (reply: Reply) => waiting.get(reply[0])?.(reply));
-  child.on("error", () => {}); // a command to a dead peer is rejected by the "exit" listener
+  child.on("error", () => {}); // a command to a dead peer is rejected above
   const signal = (name: NodeJS.Signals): void => {
     if (child.exitCode === null && child.signalCode === null && child.pid !== undefined) process.kill(child.pid, name);
   };
