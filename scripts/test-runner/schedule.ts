@@ -2,7 +2,7 @@
  * Runs test files concurrently. Most files mainly wait for servers and leases, so another one starts whenever the CPUs
  * have idle time.
  */
-import { cpus } from "node:os";
+import { cpus, getPriority } from "node:os";
 import { setTimeout } from "node:timers/promises";
 
 const MIN_IDLE_SHARE = 0.3;
@@ -13,7 +13,8 @@ const MAX_CONCURRENCY = 8;
 function processorTimes(): { idle: number; total: number } {
   const sum = { idle: 0, total: 0 };
   for (const { times } of cpus()) {
-    sum.idle += times.idle;
+    // Low-priority work yields to the tests, unless they have a low priority themselves.
+    sum.idle += times.idle + (getPriority() > 0 ? 0 : times.nice);
     sum.total += times.idle + times.user + times.sys + times.nice + times.irq;
   }
   return sum;
