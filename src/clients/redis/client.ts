@@ -215,7 +215,7 @@ export class RedisClient {
    */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
     await this.#canSubscribe;
-    const subscription = new Subscription(this.#source, this.#options, channel, subscriber, this.#checkConnection);
+    const subscription = new Subscription(this.#source, this.#options, [channel], subscriber, this.#checkConnection);
     this.#subscriptions.add(subscription);
     try {
       await this.#connecting(() => subscription.open());

@@ -1,31 +1,43 @@
 /** A subscription to one channel, on a connection of its own. */
-import { withTimeout } from "../../runtime/timeouts.ts";
+import type { Timer } from "../../runtime/clock.ts";
+import { startTimeout, withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection, Source, SourceSettings } from "./connection.ts";
-import { RedisOutcomeUnknownError, replyCode } from "./errors.ts";
+import { isUnavailableCommand, RedisOutcomeUnknownError, replyCode } from "./errors.ts";
 import { Link } from "./link.ts";
 
 export interface Subscriber {
   message(text: string): void;
   /** Called for the first subscription and after each reconnection. Messages published in between are lost. */
   subscribed(): void;
-  /** Whether to reconnect after the connection has ended. Default: always. */
+  /** Called by each check of `watch` that finds the subscription unresponsive. */
+  readonly silent?: () => void;
+  /** Whether to keep watching, and to reconnect after the connection has ended. Default: always. */
   readonly isNeeded?: () => boolean;
 }
+
+const PING_INTERVAL_MS = 1_000;
 
 export class Subscription {
   readonly #link: Link;
   readonly #settings: SourceSettings;
-  /** The connection whose PING is unanswered. */
-  #pinged: Connection | undefined;
+  readonly #subscriber: Subscriber;
+  readonly #channels: readonly string[];
+  #denials = 0;
+  #ping: { readonly connection: Connection; isOverdue: boolean } | undefined;
+  #timer: Timer | undefined;
+  #isClosed = false;
 
+  /** Several channels are alternatives: the next one is tried when the server denies the current one. */
   constructor(
     source: Source,
     settings: SourceSettings,
-    channel: string,
+    channels: readonly string[],
     subscriber: Subscriber,
     check?: (connection: Connection) => Promise<void>,
   ) {
     this.#settings = settings;
+    this.#subscriber = subscriber;
+    this.#channels = channels;
     this.#link = new Link({
       clock: settings.clock,
       openTimeoutMs: settings.connectTimeoutMs,
@@ -33,20 +45,29 @@ export class Subscription {
       isNeeded: subscriber.isNeeded ?? (() => true),
       prepare: async (connection) => {
         await check?.(connection);
-        await connection.subscribe(channel, (text) => subscriber.message(text));
+        await connection.subscribe(channels[this.#denials % channels.length] ?? "", (text) => subscriber.message(text));
         subscriber.subscribed();
+      },
+      failed: (error) => {
+        if (isUnavailableCommand(error)) this.#denials++;
       },
     });
   }
 
-  /** False while there is no connection or a `ping` is unanswered. */
+  /** False while there is no connection or its reply to a ping is overdue. */
   get isResponsive(): boolean {
-    return this.#link.current !== undefined && this.#link.current !== this.#pinged;
+    const connection = this.#link.current;
+    return connection !== undefined && !(this.#ping?.connection === connection && this.#ping.isOverdue);
   }
 
-  /** Makes one attempt to subscribe. */
-  async open(): Promise<void> {
-    await this.#link.open();
+  /** Makes one attempt to subscribe, and another for each alternative to a denied channel. */
+  async open(alternatives: number = this.#channels.length - 1): Promise<void> {
+    try {
+      await this.#link.open();
+    } catch (error) {
+      if (alternatives === 0 || !isUnavailableCommand(error)) throw error;
+      await this.open(alternatives - 1);
+    }
   }
 
   /** Closes the connection until it is needed, once the attempt in progress has ended. Resolves to whether it was open. */
@@ -56,35 +77,27 @@ export class Subscription {
     return connection !== undefined;
   }
 
-  /** Reconnects if the connection ended while it was not needed. */
-  resume(): void {
+  /**
+   * Reconnects if necessary, and pings for as long as the subscriber is needed: nothing else is ever sent, so a dropped
+   * connection would go unnoticed. The connection is replaced if a reply takes longer than `patienceMs`.
+   */
+  watch(patienceMs: number): void {
     this.#link.wake();
-  }
-
-  /** Detects a silently dropped connection, on which nothing else is ever sent. */
-  ping(): void {
-    const connection = this.#link.current;
-    if (connection === undefined || connection === this.#pinged) return;
-    const { clock, connectTimeoutMs } = this.#settings;
-    this.#pinged = connection;
-    void withTimeout(
-      clock,
-      connectTimeoutMs,
-      connection.send(["ping"]),
-      () => new RedisOutcomeUnknownError("no reply to PING"),
-    )
-      .catch((error: unknown) => {
-        if (replyCode(error) === undefined) this.#link.drop(connection, error as Error);
-      })
-      .finally(() => {
-        if (this.#pinged === connection) this.#pinged = undefined;
+    if (this.#timer !== undefined || this.#isClosed) return;
+    this.#after(PING_INTERVAL_MS, () => {
+      this.#sendPing();
+      this.#after(patienceMs, () => {
+        if (this.#ping !== undefined) this.#ping.isOverdue = true;
+        this.watch(patienceMs);
+        this.replaceIfSilent();
+        if (!this.isResponsive) this.#subscriber.silent?.();
       });
+    });
   }
 
-  /** Moves to a new connection if that responds before the unanswered `ping` does. */
+  /** Moves to a new connection if that responds before the overdue ping does. */
   replaceIfSilent(): void {
-    const suspect = this.#pinged;
-    if (suspect !== undefined) void this.#link.replace(() => this.#pinged === suspect);
+    if (!this.isResponsive) void this.#link.replace(() => !this.isResponsive);
   }
 
   /** Moves to a new connection without a gap, in which the server would take this process for crashed. */
@@ -93,6 +106,30 @@ export class Subscription {
   }
 
   close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
     this.#link.close();
+  }
+
+  #after(delayMs: number, run: () => void): void {
+    this.#timer = startTimeout(this.#settings.clock, delayMs, () => {
+      this.#timer = undefined;
+      if (this.#subscriber.isNeeded?.() !== false) run();
+    });
+  }
+
+  #sendPing(): void {
+    const connection = this.#link.current;
+    if (connection === undefined || connection === this.#ping?.connection) return;
+    const { clock, connectTimeoutMs } = this.#settings;
+    const expire = (): Error => new RedisOutcomeUnknownError("no reply to PING");
+    this.#ping = { connection, isOverdue: false };
+    void withTimeout(clock, connectTimeoutMs, connection.send(["ping"]), expire)
+      .catch((error: unknown) => {
+        if (replyCode(error) === undefined) this.#link.drop(connection, error as Error);
+      })
+      .finally(() => {
+        if (this.#ping?.connection === connection) this.#ping = undefined;
+      });
   }
 }

@@ -16,7 +16,6 @@ const CHANNEL_BYTES = 9;
 const POLL_INTERVAL_MS = 200;
 /** The poll interval grows with the number of requests, which limits polling to 2,000 renewals per second. */
 const POLL_MS_PER_REQUEST = 0.5;
-const PING_INTERVAL_MS = 1_000;
 const PING_PATIENCE_MS = 400;
 /** Ends the channel of a process that polls, so that scripts/queue/wakeups.lua does not take it for crashed. */
 const POLLING_MARK = "~";
@@ -51,6 +50,9 @@ export class Wakeups {
           this.channel = channel;
           this.#events.checkAll();
         },
+        silent: () => {
+          if (this.#timer === undefined) this.#poll();
+        },
         isNeeded: () => this.#subscribedChannel === channel && this.#events.requests?.size !== 0,
       });
       subscribing.catch(() => {});
@@ -80,28 +82,20 @@ export class Wakeups {
 
   /** Must be called for each new request. */
   activate(): void {
-    this.#subscription?.resume();
-    if (this.#timer === undefined) this.#watch();
+    this.#subscription?.watch(PING_PATIENCE_MS);
+    if (this.#subscription?.isResponsive === true && this.channel === this.#subscribedChannel) return;
+    const delayMs = Math.max(POLL_INTERVAL_MS, (this.#events.requests?.size ?? 0) * POLL_MS_PER_REQUEST);
+    this.#timer ??= startTimeout(this.#clock, delayMs, () => this.#poll());
   }
 
   close(): void {
     this.#timer?.cancel();
   }
 
-  #watch(): void {
-    const subscription = this.#subscription;
-    if (subscription?.isResponsive !== true || this.channel !== this.#subscribedChannel) {
-      this.#after(Math.max(POLL_INTERVAL_MS, (this.#events.requests?.size ?? 0) * POLL_MS_PER_REQUEST), this.#poll);
-      return;
-    }
-    this.#after(PING_INTERVAL_MS, () => {
-      subscription.ping();
-      this.#after(PING_PATIENCE_MS, this.#poll);
-    });
-  }
-
   /** Holders poll too, because an evicted holder must stop within its grace period. */
-  readonly #poll = (): void => {
+  #poll(): void {
+    this.#timer = undefined;
+    if (!this.#events.requests?.size) return;
     const subscription = this.#subscription;
     const isResponsive = subscription?.isResponsive === true;
     const previous = this.channel;
@@ -110,13 +104,6 @@ export class Wakeups {
     // The renewals also store a changed channel.
     if (!isResponsive || this.channel !== previous) this.#events.checkAll();
     this.activate();
-  };
-
-  #after(delayMs: number, run: () => void): void {
-    this.#timer = startTimeout(this.#clock, delayMs, () => {
-      this.#timer = undefined;
-      if (this.#events.requests?.size) run();
-    });
   }
 }
 

@@ -1,8 +1,6 @@
 /** Wake-ups from the nodes: one channel for this process, on every node. Opened for the first waiter or long hold. */
-import { isUnavailableCommand } from "../../clients/redis/errors.ts";
 import { Subscription } from "../../clients/redis/subscription.ts";
-import type { Clock, Timer } from "../../runtime/clock.ts";
-import { startTimeout } from "../../runtime/timeouts.ts";
+import type { Clock } from "../../runtime/clock.ts";
 import type { RedlockNode } from "./node.ts";
 import { CHANNEL_PREFIX } from "./scripts.ts";
 import { responseTimeoutMs, type Settings } from "./options.ts";
@@ -22,49 +20,52 @@ export interface WakeupEvents {
 
 interface Listener {
   readonly node: RedlockNode;
-  /** Precedes the channel. Earlier releases publish only without the key prefix, but an ACL may require it. */
-  prefix: string;
-  subscription: Subscription;
-  /** The subscription was responsive when it was pinged, and the reply is not overdue yet. */
-  isPinged: boolean;
+  readonly subscription: Subscription;
+  /** The node's run id at the previous wait. */
+  run: string;
 }
 
 /** How long a waiter waits for the first subscriptions. If a node is frozen, the others still deliver wake-ups. */
 const OPEN_TIMEOUT_MS = 250;
-const PING_INTERVAL_MS = 1_000;
 
 export class Wakeups {
-  readonly #channel: string;
-  readonly #listeners: Listener[];
+  readonly #listeners: readonly Listener[];
   readonly #settings: Settings;
   readonly #clock: Clock;
-  readonly #events: WakeupEvents;
   #opened: Promise<void> | undefined;
-  #timer: Timer | undefined;
-  #isClosed = false;
 
   constructor(channel: string, nodes: readonly RedlockNode[], settings: Settings, clock: Clock, events: WakeupEvents) {
-    this.#channel = channel;
     this.#settings = settings;
     this.#clock = clock;
-    this.#events = events;
+    const { connectTimeoutMs } = settings;
     this.#listeners = nodes.map((node) => {
-      return { node, prefix: "", subscription: this.#newSubscription(node, ""), isPinged: false };
+      // Earlier releases publish only without the key prefix, but an ACL may require it.
+      const channels = [...new Set(["", node.source.keyPrefix])].map((prefix) => prefix + CHANNEL_PREFIX + channel);
+      const subscription = new Subscription(node.source, { clock, connectTimeoutMs }, channels, {
+        message: (text) => dispatch(events, node, text),
+        subscribed: () => events.missed(),
+        silent: () => node.hasVote && events.missed(),
+        isNeeded: events.isNeeded,
+      });
+      return { node, subscription, run: "" };
     });
   }
 
   /** Whether a majority of the nodes may vote and can deliver wake-ups. */
   get hasQuorum(): boolean {
-    const live = this.#listeners.filter(
-      (each) => each.node.hasVote && (each.isPinged || each.subscription.isResponsive),
-    );
+    const live = this.#listeners.filter(({ node, subscription }) => node.hasVote && subscription.isResponsive);
     return live.length >= this.#settings.quorum;
   }
 
   /** Must be called for each wait. Resolves when the first attempts to subscribe have ended or timed out. Never rejects. */
   open(): Promise<void> {
-    for (const { subscription } of this.#listeners) subscription.resume();
-    if (this.#timer === undefined) this.#watch();
+    for (const listener of this.#listeners) {
+      const { node, subscription, run } = listener;
+      listener.run = node.view.run;
+      // A former server that still runs would keep answering pings.
+      if (run !== "" && run !== listener.run) subscription.reconnect();
+      subscription.watch(responseTimeoutMs(this.#settings));
+    }
     this.#opened ??= new Promise((resolve) => {
       this.#clock.after(OPEN_TIMEOUT_MS, resolve);
       void this.subscribe().then(resolve);
@@ -74,54 +75,12 @@ export class Wakeups {
 
   /** Makes one attempt on every connected node, however slow. */
   async subscribe(): Promise<void> {
-    await Promise.all(this.#listeners.filter(({ node }) => node.connected).map((each) => this.#subscribe(each)));
+    const connected = this.#listeners.filter(({ node }) => node.connected);
+    await Promise.allSettled(connected.map(({ subscription }) => subscription.open()));
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#timer?.cancel();
     for (const { subscription } of this.#listeners) subscription.close();
-  }
-
-  async #subscribe(listener: Listener): Promise<void> {
-    const { node, subscription } = listener;
-    const isDenied = await subscription.open().then(() => false, isUnavailableCommand);
-    if (!isDenied || node.source.keyPrefix === "" || this.#isClosed) return;
-    if (listener.subscription === subscription) {
-      subscription.close();
-      listener.prefix = listener.prefix === "" ? node.source.keyPrefix : "";
-      listener.subscription = this.#newSubscription(node, listener.prefix);
-    }
-    await listener.subscription.open().catch(() => {});
-  }
-
-  #newSubscription(node: RedlockNode, prefix: string): Subscription {
-    const settings = { clock: this.#clock, connectTimeoutMs: this.#settings.connectTimeoutMs };
-    return new Subscription(node.source, settings, prefix + CHANNEL_PREFIX + this.#channel, {
-      message: (text) => dispatch(this.#events, node, text),
-      subscribed: () => this.#events.missed(),
-      isNeeded: this.#events.isNeeded,
-    });
-  }
-
-  /** A subscriber sends nothing else, so only a ping reveals that its connection has died silently. */
-  #watch(): void {
-    if (this.#isClosed) return;
-    for (const listener of this.#listeners) {
-      listener.isPinged = listener.subscription.isResponsive;
-      if (listener.isPinged) listener.subscription.ping();
-      else if (listener.node.connected) void this.#subscribe(listener);
-    }
-    this.#timer = startTimeout(this.#clock, responseTimeoutMs(this.#settings), () => {
-      for (const listener of this.#listeners) listener.isPinged = false;
-      const silent = this.#listeners.filter(({ subscription }) => !subscription.isResponsive);
-      for (const { subscription } of silent) subscription.reconnect();
-      if (silent.some(({ node }) => node.hasVote)) this.#events.missed();
-      this.#timer = this.#clock.after(PING_INTERVAL_MS, () => {
-        this.#timer = undefined;
-        if (this.#events.isNeeded()) this.#watch();
-      });
-    });
   }
 }
 

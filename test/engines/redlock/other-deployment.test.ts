@@ -92,6 +92,22 @@ describe("another deployment", { concurrency: 3 }, () => {
     });
   }
 
+  test("a subscription follows its node to a new server at the same address", async (t) => {
+    const { servers, proxies, open, runningClient } = await startServers(t, 4);
+    const stale = await runningClient();
+    const subscribers = (server) => server.command("PUBSUB", "CHANNELS");
+    const held = await stale.acquire("name");
+    await eventually(SOON_MS, "the holder subscribes", async () => (await subscribers(servers[2])).length === 1);
+    const [channel] = await subscribers(servers[2]);
+    await held.release();
+    proxies[2].moveTo(servers[3].port);
+    await open([0, 1, 2]).then((locks) => locks.acquire("name"));
+    await eventually(SOON_MS, "the waiter subscribes on the new server", async () => {
+      await stale.acquire("name", { waitMs: 300 }).catch(() => {});
+      return (await subscribers(servers[3])).includes(channel);
+    });
+  });
+
   test("a campaign warns and outlasts nodes that were initialized with other settings", async (t) => {
     const { open, flush, runningClient } = await startServers(t, 3, 1_000);
     const locks = await runningClient();
