@@ -3,6 +3,7 @@
  * must be raised. Leases follow Redlock (https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/), and
  * the token is agreed like a Paxos attempt number. See docs/design/redlock.md.
  */
+import { messageOf } from "../../clients/redis/errors.ts";
 import type { AwaitedReply } from "../../runtime/timeouts.ts";
 import { instant, type Instant } from "../../runtime/clock.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
@@ -23,7 +24,8 @@ export interface AttemptRequest {
   readonly askedNodes: AskedNodes;
 }
 
-export interface Majority {
+interface Majority {
+  readonly state: "won";
   readonly token: number;
   /** The instant before anything was sent. */
   readonly from: Instant;
@@ -32,7 +34,7 @@ export interface Majority {
 }
 
 export type AttemptResult =
-  | ({ readonly state: "won" } & Majority)
+  | Majority
   /** `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON. */
   | { readonly state: "busy"; readonly held: boolean; readonly holder?: string }
   /** Too few nodes voted. `outdated`: some are connected but may not vote, which may change at any moment. */
@@ -79,7 +81,7 @@ export class Attempt {
     for (const node of nodes) {
       if (node.hasVote) able.push(node);
       else if (node.connected) this.#withoutVote(node);
-      else this.#withhold(node, node.lastError);
+      else this.#withhold(node, node.connection.lastError);
     }
     if (!this.#isOpen) return;
     for (const node of able) {
@@ -236,8 +238,4 @@ export class Attempt {
     });
     return { state: "silent", why: why.join("; "), outdated: this.#outdated };
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

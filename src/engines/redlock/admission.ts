@@ -211,7 +211,7 @@ export class Admission {
       case "reconnect":
         for (const node of this.#nodes(step.nodes)) {
           this.#reconnectedAtMs.set(node, this.#now());
-          node.reconnect();
+          node.connection.reopen(new Error("another server may have replaced this node"));
         }
         return false;
       case "admit":

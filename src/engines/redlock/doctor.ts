@@ -45,7 +45,7 @@ async function* runChecks(
   const parts = { settings, clock, guard, inFlight, isActive: () => false, changed: () => {} };
   const all = servers.map((server, index) => new RedlockNode(index, server, parts));
   try {
-    await Promise.allSettled(all.map((node) => node.open()));
+    await Promise.allSettled(all.map((node) => node.connection.open()));
     const nodes = all.filter((node) => node.connected);
     yield checkConnections(all, settings);
     const hosts = checkHosts(all);
@@ -63,15 +63,15 @@ async function* runChecks(
   } finally {
     await Promise.all(all.map((node) => node.close()));
     inFlight.clear();
-    for (const { release } of servers) release();
   }
 }
 
 function checkConnections(all: readonly RedlockNode[], { quorum }: Settings): Finding {
-  const wrong = all.find(({ problem }) => problem !== undefined);
-  if (wrong?.problem !== undefined)
-    return broken("connection", wrong.problem.message, "clients cannot connect until this is fixed");
-  const unreachable = all.filter((node) => !node.connected).map((node) => `${node.address}: ${node.lastError}`);
+  const problem = all.find(({ connection }) => connection.problem)?.connection.problem;
+  if (problem !== undefined) return broken("connection", problem.message, "clients cannot connect until this is fixed");
+  const unreachable = all
+    .filter((node) => !node.connected)
+    .map((node) => `${node.address}: ${node.connection.lastError}`);
   if (unreachable.length === 0) return good("connection", `all ${all.length} nodes are reachable`);
   const found = `${all.length - unreachable.length} of ${all.length} nodes are reachable (${withTlsAdvice(unreachable.join("; "))})`;
   const fix = certificateAdvice(found) === undefined ? "restart the unreachable nodes" : "correct the TLS settings";

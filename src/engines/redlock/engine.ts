@@ -4,6 +4,7 @@
  */
 import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
+import { withTimeout } from "../../runtime/timeouts.ts";
 import { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -63,8 +64,7 @@ export class RedlockEngine implements Engine {
   readonly #onWithdraw = new Set<(reason: unknown) => void>();
   readonly #closing = new AbortController();
   readonly #waiting = new Set<Promise<unknown>>();
-  #opened: { readonly group: NodeGroup; readonly wakeups: Wakeups; readonly parts: AcquisitionParts } | undefined;
-  #removeListeners: (() => void)[] = [];
+  #opened: AcquisitionParts | undefined;
   #closed: Promise<void> | undefined;
 
   /** `servers` is called by each `open`. */
@@ -89,7 +89,6 @@ export class RedlockEngine implements Engine {
 
   async open(): Promise<void> {
     const servers = await this.#servers();
-    this.#removeListeners = servers.map(({ release }) => release);
     const recheck = (): void => {
       for (const queue of this.#localQueues.values()) queue.wake();
       held.verifyAll();
@@ -103,7 +102,20 @@ export class RedlockEngine implements Engine {
       evicted: (name) => held.verify(name),
       missed: recheck,
     });
-    this.#opened = { group, wakeups, parts: this.#partsFor(group, wakeups, held) };
+    this.#opened = {
+      engine: this,
+      group,
+      releases: this.#releases,
+      releasing: new Map(),
+      renewals: new Renewals(group),
+      channel: this.#channel,
+      limiter: new AttemptLimiter(),
+      withdrawing: this.#withdrawing.signal,
+      onWithdraw: this.#onWithdraw,
+      wakeups,
+      add: (grant) => held.add(grant),
+      forget: (grant) => held.delete(grant),
+    };
     // The sockets are unreferenced, and no lock manager keeps the process alive yet.
     const alive = this.clock.stayAlive();
     try {
@@ -118,19 +130,16 @@ export class RedlockEngine implements Engine {
   }
 
   async request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
-    const { parts } = this.#open();
+    const parts = this.#open();
     checkTtl(spec.ttlMs, this.#settings);
     signal?.throwIfAborted();
-    const queue = this.#localQueues.get(spec.name);
     // A request that does not wait does not overtake those that do.
-    if (!spec.wait && queue !== undefined) return null;
+    if (!spec.wait && this.#localQueues.has(spec.name)) return null;
     const ending = spec.isInner === true ? this.#closing.signal : this.#withdrawing.signal;
     ending.throwIfAborted();
     const stop = signal === undefined ? ending : AbortSignal.any([signal, ending]);
     parts.group.enter();
-    const waiting = spec.wait
-      ? this.#wait(parts, spec, stop, queue ?? this.#newLocalQueue(parts, spec))
-      : new Acquisition(parts, spec, stop).once();
+    const waiting = spec.wait ? this.#wait(parts, spec, stop) : new Acquisition(parts, spec, stop).once();
     this.#waiting.add(waiting);
     try {
       return await waiting;
@@ -140,7 +149,7 @@ export class RedlockEngine implements Engine {
     }
   }
 
-  async #wait(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal, queue: LocalQueue): Promise<Grant> {
+  async #wait(parts: AcquisitionParts, spec: RequestSpec, signal: AbortSignal): Promise<Grant> {
     const request: LocalRequest = {
       sinceMs: this.clock.wallMs(),
       pendingTtlMs: Math.min(spec.ttlMs, MAX_ANNOUNCEMENT_MS),
@@ -148,7 +157,9 @@ export class RedlockEngine implements Engine {
       obstacle: spec.obstacle,
       onTurn: undefined,
     };
+    const queue = this.#localQueues.get(spec.name) ?? new LocalQueue(parts, spec.name, spec.client);
     const first = queue.requests.length === 0;
+    if (first) this.#localQueues.set(spec.name, queue);
     queue.join(request);
     const acquisition = new Acquisition(parts, spec, signal);
     try {
@@ -158,11 +169,12 @@ export class RedlockEngine implements Engine {
       throw error;
     } finally {
       queue.leave(request);
+      if (queue.requests.length === 0) this.#localQueues.delete(spec.name);
     }
   }
 
   async takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {
-    const { parts } = this.#open();
+    const parts = this.#open();
     checkTtl(spec.ttlMs, this.#settings);
     parts.group.enter();
     const taking = takeOver(parts, spec, token, this.#closing.signal);
@@ -210,7 +222,8 @@ export class RedlockEngine implements Engine {
     this.withdraw(reason);
     this.#closing.abort(reason);
     this.#opened?.group.stopWatching();
-    await this.#endOfWaiting();
+    // Aborted requests settle asynchronously, and only then begin to release their votes.
+    await withTimeout(this.clock, CLOSE_TIMEOUT_MS, Promise.allSettled(this.#waiting), () => reason).catch(() => {});
     await this.#releases.finish(CLOSE_TIMEOUT_MS);
     await this.#disconnect();
   }
@@ -221,50 +234,11 @@ export class RedlockEngine implements Engine {
     this.#alarms.clear();
     opened?.wakeups.close();
     await opened?.group.close();
-    for (const remove of this.#removeListeners.splice(0)) remove();
   }
 
-  /** Aborted requests settle asynchronously, and only then begin to release their votes. */
-  async #endOfWaiting(): Promise<void> {
-    await new Promise<void>((resolve) => {
-      const alarm = this.#alarms.set(this.clock.monotonicMs() + CLOSE_TIMEOUT_MS, resolve);
-      void Promise.allSettled(this.#waiting).then(() => {
-        alarm.cancel();
-        resolve();
-      });
-    });
-  }
-
-  #open(): { readonly group: NodeGroup; readonly parts: AcquisitionParts } {
+  #open(): AcquisitionParts {
     if (this.#closed !== undefined) throw new ClosedError();
     if (this.#opened === undefined) throw new Error("the engine is not open");
     return this.#opened;
-  }
-
-  #partsFor(group: NodeGroup, wakeups: Wakeups, held: HeldLocks): AcquisitionParts {
-    return {
-      engine: this,
-      group,
-      releases: this.#releases,
-      releasing: new Map(),
-      renewals: new Renewals(group),
-      channel: this.#channel,
-      limiter: new AttemptLimiter(),
-      withdrawing: this.#withdrawing.signal,
-      onWithdraw: this.#onWithdraw,
-      wakeups,
-      add: (grant) => held.add(grant),
-      forget: (grant) => held.delete(grant),
-    };
-  }
-
-  #newLocalQueue({ group, limiter }: AcquisitionParts, { name, client }: RequestSpec): LocalQueue {
-    const forget = (queue: LocalQueue): void => {
-      if (this.#localQueues.get(name) === queue) this.#localQueues.delete(name);
-    };
-    const parts = { group, limiter, alarms: this.#alarms, releases: this.#releases, channel: this.#channel, forget };
-    const queue = new LocalQueue(parts, name, client);
-    this.#localQueues.set(name, queue);
-    return queue;
   }
 }

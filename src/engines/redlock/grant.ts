@@ -25,7 +25,6 @@ export interface WonAttempt {
   readonly name: string;
   readonly requestId: string;
   readonly client: string;
-  readonly ttlMs: number;
   readonly leaseMs: number;
   readonly token: bigint;
   readonly lease: Lease;
@@ -59,7 +58,7 @@ export class RedlockGrant implements Grant {
     this.#parts = parts;
     this.#won = won;
     this.#lease = won.lease;
-    this.#ttlMs = won.ttlMs;
+    this.#ttlMs = won.lease.ttlMs;
     this.#takenUntilMs = won.lease.from.monoMs + won.leaseMs;
     this.#voters = new Set(won.voters);
     this.token = won.token;

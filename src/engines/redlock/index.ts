@@ -8,7 +8,7 @@ import { checkRedisParameters, type RedisUrl } from "../../clients/redis/url.ts"
 import { RedlockEngine } from "./engine.ts";
 import type { Server } from "./node.ts";
 import { SETTINGS, settingsOf, type RedlockSettings } from "./options.ts";
-import { forNode, mergeParameters, nodeUrls, parseNodeUrl } from "./url.ts";
+import { forNode, nodeUrls, parseNodeUrl } from "./url.ts";
 
 export interface RedlockOptions extends RedlockSettings {
   /** One `ioredis` or `redis` client per server. The engine opens its own connections with their settings. */
@@ -32,7 +32,8 @@ const OPTIONS = {
  */
 export function redlock(options: RedlockOptions): Engine {
   const parsed = Array.isArray(options?.urls) ? options.urls.map(parseNodeUrl) : undefined;
-  const parameters = mergeParameters(parsed ?? []);
+  // If two URLs set the same option, the last one applies.
+  const parameters = new Map(parsed?.flatMap(({ rest }) => [...rest]));
   const { clients, urls, clock = systemClock, ...given } = readOptions(OPTIONS, options, parameters);
   checkRedisParameters(parameters, OPTIONS);
   if ((clients === undefined) === (urls === undefined) || !Array.isArray(clients ?? urls)) {

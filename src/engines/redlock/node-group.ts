@@ -91,7 +91,7 @@ export class NodeGroup {
 
   /** Begins an operation or a hold. `leave` must follow. */
   enter(): void {
-    if (this.#users++ === 0) for (const node of this.nodes) node.wake();
+    if (this.#users++ === 0) for (const node of this.nodes) node.connection.wake();
     if (this.#watch !== undefined) return;
     this.#admitNodes();
     this.#watch = this.alarms.set(this.clock.monotonicMs() + WATCH_MS, () => this.#watchNodes());
@@ -104,7 +104,11 @@ export class NodeGroup {
   /** Waits briefly for nodes that are reconnecting. A bare majority would work, but it sees and tolerates less. */
   async reconnected(): Promise<void> {
     const untilMs = this.clock.monotonicMs() + STRAGGLER_MS;
-    while (!this.#closed && this.clock.monotonicMs() < untilMs && this.nodes.some((node) => node.isConnecting)) {
+    while (
+      !this.#closed &&
+      this.clock.monotonicMs() < untilMs &&
+      this.nodes.some((node) => node.connection.isConnecting)
+    ) {
       await this.change(10);
     }
   }
@@ -112,7 +116,7 @@ export class NodeGroup {
   /** Whether a failure at `failedAtMs` may be due to stale connections that are still being replaced. */
   mayRecover(failedAtMs: number): boolean {
     if (this.#closed || this.clock.monotonicMs() - failedAtMs > RECONNECT_MS) return false;
-    return this.nodes.filter((node) => !node.isDown).length >= this.settings.quorum;
+    return this.nodes.filter((node) => !node.connection.isDown).length >= this.settings.quorum;
   }
 
   /** A majority is reachable, but it is new or has restarted and may not vote yet. */
@@ -164,7 +168,8 @@ export class NodeGroup {
   async configError(): Promise<ConfigError | undefined> {
     // The failure of an earlier connection may have been fixed since.
     if (this.#serverError() !== undefined) {
-      await Promise.allSettled(this.nodes.filter((node) => node.refusal ?? node.problem).map((node) => node.open()));
+      const failed = this.nodes.filter(({ connection }) => connection.refusal ?? connection.problem);
+      await Promise.allSettled(failed.map(({ connection }) => connection.open()));
     }
     const error = this.#serverError();
     if (error !== undefined) return error;
@@ -175,16 +180,16 @@ export class NodeGroup {
   }
 
   #serverError(): ConfigError | undefined {
-    const problem = this.nodes.find((node) => node.problem && !node.refusal)?.problem;
+    const problem = this.nodes.find(({ connection }) => connection.problem && !connection.refusal)?.connection.problem;
     if (problem !== undefined) return problem;
     const tolerated = this.settings.nodes - this.settings.quorum;
-    const refusing = this.nodes.filter(({ refusal }) => refusal !== undefined);
+    const refusing = this.nodes.filter(({ connection }) => connection.refusal !== undefined);
     if (refusing.length <= tolerated) return undefined;
-    const reasons = refusing.map(({ address, refusal }) => `${address}: ${refusal?.message}`).join("; ");
+    const reasons = refusing.map(({ address, connection }) => `${address}: ${connection.refusal?.message}`).join("; ");
     const error = new ConfigError(
       `too many nodes reject this client (${reasons}). Check the credentials and the requirements in docs/engines/redlock.md.`,
     );
-    const conditions = refusing.flatMap(({ refusal }) => temporaryConditionOf(refusal) ?? []);
+    const conditions = refusing.flatMap(({ connection }) => temporaryConditionOf(connection.refusal) ?? []);
     return markTemporary(error, refusing.length - conditions.length <= tolerated ? conditions[0] : undefined);
   }
 
@@ -227,30 +232,22 @@ export class NodeGroup {
     const { quorum, nodes } = this.settings;
     const failures: string[] = [];
     let connected = 0;
-    await new Promise<void>((resolve, reject) => {
-      let open = this.nodes.length;
-      const settled = (): void => {
-        if (--open === 0) resolve();
-      };
-      for (const node of this.nodes) {
-        node.open().then(
-          () => {
-            // A deployment starts only with all of its nodes, and `bootstrap` applies only now.
-            const waitMs = this.settings.bootstrap && node.view.record.key === "" ? RECONNECT_MS : STRAGGLER_MS;
-            if (++connected === quorum) this.clock.after(waitMs, resolve);
-            settled();
-          },
-          (error: unknown) => {
-            // A member that is read-only for the moment is tolerated like one that is down. Any other replica is a mistake.
-            const { run, record } = node.view;
-            const isTolerated = temporaryConditionOf(error) !== undefined && record.run === run;
-            if (error instanceof ConfigError && !isTolerated) reject(error);
-            failures.push(`${node.address}: ${node.lastError}`);
-            settled();
-          },
-        );
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    const open = async (node: RedlockNode): Promise<void> => {
+      try {
+        await node.connection.open();
+        // A deployment starts only with all of its nodes, and `bootstrap` applies only now.
+        const waitMs = this.settings.bootstrap && node.view.record.key === "" ? RECONNECT_MS : STRAGGLER_MS;
+        if (++connected === quorum) this.clock.after(waitMs, resolve);
+      } catch (error) {
+        // A member that is read-only for the moment is tolerated like one that is down. Any other replica is a mistake.
+        const { run, record } = node.view;
+        const isTolerated = temporaryConditionOf(error) !== undefined && record.run === run;
+        if (error instanceof ConfigError && !isTolerated) reject(error);
+        failures.push(`${node.address}: ${node.connection.lastError}`);
       }
-    });
+    };
+    await Promise.race([promise, Promise.all(this.nodes.map(open))]);
     const error = this.#serverError();
     if (error !== undefined) throw error;
     const duplicate = duplicateServer(this.nodes.map(({ view }) => view));
@@ -262,10 +259,8 @@ export class NodeGroup {
   }
 
   #membershipProblem(): ReturnType<typeof membershipProblem> {
-    return membershipProblem(
-      this.nodes.map(({ view }) => view),
-      this.settings,
-    );
+    const views = this.nodes.map(({ view }) => view);
+    return membershipProblem(views, this.settings);
   }
 
   #nodeChanged(): void {
@@ -281,8 +276,8 @@ export class NodeGroup {
   /** Warns immediately, because a majority hides one faulty server until a second one fails. */
   #warnOfServers(): void {
     if (this.#closed) return;
-    for (const { refusal, problem, address } of this.nodes) {
-      const error = refusal ?? problem;
+    for (const { connection, address } of this.nodes) {
+      const error = connection.refusal ?? connection.problem;
       if (error !== undefined) this.#warn(`${address} rejects this client and cannot vote: ${error.message}`);
     }
     const membership = this.#membershipProblem();
@@ -319,7 +314,8 @@ export class NodeGroup {
     if (this.#closed || !this.isActive) return;
     const now = this.clock.monotonicMs();
     for (const node of this.nodes) {
-      if (this.settings.clockGuard && now - node.respondedAtMs >= WATCH_MS / 2) node.readClock().catch(() => {});
+      if (this.settings.clockGuard && now - node.connection.respondedAtMs >= WATCH_MS / 2)
+        node.readClock().catch(() => {});
     }
     this.#admitNodes();
     this.#warnOfServers();

@@ -4,7 +4,6 @@
  */
 import { Batcher } from "../../runtime/batcher.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
-import type { ConfigError } from "../../runtime/errors.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
@@ -25,7 +24,7 @@ export interface Server {
   readonly source: Source;
   /** Never to appear in an error. */
   readonly secrets: readonly string[];
-  /** Called when the engine is closed. */
+  /** Called when the node is closed. */
   readonly release: () => void;
 }
 
@@ -57,8 +56,9 @@ export class RedlockNode {
   /** `host:port`. */
   readonly address: string;
   readonly source: Source;
+  readonly connection: NodeConnection;
   readonly #parts: NodeParts;
-  readonly #connection: NodeConnection;
+  readonly #release: () => void;
   readonly #batches = new Batcher<VoteCall, string>({
     maxSize: MAX_BATCH_SIZE,
     send: (calls) => this.#sendCalls(calls),
@@ -76,14 +76,15 @@ export class RedlockNode {
   #isOutdated = false;
   #voteKey: string | undefined;
 
-  constructor(index: number, { address, source, secrets }: Server, parts: NodeParts) {
+  constructor(index: number, { address, source, secrets, release }: Server, parts: NodeParts) {
     this.index = index;
     this.address = address;
     this.source = source;
     this.#parts = parts;
+    this.#release = release;
     const { clock, inFlight, changed, settings } = parts;
     const database = new SelectedDatabase(source);
-    this.#connection = new NodeConnection({
+    this.connection = new NodeConnection({
       clock,
       inFlight,
       responseTimeoutMs: responseTimeoutMs(settings),
@@ -100,7 +101,7 @@ export class RedlockNode {
   }
 
   get connected(): boolean {
-    return this.#connection.isOpen;
+    return this.connection.isOpen;
   }
 
   get view(): NodeView {
@@ -130,58 +131,16 @@ export class RedlockNode {
     return changed;
   }
 
-  /** Why the server cannot be a node as it is configured. */
-  get problem(): ConfigError | undefined {
-    return this.#connection.problem;
-  }
-
-  /** Why there is no connection. */
-  get lastError(): string {
-    return this.#connection.lastError;
-  }
-
-  /** Why a reachable server rejects this client's login or commands. */
-  get refusal(): ConfigError | undefined {
-    return this.#connection.refusal;
-  }
-
-  /** A recent attempt to connect has failed. */
-  get isDown(): boolean {
-    return this.#connection.isDown;
-  }
-
-  get isConnecting(): boolean {
-    return this.#connection.isConnecting;
-  }
-
   /** Whether the node has responded within `nodeTimeoutMs`. */
   get isAnswering(): boolean {
     const { clock, settings } = this.#parts;
-    return this.connected && clock.monotonicMs() - this.respondedAtMs < settings.nodeTimeoutMs;
-  }
-
-  /** The monotonic time of the node's latest response. */
-  get respondedAtMs(): number {
-    return this.#connection.respondedAtMs;
-  }
-
-  /** One attempt to connect. Rejects with the reason, which for a server that is set up wrongly is a `ConfigError`. */
-  open(): Promise<void> {
-    return this.#connection.open();
-  }
-
-  wake(): void {
-    this.#connection.wake();
+    return this.connected && clock.monotonicMs() - this.connection.respondedAtMs < settings.nodeTimeoutMs;
   }
 
   async close(): Promise<void> {
-    this.#connection.close();
+    this.connection.close();
     await this.source.close();
-  }
-
-  /** Reconnects, because the address may now lead to another server. */
-  reconnect(): void {
-    this.#connection.reopen(new Error("another server may have replaced this node"));
+    this.#release();
   }
 
   /** Sends a vote or a release at the end of this event loop turn, or immediately if the node is idle and `withNext` is false. */
@@ -220,7 +179,7 @@ export class RedlockNode {
       this.#sampleClock(sentMs, fields[1], fields[2]);
       return fields;
     };
-    return this.#connection.send(command, read, script);
+    return this.connection.send(command, read, script);
   }
 
   /** Like `eval`, for a script whose first argument is the vote key. Rejects if the node may not vote. */
@@ -231,18 +190,18 @@ export class RedlockNode {
       if (reply[0] !== "no-vote") return reply;
       this.refusedVote(voteKey);
     }
-    throw new Error(this.connected ? "it is not allowed to vote yet" : this.lastError);
+    throw new Error(this.connected ? "it is not allowed to vote yet" : this.connection.lastError);
   }
 
   /** Runs a plain command. The caller must apply the key prefix. */
   command(command: Command): Promise<unknown> {
-    return this.#connection.send(command, (reply) => reply);
+    return this.connection.send(command, (reply) => reply);
   }
 
   /** Reveals a clock jump while no other command is sent. */
   async readClock(): Promise<void> {
     if (!this.connected) return;
-    await this.#connection.send(["time"], (reply, sentMs) => {
+    await this.connection.send(["time"], (reply, sentMs) => {
       const [seconds, micros] = reply as readonly unknown[];
       this.#sampleClock(sentMs, seconds, micros);
     });
@@ -250,10 +209,10 @@ export class RedlockNode {
 
   /** Reads the server's record again. */
   async refresh(): Promise<void> {
-    this.#record = await this.#connection.send(this.#recordCommand(), recordOf);
+    this.#record = await this.connection.send(this.#recordCommand(), recordOf);
     this.#isOutdated = false;
     const problem = formatProblem(this.address, this.#record, this.#parts.settings);
-    if (problem !== undefined) this.#connection.reopen(problem);
+    if (problem !== undefined) this.connection.reopen(problem);
   }
 
   /** The server has rejected `voteKey`, so the cached record is stale. */
@@ -277,7 +236,7 @@ export class RedlockNode {
       if (answers.includes("no-vote")) this.refusedVote(voteKey);
       return answers;
     };
-    return this.#connection.send(command, read, VOTE);
+    return this.connection.send(command, read, VOTE);
   }
 
   /** Reads and validates the server's state on a new connection. */
@@ -316,7 +275,7 @@ export class RedlockNode {
     return ["hmget", this.source.written(NODE_KEY), ...RECORD_FIELDS];
   }
 
-  #sampleClock(sentMs: number, seconds: unknown, micros: unknown, receivedMs = this.respondedAtMs): void {
+  #sampleClock(sentMs: number, seconds: unknown, micros: unknown, receivedMs = this.connection.respondedAtMs): void {
     this.#parts.guard.sample(this.index, sentMs, receivedMs, Number(seconds) * 1_000 + Number(micros) / 1_000);
   }
 }

@@ -2,7 +2,7 @@
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { AskedNodes } from "./asked-nodes.ts";
 import type { NodeGroup } from "./node-group.ts";
-import type { RedlockNode, VoteCall } from "./node.ts";
+import type { RedlockNode } from "./node.ts";
 import { lockKey } from "./scripts.ts";
 
 export interface Release {
@@ -22,7 +22,16 @@ export interface Release {
 export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release: Release): Promise<void> {
   const { name, requestId, askedNodes, untilMs, mode } = release;
   const { nodes, quorum } = group.settings;
-  const releaseCall = { key: lockKey(name), args: [`${requestId}|`, mode], askedNodes };
+  const key = lockKey(name);
+  const args = [`${requestId}|`, mode];
+  const releaseOn = (node: RedlockNode, withNext: boolean, answered: (error?: unknown) => void): void => {
+    const done = (): void => {
+      // A vote that was resent after NOSCRIPT may run after this release, which is then repeated.
+      if (askedNodes.isAnswered(node)) answered();
+      else askedNodes.whenAnswered(node, () => releaseOn(node, false, answered));
+    };
+    node.call({ key, args, done, failed: answered }, withNext);
+  };
   const unconfirmed = new Set(askedNodes.release());
   let freeVoters = 0;
   return new Promise((resolve) => {
@@ -41,38 +50,12 @@ export function releaseVotes(group: NodeGroup, releases: ReleaseRetries, release
           if (unconfirmed.size === 0) released();
           else failed(error);
         };
-        for (const node of unconfirmed) releaseOn(node, releaseCall, mode === "drop", (error) => answered(node, error));
+        for (const node of unconfirmed) releaseOn(node, mode === "drop", (error) => answered(node, error));
       });
     void releases.release(releaseAll, untilMs).then(() => {
       resolve();
       // A frozen node executes a buffered vote when it resumes, and its lease starts only then.
-      for (const node of unconfirmed) node.callWhenConnected(releaseCall.key, releaseCall.args);
+      for (const node of unconfirmed) node.callWhenConnected(key, args);
     });
   });
-}
-
-interface ReleaseCall {
-  readonly key: string;
-  readonly args: readonly string[];
-  readonly askedNodes: AskedNodes;
-}
-
-function releaseOn(
-  node: RedlockNode,
-  releaseCall: ReleaseCall,
-  withNext: boolean,
-  answered: (error?: unknown) => void,
-): void {
-  const { key, args, askedNodes } = releaseCall;
-  const call: VoteCall = {
-    key,
-    args,
-    done: () => {
-      // A vote that was resent after NOSCRIPT may run after this release, which is then repeated.
-      if (askedNodes.isAnswered(node)) answered();
-      else askedNodes.whenAnswered(node, () => releaseOn(node, releaseCall, false, answered));
-    },
-    failed: answered,
-  };
-  node.call(call, withNext);
 }

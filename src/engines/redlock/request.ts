@@ -7,7 +7,7 @@ import { endEpisode, isRetryable, warnOfRetry } from "../../runtime/temporary-co
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { Attempt, type AttemptResult, type Majority } from "./acquire.ts";
+import { Attempt, type AttemptResult } from "./acquire.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
 import { Claim } from "./reserve.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
@@ -45,15 +45,9 @@ const CLEANUP_TIMEOUT_MS = 1_000;
 /** How often a waiter polls if it receives no wake-ups. */
 const POLL_MS = 500;
 
-/** Caches the client's JSON, which is the same for every request of a lock manager. */
-let latest: { readonly client: Client; readonly text: string } | undefined;
-
-export function textOf({ client, value }: RequestSpec): string {
-  if (value === undefined && latest?.client === client) return latest.text;
-  const { clientId, host, pid } = client;
-  const text = JSON.stringify({ clientId, host, pid, value });
-  if (value === undefined) latest = { client, text };
-  return text;
+/** The client's JSON, as the nodes store it. */
+export function textOf({ client: { clientId, host, pid }, value }: RequestSpec): string {
+  return JSON.stringify({ clientId, host, pid, value });
 }
 
 export class Acquisition {
@@ -178,36 +172,15 @@ export class Acquisition {
     void releaseVotes(group, releases, { name: this.#spec.name, requestId, askedNodes, untilMs, mode });
   }
 
-  #grantOf(requestId: string, askedNodes: AskedNodes, { token, from, voters }: Majority): RedlockGrant {
-    const { name, ttlMs } = this.#spec;
-    return new RedlockGrant(this.#parts, {
-      name,
-      requestId,
-      client: this.#client,
-      ttlMs,
-      leaseMs: this.#leaseMs,
-      lease: { from, ttlMs },
-      askedNodes,
-      voters,
-      token: BigInt(token),
-      contended: this.#contended,
-    });
-  }
-
   async #attempt(retries: boolean): Promise<RedlockGrant | Failure> {
-    const turn = this.#parts.limiter.begin();
-    if (turn === undefined) return await this.#vote(retries);
+    const { group, releases, limiter } = this.#parts;
+    const turn = limiter.begin();
     try {
-      await this.#orAborted(turn);
+      if (turn !== undefined) await this.#orAborted(turn);
     } catch (error) {
-      void turn.then(() => this.#parts.limiter.end());
+      void turn?.then(() => limiter.end());
       throw error;
     }
-    return await this.#vote(retries);
-  }
-
-  async #vote(retries: boolean): Promise<RedlockGrant | Failure> {
-    const { group, releases, limiter } = this.#parts;
     const { name, ttlMs } = this.#spec;
     const leaseMs = this.#leaseMs;
     if (this.#claim?.askedNodes.released === false) this.#releaseClaim(this.#claim, "drop");
@@ -236,8 +209,11 @@ export class Acquisition {
       this.#note(result);
       return result;
     }
-    const grant = this.#grantOf(requestId, askedNodes, result);
-    if (remainingMs(grant.lease(), instant(group.clock)) >= this.#spec.graceMs + ttlMs / 3) {
+    const lease = { from: result.from, ttlMs };
+    const [client, contended, voters, token] = [this.#client, this.#contended, result.voters, BigInt(result.token)];
+    const won = { name, requestId, client, leaseMs, lease, askedNodes, voters, token, contended };
+    const grant = new RedlockGrant(this.#parts, won);
+    if (remainingMs(lease, instant(group.clock)) >= this.#spec.graceMs + ttlMs / 3) {
       limiter.won(this.#now() - result.from.monoMs);
       this.#parts.add(grant);
       return grant;
@@ -317,20 +293,10 @@ export class Acquisition {
       const onAbort = (): void => reject(signal.reason);
       if (signal === withdrawing) onWithdraw.add(onAbort);
       else signal.addEventListener("abort", onAbort);
-      const settled = (): void => {
+      void work.then(resolve, reject).then(() => {
         if (signal === withdrawing) onWithdraw.delete(onAbort);
         else signal.removeEventListener("abort", onAbort);
-      };
-      work.then(
-        (result) => {
-          settled();
-          resolve(result);
-        },
-        (error: unknown) => {
-          settled();
-          reject(error);
-        },
-      );
+      });
     });
   }
 

@@ -68,10 +68,8 @@ export function lockKey(name: string): string {
   return LOCK_PREFIX + name;
 }
 
-export const WAIT_PREFIX: string = `${PREFIX}wait:`;
-
 export function waitKey(name: string): string {
-  return WAIT_PREFIX + name;
+  return `${PREFIX}wait:${name}`;
 }
 
 export function claimsKey(name: string): string {

@@ -43,7 +43,7 @@ export async function takeOver(
     const { state, from, nodes: voters, rival } = await transfer(group, passing);
     const lease = { from, ttlMs };
     if (state === "passed" && remainingMs(lease, instant(clock)) >= spec.graceMs + ttlMs / 3) {
-      const won = { name, requestId, client, ttlMs, leaseMs, lease, askedNodes, voters, token, contended: true };
+      const won = { name, requestId, client, leaseMs, lease, askedNodes, voters, token, contended: true };
       const grant = new RedlockGrant(parts, won);
       parts.add(grant);
       return grant;

@@ -20,11 +20,6 @@ export function parseNodeUrl(url: string | URL, index: number): RedisUrl {
   }
 }
 
-/** If two URLs set the same option, the last one applies. */
-export function mergeParameters(urls: readonly RedisUrl[]): Map<string, string> {
-  return new Map(urls.flatMap(({ rest }) => [...rest]));
-}
-
 /** Adds the position of the node to a `ConfigError`. */
 export function forNode(error: unknown, index: number): unknown {
   return error instanceof ConfigError

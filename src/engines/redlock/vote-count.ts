@@ -11,21 +11,17 @@ export type VoteState =
   /** A quorum is out of reach. */
   | "lost";
 
-const NONE: readonly number[] = [];
-
 export class VoteCount {
   readonly #nodes: number;
   readonly #quorum: number;
   /** The counter of each voter, by node. */
-  readonly #counters: (number | undefined)[] = [];
-  /** Voters that can no longer accept the token, by node. */
-  readonly #refused: boolean[] = [];
-  /** Nodes that will not vote in this attempt, by node. */
-  readonly #out: boolean[] = [];
-  /** Voters that were asked to accept the token, by node. */
-  readonly #raised: boolean[] = [];
-  #votes = 0;
-  #outs = 0;
+  readonly #counters = new Map<number, number>();
+  /** Voters that can no longer accept the token. */
+  readonly #refused = new Set<number>();
+  /** Nodes that will not vote in this attempt. */
+  readonly #out = new Set<number>();
+  /** Voters that were asked to accept the token. */
+  readonly #raised = new Set<number>();
   #token: number | undefined;
 
   constructor(nodes: number, quorum: number) {
@@ -39,63 +35,55 @@ export class VoteCount {
   }
 
   get votes(): number {
-    return this.#votes;
+    return this.#counters.size;
   }
 
   hasVoted(node: number): boolean {
-    return this.#counters[node] !== undefined;
+    return this.#counters.has(node);
   }
 
   /** Records the vote of `node` and its new counter. */
   voted(node: number, counter: number): void {
-    if (this.#counters[node] !== undefined || this.#out[node] === true) return;
-    this.#counters[node] = counter;
-    if (++this.#votes !== this.#quorum) return;
-    this.#token = 0;
-    for (const each of this.#counters) if (each !== undefined && each > this.#token) this.#token = each;
+    if (this.hasVoted(node) || this.#out.has(node)) return;
+    this.#counters.set(node, counter);
+    if (this.votes === this.#quorum) this.#token = Math.max(...this.#counters.values());
   }
 
   /** `node` will not vote: it is busy, unresponsive or quarantined. */
   withheld(node: number): void {
-    if (this.#counters[node] !== undefined || this.#out[node] === true) return;
-    this.#out[node] = true;
-    this.#outs++;
+    if (!this.hasVoted(node)) this.#out.add(node);
   }
 
   /** The voters whose counters must be raised to the token. Each is returned once. */
   toRaise(): readonly number[] {
-    const token = this.#token;
-    if (token === undefined) return NONE;
-    let below: number[] | undefined;
-    for (let node = 0; node < this.#counters.length; node++) {
-      const counter = this.#counters[node];
-      if (counter === undefined || counter >= token || this.#raised[node] === true) continue;
-      this.#raised[node] = true;
-      (below ??= []).push(node);
+    const below: number[] = [];
+    for (const [node, counter] of this.#counters) {
+      if (this.#token === undefined || counter >= this.#token || this.#raised.has(node)) continue;
+      this.#raised.add(node);
+      below.push(node);
     }
-    return below ?? NONE;
+    return below;
   }
 
   /** `node` raised its counter to the token. */
   accepted(node: number): void {
-    if (this.#token === undefined || this.#counters[node] === undefined || this.#refused[node] === true) return;
-    this.#counters[node] = this.#token;
+    if (this.#token !== undefined && this.hasVoted(node) && !this.#refused.has(node))
+      this.#counters.set(node, this.#token);
   }
 
   /** `node` did not confirm that it raised its counter. */
   refused(node: number): void {
-    this.#refused[node] = true;
+    this.#refused.add(node);
   }
 
   get state(): VoteState {
     const token = this.#token;
-    if (token === undefined) return this.#nodes - this.#outs >= this.#quorum ? "open" : "lost";
+    if (token === undefined) return this.#nodes - this.#out.size >= this.#quorum ? "open" : "lost";
     let accepted = 0;
-    let possible = this.#nodes - this.#votes - this.#outs;
-    for (let node = 0; node < this.#counters.length; node++) {
-      const counter = this.#counters[node];
+    let possible = this.#nodes - this.votes - this.#out.size;
+    for (const [node, counter] of this.#counters) {
       if (counter === token) accepted++;
-      else if (counter !== undefined && counter < token && this.#refused[node] !== true) possible++;
+      else if (counter < token && !this.#refused.has(node)) possible++;
     }
     if (accepted >= this.#quorum) return "won";
     return accepted + possible >= this.#quorum ? "open" : "lost";

@@ -2,7 +2,7 @@
  * The requests of this process that wait for one name, in arrival order. Only the first one competes with other
  * processes, so a process never splits the votes with itself.
  */
-import type { Alarm, Alarms } from "../../runtime/alarms.ts";
+import type { Alarm } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
@@ -14,12 +14,9 @@ import { ANNOUNCE, claimsKey, lockKey, waitKey } from "./scripts.ts";
 export interface LocalQueueParts {
   readonly group: NodeGroup;
   readonly limiter: AttemptLimiter;
-  readonly alarms: Alarms;
   readonly releases: ReleaseRetries;
   /** The wake-up channel of this process. */
   readonly channel: string;
-  /** The queue is empty. */
-  forget(queue: LocalQueue): void;
 }
 
 /** The waiting requests of one process for one name, as stored on the nodes. */
@@ -114,7 +111,6 @@ export class LocalQueue {
       this.#requests[0]?.onTurn?.();
     }
     if (this.#isAnnounced && (index < MAX_SHOWN || hadValue)) this.#withdraw(request);
-    if (this.#requests.length === 0) this.#parts.forget(this);
   }
 
   /**
@@ -207,6 +203,6 @@ export class LocalQueue {
     if (this.#wake === undefined || atMs >= this.#wakeAtMs) return;
     this.#wakeAtMs = atMs;
     this.#alarm?.cancel();
-    this.#alarm = this.#parts.alarms.set(atMs, () => this.wake());
+    this.#alarm = this.#parts.group.alarms.set(atMs, () => this.wake());
   }
 }
