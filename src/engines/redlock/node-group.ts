@@ -1,5 +1,5 @@
 /** The nodes of a deployment as one client sees them: their connections, votes and clocks. */
-import { withTlsAdvice } from "../../clients/redis/index.ts";
+import { withPlaintextAdvice, withTlsAdvice } from "../../clients/redis/errors.ts";
 import type { Alarm, Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
@@ -244,7 +244,8 @@ export class NodeGroup {
         const { run, record } = node.view;
         const isTolerated = temporaryConditionOf(error) !== undefined && record.run === run;
         if (error instanceof ConfigError && !isTolerated) reject(error);
-        failures.push(`${node.address}: ${node.connection.lastError}`);
+        const failure = new Error(`${node.address}: ${node.connection.lastError}`);
+        failures.push(withPlaintextAdvice(failure, node.source.tlsAddresses).message);
       }
     };
     await Promise.race([promise, Promise.all(this.nodes.map(open))]);

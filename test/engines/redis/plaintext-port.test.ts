@@ -28,6 +28,7 @@ test("rediss:// to a plaintext server names the address and the likely cause", a
     ...["", "&client=ioredis", "&client=redis"].map((driver) => `rediss://${address}?connectTimeoutMs=200${driver}`),
     `rediss+cluster://${address}?connectTimeoutMs=200`,
     `rediss+sentinel://${address}/main?connectTimeoutMs=200`,
+    `redlock:${[0, 1, 2].map((database) => `rediss://${address}/${database}`).join()}?connectTimeoutMs=200`,
   ];
   await Promise.all(urls.map((url) => assertAdvice(url, port)));
 });
