@@ -54,6 +54,8 @@ export interface SendOptions<Connection> {
   readonly mayOvertake?: boolean | undefined;
   /** True if the command never waits for the row of its name. Default: false. */
   readonly isReadOnly?: boolean | undefined;
+  /** Once it returns true, the command may be rejected instead of sent. */
+  readonly isCancelled?: (() => boolean) | undefined;
   /** The connection that must run the command, for as long as it is in the pool. */
   readonly connection?: Connection | undefined;
 }

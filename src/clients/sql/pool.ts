@@ -159,6 +159,11 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
         this.#watchQueue();
         return;
       }
+      if (first.options.isCancelled?.() === true) {
+        this.#queue.finish(this.#queue.take(first, 1, () => false));
+        first.reject(new EngineUnavailableError("the command was cancelled"));
+        continue;
+      }
       const { maxBatchSize } = this.#options;
       const calls = this.#queue.take(
         first,

@@ -81,6 +81,8 @@ export interface LeaseStore {
   open(events: StoreEvents, options?: OpenOptions): Promise<void>;
   /** Appends the request (with `steal`, prepends it), or renews it if it is already queued. Returns its state. */
   request(request: LeaseRequest): Promise<Answer>;
+  /** The caller no longer waits for `request`, which may reject instead of sending its remaining commands. `withdraw` follows. */
+  cancel?(requestId: string): void;
   /**
    * Renews up to 500 requests of any names and returns the state of each, in order. "busy" means that this one request could
    * not be renewed now (its row is locked, for example): its lease is unchanged and the caller retries.

@@ -127,6 +127,7 @@ export class PendingRequest {
   /** Rejects the wait with `error` immediately, and withdraws the request in the background for up to `retryForMs`. */
   abandon(error: unknown, retryForMs: number = this.spec.ttlMs): void {
     if (!this.#enter("ended")) return;
+    this.#connection.store.cancel?.(this.request.requestId);
     this.#withdraw(retryForMs);
     this.#outcome.reject(error);
   }
@@ -238,7 +239,10 @@ export class PendingRequest {
     const { name, requestId, steal } = this.request;
     const added = this.#added ?? Promise.resolve();
     // The withdrawal must not overtake the command that adds the request.
-    void releases.release(() => added.then(() => store.withdraw(name, requestId, steal)), clock.monotonicMs() + retryForMs);
+    void releases.release(
+      () => added.then(() => store.withdraw(name, requestId, steal)),
+      clock.monotonicMs() + retryForMs,
+    );
   }
 
   #addFailed(error: unknown, attempt: number): void {

@@ -24,8 +24,10 @@ export interface Request {
   readonly isSimple: boolean;
   /** It may be granted while its predecessor stays, and so may its successor. It therefore neither has nor awaits a wake-up lock. */
   readonly isWeighted: boolean;
-  /** Whether a command that adds it may have reached the server. */
+  /** Whether a command may have added it to the database. */
   wasSent: boolean;
+  /** The caller no longer waits for it. */
+  isCancelled: boolean;
   /** The session that holds `wakeupLock`. */
   session: Session | undefined;
   wakeupLock: string | null;
@@ -84,6 +86,7 @@ export class Requests {
       isSimple,
       isWeighted: weight !== undefined,
       wasSent: false,
+      isCancelled: false,
       session: undefined,
       wakeupLock: null,
       isQueued: false,

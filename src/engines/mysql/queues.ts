@@ -44,13 +44,12 @@ export class Queues {
 
   async request(request: LeaseRequest): Promise<Answer> {
     const { requestId, name, ttlMs, wait } = request;
-    const known = this.#requests.get(requestId);
-    const own = known ?? this.#requests.add(request);
+    const own = this.#requests.get(requestId) ?? this.#requests.add(request);
     const values = requestValues(request);
     const earlier = this.#arrivals.get(name);
     const seen = this.#lastSeen.get(name);
     const isContended = typeof seen === "number" && this.#clock.monotonicMs() - seen < CONTENDED_FOR_MS;
-    const mayBeFree = known === undefined && earlier === undefined && !request.steal && !isContended;
+    const mayBeFree = !own.wasSent && !own.isQueued && earlier === undefined && !request.steal && !isContended;
     const locking = mayBeFree ? this.#lock(own, values, wait) : undefined;
     const arrival = { locking: earlier?.locking ?? locking };
     this.#arrivals.set(name, arrival);
@@ -77,7 +76,12 @@ export class Queues {
         wasResent ||= ++attempts > 1;
         return preparedPacket(operation, { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) });
       };
-      return headerOf(await this.#commands.send(build, { name: own.name, batch: "row" }));
+      const isCancelled = (): boolean => own.isCancelled;
+      const header = headerOf(await this.#commands.send(build, { name: own.name, batch: "row", isCancelled }));
+      // An attempt that found the name held has stored nothing.
+      if (!wasResent && (operation === "lock" ? BigInt(header.insertId) <= NO_ROOM : header.affectedRows === 0))
+        own.wasSent = false;
+      return header;
     };
     if (this.#lastSeen.get(own.name) === "free") {
       const { affectedRows, insertId } = await run("lock-known");
@@ -96,7 +100,13 @@ export class Queues {
     const send = (operation: Operation, priority: Priority): Promise<readonly Result[]> =>
       this.#commands.send(
         (session) => packet(operation, { ...joining, wakeup_lock: this.#requests.wakeupLock(own, session) }),
-        { name, priority, batch: "queue" },
+        // The weighted form of a plain request repairs the limits of other requests, and is always sent.
+        {
+          name,
+          priority,
+          batch: "queue",
+          isCancelled: () => own.isCancelled && (own.isWeighted || operation !== "request-weighted"),
+        },
       );
     const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
     own.isQueued = true;

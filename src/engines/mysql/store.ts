@@ -102,6 +102,11 @@ export class MysqlStore implements LeaseStore {
     return await recovery.request(request, () => queues.request(request));
   }
 
+  cancel(requestId: string): void {
+    const request = this.#opened?.requests.get(requestId);
+    if (request !== undefined) request.isCancelled = true;
+  }
+
   async renew(batch: readonly Renewal[]): Promise<readonly Answer[]> {
     const { renewals } = this.#parts;
     this.#sweeper.touch();

@@ -119,3 +119,38 @@ test("a renewal that waits for its row succeeds after the rest of its batch has 
   await Promise.all([delayed.renew(), free.renew().then(() => operator.query("COMMIT"))]);
   assert.ok(delayed.isHeld());
 });
+
+for (const isHeld of [false, true]) {
+  test(`requests for ${isHeld ? "held" : "free"} names that are aborted in the pool's queue are neither added nor withdrawn`, async (t) => {
+    const running = await server();
+    const { store } = await storeOn(t, running);
+    const locks = await locksOn(t, running, { connections: 1 }, { ttlMs: 600_000 });
+    const names = Array.from({ length: 10 }, (_, index) => `aborted ${isHeld} ${index}`);
+    if (isHeld) await Promise.all(names.map((name) => store.request(ask(name))));
+    const controller = new AbortController();
+    const { value: run } = Object.getOwnPropertyDescriptor(Session.prototype, "run");
+    const started = Promise.withResolvers();
+    const resumed = Promise.withResolvers();
+    const sentLater = [];
+    t.mock.method(Session.prototype, "run", async function (sent, ...rest) {
+      if (controller.signal.aborted) sentLater.push(sent.sql);
+      else if (sent.sql.includes(Buffer.from(isHeld ? names[0] : "occupies").toString("hex"))) {
+        started.resolve();
+        await resumed.promise;
+      }
+      return await run.call(this, sent, ...rest);
+    });
+    // Either another command occupies the connection, or the first attempt for the names is in flight.
+    const occupying = isHeld ? undefined : locks.tryAcquire("occupies");
+    if (!isHeld) await started.promise;
+    const waits = names.map((name) => assert.rejects(locks.acquire(name, { signal: controller.signal })));
+    await started.promise;
+    await pause(0);
+    controller.abort();
+    resumed.resolve();
+    await Promise.all([...waits, occupying]);
+    await locks.close();
+    const hexadecimal = Buffer.from(`aborted ${isHeld}`).toString("hex");
+    assert.equal(sentLater.filter((sql) => sql.includes(hexadecimal) && sql.includes("START TRANSACTION")).length, 0);
+  });
+}
