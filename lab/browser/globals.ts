@@ -28,6 +28,7 @@ const process = {
   versions: {},
   hrtime: (): [number, number] => [0, 0],
   emitWarning: (): void => {},
+  getActiveResourcesInfo: (): string[] => waiting.map(() => "Immediate"),
   nextTick: (work: () => void): void => queueMicrotask(work),
 };
 
