@@ -109,6 +109,8 @@ export class Project {
     const project = new Project(directory, await platform.prepare(directory.path));
     cpSync(join(import.meta.dirname, "programs/platform"), project.#path, { recursive: true });
     cpSync(tarball, join(project.#path, "holdfast.tgz"));
+    // The installation is offline, so npm must find the package's dependency in place.
+    cpSync(join(ROOT, "node_modules/croner"), join(project.#path, "node_modules/croner"), { recursive: true });
     cpSync(join(ROOT, "scripts/prepare.mjs"), join(project.#path, "source/scripts/prepare.mjs"));
     return project;
   }
