@@ -22,7 +22,7 @@ async function runNode(args, variables) {
 
 const CONNECTION = ["configuration", "tls", "close", "server-faults", "model"];
 const BEHAVIOR = [
-  "scale",
+  "scale-long",
   "handoff",
   "wakeups",
   "incidents",
