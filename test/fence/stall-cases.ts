@@ -79,6 +79,8 @@ export function stallCases(title, url, dialect, method = "query") {
             client(t, { stallTimeoutMs: closesItself ? 4_000 : 1_000 }),
             client(t),
           ]);
+          // When InnoDB rolls back a new row, its waiter locks the gap instead. This row keeps the other waiters out of that gap.
+          await next.enter(`${name} end`, 1n);
           const frozen = Promise.withResolvers();
           let sent = 0;
           const query = async (...args) => {
