@@ -49,7 +49,7 @@ export function nextStep(servers: readonly NodeView[], situation: Situation): St
     if (suspects.length > 0) return { kind: "reconnect", nodes: suspects };
   }
   // A node list that has never worked is probably a mistake, so its client changes nothing.
-  const mistake = duplicate ?? (isConnecting ? foreign[0] : undefined);
+  const mistake = duplicate ?? (isConnecting ? foreign.find(({ tolerable }) => !tolerable)?.message : undefined);
   const disagrees = mistake ?? (newest && disagreement(views, newest, settings));
   if (disagrees !== undefined) return { kind: "stuck", why: disagrees };
   const bootstrap = settings.bootstrap && isConnecting;
@@ -77,7 +77,7 @@ export function nextStep(servers: readonly NodeView[], situation: Situation): St
   const behind = newest === undefined ? [] : nodesOf(views, (view) => isBehind(view, newest));
   if (newest !== undefined && behind.length > 0) return { kind: "write-list", nodes: behind, members: textOf(newest) };
   if (newest === undefined || voters.length < settings.quorum) {
-    if (foreign[0] !== undefined) return { kind: "stuck", why: foreign[0] };
+    if (foreign[0] !== undefined) return { kind: "stuck", why: foreign[0].message };
     return start(views, positions, voters, newest, settings, bootstrap);
   }
   if (waiting.length === 0) return { kind: "none" };

@@ -19,8 +19,8 @@ export interface Membership {
   readonly views: readonly NodeView[];
   /** Whether any server stores the list of another deployment, abandoned or not. */
   readonly isMixed: boolean;
-  /** One message for each server of another deployment. */
-  readonly foreign: readonly string[];
+  /** One for each server of another deployment. */
+  readonly foreign: readonly Omit<MembershipProblem, "preventsQuorum">[];
 }
 
 export function membershipOf(servers: readonly NodeView[], { quorum }: Settings): Membership {
@@ -34,15 +34,17 @@ export function membershipOf(servers: readonly NodeView[], { quorum }: Settings)
   const isAbandoned = ({ members }: MemberList): boolean =>
     members.length === servers.length &&
     members.filter(({ id }) => voters.some(({ record }) => record.id === id)).length >= quorum;
-  const foreign: string[] = [];
+  const foreign: Membership["foreign"][number][] = [];
   const views = servers.map((view, node) => {
     const list = otherLists[node];
     if (list === undefined) return view;
     if (isAbandoned(list)) return { ...view, record: { ...view.record, members: "", key: "" } };
-    foreign.push(
+    const message =
       `${view.address} belongs to a different Redlock deployment. Correct the node list or, ` +
-        "if that deployment is no longer used, delete the key holdfast:redlock:node on the server",
-    );
+      "if that deployment is no longer used, delete the key holdfast:redlock:node on the server";
+    // Lists that share a majority of their addresses are the same deployment before and after it lost its data.
+    const shared = list.members.filter(({ address }) => newest?.members.some((each) => each.address === address));
+    foreign.push({ tolerable: shared.length >= quorum, message });
     return { ...view, connected: false };
   });
   const isMixed = otherLists.some((list) => list !== undefined);
@@ -68,13 +70,10 @@ export function membershipProblem(servers: readonly NodeView[], settings: Settin
   const { newest, views, foreign } = membershipOf(servers, settings);
   if (newest === undefined || !settings.restartGuard) return undefined;
   const general = disagreement(views, newest, settings);
-  if (general !== undefined) return { tolerable: false, message: foreign[0] ?? general, preventsQuorum: true };
+  if (general !== undefined) return { tolerable: false, message: foreign[0]?.message ?? general, preventsQuorum: true };
   const positions = positionsOf(views, newest, settings.replaces);
   const strangers = views.filter(({ connected }, node) => connected && positions[node] === -1);
-  const problems = [
-    ...foreign.map((message) => ({ tolerable: false, message })),
-    ...strangers.map((view) => strangerProblem(view, newest)),
-  ];
+  const problems = [...foreign, ...strangers.map((view) => strangerProblem(view, newest))];
   const worst = problems.find(({ tolerable }) => !tolerable) ?? problems[0];
   return worst && { ...worst, preventsQuorum: settings.nodes - problems.length < settings.quorum };
 }

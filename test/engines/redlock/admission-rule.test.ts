@@ -198,8 +198,12 @@ test("a former or foreign server that remains after a reconnection does not dela
     const views = [...["a", "b", "c"].map((name) => voter(name, list)), server("d"), last];
     assert.equal(next(views).kind, "reconnect");
     assert.deepEqual(afterReconnecting(views), { kind: "identify", nodes: [3] });
-    if (last !== former) assert.equal(next(views, { bootstrap: true }, true).kind, "stuck");
+    assert.equal(membershipProblem(views, settingsOf(5, {})).tolerable, true);
   }
+  const unrelated = firstList(["e", "w", "x", "y", "z"].map((id) => ({ id, address: `${id}:1` })));
+  const mixedUp = [...["a", "b", "c"].map((name) => voter(name, list)), server("d"), voter("e", unrelated)];
+  assert.equal(next(mixedUp, { bootstrap: true }, true).kind, "stuck");
+  assert.equal(membershipProblem(mixedUp, settingsOf(5, {})).tolerable, false);
 });
 
 test("a majority that was restored from an older deployment does not start while a node has the current one", () => {

@@ -66,12 +66,22 @@ describe("another deployment", { concurrency: 3 }, () => {
     proxies[1].set({ refuse: true });
     proxies[1].reset();
     await rejectsWith("ENGINE_UNAVAILABLE", outdated.tryAcquire("name"));
-    const error = await rejectsWith("CONFIG", open([0, 1, 2]));
-    assert.match(error.message, /belongs to a different Redlock deployment/);
-    assert.equal(temporaryConditionOf(error), undefined);
+    const restarted = await open([0, 1, 2]);
     proxies[1].set({ refuse: false });
     await eventually(SOON_MS, "a lock", () => outdated.tryAcquire("other").catch(() => null));
+    await eventually(SOON_MS, "a lock for a new client", () => restarted.tryAcquire("third").catch(() => null));
     assert.ok(await mayVote(servers[2]), "the other deployment's server is left alone");
+  });
+
+  test("a node list that mixes two deployments fails at the first connection", async (t) => {
+    const { proxies, open, bootstrap } = await startServers(t, 6);
+    await bootstrap([0, 1, 2]);
+    await bootstrap([3, 4, 5]);
+    // Otherwise `connect` may resolve before it has reached the third server.
+    proxies[1].set({ refuse: true });
+    const error = await rejectsWith("CONFIG", open([0, 1, 3]));
+    assert.match(error.message, /belongs to a different Redlock deployment/);
+    assert.equal(temporaryConditionOf(error), undefined);
   });
 
   for (const moved of [[2], [1, 2]]) {
@@ -145,7 +155,7 @@ describe("another deployment", { concurrency: 3 }, () => {
         return false;
       },
     });
-    await rejectsWith("CONFIG", open([0, 1, 3], { bootstrap: true }));
+    await (await open([0, 1, 3], { bootstrap: true })).close();
     assert.deepEqual([await mayVote(servers[3]), await mayVote(servers[1])], [true, false], "no second majority");
 
     // The rival finishes, and the server of the abandoned start can still join.
