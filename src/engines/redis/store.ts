@@ -9,7 +9,7 @@ import { ArgumentEncoder, type Removal, requestIdOf } from "./arguments.ts";
 import { CallOrder } from "./call-order.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf } from "./keys.ts";
-import { candidateNames } from "./listing.ts";
+import { candidateNames } from "./inspect.ts";
 import { toAnswer, toQueue } from "./replies.ts";
 import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
