@@ -101,7 +101,7 @@ async function retryWhileUnavailable(run: Run): Promise<number> {
       const leftMs = untilMs - systemClock.monotonicMs();
       if (!isRetryable(error) || launched.hasBegun || leftMs <= 0) throw error;
       if (tries === 1 && !options.quiet) {
-        say(`${error.message}; retrying for ${describeMs(options.storeWaitMs)} (--store-wait)`);
+        say(`${error.message.replace(/\.$/, "")}; retrying for ${describeMs(options.storeWaitMs)} (--store-wait)`);
       }
       await signals.pause(Math.min(backoff.next(), leftMs));
     }
