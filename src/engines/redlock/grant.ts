@@ -5,7 +5,7 @@ import type { Grant, Lease } from "../../core/contract/engine.ts";
 import { EngineUnavailableError, LockLostError, type LossReason } from "../../runtime/errors.ts";
 import { remainingMs, renewedLease } from "../../core/contract/lease.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { handedOverId, transfer } from "./hand-over.ts";
+import { handedOverId, transfer, type TransferResult } from "./hand-over.ts";
 import type { NodeGroup } from "./node-group.ts";
 import type { RenewalResult, Renewals } from "./renew.ts";
 import { releaseVotes } from "./release.ts";
@@ -119,7 +119,10 @@ export class RedlockGrant implements Grant {
     const { name, requestId: own, client } = this.#won;
     const requestId = handedOverId(this.token);
     const askedNodes = new AskedNodes();
-    const passing = transfer(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
+    const pass = (): Promise<TransferResult> =>
+      transfer(group, { name, from: own, to: requestId, token: this.token, leaseMs, client, askedNodes });
+    // Only nodes that store the lock can transfer it, and nothing restores it in transit.
+    const passing = this.isUnanimous ? pass() : this.verify().then(pass);
     // This frees the nodes that missed the transfer. `close` waits for both steps.
     const passed = passing.then(() => this.#releaseVotes());
     this.#releasing = releases.release(() => passed, group.clock.monotonicMs() + leaseMs);

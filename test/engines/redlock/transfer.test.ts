@@ -58,6 +58,22 @@ test("a taker that may have won with the node that is down has claimed the lock"
   assert.notEqual(await taking, null);
 });
 
+test("a lock that a bare majority granted can be handed over after one of those nodes has failed", async (t) => {
+  const { servers, connect } = await threeNodes(t);
+  const [rival, owner] = [await connect(), await connect()];
+  const vote = await rival.request("job", async () => {
+    await eventually(30_000, "the vote", async () => (await record(servers[2])) !== null);
+    return await record(servers[2]);
+  });
+  await rival.close();
+  await servers[2].command("SET", "holdfast:redlock:lock:job", vote);
+  const lock = await owner.acquire("job");
+  await servers[1].kill();
+  await servers[2].command("DEL", "holdfast:redlock:lock:job");
+  const text = await lock.handOver();
+  assert.ok((await (await connect()).takeOver(text)).token > lock.token);
+});
+
 test("an evicted holder cannot hand over, and an evicted transfer cannot be taken over", async (t) => {
   const { owner, text } = await inTransit(t);
   assert.ok(await owner.evict("job", (await owner.query()).held[0].token));
