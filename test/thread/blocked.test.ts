@@ -3,7 +3,8 @@
  * long one.
  */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
@@ -18,14 +19,16 @@ const PATIENCE_MS = 60_000;
 
 const engines = process.env["HOLDFAST_ALL"] === "1" ? ENGINES.filter((engine) => engine !== "memory") : ["sqlite"];
 
-function testBlocked(subject: Subject): void {
+function testBlocked(engine: string, subject: Subject): void {
   const { ttlMs = 1_000 } = subject;
-  const url = (): string => subject.url?.() ?? "";
+  let host: ChildProcess;
+  let exited: Promise<unknown>;
+  let url: string;
   let others: LockManager;
   let names = 0;
 
   async function threadedLocks(t, maxBlockedMs = 10 * PATIENCE_MS) {
-    const locks = await connect(threaded(url(), { maxBlockedMs }), { ttlMs });
+    const locks = await connect(threaded(url, { maxBlockedMs }), { ttlMs });
     t.after(() => locks.close());
     return locks;
   }
@@ -33,23 +36,27 @@ function testBlocked(subject: Subject): void {
   /** Blocks this event loop until another process has received the lock or given up. */
   function blockWhileContending(name, waitMs = PATIENCE_MS) {
     const program = join(import.meta.dirname, "contender.ts");
-    return execFileSync(process.execPath, [program, url(), name, String(waitMs)], { encoding: "utf8" });
+    return execFileSync(process.execPath, [program, url, name, String(waitMs)], { encoding: "utf8" });
   }
 
   void describe(`${subject.name}, with the event loop blocked`, () => {
     before(async () => {
-      await subject.start?.();
-      others = await connect(url(), { ttlMs });
+      // A subject's URL may lead through a proxy, which must not share the blocked event loop.
+      host = fork(join(import.meta.dirname, "subject-host.ts"), [engine], { execArgv: [] });
+      exited = once(host, "exit");
+      [url] = await Promise.race([once(host, "message"), exited.then(() => assert.fail("the servers did not start"))]);
+      others = await connect(url, { ttlMs });
     });
     after(async () => {
-      await others.close();
-      await subject.stop?.();
+      await others?.close();
+      if (host.connected) host.disconnect();
+      await exited;
     });
 
     test("incident 104: for longer than the lease: the lock is kept", async (t) => {
       const lock = await (
         await threadedLocks(t)
-      ).acquire(`blocked ${names++}`, { ttlMs: subject.name === "sqlite" ? 5_000 : ttlMs });
+      ).acquire(`blocked ${names++}`, { ttlMs: subject.traits.lease === "session" ? ttlMs : 5_000 });
       assert.equal(blockWhileContending(lock.name, 1.4 * lock.remainingMs()), "LOCK_TIMEOUT");
       assert.deepEqual([lock.isHeld(), lock.signal.aborted], [true, false]);
     });
@@ -80,7 +87,7 @@ function testBlocked(subject: Subject): void {
       if (!others.traits.handOver) return t.skip("not applicable to the engine");
       const name = `blocked ${names++}`;
       const locks = await threadedLocks(t);
-      const lease = { ttlMs: subject.name === "sqlite" ? 4_000 : ttlMs };
+      const lease = { ttlMs: 4_000 };
       const taking = locks.takeOver(await others.request(name, lease, (lock) => lock.handOver()), lease);
       await new Promise((resolve) => process.nextTick(resolve));
       assert.equal(blockWhileContending(name, 1.1 * lease.ttlMs), "LOCK_TIMEOUT");
@@ -92,7 +99,7 @@ function testBlocked(subject: Subject): void {
       const name = `blocked ${names++}`;
       const peer = await startPeer();
       t.after(() => peer.kill());
-      await peer.connect(url(), { ttlMs }, PATIENCE_MS);
+      await peer.connect(url, { ttlMs }, PATIENCE_MS);
       await peer.acquire("lock", name);
       peer.pause();
       const lock = await others.acquire(name, { waitMs: PATIENCE_MS });
@@ -108,5 +115,5 @@ function testBlocked(subject: Subject): void {
 
 for (const engine of engines) {
   const [subject] = await subjectsOf(engine);
-  if (subject !== undefined) testBlocked(subject);
+  if (subject !== undefined) testBlocked(engine, subject);
 }
