@@ -8,6 +8,7 @@ import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
 
 const FILE_TIMEOUT_MS = 900_000;
+const LONG_FILE_TIMEOUT_MS = 1_800_000;
 const ABANDONED_AFTER_MS = 10_000;
 const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
 
@@ -57,7 +58,7 @@ export async function runFile(file: string, requireAll: boolean): Promise<Outcom
 async function collectEvents(file: string): Promise<TestEvent[]> {
   const abandoned = new AbortController();
   // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
-  const timeout = AbortSignal.timeout(FILE_TIMEOUT_MS);
+  const timeout = AbortSignal.timeout(file.endsWith("-long.test.ts") ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
   const stream = run({ files: [file], signal: AbortSignal.any([abandoned.signal, timeout]) });
   const events: TestEvent[] = [];
   const running = new Set<string>();
