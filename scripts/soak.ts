@@ -1,5 +1,5 @@
 /** Runs every deployment and scenario of the fault suite with new seeds, and prints one table. See docs/faults.md. */
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { buildRelease } from "./releases.ts";
 const HELP = `Usage: npm run soak -- [OPTIONS]
 ${COMMON_HELP}
   --jobs N          how many runs proceed concurrently (default: 1)
-  --write           write the results to docs/faults.md and docs/faults.json`;
+  --write           replace the rows of these runs in docs/faults.md and docs/faults.json`;
 const PAGE = join(import.meta.dirname, "../docs/faults.md");
 const SAVED = join(import.meta.dirname, "../docs/faults.json");
 /** The final checks, and the procedure in progress when the time is up, take a few minutes at most. */
@@ -34,6 +34,11 @@ const jobs = Number(values.jobs);
 if (!(Number.isInteger(jobs) && jobs >= 1 && jobs <= 64))
   usage(`--jobs must be an integer from 1 to 64; received ${values.jobs}`);
 if (values.release !== undefined) await buildRelease(values.release);
+const commit = values.write ? (values.release ?? currentCommit()) : "";
+
+function currentCommit(): string {
+  return execFileSync("git", ["rev-parse", "--short", "HEAD"], { cwd: import.meta.dirname, encoding: "utf8" }).trim();
+}
 
 const running = new Set<{ kill(): unknown }>();
 // On SIGTERM a run stops its own servers and clients.
@@ -86,13 +91,12 @@ await Promise.all(
 );
 console.log(table(results));
 if (values.write) {
-  const flags = process.argv
-    .slice(2)
-    .filter((flag, index, all) => !flag.startsWith("--keep") && all[index - 1] !== "--keep");
+  const rowOf = ({ engine, scenario }: RunResult): string => `${engine} ${scenario}`;
+  const { runs: earlier } = JSON.parse(readFileSync(SAVED, "utf8")) as SavedResults;
+  const rows = [...earlier, ...results.map((result) => ({ ...result, commit, jobs }))];
   const saved: SavedResults = {
-    command: `npm run soak -- ${flags.join(" ")}`,
     machine: `${process.platform} ${process.arch} with ${availableParallelism()} cores and Node.js ${process.versions.node}`,
-    runs: results,
+    runs: [...new Map(rows.map((row) => [rowOf(row), row])).values()],
   };
   const style = await resolveConfig(PAGE);
   writeFileSync(SAVED, await format(JSON.stringify(saved), { ...style, parser: "json" }));

@@ -26,9 +26,9 @@ export interface RunResult {
 
 /** The contents of docs/faults.json. */
 export interface SavedResults {
-  readonly command: string;
   readonly machine: string;
-  readonly runs: readonly RunResult[];
+  /** `commit` is the code that ran, and `jobs` the number of concurrent runs. */
+  readonly runs: readonly (RunResult & { readonly commit: string; readonly jobs: number })[];
 }
 
 export const sum = (counts: Readonly<Record<string, number>>): number =>
