@@ -59,8 +59,9 @@ test("a taker that may have won with the node that is down has claimed the lock"
 });
 
 test("a lock that a bare majority granted can be handed over after one of those nodes has failed", async (t) => {
-  const { servers, connect } = await threeNodes(t);
-  const [rival, owner] = [await connect(), await connect()];
+  const deployment = await threeNodes(t);
+  const { servers } = deployment;
+  const [rival, owner] = [await deployment.connect(), await deployment.connect()];
   const vote = await rival.request("job", async () => {
     await eventually(30_000, "the vote", async () => (await record(servers[2])) !== null);
     return await record(servers[2]);
@@ -71,7 +72,7 @@ test("a lock that a bare majority granted can be handed over after one of those 
   await servers[1].kill();
   await servers[2].command("DEL", "holdfast:redlock:lock:job");
   const text = await lock.handOver();
-  assert.ok((await (await connect()).takeOver(text)).token > lock.token);
+  assert.ok((await (await deployment.connect()).takeOver(text)).token > lock.token);
 });
 
 test("an evicted holder cannot hand over, and an evicted transfer cannot be taken over", async (t) => {
