@@ -142,6 +142,11 @@ export class SimulatedProcess implements Clock {
     return (this.world.nowMs - this.#pausedMs + leftMs) * this.#rate;
   }
 
+  /** Converts a duration on its own clock to the world's time. */
+  toWorldMs(ms: number): number {
+    return ms / this.#rate;
+  }
+
   /** Like SIGSTOP: no code runs, but the clocks advance. */
   pause(ms: number): void {
     const untilMs = Math.max(this.#pausedUntilMs, this.world.nowMs + ms);
@@ -180,7 +185,7 @@ export class SimulatedProcess implements Clock {
 
   after(delayMs: number, run: () => void): Timer {
     let cancelled = false;
-    const afterMs = Math.max(delayMs / this.#rate, MIN_TIMER_MS);
+    const afterMs = Math.max(this.toWorldMs(delayMs), MIN_TIMER_MS);
     this.world.after(afterMs, () => cancelled || this.deliver(() => cancelled || run()), true);
     return {
       cancel: () => {

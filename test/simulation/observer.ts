@@ -7,6 +7,7 @@ import {
   historyArray,
   type HistoryEvent,
   HistoryRecorder,
+  type RecordedGrant,
   type RecordedRequest,
 } from "../../engine-kit/history/index.ts";
 import { SimulatedProcess, type World } from "../../engine-kit/simulation/world.ts";
@@ -22,6 +23,8 @@ export interface Complaint {
 /** A lock that a client has received. */
 export interface Seen {
   readonly lock: HeldLock;
+  /** The lock with its remaining time converted from the holder's drifting clock to the world's. */
+  readonly grant: RecordedGrant;
   readonly by: SimulatedProcess;
   readonly wish: Wish;
   readonly request: RecordedRequest;
@@ -69,8 +72,9 @@ export class Observer {
     if (!lock.isHeld() && !lock.signal.aborted)
       this.complain("S5", `${by.name} received ${lock.name} past its deadline`, [request]);
     if (lock.mode !== wish.mode) this.complain("S1", `${by.name} requested ${wish.mode} and received ${lock.mode}`);
-    request.granted(lock);
-    const seen: Seen = { lock, by, wish, request, lastDeadlineMs: this.#world.nowMs + lock.remainingMs() };
+    const grant = { token: lock.token, remainingMs: () => by.toWorldMs(lock.remainingMs()) };
+    request.granted(grant);
+    const seen: Seen = { lock, grant, by, wish, request, lastDeadlineMs: this.#world.nowMs + grant.remainingMs() };
     this.#held.set(lock.name, (this.#held.get(lock.name) ?? new Set()).add(seen));
     lock.signal.addEventListener("abort", () => {
       // The signal of a term also aborts when the leader is asked to stop.
@@ -121,9 +125,9 @@ export class Observer {
   }
 
   #recordDeadline(seen: Seen): void {
-    const deadlineMs = this.#world.nowMs + seen.lock.remainingMs();
-    // The holder's clock drifts, so its deadline moves a little all the time.
-    if (deadlineMs >= seen.lastDeadlineMs + 1) seen.request.look(seen.lock);
+    const deadlineMs = this.#world.nowMs + seen.grant.remainingMs();
+    // Rounding moves the deadline a little all the time.
+    if (deadlineMs >= seen.lastDeadlineMs + 1) seen.request.look(seen.grant);
     else if (deadlineMs > seen.lastDeadlineMs - 1) return;
     seen.lastDeadlineMs = deadlineMs;
   }

@@ -66,13 +66,15 @@ async function lockOnce(client: SimulatedClient, locks: LockManager, step: LockS
   else await release(client, [seen], held);
 }
 
-async function hold(client: SimulatedClient, { lock, request }: Seen, step: LockStep): Promise<void> {
+async function hold(client: SimulatedClient, { lock, grant, request }: Seen, step: LockStep): Promise<void> {
   for (const { afterMs, ttlMs } of step.renewals ?? []) {
     await client.sleep(afterMs, lock.signal);
     if (!lock.isHeld()) return;
     request.renewing(ttlMs);
     await client.call("renew", () => lock.renew({ ttlMs })).catch(ignoreHoldfastError);
-    request.look(lock);
+    // An automatic renewal that was already in flight may have recorded a deadline of the previous lease.
+    request.renewing(ttlMs);
+    request.look(grant);
   }
   await client.sleep(step.holdMs, lock.signal);
 }
