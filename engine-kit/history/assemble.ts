@@ -1,6 +1,14 @@
 /** Assembles events into one `Operation` per request. */
 import type { Abandoned, AnyEvent, Observed, Ran } from "./event.ts";
-import type { Absence, Disturbance, Eviction, History, Operation, Write } from "./operation.ts";
+import {
+  type Absence,
+  type Disturbance,
+  type Eviction,
+  groupBy,
+  type History,
+  type Operation,
+  type Write,
+} from "./operation.ts";
 
 /** `events` must be in time order, as `readHistory` returns them. Throws for an event of an unknown request. */
 export function assemble(events: readonly AnyEvent[]): History {
@@ -109,10 +117,14 @@ class Assembly {
   /** Done last, because an eviction can precede the holder's record of its grant. */
   #matchEvictions(): void {
     if (this.#evictions.size === 0) return;
-    const latestFirst = [...this.#evictions.values()].toReversed();
-    const first = new Map(latestFirst.map((each) => [`${each.token} ${each.name}`, each]));
-    for (const operation of this.#operations.values())
-      operation.eviction = first.get(`${operation.token} ${operation.name}`);
+    const byHold = groupBy([...this.#evictions.values()], ({ token, name }) => `${token} ${name}`);
+    for (const operation of this.#operations.values()) {
+      const [first, second] = byHold.get(`${operation.token} ${operation.name}`) ?? [];
+      if (first === undefined) continue;
+      // Evicting a hold again ends its grace period.
+      const graceMs = Math.min(first.graceMs, (second?.startedAtMs ?? Infinity) - first.startedAtMs);
+      operation.eviction = { ...first, graceMs };
+    }
   }
 
   #request(id: string, event: AnyEvent & { kind: "requested" }): void {

@@ -150,7 +150,7 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /**
    * Revokes the hold with `token`; resolves to false if there is none. The holder's signal aborts at its next renewal
    * at the latest. Without `graceMs` the next waiter is granted immediately, while the evicted holder may still be
-   * running.
+   * running. Evicting the same hold again ends its grace period.
    * @example
    * const [holder] = (await locks.query({ name: "invoice:42" })).held;
    * if (holder?.token) await locks.evict("invoice:42", holder.token, { graceMs: 5_000 });

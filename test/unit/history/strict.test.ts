@@ -105,6 +105,10 @@ test("eviction: the holder is notified promptly, and overlaps the next holder on
   assert.deepEqual(verdict(evicted(10_000)), { eviction: 1 });
   assert.deepEqual(verdict(handoffAt(110, evicted(200))), {});
   assert.deepEqual(verdict(handoffAt(110, evicted(200, 1_000))), { S1: 1 });
+  const againAt = (atMs: number) =>
+    evicted(200, 1_000).tell("c", atMs, { kind: "evicting", eviction: "f", name: "n", token: "10", graceMs: 1_000 });
+  assert.deepEqual(verdict(handoffAt(110, againAt(108))), {}, "a second eviction ends the grace period");
+  assert.deepEqual(verdict(handoffAt(110, againAt(150))), { S1: 1 }, "but not before it starts");
 });
 
 test("a renewal with a shorter lease moves the deadline forward", () => {
