@@ -55,6 +55,31 @@ for (const name of ["mysql2", "pg"]) {
 
 for (const name of ["mysql2", "pg"]) {
   const driver = DRIVERS[name];
+  test(`${name}: a steal that arrives after its withdrawal has no effect`, async (t) => {
+    const { url } = await driver.server();
+    const [{ store }, late] = await Promise.all([1, 2].map(() => openStore(t, driver, { url })));
+    for (const waiters of [0, 1]) {
+      const lock = `withdrawn steal ${waiters}`;
+      const { token } = await store.request(leaseRequest(lock, LONG));
+      if (waiters > 0) await store.request(leaseRequest(lock, LONG));
+      const steal = leaseRequest(lock, { ...LONG, steal: true });
+      await store.withdraw(lock, steal.requestId, true);
+      assert.equal((await late.store.request(steal)).state, "gone");
+      assert.deepEqual(
+        (await store.inspect(lock)).map((entry) => entry.token),
+        waiters > 0 ? [token, null] : [token],
+      );
+    }
+  });
+
+  test(`${name}: withdrawing a steal that has arrived frees the lock`, async (t) => {
+    const { store } = await openStore(t, driver, { url: (await driver.server()).url });
+    const steal = leaseRequest("arrived steal", { ...LONG, steal: true });
+    assert.equal((await store.request(steal)).state, "held");
+    await store.withdraw(steal.name, steal.requestId, true);
+    assert.deepEqual(await store.inspect(steal.name), []);
+  });
+
   for (const wait of [true, false]) {
     test(`${name}: a late copy of a steal ${wait ? "that may wait" : "without waiting"} does not steal again`, async (t) => {
       const { url } = await driver.server();

@@ -123,13 +123,14 @@ export class Queues {
     return request.wait || steal ? { state: "gone", reason: "evicted" } : { state: "busy" };
   }
 
-  async leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+  async leave(name: string, requestId: string, keepsMinHold: boolean, isSteal: boolean): Promise<void> {
     const own = this.#requests.leave(requestId);
     // Withdrawals have priority, so those of requests that a full queue refused would stall the accepted ones.
     if (own?.wasSent === false) return this.#requests.end(requestId, "unseen");
     const values = { name: bytes(name), request_id: bytes(requestId), keep: Number(keepsMinHold) };
     // A release concerns a request that was answered. A withdrawal must not overtake the request that it concerns.
     const options = { name, priority: "release", mayOvertake: keepsMinHold } as const;
+    if (isSteal) await this.#commands.run("record-steal", values, options);
     if (own?.isQueued !== true) {
       const unlock = preparedPacket("unlock", values);
       if (headerOf(await this.#commands.send(() => unlock, { ...options, batch: "row" })).affectedRows > 0) {

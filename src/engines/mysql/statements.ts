@@ -47,6 +47,7 @@ export type Operation =
   | "nowait"
   | "random-name"
   | "recent-losses"
+  | "record-steal"
   | "release"
   | "release-weighted"
   | "renew"
@@ -83,6 +84,7 @@ const FILES: Readonly<Record<Operation, string>> = {
   nowait: readFileSync(new URL("./sql/nowait.sql", import.meta.url), "utf8"),
   "random-name": readFileSync(new URL("./sql/random-name.sql", import.meta.url), "utf8"),
   "recent-losses": readFileSync(new URL("./sql/recent-losses.sql", import.meta.url), "utf8"),
+  "record-steal": readFileSync(new URL("./sql/record-steal.sql", import.meta.url), "utf8"),
   release: RELEASE,
   "release-weighted": RELEASE.replace(":grant", `${DERIVE_LIMITS}:grant`),
   renew: readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),

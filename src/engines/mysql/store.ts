@@ -117,8 +117,8 @@ export class MysqlStore implements LeaseStore {
     return this.#leave(name, requestId, true);
   }
 
-  withdraw(name: string, requestId: string): Promise<void> {
-    return this.#leave(name, requestId, false);
+  withdraw(name: string, requestId: string, isSteal: boolean = false): Promise<void> {
+    return this.#leave(name, requestId, false, isSteal);
   }
 
   async inspect(name: string, { holdersOnly = false }: InspectOptions = {}): Promise<Queue> {
@@ -233,11 +233,11 @@ export class MysqlStore implements LeaseStore {
     return names.map((name) => queues.get(name)?.map(entryOf) ?? []);
   }
 
-  async #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+  async #leave(name: string, requestId: string, keepsMinHold: boolean, isSteal: boolean = false): Promise<void> {
     const { recovery, queues, requests } = this.#parts;
     this.#sweeper.touch();
     try {
-      await recovery.release(requestId, () => queues.leave(name, requestId, keepsMinHold));
+      await recovery.release(requestId, () => queues.leave(name, requestId, keepsMinHold, isSteal));
     } finally {
       // A failed release may never be retried, and a retry does not need the request's state.
       requests.end(requestId, "held");

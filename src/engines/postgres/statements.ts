@@ -1,4 +1,4 @@
-/** The statements of the store: calls of the procedures in sql/, and read-only queries. */
+/** The statements of the store: calls of the procedures in sql/, and the queries in queries/. */
 import { readFileSync } from "node:fs";
 import { inSchema } from "./schema.ts";
 
@@ -33,6 +33,14 @@ const RELEASE: Statement = {
   takesChannel: true,
 };
 
+/** PostgreSQL accepts a WITH clause that modifies data only at the top level, so `query` cannot wrap it. */
+const RECORD_STEAL: Statement = {
+  name: "holdfast record-steal",
+  text: readFileSync(new URL("./queries/record-steal.sql", import.meta.url), "utf8").replaceAll(/^--.*\s+/gm, ""),
+  isBatched: false,
+  takesChannel: false,
+};
+
 function query(name: string, file: string, isBatched: boolean = false): Statement {
   const text = `SELECT answer, ${REQUIRE_WRITABLE} FROM (${file.replaceAll(/^--.*\s+/gm, "")}) AS query`;
   return { name: `holdfast ${name}`, text, isBatched, takesChannel: false };
@@ -41,6 +49,7 @@ function query(name: string, file: string, isBatched: boolean = false): Statemen
 export type Operation =
   | "request"
   | "release"
+  | "recordSteal"
   | "renew"
   | "renewFormat1"
   | "evict"
@@ -55,6 +64,7 @@ export type Operation =
 const STATEMENTS: Readonly<Record<Operation, Statement>> = {
   request: call("request_v1", "bytea text boolean integer bigint bigint bigint boolean boolean bytea", true),
   release: RELEASE,
+  recordSteal: RECORD_STEAL,
   renew: call("renew_v2", "bytea text bigint bigint", true),
   renewFormat1: call("renew_v1", "bytea text bigint bigint", true),
   evict: call("evict_v2", "bytea bigint bigint text bigint", false),

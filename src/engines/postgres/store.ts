@@ -135,8 +135,8 @@ export class PostgresStore implements LeaseStore {
     this.#recentReleases.add(name, requestId);
   }
 
-  withdraw(name: string, requestId: string): Promise<void> {
-    return this.#leave(name, requestId, false);
+  withdraw(name: string, requestId: string, isSteal: boolean = false): Promise<void> {
+    return this.#leave(name, requestId, false, isSteal);
   }
 
   /** Concurrent calls share one query. */
@@ -247,16 +247,18 @@ export class PostgresStore implements LeaseStore {
     }
   }
 
-  #leave(name: string, requestId: string, keepsMinHold: boolean): Promise<void> {
+  #leave(name: string, requestId: string, keepsMinHold: boolean, isSteal: boolean = false): Promise<void> {
     this.#sweeper.touch();
     this.#active.remove(requestId);
     const next = this.#active.successors.toRenew(name);
     const successor = next === undefined ? "-" : `${next.requestId}:${wholeMs(next.ttlMs)}`;
     const values = [bytes(name), requestId, String(keepsMinHold), successor];
     // A release concerns a request that was answered. A withdrawal must not overtake the request that it concerns.
-    return this.#recovery.release(requestId, () =>
-      this.#database.send("release", values, { name, priority: "release", mayOvertake: keepsMinHold }),
-    );
+    const options = { name, priority: "release", mayOvertake: keepsMinHold } as const;
+    return this.#recovery.release(requestId, async () => {
+      if (isSteal) await this.#database.send("recordSteal", [requestId], options);
+      await this.#database.send("release", values, options);
+    });
   }
 
   async #evict(name: string, token: bigint, graceMs: number, holderId: string | null): Promise<boolean> {
