@@ -115,6 +115,20 @@ describe("degraded operation", { concurrency: 3 }, () => {
     await within(SOON_MS, "the signal", aborted(next.signal));
   });
 
+  test("evicting an earlier token spares the holder, although a lagging node has that counter", async (t) => {
+    const deployment = await threeNodes(t, LONG);
+    const [locks, operator] = [await connected(deployment), await connected(deployment)];
+    const [lagging] = deployment.servers;
+    const lock = await locks.acquire("name");
+    await eventually(SOON_MS, "the vote", async () => (await record(lagging))?.includes("|"));
+    const earlier = lock.token - 1n;
+    const fields = (await record(lagging)).split("|").with(1, String(earlier));
+    await lagging.command("SET", lockKey("name"), fields.join("|"), "KEEPTTL");
+    assert.equal(await operator.evict("name", earlier), false);
+    await lock.renew();
+    assert.ok(lock.isHeld());
+  });
+
   test("a holder learns of an eviction that preceded its subscription", async (t) => {
     const deployment = await threeNodes(t, LONG);
     const [locks, operator] = [await deployment.connect(), await deployment.connect()];
