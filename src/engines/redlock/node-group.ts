@@ -201,6 +201,8 @@ export class NodeGroup {
     const now = this.clock.monotonicMs();
     if (voting.length < quorum && here.length >= quorum) {
       const { stuck, readyAtMs = now } = this.#admission;
+      // A campaign retries without reporting this error, and only an operator can resolve it.
+      if (stuck !== undefined) this.#warn(stuck);
       const obstacles = [...new Set([stuck, this.#membershipProblem()?.message])].filter((each) => each !== undefined);
       if (obstacles.length > 0) return { message: obstacles.join(". "), passes: false };
       const leftSeconds = Math.ceil(Math.max(0, readyAtMs - now) / 1_000);

@@ -134,6 +134,19 @@ describe("another deployment", { concurrency: 3 }, () => {
     await within(SOON_MS, "a term", leading);
   });
 
+  test("a campaign warns while a new deployment waits for a missing node", async (t) => {
+    const { proxies, open } = await startServers(t, 3, 1_000);
+    proxies[2].set({ refuse: true });
+    const locks = await open([0, 1, 2]);
+    const stop = new AbortController();
+    t.after(() => stop.abort());
+    const leading = locks.election("name").lead(() => stop.abort(), { signal: stop.signal });
+    const expected = new RegExp(`^HOLDFAST_REDLOCK_NODE .*${proxies[2].address} cannot be reached`);
+    await eventually(SOON_MS, "it warns", () => warnings.some((text) => expected.test(text)));
+    proxies[2].set({ refuse: false });
+    await within(SOON_MS, "a term", leading);
+  });
+
   test("two node lists that start the same servers concurrently form one deployment", async (t) => {
     const { servers, proxies, open } = await startServers(t, 4, 1_000);
     // The ids fix the order in which a client admits the servers.
