@@ -125,8 +125,13 @@ export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Sc
     },
     remains: async () => {
       const answers = await Promise.all(servers.map((server) => server.ask("dump")));
-      const sessions = new Set(answers.flatMap((answer) => answer.match(/^0x[0-9a-f]+:?$/gm) ?? []));
-      return [...sessions].map((session) => `the session ${session}`);
+      return answers.flatMap((answer, index) =>
+        [...answer.matchAll(/^(0x[0-9a-f]+):?$((?:\n\t\/.*)*)/gm)].map(([, session, paths]) => {
+          // A session that the leader no longer tracks was closed, and this member has missed that transaction.
+          const state = answers.some((each) => each.includes(`\t${session}\n`)) ? "open" : "closed";
+          return `the ${state} session ${session} with ${paths.split("\n").length - 1} nodes on member ${index + 1}`;
+        }),
+      );
     },
     stop: async () => {
       await Promise.all(proxies.map((proxy) => proxy.close()));
