@@ -3,7 +3,7 @@ import { assemble } from "../../engine-kit/history/assemble.ts";
 import { starvation } from "../../engine-kit/history/checks/starvation.ts";
 import { draw } from "../../engine-kit/history/drawing.ts";
 import { checkHistory, type HistoryEvent, type Violation } from "../../engine-kit/history/index.ts";
-import { groupBy } from "../../engine-kit/history/operation.ts";
+import { groupBy, pendingEndMs } from "../../engine-kit/history/operation.ts";
 import type { ImpactSpan } from "./impacts.ts";
 import { MAX_LATENCY_MS } from "./network.ts";
 import type { Complaint, Observer } from "./observer.ts";
@@ -58,13 +58,26 @@ export function check(
   // An operation that `SimulatedClient.call` recorded waits for no lock.
   const isCall = ({ operations: [first] }: Violation): boolean => first?.name.endsWith("()");
   return found
-    .filter((violation) => !(violation.promise === "L1" && isCall(violation)))
+    .filter((violation) => violation.promise !== "L1" || !(isCall(violation) || followsStops(violation, events, shape)))
     .filter(({ promise }) => !(promise === "job-once" && mayLoseRecords))
     .map((violation) => ({
       check: violation.promise,
       text: [violation.promise, violation.text, errors.get(violation.operations[0]?.id)].filter(Boolean).join(": "),
       draw: () => draw(assemble(events), violation),
     }));
+}
+
+/** A waiter that is killed or paused keeps its place for a lease, so the bound of L1 starts again at that moment. */
+function followsStops({ operations, fromMs, toMs }: Violation, events: readonly HistoryEvent[], shape: Shape): boolean {
+  const requests = assemble(events).operations.filter(({ name }) => name === operations[0].name);
+  const wasWaiting = ({ victim, atMs }: HistoryEvent): boolean =>
+    requests.some((each) => each.process === victim && each.requestedAtMs <= atMs && atMs <= pendingEndMs(each));
+  const stops = events.filter(
+    (event) =>
+      ["killed", "stopped"].includes(event.kind) && event.atMs > fromMs && event.atMs < toMs && wasWaiting(event),
+  );
+  const timesMs = [fromMs, ...stops.map(({ atMs }) => atMs), toMs];
+  return timesMs.slice(1).every((atMs, index) => atMs - timesMs[index] <= shape.passesOnMs);
 }
 
 /** Redlock takes turns among processes, not requests, so only names with one request per process at a time are checked. */

@@ -64,6 +64,9 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
     // A paused client learns only when it resumes that its connection was closed or its session has expired.
     if (step.do === "pause" && mayEndConnection(step, steps, shape))
       add(step, step.atMs + step.ms, step.atMs + step.ms + RECONNECT_MS, "delay");
+    // A client starts to time out on a silent member only when it runs.
+    if (step.do === "pause" && failoverMs > 0 && missesFreeze(step, steps, failoverMs))
+      add(step, step.atMs + step.ms, step.atMs + step.ms + failoverMs, "delay");
     if (step.do === "kill" && failoverMs > 0) spans.push(...sessionExtensions(step, steps, shape));
     if (!("server" in step)) continue;
     const endMs = step.atMs + (step.ms ?? 0) + recoveryMs;
@@ -103,6 +106,18 @@ function sessionExtensions(kill: Step, steps: readonly Step[], shape: Shape): Im
     expiresMs = Math.max(expiresMs, servingMs + sessionMs);
   }
   return spans.filter(({ fromMs, toMs }) => toMs > fromMs);
+}
+
+/** Whether the pause uses up the time allowed for leaving a member that is still frozen when the client resumes. */
+function missesFreeze(pause: Step, steps: readonly Step[], failoverMs: number): boolean {
+  const resumesMs = pause.atMs + pause.ms;
+  return steps.some(
+    (step) =>
+      step.do === "freeze" &&
+      pause.atMs < step.atMs + failoverMs &&
+      step.atMs < resumesMs &&
+      resumesMs < step.atMs + step.ms,
+  );
 }
 
 function mayEndConnection(pause: Step, steps: readonly Step[], { failoverMs, ttlMs }: Shape): boolean {

@@ -31,9 +31,14 @@ export function promptGrants(
 /** A request counts as a waiter while it could accept a grant, and as a holder whenever else the store may have it. */
 function stepsOf(operation: Operation, evidence: Evidence): Step[] {
   const { endMs } = evidence.history;
-  const { process, requestedAtMs, indirect = false } = operation;
+  const { process, requestedAtMs, indirect = false, minHoldMs = 0 } = operation;
+  // If a request is granted and expires during a long pause, the minimum hold of that grant continues after it.
+  const absences = evidence.absencesOf(process).map((absence) => {
+    const mayExpire = absence.toMs - absence.fromMs > (evidence.options.waiterLeaseMs ?? 0) / 2;
+    return mayExpire ? { ...absence, toMs: absence.toMs + minHoldMs } : absence;
+  });
   const waitEndMs = Math.min(pendingEndMs(operation), endMs);
-  const waits = indirect ? [] : present(requestedAtMs, waitEndMs, evidence.absencesOf(process));
+  const waits = indirect ? [] : present(requestedAtMs, waitEndMs, absences);
   const steps: Step[] = [];
   const occupies = (fromMs: number, toMs: number): void => {
     if (toMs > fromMs)

@@ -40,6 +40,17 @@ test("prompt-grant: a killed or paused waiter, and a set, may block the queue", 
   });
 });
 
+test("prompt-grant: a minimum hold that began during a pause may outlast it", () => {
+  const paused = (grantedAtMs: number) =>
+    handoffAt(grantedAtMs)
+      .tell("c", 20, { kind: "requested", id: "c", name: "n", mode: "exclusive", limit: 1, minHoldMs: 2_000 })
+      .tell("judge", 60, { kind: "stopped", victim: "c" })
+      .tell("judge", 12_000, { kind: "resumed", victim: "c" })
+      .tell("c", grantedAtMs, { kind: "refused", id: "c", why: "LOCK_TIMEOUT" });
+  assert.deepEqual(verdict(paused(14_000)), {});
+  assert.deepEqual(verdict(paused(15_000)), { "prompt-grant": 1 });
+});
+
 test("a minimum hold ends neither early nor late", () => {
   const kept = () =>
     new Story()
