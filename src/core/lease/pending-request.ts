@@ -60,6 +60,8 @@ interface Failures {
 /** How often a new request is sent before it fails. */
 const MAX_ATTEMPTS = 3;
 const FIRST_RETRY_MS = 20;
+/** How long Linux retransmits. Until then, a steal that has not been withdrawn could end another request's lock. */
+const STEAL_WITHDRAWAL_MS = 15 * 60_000;
 
 /** The request as the store receives it, with a new request id. */
 export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
@@ -125,7 +127,7 @@ export class PendingRequest {
   }
 
   /** Rejects the wait with `error` immediately, and withdraws the request in the background for up to `retryForMs`. */
-  abandon(error: unknown, retryForMs: number = this.spec.ttlMs): void {
+  abandon(error: unknown, retryForMs: number = this.spec.steal ? STEAL_WITHDRAWAL_MS : this.spec.ttlMs): void {
     if (!this.#enter("ended")) return;
     this.#connection.store.cancel?.(this.request.requestId);
     this.#withdraw(retryForMs);
@@ -253,7 +255,7 @@ export class PendingRequest {
       this.#after(backoff.next(), () => this.#add(attempt + 1, this.#now()));
     } else {
       // A server that refused every attempt would refuse the retries of a withdrawal as well.
-      this.abandon(error, areRefusals ? 0 : this.spec.ttlMs);
+      this.abandon(error, areRefusals ? 0 : undefined);
     }
   }
 
