@@ -33,8 +33,15 @@ export interface TransferResult {
   readonly from: Instant;
   /** The indices of the nodes that have transferred the lock. Late responses are still added. */
   readonly nodes: ReadonlySet<number>;
-  /** Another request that would have a majority together with the nodes that did not respond. */
+  /** Another request that has or had the lock on enough nodes for a majority, together with those that did not respond. */
   readonly rival: string | undefined;
+}
+
+interface Reply {
+  /** That of transfer.lua, or "silent". */
+  readonly verdict: string;
+  /** The request that took the lock over on this node, or else the one that has it. */
+  readonly rival?: string | undefined;
 }
 
 const MIN_ROUNDS = 3;
@@ -65,38 +72,41 @@ function round(group: NodeGroup, passing: Transfer): Promise<TransferResult> {
   const { nodes: total, quorum } = group.settings;
   const from = instant(group.clock);
   const nodes = new Set<number>();
-  const verdicts: string[] = [];
-  const count = (verdict: string): number => verdicts.filter((each) => each === verdict).length;
+  const replies: Reply[] = [];
+  const count = (verdict: string): number => replies.filter((each) => each.verdict === verdict).length;
   return new Promise((resolve) => {
     const end = (state: TransferResult["state"]): void => {
-      const taken = verdicts.find((each) => each.startsWith("taken|") && count(each) + count("silent") >= quorum);
-      resolve({ state, from, nodes, rival: taken?.slice("taken|".length) });
+      const rivals = replies.flatMap(({ rival }) => rival ?? []);
+      const rival = rivals.find((id) => rivals.filter((each) => each === id).length + count("silent") >= quorum);
+      resolve({ state, from, nodes, rival });
     };
     for (const node of group.nodes) {
-      void ask(group, node, passing).then((verdict) => {
-        verdicts.push(verdict);
+      void ask(group, node, passing).then((reply) => {
+        const { verdict } = reply;
+        replies.push(reply);
         if (verdict === "passed") nodes.add(node.index);
         if (verdict === "evicted") end("evicted");
         else if (nodes.size >= quorum) end("passed");
         else if (count("free") > total - quorum) end("refused");
         else if (verdict.startsWith("taken") && count(verdict) >= quorum) end("refused");
-        else if (verdicts.length < total) return;
+        else if (replies.length < total) return;
         else end(total - count("silent") >= quorum ? "split" : "silent");
       });
     }
   });
 }
 
-async function ask(group: NodeGroup, node: RedlockNode, passing: Transfer): Promise<string> {
+async function ask(group: NodeGroup, node: RedlockNode, passing: Transfer): Promise<Reply> {
   const { name, from, to, token, leaseMs, client, askedNodes } = passing;
-  if (!node.hasVote) return "silent";
+  if (!node.hasVote) return { verdict: "silent" };
   const args = [String(group.settings.rememberMs), from, to, String(token).padStart(16, "0"), String(leaseMs), client];
   askedNodes.asked(node);
   try {
-    const [verdict] = await node.evalAsVoter(TRANSFER, [lockKey(name), NODE_KEY], args);
-    return verdict === "passed" && !group.isInStep(node) ? "silent" : String(verdict);
+    const [verdict = "", , , taker] = (await node.evalAsVoter(TRANSFER, [lockKey(name), NODE_KEY], args)).map(String);
+    if (verdict === "passed" && !group.isInStep(node)) return { verdict: "silent" };
+    return { verdict, rival: taker ?? verdict.split("|")[1] };
   } catch {
-    return "silent";
+    return { verdict: "silent" };
   } finally {
     askedNodes.answered(node);
   }

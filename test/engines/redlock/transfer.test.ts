@@ -58,6 +58,35 @@ test("a taker that may have won with the node that is down has claimed the lock"
   assert.notEqual(await taking, null);
 });
 
+for (const afterwards of ["free", "held by another request"]) {
+  test(`a taker that cannot reach one node learns that the winner has finished, and the lock is ${afterwards}`, async (t) => {
+    const deployment = await threeNodes(t);
+    const { servers } = deployment;
+    const owner = await deployment.connect();
+    const text = await owner.request("job", async (lock) => {
+      await eventually(30_000, "the votes", async () => !(await Promise.all(servers.map(record))).includes(null));
+      return await lock.handOver();
+    });
+    await eventually(30_000, "the transfer", async () => (await Promise.all(servers.map(isInTransit))).every(Boolean));
+    const winner = await deployment.connectTo([0, 1]);
+    await (await winner.takeOver(text)).release();
+    if (afterwards !== "free") await winner.acquire("job");
+    assert.equal(await (await deployment.connectTo([0, 2], { nodeTimeoutMs: 200 })).takeOver(text), null);
+  });
+}
+
+test("an undone takeover does not count as a winner on a node that has since lost the lock", async (t) => {
+  const { servers, text, taker } = await inTransit(t);
+  const { proxies, locks } = await taker({ nodeTimeoutMs: 200 });
+  proxies[1].set({ refuse: true });
+  proxies[1].reset();
+  await rejectsWith("ENGINE_UNAVAILABLE", locks.takeOver(text));
+  await eventually(30_000, "the record is restored", () => isInTransit(servers[0]));
+  await servers[0].command("DEL", "holdfast:redlock:lock:job");
+  // For all that this taker can see, the lock is still in transit on the other two nodes.
+  await rejectsWith("ENGINE_UNAVAILABLE", (await taker({ nodeTimeoutMs: 200 })).locks.takeOver(text));
+});
+
 test("a lock that a bare majority granted can be handed over after one of those nodes has failed", async (t) => {
   const deployment = await threeNodes(t);
   const { servers } = deployment;
