@@ -27,10 +27,18 @@ export function* starvation(
     const calm = new Timeline<Period>([...faults, ...pauses]).longestCalm(fromMs, toMs);
     if (calm === undefined || calm.toMs - calm.fromMs <= withinMs) continue;
     const { length } = operations.filter(
-      ({ requestedAtMs, grantedAtMs = Infinity }) => requestedAtMs > calm.fromMs && grantedAtMs < calm.toMs,
+      (other) =>
+        other.requestedAtMs > calm.fromMs &&
+        (other.grantedAtMs ?? Infinity) < calm.toMs &&
+        !isLaterReader(other, waiter),
     );
     if (length <= MAX_OVERTAKES) continue;
     const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} while ${length} later requests were granted`;
     yield { promise: "L1", text, operations: [waiter], ...calm };
   }
+}
+
+/** Readers are granted together and learn of it in any order. Their tokens show the order in the store. */
+function isLaterReader(other: Operation, waiter: Operation): boolean {
+  return other.limit === Infinity && waiter.limit === Infinity && (other.token ?? 0n) > (waiter.token ?? Infinity);
 }

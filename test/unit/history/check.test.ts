@@ -257,6 +257,22 @@ function grantOf(id: string, token = 999_999): { kind: "granted"; id: string; to
   return { kind: "granted", id, token: String(token), untilMs: 99_999 };
 }
 
+void test("L1: readers that the store granted after a reader do not overtake it by arriving first", () => {
+  const verdict = (token) => {
+    const story = new Story().until(2_000);
+    const reads = (id, askedAtMs, atMs, token) =>
+      story
+        .tell(id, askedAtMs, { kind: "requested", id, name: "n", mode: "shared", limit: null })
+        .tell(id, atMs, { kind: "granted", id, token: String(token), untilMs: 2_000 });
+    story.holds("writer", [1, 1_500]);
+    reads("victim", 5, 1_600, token);
+    for (let n = 1; n <= 17; n++) reads(`p${n}`, 10 + n, 1_500 + n, 100 + n);
+    return story.verdict({ passesOnWithinMs: 1_000, fifoPeriods: [{ fromMs: 0, toMs: Infinity }] }).L1;
+  };
+  assert.equal(verdict(100), undefined);
+  assert.equal(verdict(200), 1);
+});
+
 void test("L1: a waiter that later requests keep overtaking is reported on a FIFO engine", () => {
   const overtaken = (times, ask?) => {
     const story = new Story().asks("victim", 5).until(2_000);
