@@ -74,7 +74,7 @@ export class QueueElection implements Election {
 
   async lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void> {
     if (typeof callback !== "function") throw new TypeError("lead requires a callback");
-    checkObject(options, ["signal", "value"]);
+    checkObject(options ?? {}, ["signal", "value"]);
     const { signal, value } = options ?? {};
     if (!(signal instanceof AbortSignal))
       throw new TypeError("lead requires the signal option, which ends the candidacy");
