@@ -83,7 +83,9 @@ async function explore(name: string): Promise<number> {
   const total = { seeds: 0, grants: 0, failed: 0, cpuMs: 0 };
   for (let seed = from; seed < from + seeds && performance.now() < endMs; seed++) {
     const before = process.cpuUsage();
-    const outcome = await play(programOf(seed, kind, focus), kind);
+    const outcome = await play(programOf(seed, kind, focus), kind).catch((cause: unknown) => {
+      throw new Error(`${name}, seed ${seed} crashed`, { cause });
+    });
     const { user, system } = process.cpuUsage(before);
     const checks = new Set(outcome.complaints.map(({ check }) => check));
     total.seeds++;

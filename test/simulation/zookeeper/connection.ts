@@ -124,6 +124,11 @@ export class ServerConnection {
       case OpCode.getData:
       case OpCode.getChildren:
         return this.#read(opCode, reader.string(), reader.bool());
+      case OpCode.getEphemerals: {
+        const prefix = reader.string();
+        const paths = this.#server.tree.ephemeralsOf(session.id).filter((path) => path.startsWith(prefix));
+        return (writer) => writer.vector(paths, (out, path) => out.string(path));
+      }
       case OpCode.setWatches:
       case OpCode.setWatches2:
         this.#setWatches(reader, opCode === OpCode.setWatches2);

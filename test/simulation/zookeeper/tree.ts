@@ -114,9 +114,13 @@ export class Tree {
     });
   }
 
+  ephemeralsOf(owner: bigint): string[] {
+    return [...this.#nodes].filter(([, node]) => node.owner === owner).map(([path]) => path);
+  }
+
   deleteEphemerals(owner: bigint): void {
     this.transact(() => {
-      for (const [path, node] of this.#nodes) if (node.owner === owner) this.delete(path);
+      for (const path of this.ephemeralsOf(owner)) this.delete(path);
     });
   }
 
