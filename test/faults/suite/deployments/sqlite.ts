@@ -6,6 +6,7 @@ import { DatabaseSync } from "node:sqlite";
 import { setTimeout as sleep } from "node:timers/promises";
 import { temporaryDirectory } from "../../../../servers/exit-cleanup.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
+import { product } from "../product.ts";
 import type { SeededRandom } from "../random.ts";
 import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 
@@ -77,7 +78,13 @@ export async function sqliteDeployment(_: SeededRandom, scenario: Scenario): Pro
     serving: async () => {},
     leftovers: async () => {
       const rows = other.prepare("SELECT count(*) AS n FROM request WHERE name NOT LIKE '%:%'").get();
-      return rows?.["n"] === 0 ? [] : [`${String(rows?.["n"])} rows of requests`];
+      if (rows?.["n"] !== 0) return [`${String(rows?.["n"])} rows of requests`];
+      // Only a later connection removes the files of a process that did not close. The clients are still open, so this
+      // cannot hide a file that their `close` forgets.
+      const locks = await product(".").connect(engineFor(spec));
+      await locks.request("last:connection", () => {});
+      await locks.close();
+      return [];
     },
     remains: async () => presences().map((file) => `the presence file ${file}`),
     stop: async () => {
