@@ -18,7 +18,8 @@ export function promptGrants(
   const grants = operations.flatMap(({ grantedAtMs: atMs }) =>
     atMs === undefined ? [] : { fromMs: atMs, toMs: atMs },
   );
-  const interruptions = new Timeline([...evidence.faults.allOverlapping(-Infinity, Infinity), ...reserved, ...grants]);
+  const faults = evidence.faults.allOverlapping(-Infinity, Infinity);
+  const interruptions = new Timeline([...faults, ...reserved, ...grants, ...unwatchedHolds(operations, evidence)]);
   replay(steps, history.endMs, (waiter, sinceMs, toMs, why) => {
     const idle = toMs - sinceMs > options.promptMs ? interruptions.longestCalm(sinceMs, toMs) : undefined;
     if (idle === undefined || evidence.runningMs(idle.fromMs, idle.toMs) <= options.promptMs) return;
@@ -26,6 +27,25 @@ export function promptGrants(
     found.push({ promise: "prompt-grant", text, operations: [waiter], ...idle });
   });
   return found;
+}
+
+/**
+ * Only the first waiter is told when a minimum hold ends. If that is a stopped reader, the readers behind it find out
+ * with their next keep-alive, although it does not conflict with them.
+ */
+function unwatchedHolds(operations: readonly Operation[], evidence: Evidence): Span[] {
+  const readers = operations.filter(({ limit }) => limit === Infinity);
+  const keepAliveMs = (evidence.options.waiterLeaseMs ?? 0) / 3;
+  return operations.flatMap(({ grantedAtMs, minHoldMs = 0 }) => {
+    if (grantedAtMs === undefined || minHoldMs === 0) return [];
+    const endMs = grantedAtMs + minHoldMs;
+    const isStoppedInQueue = (reader: Operation): boolean =>
+      ((evidence.history.deaths.get(reader.process) ?? Infinity) < endMs ||
+        evidence.wasPaused(reader.process, endMs, endMs)) &&
+      reader.requestedAtMs < endMs &&
+      Math.min(reader.grantedAtMs ?? Infinity, evidence.goneAtMs(reader)) > endMs;
+    return readers.some(isStoppedInQueue) ? { fromMs: endMs, toMs: endMs + keepAliveMs } : [];
+  });
 }
 
 /** A request counts as a waiter while it could accept a grant, and as a holder whenever else the store may have it. */
