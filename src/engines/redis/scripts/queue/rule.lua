@@ -68,8 +68,8 @@ local function grant(request)
   countRequest(request)
 end
 
--- Grants eligible waiters in order and wakes them. Up to 32 waiters may overtake one whose process is no longer
--- subscribed. If none of them is subscribed either, the first waiter is granted.
+-- Grants eligible waiters in order and wakes them. The first subscribed waiter may overtake up to 32 whose processes are
+-- no longer subscribed. If there is none, or it does not fit, the first waiter is granted.
 local function grantWaiting()
   if queue.hasStaleLimits then deriveLimits() end
   local granted = false
@@ -78,10 +78,10 @@ local function grantWaiting()
     queue.firstPosition = first.position
     if not mayHold(first.limit) then break end
     local request = first
-    while queue.waiting > 1 and request and not (mayHold(request.limit) and isSubscribed(request)) do
+    while queue.waiting > 1 and request and not isSubscribed(request) do
       request = findPending(request.position + 1, first.position + 32)
     end
-    request = request or first
+    if not (request and mayHold(request.limit)) then request = first end
     grant(request)
     wake(request, string.format('g%.0f ', request.token) .. request.id)
     granted = true
