@@ -45,6 +45,11 @@ export class AskedNodes {
     return (this.#asked.get(node)?.unanswered ?? 0) === 0;
   }
 
+  /** Resolves as soon as no command to `node` is outstanding. */
+  allAnswered(node: RedlockNode): Promise<void> {
+    return new Promise((resolve) => this.whenAnswered(node, resolve));
+  }
+
   /** Calls `go` as soon as no command to `node` is outstanding, possibly synchronously. */
   whenAnswered(node: RedlockNode, go: () => void): void {
     const asked = this.#asked.get(node);

@@ -124,7 +124,11 @@ export class RedlockGrant implements Grant {
     // Only nodes that store the lock can transfer it, and nothing restores it in transit.
     const passing = this.isUnanimous ? pass() : this.verify().then(pass);
     // This frees the nodes that missed the transfer. `close` waits for both steps.
-    const passed = passing.then(() => this.#releaseVotes());
+    const passed = passing.then(async ({ state }) => {
+      // A transfer that is resent after NOSCRIPT must not be overtaken by the release.
+      if (state === "passed") await Promise.all(group.nodes.map((node) => askedNodes.allAnswered(node)));
+      await this.#releaseVotes();
+    });
     this.#releasing = releases.release(() => passed, group.clock.monotonicMs() + leaseMs);
     const { state } = await passing;
     if (state === "passed") return;

@@ -69,6 +69,6 @@ export async function takeOver(
 }
 
 async function undo({ group }: AcquisitionParts, node: RedlockNode, { name, to, askedNodes }: Transfer): Promise<void> {
-  await new Promise<void>((resolve) => askedNodes.whenAnswered(node, resolve));
+  await askedNodes.allAnswered(node);
   await node.eval(UNDO_TAKE_OVER, [lockKey(name), NODE_KEY], [to, String(group.settings.rememberMs)]);
 }

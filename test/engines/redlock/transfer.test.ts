@@ -75,6 +75,36 @@ for (const afterwards of ["free", "held by another request"]) {
   });
 }
 
+test("a transfer reaches a node that must first load its script", async (t) => {
+  const deployment = await threeNodes(t);
+  const { servers } = deployment;
+  const { proxies, urls } = await proxiesTo(t, servers);
+  const owner = await deployment.connect({ urls });
+  const lock = await owner.acquire("job");
+  await lock.renew();
+  // The release that follows the transfer is sent while the node's NOSCRIPT is still on its way.
+  proxies[2].set({ toClient: "stall" });
+  await lock.handOver();
+  proxies[2].set({ toClient: "pass" });
+  await eventually(10_000, "the transfer", () => isInTransit(servers[2]));
+});
+
+test("a later holder replaces a transfer that its taker left on one node", async (t) => {
+  const deployment = await threeNodes(t);
+  const { servers } = deployment;
+  const owner = await deployment.connect();
+  const first = await owner.acquire("job");
+  await first.renew();
+  const text = await first.handOver();
+  await eventually(30_000, "the transfer", () => isInTransit(servers[0]));
+  await (await (await deployment.connectTo([1, 2])).takeOver(text)).release();
+  const lock = await owner.acquire("job");
+  await lock.renew();
+  await servers[2].kill();
+  await lock.renew();
+  assert.ok(lock.isHeld());
+});
+
 test("an undone takeover does not count as a winner on a node that has since lost the lock", async (t) => {
   const { servers, text, taker } = await inTransit(t);
   const { proxies, locks } = await taker({ nodeTimeoutMs: 200 });

@@ -41,7 +41,9 @@ local function renew(key, request_id, lease_ms, token, client)
     return "held"
   end
   if redis.call("GET", KEYS[1] .. ":evicted:" .. request_id) then return "evicted" end
-  if left > 0 then return "lost" end
+  -- A later token proves that a transfer has ended, although its taker did not reach this node.
+  local in_transit = holder and string.match(holder, "^handed%-over%.(%d+)$")
+  if left > 0 and not (in_transit and tonumber(in_transit) < tonumber(token)) then return "lost" end
   if token == "0" then return "missing" end
 
   local raised = math.max(math.max(tonumber(counter or record), floor) + 1, tonumber(token))
