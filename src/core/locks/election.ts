@@ -122,7 +122,9 @@ export class QueueElection implements Election {
       await this.#requests.runInside(hold, term, false, callback);
       return true;
     } catch (error) {
-      const lost = hold.loss !== undefined || (!hold.released && !hold.isHeld());
+      // While the clocks disagree, a term is reported as lost although a renewal may still confirm it.
+      const isReported = error instanceof LockLostError && error.lockName === hold.name && error.reason === "expired";
+      const lost = isReported || hold.loss !== undefined || (!hold.released && !hold.isHeld());
       if (lost) return signal.aborted;
       if (signal.aborted && isCausedBy(error, signal.reason)) return true;
       // The manager is closing and has told the leader to end.
