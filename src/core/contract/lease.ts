@@ -11,6 +11,8 @@ const MARGIN_MS = 2;
 const MAX_PENDING_TTL_MS = 10_000;
 /** Renewals that fall into the same share of a TTL go out together. */
 const GRID_SHARE = 30;
+/** A waiter accepts being late by this much, to save a check. */
+const SLOW_REPLY_MS = 50;
 
 /** The allowance for clock drift that is subtracted from a TTL: 1% plus 2 ms. */
 export function marginMs(ttlMs: number): number {
@@ -28,6 +30,14 @@ export function pendingTtlMs(ttlMs: number): number {
 /** When a waiter renews: slightly earlier than a holder, so that its lease is still fresh when a wake-up arrives. */
 export function keepAliveDueMs({ from, ttlMs }: Lease): number {
   return renewalDueMs({ from, ttlMs: 0.9 * ttlMs });
+}
+
+/**
+ * What remains of a wait of `statedMs` that the store counted from when it wrote its reply. After a slow reply, checking too early
+ * is better than too late.
+ */
+export function waitAfterReplyMs(statedMs: number, roundTripMs: number): number {
+  return Math.max(0, statedMs - Math.max(0, roundTripMs - SLOW_REPLY_MS));
 }
 
 /** Whether a caller that requested `ttlMs` may receive the lock: at least two thirds of that must be left. */

@@ -22,6 +22,7 @@ import {
   pendingTtlMs,
   remainingMs,
   slowStoreError,
+  waitAfterReplyMs,
 } from "../contract/lease.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
@@ -60,8 +61,6 @@ interface Failures {
 /** How often a new request is sent before it fails. */
 const MAX_ATTEMPTS = 3;
 const FIRST_RETRY_MS = 20;
-/** A waiter accepts being late by this much, to save a check. */
-const SLOW_REPLY_MS = 50;
 /** How long Linux retransmits. Until then, a steal that has not been withdrawn could end another request's lock. */
 const STEAL_WITHDRAWAL_MS = 15 * 60_000;
 
@@ -210,9 +209,8 @@ export class PendingRequest {
     this.#lease = laterLease(this.#lease, { from: answer.from ?? sentAt, ttlMs: answer.ttlMs });
     if (answer.state === "held") this.#confirm(answer.token, now, isOutdated);
     else {
-      // The store counted from when it wrote the reply. After a slow one, checking too early is better than too late.
-      const ageMs = Math.max(0, now.monoMs - (answer.from ?? sentAt).monoMs - SLOW_REPLY_MS);
-      this.#keepWaiting(answer.recheckMs === null ? null : Math.max(0, answer.recheckMs - ageMs), isOutdated);
+      const roundTripMs = now.monoMs - (answer.from ?? sentAt).monoMs;
+      this.#keepWaiting(answer.recheckMs === null ? null : waitAfterReplyMs(answer.recheckMs, roundTripMs), isOutdated);
     }
   }
 

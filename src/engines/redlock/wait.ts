@@ -5,6 +5,7 @@
 import type { Alarm } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
+import { waitAfterReplyMs } from "../../core/contract/lease.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
 import type { Claim } from "./reserve.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -163,18 +164,21 @@ export class LocalQueue {
     const announcement: Announcement = { claims: this.#claim !== undefined, clientId, host, pid, waiting };
     const args = [channel, String(lastingMs), JSON.stringify(announcement), String(MAX_PROCESSES)];
     const keys = [lockKey(this.name), waitKey(this.name), claimsKey(this.name)];
-    /** How long each node that has responded remains taken. */
-    const takenForMs: number[] = [];
+    const sentAtMs = group.clock.monotonicMs();
+    /** When each node that has responded becomes free. */
+    const freeAtMs: number[] = [];
     const announceOn = async (node: RedlockNode): Promise<void> => {
       claim?.askedNodes.asked(node);
       const reply = await node
         .eval(ANNOUNCE, keys, [...args, ...(claim?.argsFor(node, group.settings) ?? [])])
         .finally(() => claim?.askedNodes.answered(node));
+      const nowMs = group.clock.monotonicMs();
       // A quarantined node counts as taken. Otherwise the request would retry in a busy loop.
-      takenForMs.push(Math.max(Number(reply[3]), group.outOfStepMs(node)));
-      const freeInMs = takenForMs.sort((left, right) => left - right)[group.settings.quorum - 1];
-      if (freeInMs === 0) this.wake();
-      else if (freeInMs !== undefined) this.wakeWithin(freeInMs + 1);
+      freeAtMs.push(nowMs + Math.max(waitAfterReplyMs(Number(reply[3]), nowMs - sentAtMs), group.outOfStepMs(node)));
+      const majorityAtMs = freeAtMs.sort((left, right) => left - right)[group.settings.quorum - 1];
+      if (majorityAtMs === undefined) return;
+      if (majorityAtMs <= nowMs) this.wake();
+      else this.wakeWithin(majorityAtMs - nowMs + 1);
     };
     await Promise.allSettled(group.nodes.filter((node) => node.hasVote).map(announceOn));
   }
