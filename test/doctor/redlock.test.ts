@@ -76,3 +76,29 @@ test("the documented ACL allows locks and scheduled jobs, and doctor explains ho
   for (const server of servers)
     assert.doesNotMatch(JSON.stringify(await server.command("ACL", "LOG")), /holdfast:|lua/);
 });
+
+test("a deployment that has not started needs the node that is missing", async (t) => {
+  const servers = await Promise.all([0, 1, 2].map(() => startRedis()));
+  t.after(() => Promise.all(servers.map((server) => server.stop())));
+  await servers[2].stop();
+  for (const more of ["", "&bootstrap=true", "&durableNodes=true"]) {
+    const findings = await diagnose(`redlock:${servers.map(({ url }) => url).join()}?nodeTimeoutMs=10000${more}`);
+    const { verdict, found, advice } = findings.find(({ subject }) => subject === "votes");
+    assert.equal(verdict, "broken");
+    assert.match(found, new RegExp(`:${servers[2].port} cannot be reached`));
+    assert.match(advice, /all nodes must be reachable/);
+  }
+});
+
+test("durable nodes keep their votes through a restart, also while one is down", async (t) => {
+  const servers = await Promise.all([0, 1, 2].map(() => startRedis({ durable: true })));
+  t.after(() => Promise.all(servers.map((server) => server.stop())));
+  const url = `redlock:${servers.map(({ adminUrl }) => adminUrl).join()}?durableNodes=true&nodeTimeoutMs=10000`;
+  await (await connect(url)).close();
+  await Promise.all([servers[0].restart(), servers[1].restart(), servers[2].stop()]);
+  const { verdict, found } = (await diagnose(url)).find(({ subject }) => subject === "votes");
+  assert.deepEqual([verdict, found], ["good", "0 of 3 nodes may vote: durable nodes have restarted"]);
+  const locks = await connect(url);
+  assert.ok(await locks.tryAcquire("name"));
+  await locks.close();
+});

@@ -131,6 +131,14 @@ function checkVotes(all: readonly RedlockNode[], settings: Settings): Finding {
   }
   const step = nextStep(views, { settings, isConnecting: true, reconnected: [], sawVotes: false });
   if (step.kind === "stuck") return broken("votes", step.why, "");
+  if (step.kind === "keep-vote" && voters + step.nodes.length >= quorum) {
+    return good("votes", `${found}: durable nodes have restarted`, "they vote again when a client connects");
+  }
+  const missing = views.filter(({ connected }) => !connected).map(({ address }) => address);
+  if (missing.length > 0) {
+    const advice = "all nodes must be reachable to start the deployment";
+    return broken("votes", `${found}, and ${missing.join(", ")} cannot be reached`, advice);
+  }
   if (views.every(({ record }) => !record.locksMayExist) && (bootstrap || durableNodes)) {
     return good("votes", `${found}: they are new`, "the first connection initializes them");
   }
