@@ -60,8 +60,12 @@ export async function takeOver(
       else if (from.monoMs - blocker.sinceMs >= undecidedMs(group.settings)) return null;
     }
     if (state === "silent" || attempt === MAX_ATTEMPTS) {
+      const why =
+        state === "silent"
+          ? "a majority of the nodes did not confirm in time"
+          : "too few of the nodes that responded have its transfer";
       throw new EngineUnavailableError(
-        `lock ${JSON.stringify(name)} could not be taken over: a majority of the nodes did not confirm in time. Retry with the same text.`,
+        `lock ${JSON.stringify(name)} could not be taken over: ${why}. Retry with the same text.`,
       );
     }
     await sleep(clock, backoff.next(), closing);

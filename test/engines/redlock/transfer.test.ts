@@ -46,6 +46,12 @@ test("a takeover that reaches only a minority leaves the lock in transit", async
   assert.notEqual(await owner.takeOver(text), null);
 });
 
+test("a takeover says so when a majority responds but too few of them have the transfer", async (t) => {
+  const { servers, owner, text } = await inTransit(t);
+  await servers[1].command("DEL", "holdfast:redlock:lock:job");
+  await assert.rejects(owner.takeOver(text), { code: "ENGINE_UNAVAILABLE", message: /too few of the nodes/ });
+});
+
 test("a taker that may have won with the node that is down has claimed the lock", async (t) => {
   const { servers, text, taker } = await inTransit(t);
   const [first, second] = [await taker(), await taker({ nodeTimeoutMs: 200 })];
