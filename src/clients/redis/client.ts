@@ -11,6 +11,7 @@ import {
   RedisConnectionLostError,
   RedisOutcomeUnknownError,
   sendAgain,
+  timeoutError,
   translate,
   withPlaintextAdvice,
 } from "./errors.ts";
@@ -286,11 +287,8 @@ export class RedisClient {
     if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
     const alive = clock.stayAlive();
     try {
-      await withTimeout(
-        clock,
-        connectTimeoutMs,
-        connect(),
-        () => new RedisOutcomeUnknownError(`no connection within ${connectTimeoutMs} ms`),
+      await withTimeout(clock, connectTimeoutMs, connect(), () =>
+        timeoutError(`no connection within ${connectTimeoutMs} ms`, this.#source.whyDelayed?.()),
       );
     } catch (error) {
       throw withPlaintextAdvice(translate(error, secrets), this.#source.tlsAddresses);
@@ -417,6 +415,7 @@ export class RedisClient {
       openReplacement: openDedicated,
       canReplace: () => isDedicated || source.canDuplicate?.() !== false,
       check: this.#checkConnection,
+      whyDelayed: () => source.whyDelayed?.(),
       stalled: () => this.#rediscover(address),
       abandoned: () => this.#subscriptions.forEach((subscription) => subscription.reconnect()),
     });

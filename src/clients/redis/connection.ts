@@ -49,6 +49,8 @@ export interface Source {
   canDuplicate?(): boolean;
   /** Reads what connections depend on: the slots of a Cluster, or the database that the user's client has selected. */
   discover?(): Promise<void>;
+  /** Why connections are being held back, for the message of a timeout. */
+  whyDelayed?(): string | undefined;
   /** The last known address for `key`, which is given without the prefix. */
   masterOf(key: string): string;
   /** Empty outside a Cluster. */

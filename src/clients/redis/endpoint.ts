@@ -4,7 +4,13 @@ import { ConfigError } from "../../runtime/errors.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { CallQueue, MAX_WEIGHT_IN_FLIGHT, type Queued } from "./call-queue.ts";
 import { type Connection, SharedClient } from "./connection.ts";
-import { isFromReplica, RedisConnectionLostError, RedisOutcomeUnknownError, translate } from "./errors.ts";
+import {
+  isFromReplica,
+  RedisConnectionLostError,
+  RedisOutcomeUnknownError,
+  timeoutError,
+  translate,
+} from "./errors.ts";
 import { Link } from "./link.ts";
 
 export interface EndpointOptions {
@@ -18,6 +24,8 @@ export interface EndpointOptions {
   readonly canReplace: () => boolean;
   /** Runs on each new connection before it is used. A `ConfigError` or a replica's reply fails the waiting calls. */
   readonly check: (connection: Connection) => Promise<void>;
+  /** See `Source.whyDelayed`. */
+  readonly whyDelayed: () => string | undefined;
   /** Called repeatedly while calls wait for a silent or unreachable server. */
   readonly stalled: () => void;
   /** Called after a connection was dropped or replaced. Other connections to the server are then suspect too. */
@@ -237,12 +245,12 @@ export class Endpoint {
 
   /** A queued call waits for as long as the server keeps replying to others. */
   #expireQueued(): void {
-    const { commandTimeoutMs, secrets } = this.#options;
+    const { commandTimeoutMs, secrets, whyDelayed } = this.#options;
     const { lastError } = this.#link;
     const expired = this.#queue.take((call) => this.#silenceMs(call) >= commandTimeoutMs);
     if (expired.length === 0) return;
-    const reason = lastError === undefined ? "" : `: ${translate(lastError, secrets).message}`;
-    const error = new RedisOutcomeUnknownError(`no connection for ${commandTimeoutMs} ms${reason}`);
+    const reason = whyDelayed() ?? (lastError === undefined ? undefined : translate(lastError, secrets).message);
+    const error = timeoutError(`no connection for ${commandTimeoutMs} ms`, reason);
     for (const call of expired) call.reject(error);
     this.#drain();
   }

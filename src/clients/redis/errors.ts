@@ -103,6 +103,11 @@ export function messageOf(error: unknown): string {
   return error.message === "" ? error.name : error.message;
 }
 
+/** The error for a connection that did not open in time. */
+export function timeoutError(message: string, reason: string | undefined): RedisOutcomeUnknownError {
+  return new RedisOutcomeUnknownError(reason === undefined ? message : `${message}: ${reason}`);
+}
+
 /** A TLS port drops a plain-text connection without a reply. Connections report that in several ways. */
 const DROPPED = /ECONNRESET|EPIPE|Connection is closed|Socket closed unexpectedly|server closed the connection/;
 

@@ -65,6 +65,7 @@ export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel & Details, s
         "a dedicated connection is required, which this node-redis Sentinel client cannot provide. Use a redis+sentinel:// URL or an ioredis client.",
       );
     },
+    whyDelayed: () => own?.whyDelayed?.(),
     canDuplicate: () => own !== undefined,
     close: async () => await own?.close(),
   };

@@ -60,6 +60,11 @@ export class SentinelGroup {
     return this.#master;
   }
 
+  /** Whether a Sentinel was promoting a replica at the latest poll. */
+  get isPromoting(): boolean {
+    return this.#isPromoting;
+  }
+
   /** Whether the master is certain at this moment. Extends the certainty in the background before it ends. */
   isConfirmed(): boolean {
     const nowMs = this.options.clock.monotonicMs();

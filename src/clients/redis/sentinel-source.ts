@@ -3,7 +3,9 @@ import type { Command, Connection, Source } from "./connection.ts";
 import { isUnavailableCommand, messageOf } from "./errors.ts";
 import { SentinelGroup, type SentinelGroupOptions } from "./sentinel-group.ts";
 
-export type SentinelRouting = Pick<Source, "open" | "openSubscriber" | "openDedicated" | "close">;
+export type SentinelRouting = Pick<Source, "open" | "openSubscriber" | "openDedicated" | "whyDelayed" | "close">;
+
+const PROMOTING = "a Sentinel is still promoting a replica, which can take up to its failover-timeout";
 
 /** Does not connect. */
 export function sentinelRouting(options: SentinelGroupOptions): SentinelRouting {
@@ -12,6 +14,7 @@ export function sentinelRouting(options: SentinelGroupOptions): SentinelRouting 
     open: () => new MasterConnection(group),
     openSubscriber: () => new MasterConnection(group),
     openDedicated: (_address, atOnce) => new MasterConnection(group, atOnce),
+    whyDelayed: () => (group.isPromoting ? PROMOTING : undefined),
     close: async () => group.close(),
   };
 }

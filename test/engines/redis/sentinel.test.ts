@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import { REDIS_AUTH } from "../../../servers/redis.ts";
+import { connect } from "../../../src/index.ts";
 import { LIBRARIES } from "../../redis/clients.ts";
 import { eventually, incident, locksOn, locksOver, sleep, within } from "./stage.ts";
 
@@ -57,6 +58,27 @@ test(
       [...granted, "holdfast:{idle}"].filter((key) => !stored.has(key)),
       [],
     );
+  }),
+);
+
+test(
+  "errors name a promotion that does not finish, and locks resume when it does",
+  incident(async (t) => {
+    const group = await sentinelGroup(t);
+    const url = `${group.url}?connectTimeoutMs=1000`;
+    const locks = await locksOn(t, group.url, { commandTimeoutMs: 1_000 });
+    const managers = [locks];
+    for (const { sentinel } of LIBRARIES)
+      managers.push(await locksOver(t, await sentinel([group.port], "main"), { commandTimeoutMs: 1_000 }));
+    for (const each of managers) await each.request("before", () => {});
+    for (const replica of group.replicas) replica.freeze();
+    assert.equal(await group.sentinels[0].command("SENTINEL", "FAILOVER", "main"), "OK");
+    await sleep(1_000);
+    const expected = { code: "ENGINE_UNAVAILABLE", message: /Sentinel is still promoting a replica/ };
+    const calls = [connect(url), ...managers.map((each, n) => each.tryAcquire(`during ${n}`))];
+    await Promise.all(calls.map((call) => assert.rejects(call, expected)));
+    for (const replica of group.replicas) replica.thaw();
+    await eventually("a lock is granted", () => locks.tryAcquire("after").catch(() => null));
   }),
 );
 

@@ -38,9 +38,9 @@ export async function locksOn(
 }
 
 /** A lock manager over the user's client. Both are closed with the test. */
-export async function locksOver(t, user) {
+export async function locksOver(t, user, options = {}) {
   t.after(() => user.close());
-  const locks = await connect(redis({ client: user.client, ...PATIENT }));
+  const locks = await connect(redis({ client: user.client, ...PATIENT, ...options }));
   closing(t, () => locks.close());
   return locks;
 }
