@@ -143,6 +143,8 @@ export interface QueueEntry {
   readonly remainingMs: number | null;
   /** The holder is gone, but the name stays reserved for `remainingMs`. Default: false. */
   readonly isReleased?: boolean | undefined;
+  /** Too few servers responded to rule out that this holder has left. Default: false. */
+  readonly isUnconfirmed?: boolean | undefined;
   /** The `value` of its request; absent when it published none. */
   readonly value?: string | undefined;
 }

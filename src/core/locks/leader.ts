@@ -35,12 +35,14 @@ const MAX_EVERY_MS = 3_600_000;
 /** The polling interval for an engine with change notifications, which can be lost. */
 const LOST_MESSAGE_CHECK_MS = 30_000;
 
-export async function currentLeader(requests: Requests, name: string): Promise<Leader | null> {
+/** `knownTerm` is the token of the last leader that the caller has seen. A holder with a lower one counts only if the store is sure of it. */
+export async function currentLeader(requests: Requests, name: string, knownTerm = 0n): Promise<Leader | null> {
   requests.lifecycle.checkOpen();
   const queue = await requests.keeper.during(requests.reads.holders(name));
   // A released entry only reserves the name: during a minimum hold, the grace period of an eviction, or a transfer.
   const held = queue.find((entry) => entry.mode === "exclusive" && entry.isReleased !== true);
   if (held === undefined || held.token === null) return null;
+  if (held.isUnconfirmed === true && held.token < knownTerm) return null;
   const { token, client, sinceMs, remainingMs } = held;
   // An ordinary request can hold the name too.
   const value = unpackWait(held.value) === undefined ? (held.value ?? null) : null;
@@ -70,14 +72,16 @@ export async function* observeLeader(
   let change = new AbortController();
   let stopWatching: (() => void) | undefined;
   let seen: bigint | null | undefined;
+  let knownTerm = 0n;
   try {
     await keeper.during(patiently(() => engine.open()));
     stopWatching = engine.watch?.(name, () => change.abort());
     while (!signal.aborted) {
       // Created before the read, so that a change after its response ends the pause below.
       change = new AbortController();
-      const leader = await patiently(() => currentLeader(requests, name));
+      const leader = await patiently(() => currentLeader(requests, name, knownTerm));
       if (signal.aborted) return;
+      knownTerm = leader?.token ?? knownTerm;
       if (seen !== (leader?.token ?? null)) {
         seen = leader?.token ?? null;
         yield leader;

@@ -98,6 +98,7 @@ function candidateOf(settings: Settings, reports: readonly NodeReport[]): Candid
     sinceMs: Math.min(...views.map(({ sinceMs }) => sinceMs)),
     remainingMs: holderLeftMs(Math.min(...lefts.slice(0, settings.quorum)), settings),
     isReleased: isHandedOverId(requestId),
+    isUnconfirmed: views.length < settings.quorum,
     value,
   };
   const isDecided = agreeing.length >= settings.quorum || views.some(({ ageMs }) => ageMs >= undecidedMs(settings));

@@ -129,6 +129,27 @@ describe("degraded operation", { concurrency: 3 }, () => {
     assert.ok(lock.isHeld());
   });
 
+  test("an observer does not return to a term that only one node still stores", async (t) => {
+    const deployment = await threeNodes(t, { ...LONG, nodeTimeoutMs: 300 });
+    const [stale, , down] = deployment.servers;
+    const election = (await connected(deployment)).election("name");
+    const first = await election.campaign();
+    await eventually(SOON_MS, "the vote", async () => (await record(stale))?.includes("|"));
+    const vote = await record(stale);
+    await first.release();
+    const second = await election.campaign();
+    const terms = election.observe({ signal: AbortSignal.timeout(SOON_MS), everyMs: 100 })[Symbol.asyncIterator]();
+    assert.equal((await terms.next()).value.token, second.token);
+    await down.kill();
+    await second.release();
+    // The state of a node that was unavailable since before the first release.
+    await stale.command("SET", lockKey("name"), vote);
+    assert.equal((await terms.next()).value, null);
+    await stale.command("DEL", lockKey("name"));
+    const third = await election.campaign();
+    assert.equal((await terms.next()).value.token, third.token);
+  });
+
   test("a holder learns of an eviction that preceded its subscription", async (t) => {
     const deployment = await threeNodes(t, LONG);
     const [locks, operator] = [await deployment.connect(), await deployment.connect()];
