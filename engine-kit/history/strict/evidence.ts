@@ -2,6 +2,9 @@
 import { groupBy, holdEndMs, type Absence, type History, type Operation, type Span } from "../operation.ts";
 import { Timeline } from "../timeline.ts";
 
+/** The store's clock may run 1% faster or slower than the holder's. */
+export const CLOCK_RATE = 0.99;
+
 export interface StrictOptions {
   /** The lease of a request that recorded none. On a session engine, record none and pass the session's lease. */
   readonly leaseMs: number;
@@ -82,8 +85,8 @@ export class Evidence {
     const endMs = releasedAtMs ?? refused?.atMs ?? killedAtMs ?? Infinity;
     if (endMs === Infinity) return Infinity;
     const confirmedMs = this.#confirmedAtMs(operation);
-    if (confirmedMs !== undefined)
-      return Math.max(confirmedMs + reservedForMs, grantedAtMs === undefined ? 0 : grantedAtMs + minHoldMs);
+    const keptUntilMs = grantedAtMs === undefined ? 0 : grantedAtMs + minHoldMs / CLOCK_RATE;
+    if (confirmedMs !== undefined) return Math.max(confirmedMs + reservedForMs / CLOCK_RATE, keptUntilMs);
     const { waiterLeaseMs, promptMs, expiryLagMs = 0 } = this.options;
     if (waiterLeaseMs !== undefined && this.#diedInQueue(operation))
       return endMs + promptMs + waiterLeaseMs + expiryLagMs;

@@ -2,12 +2,11 @@
 import { exclusion } from "../checks/exclusion.ts";
 import { holdEndMs, type Operation } from "../operation.ts";
 import { describe, duration, type Violation } from "../violation.ts";
-import type { Evidence } from "./evidence.ts";
+import { CLOCK_RATE, type Evidence } from "./evidence.ts";
 
 /** Losses that the holder or another client asked for. */
 const INTENDED = new Set(["stolen", "evicted", "max-hold", "closed"]);
-/** The store's clock may run 1% faster than the holder's, and rounds to milliseconds. */
-const CLOCK_RATE = 0.99;
+/** The store rounds to milliseconds. */
 const ROUNDING_MS = 2;
 
 /** Reports a lost lock unless an outage, a pause or a stall within the last two leases explains it. */

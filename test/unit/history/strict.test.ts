@@ -81,6 +81,18 @@ test("a minimum hold ends neither early nor late", () => {
   assert.deepEqual(verdict(handoffAt(3_400, kept())), { "prompt-grant": 1 });
 });
 
+test("release: a minimum hold may last 1% longer, because the store's clock measures it", () => {
+  const busy = (atMs: number) =>
+    new Story()
+      .tell("a", 9, { kind: "requested", id: "a", name: "n", mode: "exclusive", limit: 1, minHoldMs: 10_000 })
+      .tell("a", 10, { kind: "granted", id: "a", token: "1", untilMs: 30_000 })
+      .releases("a", 100)
+      .asks("b", atMs)
+      .tell("b", atMs + 2, { kind: "refused", id: "b", why: "busy" });
+  assert.deepEqual(verdict(busy(10_100)), {});
+  assert.deepEqual(verdict(busy(10_120)), { release: 1 });
+});
+
 test("release: a lock is not busy after its release has resolved, even if the process exits", () => {
   const busy = (atMs: number) => released().asks("b", atMs).tell("b", 110, { kind: "refused", id: "b", why: "busy" });
   assert.deepEqual(verdict(busy(103)), {});
