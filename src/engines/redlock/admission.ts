@@ -19,6 +19,7 @@ import {
   LOCK_PREFIX,
   NODE_KEY,
   START_WAIT,
+  STORE_ALIASES,
   voteWaitKeys,
 } from "./scripts.ts";
 import { quarantineMs, type Settings } from "./options.ts";
@@ -121,21 +122,27 @@ export class Admission {
     if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
   }
 
-  /** Best effort: a client that loses a race with another writer stores its aliases at its next connection. */
+  /** Repeats while another client writes first. Overwriting its aliases would lock it out after the next restart. */
   async #storeAliases(): Promise<void> {
     const { nodes } = this.#parts;
-    const views = nodes.map(({ view }) => view);
-    const newest = newestList(views);
-    if (newest === undefined) return;
-    const aliases = aliasesOf(views, newest);
-    const store = async (node: RedlockNode): Promise<void> => {
-      const json = aliasesToStore(node.view, aliases);
-      if (json === undefined) return;
-      await node.command(["hset", node.source.written(NODE_KEY), "aliases", json]);
-      await node.refresh();
-      this.#assignVotes();
-    };
-    await Promise.allSettled(nodes.filter((node) => node.hasVote).map(store));
+    for (let round = 0; round < MAX_STEPS && !this.#closed; round++) {
+      const views = nodes.map(({ view }) => view);
+      const newest = newestList(views);
+      if (newest === undefined) return;
+      const aliases = aliasesOf(views, newest);
+      const store = async (node: RedlockNode): Promise<boolean> => {
+        const json = aliasesToStore(node.view, aliases);
+        if (json === undefined) return false;
+        await node.eval(STORE_ALIASES, [NODE_KEY], [node.view.record.aliases, json]);
+        await node.refresh();
+        this.#assignVotes();
+        return true;
+      };
+      const sent = await Promise.all(
+        nodes.filter((node) => node.hasVote).map((node) => store(node).catch(() => false)),
+      );
+      if (!sent.includes(true)) return;
+    }
   }
 
   async #nextStep(): Promise<Step> {

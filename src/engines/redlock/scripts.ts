@@ -28,6 +28,9 @@ export const DELETE_NAMES: Script = createScript(
 export const HIGHEST_COUNTER: Script = createScript(
   readFileSync(new URL("./scripts/highest-counter.lua", import.meta.url), "utf8"),
 );
+export const STORE_ALIASES: Script = createScript(
+  readFileSync(new URL("./scripts/store-aliases.lua", import.meta.url), "utf8"),
+);
 export const START_WAIT: Script = createScript(
   readFileSync(new URL("./scripts/start-wait.lua", import.meta.url), "utf8"),
 );

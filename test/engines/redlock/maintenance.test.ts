@@ -6,6 +6,7 @@ import { createClient } from "redis";
 import { eventually, rejectsWith, stillPending, within } from "../../../engine-kit/expect.ts";
 import { REDIS_LOGIN, startRedis } from "../../../servers/redis.ts";
 import { redlock } from "../../../src/engines/redlock/index.ts";
+import { NODE_KEY } from "../../../src/engines/redlock/scripts.ts";
 import { connect } from "../../../src/index.ts";
 import { temporaryConditionOf } from "../../../src/runtime/temporary-condition.ts";
 import { AdjustableClock } from "../../../src/testing/pausable-clock.ts";
@@ -96,6 +97,18 @@ describe("configuration", { concurrency: 3 }, () => {
     }
     await deployment.servers[0].restartEmpty();
     await deployment.connect();
+  });
+
+  test("clients that connect at the same time keep each other's spellings", async (t) => {
+    const deployment = await threeNodes(t);
+    const spellings = await Promise.all(Array.from({ length: 4 }, () => proxiesTo(t, deployment.servers)));
+    await Promise.all(spellings.map(({ urls }) => deployment.connect({ urls })));
+    const expected = spellings.flatMap(({ proxies }) => proxies.map(({ address }) => address));
+    await eventually(SOON_MS, "the nodes store all spellings", async () => {
+      const stored = await Promise.all(deployment.servers.map((server) => server.command("HGET", NODE_KEY, "aliases")));
+      const counts = expected.map((address) => stored.filter((json) => json?.includes(`"${address}"`)).length);
+      return counts.every((count) => count === 3);
+    });
   });
 
   test("tokens follow neither a fast client nor one fast node", async (t) => {
