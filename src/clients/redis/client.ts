@@ -211,8 +211,8 @@ export class RedisClient {
   }
 
   /**
-   * Resolves when the server has confirmed the subscription. Rejects if the first attempt fails, unless the server only lacks room
-   * for another connection. The subscription then keeps trying.
+   * Resolves when the server has confirmed the subscription. Rejects if the first attempt fails, unless it times out or the
+   * server only lacks room for another connection. The subscription then keeps trying.
    */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
     await this.#canSubscribe;
@@ -226,7 +226,8 @@ export class RedisClient {
       const trial = isSuspect ? this.#tryOut("subscribe", (each) => each.subscribe(channel, () => {})) : undefined;
       const failure: unknown = await trial?.catch((reason: unknown) => reason);
       const isLater = isSuspect && (failure === undefined || failure instanceof NoSpareConnectionError);
-      if (isLater || isServerFull(error)) return subscription;
+      const isSilent = error instanceof RedisOutcomeUnknownError && !(error instanceof RedisConnectionLostError);
+      if (isLater || isServerFull(error) || (isSilent && !this.#closed)) return subscription;
       subscription.close();
       this.#subscriptions.delete(subscription);
       if (failure instanceof ProxyRefusalError) throw failure;

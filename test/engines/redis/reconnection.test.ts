@@ -1,6 +1,7 @@
 /** A later connection may lead to another server or database than the first one did. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { createConnection, createServer } from "node:net";
 import { describe, test } from "node:test";
 import { Redis } from "ioredis";
 import { freePort } from "../../../servers/free-port.ts";
@@ -127,6 +128,32 @@ test(
     await former.command("CLIENT", "KILL", "TYPE", "normal", "USER", "holdfast");
     await locks.acquire("name");
     await eventually("it has moved", async () => (await promoted.command("PUBSUB", "CHANNELS")).length === 1);
+  }),
+);
+
+test(
+  "a first subscription that gets no reply does not fail the connection, and is made again",
+  incident(async (t) => {
+    const redis = await server(t);
+    let swallowed = 0;
+    const relay = createServer((socket) => {
+      const upstream = createConnection(redis.port, "127.0.0.1");
+      for (const each of [socket, upstream])
+        each.on("error", () => {}).on("close", () => [socket, upstream].forEach((side) => side.destroy()));
+      upstream.pipe(socket);
+      socket.on("data", (bytes) => {
+        if (swallowed === 0 && /subscribe/i.test(bytes.toString())) swallowed++;
+        else upstream.write(bytes);
+      });
+    });
+    await once(relay.listen(0, "127.0.0.1"), "listening");
+    t.after(() => void relay.close());
+    const locks = await locksOn(t, redis.url.replace(`:${redis.port}`, `:${relay.address().port}`), {
+      connectTimeoutMs: 3_000,
+    });
+    assert.equal(swallowed, 1);
+    await locks.acquire("name");
+    await eventually("it has subscribed", async () => (await redis.command("PUBSUB", "CHANNELS")).length === 1);
   }),
 );
 
