@@ -30,21 +30,21 @@ export function promptGrants(
 }
 
 /**
- * Only the first waiter is told when a minimum hold ends. If that is a stopped reader, the readers behind it find out
- * with their next keep-alive, although it does not conflict with them.
+ * Only the first waiter is told when a minimum hold ends. If it has stopped, the readers or semaphore requests
+ * behind it find out with their next keep-alive, although it does not conflict with them.
  */
 function unwatchedHolds(operations: readonly Operation[], evidence: Evidence): Span[] {
-  const readers = operations.filter(({ limit }) => limit === Infinity);
+  const sharers = operations.filter(({ limit }) => limit > 1);
   const keepAliveMs = (evidence.options.waiterLeaseMs ?? 0) / 3;
   return operations.flatMap(({ grantedAtMs, minHoldMs = 0 }) => {
     if (grantedAtMs === undefined || minHoldMs === 0) return [];
     const endMs = grantedAtMs + minHoldMs;
-    const isStoppedInQueue = (reader: Operation): boolean =>
-      ((evidence.history.deaths.get(reader.process) ?? Infinity) < endMs ||
-        evidence.wasPaused(reader.process, endMs, endMs)) &&
-      reader.requestedAtMs < endMs &&
-      Math.min(reader.grantedAtMs ?? Infinity, evidence.goneAtMs(reader)) > endMs;
-    return readers.some(isStoppedInQueue) ? { fromMs: endMs, toMs: endMs + keepAliveMs } : [];
+    const isStoppedInQueue = (waiter: Operation): boolean =>
+      ((evidence.history.deaths.get(waiter.process) ?? Infinity) < endMs ||
+        evidence.wasPaused(waiter.process, endMs, endMs)) &&
+      waiter.requestedAtMs < endMs &&
+      Math.min(waiter.grantedAtMs ?? Infinity, evidence.goneAtMs(waiter)) > endMs;
+    return sharers.some(isStoppedInQueue) ? { fromMs: endMs, toMs: endMs + keepAliveMs } : [];
   });
 }
 
