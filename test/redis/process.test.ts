@@ -107,8 +107,8 @@ for (const library of ["ioredis", "redis", "ioredis5", "redis5"]) {
          const redis = overClient(client, options);
          await redis.connect();
          console.log("open");
-         await new Promise((resolve) => process.once("warning", resolve));
-         console.log("alive");
+         const { code } = await new Promise((resolve) => process.once("warning", resolve));
+         console.log("alive after " + code);
          process.exit(0);`,
       ),
       () => void mortal.kill(),
@@ -116,6 +116,6 @@ for (const library of ["ioredis", "redis", "ioredis5", "redis5"]) {
     const { code, output } = await ended;
     await mortal.stop();
     assert.equal(code, 0, output);
-    assert.match(output, /open[^]*HOLDFAST_REDIS_CLIENT_ERROR[^]*alive/);
+    assert.match(output, /open[^]*alive after HOLDFAST_REDIS_CLIENT_ERROR/);
   });
 }
