@@ -10,6 +10,8 @@ import { RedisOutcomeUnknownError } from "./errors.ts";
 const FIRST_PAUSE_MS = 40;
 const MAX_PAUSE_MS = 1_000;
 
+class AttemptTimeoutError extends RedisOutcomeUnknownError {}
+
 export interface LinkOptions {
   readonly clock: Clock;
   /** The deadline of one attempt, including `prepare`. */
@@ -133,7 +135,7 @@ export class Link {
         clock,
         openTimeoutMs,
         prepared,
-        () => new RedisOutcomeUnknownError(`no connection within ${openTimeoutMs} ms`),
+        () => new AttemptTimeoutError(`no connection within ${openTimeoutMs} ms`),
       );
       if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
       return connection;
@@ -162,12 +164,12 @@ export class Link {
     if (!this.#closed) this.#options.lost?.();
   }
 
-  /** The first retry is immediate. */
+  /** The first retry is immediate. So is one after a timeout, which has already been a pause. */
   #failed(error: Error): void {
     this.#lastError = error;
     if (this.#closed) return;
     const { clock, isNeeded } = this.#options;
-    const pauseMs = this.#backoff?.next() ?? 0;
+    const pauseMs = error instanceof AttemptTimeoutError ? 0 : (this.#backoff?.next() ?? 0);
     this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS);
     this.#timer?.cancel();
     this.#timer = clock.after(pauseMs, () => {
