@@ -21,6 +21,8 @@ export interface Member {
   /** Until then, in the world's time, it closes new connections: it is stopped or has no leader. */
   closedUntilMs: number;
   maxSessionMs: number;
+  /** Its latest freeze, in the world's time. */
+  frozen: { readonly fromMs: number; readonly toMs: number };
 }
 
 export interface EnsembleOptions {
@@ -52,6 +54,7 @@ export class SimulatedZooKeeper {
       process: new SimulatedProcess(world, `member-${index}`, drift),
       closedUntilMs: 0,
       maxSessionMs: Infinity,
+      frozen: { fromMs: 0, toMs: 0 },
     });
     this.leader = member(0);
     this.members = [this.leader, ...Array.from({ length: members - 1 }, (_, index) => member(index + 1))];
@@ -68,9 +71,17 @@ export class SimulatedZooKeeper {
    */
   freeze(member: Member, ms: number): void {
     const { world } = this.process;
-    const limitMs = this.members.length === 1 ? Infinity : (SYNC_LIMIT_TICKS - world.random() / 2) * this.tickMs;
+    const syncMs = this.members.length === 1 ? Infinity : (SYNC_LIMIT_TICKS - world.random() / 2) * this.tickMs;
+    // A member that is already frozen sends no new heartbeat, so the sync limit keeps running.
+    const fromMs = world.nowMs < member.frozen.toMs ? member.frozen.fromMs : world.nowMs;
+    member.frozen = { fromMs, toMs: Math.max(member.frozen.toMs, world.nowMs + ms) };
+    const limitMs = Math.max(0, fromMs + syncMs - world.nowMs);
     if (ms > limitMs) world.after(ms, () => this.#disconnect(member, ELECTION_MS));
-    if (ms > limitMs && member === this.leader) world.after(limitMs, () => this.#elect(member));
+    if (ms > limitMs && member === this.leader) {
+      world.after(limitMs, () => {
+        if (member === this.leader) this.#elect(member);
+      });
+    }
     member.process.pause(ms);
     if (member !== this.leader) return;
     for (const { process } of [this, ...this.members]) process.pause(Math.min(ms, limitMs));
