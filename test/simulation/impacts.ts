@@ -93,14 +93,16 @@ function withDefaultLeases({ steps, setup }: Program, shape: Shape): ImpactSpan[
   return spans;
 }
 
-/** A new leader gives every session its full timeout, including the session of a killed client. */
+/** The session of a killed client gets its full timeout again from a new leader, and when a delayed message arrives. */
 function sessionExtensions(kill: Step, steps: readonly Step[], shape: Shape): ImpactSpan[] {
   const sessionMs = shape.ttlMs + shape.expiryLagMs;
   const spans: ImpactSpan[] = [];
   let expiresMs = kill.atMs + sessionMs;
   for (const step of steps) {
-    if (step.do !== "restart" && step.do !== "freeze") continue;
-    const servingMs = step.atMs + Math.min(step.ms ?? 0, shape.servers === 1 ? Infinity : shape.failoverMs);
+    const isInFlight = step.do === "stall" && step.client === kill.client && step.atMs < kill.atMs;
+    if (step.do !== "restart" && step.do !== "freeze" && !isInFlight) continue;
+    const longestMs = shape.servers === 1 || isInFlight ? Infinity : shape.failoverMs;
+    const servingMs = step.atMs + Math.min(step.ms ?? 0, longestMs);
     if (servingMs < kill.atMs || step.atMs > expiresMs) continue;
     spans.push({ fromMs: expiresMs, toMs: servingMs + sessionMs, impact: "delay", what: describeStep(step) });
     expiresMs = Math.max(expiresMs, servingMs + sessionMs);
