@@ -86,7 +86,11 @@ export async function sqliteDeployment(_: SeededRandom, scenario: Scenario): Pro
       await locks.close();
       return [];
     },
-    remains: async () => presences().map((file) => `the presence file ${file}`),
+    remains: async () =>
+      presences().map((file) => {
+        const row = other.prepare("SELECT * FROM connection WHERE ? IN (presence, socket)").get(file);
+        return `the presence file ${file}, ${row === undefined ? "unregistered" : `of ${JSON.stringify(row)}`}`;
+      }),
     stop: async () => {
       other.close();
       await directory.remove();
