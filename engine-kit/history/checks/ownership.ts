@@ -11,12 +11,10 @@ const WANTED = new Set(["stolen", "evicted", "max-hold", "closed"]);
 /** A lock that was lost before its deadline without a fault must have been released by another client. O(n log d). */
 export function* ownership(operations: readonly Operation[], disturbed: Timeline): Generator<Violation> {
   for (const operation of operations) {
-    const { requestedAtMs, grantedAtMs, untilMs, lost, releasingAtMs, name, eviction } = operation;
+    const { grantedAtMs, untilMs, lost, releasingAtMs, name } = operation;
     if (grantedAtMs === undefined || lost === undefined || WANTED.has(lost.why)) continue;
     if (lost.atMs >= untilMs - TOLERANCE_MS || lost.atMs > (releasingAtMs ?? Infinity)) continue;
-    // A request that was sent again after its eviction is queued anew, which hides the reason for the loss.
-    const isEvicted = eviction !== undefined && eviction.startedAtMs < lost.atMs;
-    if (disturbed.overlapping(isEvicted ? requestedAtMs : grantedAtMs, lost.atMs) !== undefined) continue;
+    if (disturbed.overlapping(grantedAtMs, lost.atMs) !== undefined) continue;
     const early = duration(untilMs - lost.atMs);
     const text = `${describe(operation)} of ${JSON.stringify(name)} was lost (${lost.why}) ${early} before its deadline`;
     yield { promise: "S4", text, operations: [operation], fromMs: grantedAtMs, toMs: lost.atMs };

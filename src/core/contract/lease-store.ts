@@ -79,7 +79,10 @@ export interface StoreEvents {
 export interface LeaseStore {
   readonly traits: Traits;
   open(events: StoreEvents, options?: OpenOptions): Promise<void>;
-  /** Appends the request (with `steal`, prepends it), or renews it if it is already queued. Returns its state. */
+  /**
+   * Appends the request (with `steal`, prepends it), or renews it if it is already queued. Returns its state. A late copy of a
+   * request that was evicted or stolen adds nothing.
+   */
   request(request: LeaseRequest): Promise<Answer>;
   /** The caller no longer waits for `request`, which may reject instead of sending its remaining commands. `withdraw` follows. */
   cancel?(requestId: string): void;

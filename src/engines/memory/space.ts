@@ -45,6 +45,11 @@ export class MemorySpace {
     const queue = this.#queueFor(spec.name, now);
     const present = this.#byId.get(spec.requestId);
     if (present !== undefined) return this.#renewed(queue, present, spec.ttlMs, spec.pendingTtlMs, now);
+    const ending = this.#endings.get(spec.requestId);
+    if (ending !== undefined) {
+      this.#deleteIfEmpty(spec.name, queue);
+      return { state: "gone", reason: ending.reason };
+    }
     if (spec.steal) this.#endHeld(queue, "stolen", now);
     else if (!spec.wait && (queue.firstPending !== undefined || !queue.holders.admits(spec))) {
       return { state: "busy", holder: queue.first?.spec.client };

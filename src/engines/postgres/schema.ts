@@ -33,7 +33,7 @@ const ROUTINES: string = [
 
 export const FORMAT: number = MIGRATIONS.length;
 /** Increases when routines are corrected within a format. Earlier revisions keep working, and are replaced where that is allowed. */
-export const REVISION = 3;
+export const REVISION = 4;
 /** The first revision of format 2 whose routines know weights. */
 export const WEIGHTS_REVISION = 3;
 export const ROUTINE_NAMES: readonly string[] = ROUTINES.match(/(?<=(?:FUNCTION|PROCEDURE) holdfast\.)\w+/g) ?? [];

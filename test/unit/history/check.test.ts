@@ -157,19 +157,6 @@ void describe("S4", () => {
     assert.deepEqual(lost("evicted", 200).verdict(), {});
     assert.deepEqual(lost("session", 200).disturbed(150, 160).verdict(), {});
   });
-
-  void test("an eviction may be reported as an expiry only if a fault delayed the request", () => {
-    const delayed = (): Story =>
-      story()
-        .asks("a", 0)
-        .tell("a", 100, grantOf("a"))
-        .tell("a", 200, { kind: "lost", id: "a", why: "expired" })
-        .releases("a", 600);
-    const evicting = { kind: "evicting", eviction: "e", name: "n", token: grantOf("a").token, graceMs: 0 } as const;
-    assert.deepEqual(delayed().disturbed(10, 90).tell("b", 150, evicting).verdict(), {});
-    assert.deepEqual(delayed().disturbed(10, 90).verdict(), { S4: 1 });
-    assert.deepEqual(delayed().tell("b", 150, evicting).verdict(), { S4: 1 });
-  });
 });
 
 void describe("L1 and L5", () => {

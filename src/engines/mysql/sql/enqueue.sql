@@ -20,10 +20,11 @@ UPDATE holdfast_names SET has_queue = 1, token = NULL, expires_us = 0, kept_unti
 SELECT COALESCE(MAX(position) + 1, 0), MIN(position), MIN(expires_us) FROM holdfast_requests WHERE name = :name
 INTO @position, @head, @first_end_us;
 
--- A repeated command inserts nothing, and therefore has no result.
+-- A repeated command inserts nothing, even if the request was evicted or stolen, and therefore has no result.
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
-VALUES (:name, @position, :request_id, NULL, 0, 1, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client)
+SELECT :name, @position, :request_id, NULL, 0, 1, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
+FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM holdfast_losses AS loss WHERE loss.request_id = :request_id)
 ON DUPLICATE KEY UPDATE shared = shared;
 
 SELECT 'request' AS result, mine.token, @first_end_us - @now AS recheck_us, ahead.wakeup_lock,

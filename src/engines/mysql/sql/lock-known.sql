@@ -14,4 +14,5 @@ UPDATE holdfast_names SET
   since_us      = :now,
   wakeup_lock   = :wakeup_lock,
   client        = :client
-WHERE :writable AND name = :name AND has_queue = 0 AND expires_us <= :now AND kept_until_us <= :now;
+WHERE :writable AND name = :name AND has_queue = 0 AND expires_us <= :now AND kept_until_us <= :now
+  AND NOT EXISTS (SELECT 1 FROM holdfast_losses AS loss WHERE loss.request_id = :request_id);

@@ -35,12 +35,13 @@ UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET expires_us = 0, kept_until_us
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 
 -- Join at the end of the queue (steal: at the front). The unique request id finds a request that already exists.
--- A repeated command must not revive a request that was evicted in the meantime.
+-- A repeated command must not revive a request that was evicted or stolen in the meantime.
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
 SELECT :name, COALESCE(IF(:steal = 1, MIN(queue.position) - 1, MAX(queue.position) + 1), 0), :request_id, NULL, :shared,
   :max_holders, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
-FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name HAVING @joins = 1
+FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name
+HAVING @joins = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_losses AS loss WHERE loss.request_id = :request_id)
 ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us <= 0, holdfast_requests.expires_us,
   GREATEST(holdfast_requests.expires_us, @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
 

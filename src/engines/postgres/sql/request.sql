@@ -1,6 +1,7 @@
 -- Adds requests and returns the state of each. The arrays are sorted by name, which is the lock order of all transactions.
 --
--- `answer`: {"answers": [{"state": "held", "token": "…"} | {"state": "pending", "recheckMs": …} | {"state": "busy"}, …],
+-- `answer`: {"answers": [{"state": "held", "token": "…"} | {"state": "pending", "recheckMs": …} | {"state": "busy"}
+--                        | {"state": "gone", "reason": "…"}, …],
 --            "granted": [["request id", "token"], …]}  (wake-ups for the calling client)
 CREATE OR REPLACE PROCEDURE holdfast.request_v1(
   p_names bytea[], p_request_ids text[], p_shared boolean[], p_max_holders integer[], p_ttl_ms bigint[],
@@ -13,6 +14,7 @@ DECLARE
   hold_ends timestamptz;
   new_token bigint;
   holder    text;
+  ending    text;
   entry     record;
   queue     record;
   answers   text[] := '{}';
@@ -49,6 +51,12 @@ BEGIN
       SELECT ctid AS row_id, queued, token, last_token, greatest(lease_ends, min_hold_ends) AS ends INTO entry
       FROM holdfast.names WHERE name BETWEEN p_names[i] AND p_names[i] ORDER BY name DESC LIMIT 1 FOR NO KEY UPDATE;
       now := clock_timestamp();
+      -- A late copy must not add a request again that was evicted or stolen.
+      SELECT format('{"state":"gone","reason":"%s"}', reason) INTO ending FROM holdfast.losses WHERE request_id = p_request_ids[i];
+      IF FOUND THEN
+        answers[i] := ending;
+        CONTINUE batch;
+      END IF;
       -- A steal is recorded for as long as TCP may deliver a copy of it. A copy can only renew its request.
       IF p_steal[i] AND attempt = 1 THEN
         INSERT INTO holdfast.losses VALUES ('steal ' || p_request_ids[i], 'steal', now + interval '15 min') ON CONFLICT (request_id) DO NOTHING;

@@ -27,7 +27,6 @@ local function mayBlockQueue(request)
   return request.token == 0 and queue.limit > 0 and findPending(queue.firstPosition, request.position) == request
 end
 
-local ENDINGS = { [STOLEN] = 's', [EVICTED] = 'e' }
 local answers = {}
 for n = 1, #KEYS do
   openQueue(KEYS[n])

@@ -10,9 +10,9 @@
 --            TTL in ms while pending
 --            'w' wait, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
--- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or 'x' (a steal that has
---          already ended). 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for the
---          caller's process follow the answers. A single entry is returned without the list.
+-- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or, as in renew.lua, how
+--          an earlier copy has ended. 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for
+--          the caller's process follow the answers. A single entry is returned without the list.
 
 local call, KEYS, ARGV = redis.call, KEYS, ARGV
 local time = call('TIME')
@@ -59,7 +59,7 @@ end
 
 local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
   local known = findRequest(id)
-  if known and known.token >= 0 then return renewRequest(known, ttl, pendingTtl) end
+  if known then return ENDINGS[known.token] or renewRequest(known, ttl, pendingTtl) end
   if manner == 's' then
     if not recordSteal(id) then return 'x' end
     stealLock()

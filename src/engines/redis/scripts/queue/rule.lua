@@ -105,6 +105,8 @@ end
 
 -- The answer to a waiter that cannot join a read-only queue (see format-1.lua). It polls until the key is free.
 local POLL_READ_ONLY = 'p200'
+-- The answers for a request that another client has ended.
+local ENDINGS = { [STOLEN] = 's', [EVICTED] = 'e' }
 
 -- Renews a request. Returns its token, or 'p', the ms until a lease ahead of it may expire, and the holder. The expiry
 -- of another waiter can unblock only shared requests.
