@@ -18,8 +18,7 @@ export function promptGrants(
   const grants = operations.flatMap(({ grantedAtMs: atMs }) =>
     atMs === undefined ? [] : { fromMs: atMs, toMs: atMs },
   );
-  const faults = evidence.faults.allOverlapping(-Infinity, Infinity);
-  const interruptions = new Timeline([...faults, ...reserved, ...grants, ...unwatchedHolds(operations, evidence)]);
+  const interruptions = new Timeline([...evidence.faults.allOverlapping(-Infinity, Infinity), ...reserved, ...grants]);
   replay(steps, history.endMs, (waiter, sinceMs, toMs, why) => {
     const idle = toMs - sinceMs > options.promptMs ? interruptions.longestCalm(sinceMs, toMs) : undefined;
     if (idle === undefined || evidence.runningMs(idle.fromMs, idle.toMs) <= options.promptMs) return;
@@ -27,25 +26,6 @@ export function promptGrants(
     found.push({ promise: "prompt-grant", text, operations: [waiter], ...idle });
   });
   return found;
-}
-
-/**
- * Only the first waiter is told when a minimum hold ends. If it has stopped, the readers or semaphore requests
- * behind it find out with their next keep-alive, although it does not conflict with them.
- */
-function unwatchedHolds(operations: readonly Operation[], evidence: Evidence): Span[] {
-  const sharers = operations.filter(({ limit }) => limit > 1);
-  const keepAliveMs = (evidence.options.waiterLeaseMs ?? 0) / 3;
-  return operations.flatMap(({ grantedAtMs, minHoldMs = 0 }) => {
-    if (grantedAtMs === undefined || minHoldMs === 0) return [];
-    const endMs = grantedAtMs + minHoldMs;
-    const isStoppedInQueue = (waiter: Operation): boolean =>
-      ((evidence.history.deaths.get(waiter.process) ?? Infinity) < endMs ||
-        evidence.wasPaused(waiter.process, endMs, endMs)) &&
-      waiter.requestedAtMs < endMs &&
-      Math.min(waiter.grantedAtMs ?? Infinity, evidence.goneAtMs(waiter)) > endMs;
-    return sharers.some(isStoppedInQueue) ? { fromMs: endMs, toMs: endMs + keepAliveMs } : [];
-  });
 }
 
 /** A request counts as a waiter while it could accept a grant, and as a holder whenever else the store may have it. */

@@ -3,7 +3,8 @@
  * the store's clock inside the atomic operation.
  * An operation that changes a queue drops expired requests, applies the rule of `queue.ts`, and reports other
  * connections' new grants through `StoreEvents.granted`. No operation runs when a minimum hold expires, so the store
- * calls `check` for the first waiter whenever a minimum hold begins or another request becomes the first behind one.
+ * calls `check` for the first waiter whenever a minimum hold begins or another request becomes the first behind one. It should
+ * also call it for waiters of other connections that can hold the lock together with the first, whose client may have stopped.
  * Transport failures reject with `EngineUnavailableError`. Every method settles in bounded time, even if the server is
  * frozen.
  */

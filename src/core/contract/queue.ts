@@ -84,6 +84,26 @@ export function mayHold(queue: readonly QueueRequest[], index: number): boolean 
   return index < heldPrefix(queue.slice(0, index + 1));
 }
 
+const MAX_FRONT_WAITERS = 32;
+
+/**
+ * Returns the waiters that must know when a minimum hold ends, because no operation runs at that time. The first waiter's client
+ * may have stopped, so among the first waiters that can hold the lock together, one of each connection is chosen.
+ */
+export function minHoldWatchers<Waiter extends QueueRequest>(
+  waiters: Iterable<Waiter>,
+  connectionOf: (waiter: Waiter) => unknown,
+): Waiter[] {
+  const front = new HolderSummary();
+  const watchers = new Map<unknown, Waiter>();
+  for (const waiter of waiters) {
+    if (front.count === MAX_FRONT_WAITERS || !front.admits(waiter)) break;
+    front.add(waiter);
+    if (!watchers.has(connectionOf(waiter))) watchers.set(connectionOf(waiter), waiter);
+  }
+  return [...watchers.values()];
+}
+
 /**
  * Returns the positions that the waiter at `index` must watch, nearest first: it cannot be granted until one of them
  * leaves. An exclusive request watches its predecessor, a reader the nearest exclusive request, and a request with

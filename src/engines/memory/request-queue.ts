@@ -31,6 +31,10 @@ export class RequestQueue<Request extends QueueRequest> {
     for (let link = this.#first; link !== undefined; link = link.next) yield link.request;
   }
 
+  *pending(): Generator<Request> {
+    for (let link = this.#firstPending; link !== undefined; link = link.next) yield link.request;
+  }
+
   /** `atFront` requires that nothing is held. */
   add(request: Request, atFront: boolean): void {
     const link: Link<Request> = { request, previous: undefined, next: undefined, isHeld: false };

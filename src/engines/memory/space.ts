@@ -2,7 +2,7 @@
 import type { Instant } from "../../runtime/clock.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Answer, LeaseRequest, StoreEvents } from "../../core/contract/lease-store.ts";
-import type { QueueRequest } from "../../core/contract/queue.ts";
+import { minHoldWatchers, type QueueRequest } from "../../core/contract/queue.ts";
 import { RequestQueue } from "./request-queue.ts";
 
 export interface MemoryRequest extends QueueRequest {
@@ -87,12 +87,12 @@ export class MemorySpace {
     if (queue === undefined) return;
     const request = this.#byId.get(requestId);
     const keepsHold = request !== undefined && keepHold && request.holdUntilMs > now.monoMs;
-    const wasFirstPending = request !== undefined && request === queue.firstPending;
+    const wasPending = request !== undefined && request.token === undefined;
     if (keepsHold) this.#keepHold(queue, request);
     else if (request !== undefined) this.#remove(queue, request);
     this.#dropExpired(name, queue, now);
     // Sent last, so that it does not go to a waiter whose lease has expired.
-    if (keepsHold || wasFirstPending) this.#checkFirstPending(queue);
+    if (keepsHold || wasPending) this.#checkFirstWaiters(queue);
   }
 
   isHeldBy(name: string, requestId: string, now: Instant): boolean {
@@ -110,7 +110,7 @@ export class MemorySpace {
       if (events !== undefined && graceMs > 0) {
         victim.holdUntilMs = Math.max(victim.holdUntilMs, now.monoMs + graceMs);
         this.#keepHold(queue, victim);
-        this.#checkFirstPending(queue);
+        this.#checkFirstWaiters(queue);
       } else this.#remove(queue, victim);
     }
     this.#grant(queue, now);
@@ -211,7 +211,7 @@ export class MemorySpace {
         if (request.holdUntilMs > now.monoMs) this.#keepHold(queue, request);
         else this.#remove(queue, request);
       }
-      if (keepsHold) this.#checkFirstPending(queue);
+      if (keepsHold) this.#checkFirstWaiters(queue);
       queue.earliestEndMs = [...queue].reduce((least, each) => Math.min(least, each.expiresAtMs), Infinity);
     }
     this.#grant(queue, now);
@@ -247,7 +247,7 @@ export class MemorySpace {
       this.#notifyWatchers(request.spec.name);
       if (request !== caller) request.events?.granted(request.spec.requestId, token);
     }
-    this.#checkFirstPending(queue);
+    this.#checkFirstWaiters(queue);
   }
 
   /** Tokens come from one counter that never falls behind the wall clock, so they increase even for a deleted queue. */
@@ -264,10 +264,11 @@ export class MemorySpace {
     return holder?.token === token && holder.spec.name === name ? holder : undefined;
   }
 
-  /** The expiry of a minimum hold sends no wake-up, so the first waiter must check now to learn when it expires. */
-  #checkFirstPending(queue: NameQueue): void {
-    const head = queue.kept > 0 ? queue.firstPending : undefined;
-    head?.events?.check(head.spec.requestId);
+  /** The expiry of a minimum hold sends no wake-up, so the first waiters must check now to learn when it expires. */
+  #checkFirstWaiters(queue: NameQueue): void {
+    if (queue.kept === 0) return;
+    for (const { events, spec } of minHoldWatchers(queue.pending(), (each) => each.events))
+      events?.check(spec.requestId);
   }
 
   #endHeld(queue: NameQueue, reason: LossReason, now: Instant): void {
@@ -280,6 +281,7 @@ export class MemorySpace {
   }
 
   #remember(victim: MemoryRequest, reason: LossReason, now: Instant): void {
+    if (victim.events === undefined) return;
     if (this.#endings.size >= this.#sweepAtEndings) {
       for (const [requestId, ending] of this.#endings)
         if (ending.untilMs <= now.monoMs) this.#endings.delete(requestId);

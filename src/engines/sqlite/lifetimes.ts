@@ -28,6 +28,8 @@ export interface Row extends QueueRequest {
   /** Null when its connection is unknown. */
   readonly boot: string | null;
   readonly crashed: number | null;
+  /** Only of a shared request, where it holds the weight. */
+  readonly value: string | null;
 }
 
 /** A guarded command's exit sends no notification. */

@@ -257,7 +257,7 @@ export class NameQueue {
   /** Grants the successors of the request that left `position`, and makes the next waiter choose a new predecessor. */
   #passOn(position: number): void {
     this.#front.settle();
-    this.#front.notifyFirstWaiter();
+    this.#front.notifyFirstWaiters();
     const next = this.#get("next-behind").get(this.#name, position) as
       { requestId: string; connection: number; token: number | null } | undefined;
     if (next?.token === null) this.#connection.wake(next.connection, next.requestId);
@@ -283,11 +283,13 @@ export class NameQueue {
       // A released minimum hold has no TTL; `endsInMs` covers it.
       recheckMs = Math.min(recheckMs, each.boot === peers.bootId ? each.endsMs - monoMs : each.ttlMs || Infinity);
     }
-    // The first waiter tracks the expiry of all holders; the others track only their predecessors.
+    // The first waiters track the expiry of all holders; the others track only their predecessors.
     const { holders, firstWaiter, endsInMs } = this.#front;
-    if (firstWaiter === undefined || firstWaiter.position === position || recheckMs === Infinity) {
-      recheckMs = Math.min(recheckMs, endsInMs);
-    }
+    const isAtFront =
+      firstWaiter === undefined ||
+      firstWaiter.position === position ||
+      (waiter.mode === "shared" && this.#front.minHoldWatchers().some((row) => row.position === position));
+    if (isAtFront || recheckMs === Infinity) recheckMs = Math.min(recheckMs, endsInMs);
     if (!this.#watch(request.requestId, waiter, ahead)) recheckMs = Math.min(recheckMs, UNWATCHED_RECHECK_MS);
     return {
       state: "pending",

@@ -1,10 +1,10 @@
 /** The front of a name's queue, inside a write transaction. Removes expired requests and grants the next ones. */
 import type { Instant } from "../../runtime/clock.ts";
-import { HolderSummary, type QueueRequest } from "../../core/contract/queue.ts";
+import { HolderSummary, minHoldWatchers, type QueueRequest } from "../../core/contract/queue.ts";
 import { type Lifetimes, ROUNDING_MS, type Row } from "./lifetimes.ts";
 import type { Peers } from "./peers.ts";
 import type { Statements } from "./statements.ts";
-import { deriveLimits } from "./weights.ts";
+import { deriveLimits, unpack } from "./weights.ts";
 
 /** Most operations need only the first rows, so pages start small and double. */
 const FIRST_PAGE_ROWS = 3;
@@ -35,7 +35,7 @@ export class QueueFront {
   readonly #name: Uint8Array;
   readonly #now: Instant;
   #isEstimated = false;
-  /** Whether a request was granted or removed since the first waiter was last notified. */
+  /** Whether a request was granted or removed since the first waiters were last notified. */
   #hasChanged = false;
   /** Covers all holders. While it is an estimate, it admits too few. */
   summary: HolderSummary = new HolderSummary();
@@ -66,16 +66,22 @@ export class QueueFront {
         if (!this.#isEstimated || next?.mode !== "shared" || this.summary.admits(next)) break;
       }
     } while (this.holders[0]?.mode === "shared" && deriveLimits(this.#connection.statements, this.#name));
-    if (this.#hasChanged) this.notifyFirstWaiter();
+    if (this.#hasChanged) this.notifyFirstWaiters();
   }
 
-  /** The end of a minimum hold sends no wake-up, so the first waiter must check now to learn when that is. */
-  notifyFirstWaiter(): void {
-    const waiter = this.firstWaiter;
+  /** The end of a minimum hold sends no wake-up, so the first waiters must check now to learn when that is. */
+  notifyFirstWaiters(): void {
     this.#hasChanged = false;
-    if (waiter !== undefined && this.holders.some(({ requestId }) => requestId === "")) {
-      this.#connection.wake(waiter.connection, waiter.requestId);
-    }
+    for (const { connection, requestId } of this.minHoldWatchers()) this.#connection.wake(connection, requestId);
+  }
+
+  /** The waiters that track the end of the minimum holds, if there are any. */
+  minHoldWatchers(): readonly Row[] {
+    if (this.firstWaiter === undefined || !this.holders.some(({ requestId }) => requestId === "")) return [];
+    const waiters = this.all(this.firstWaiter.position - 1)
+      .filter((row) => this.leftMs(row) > 0)
+      .map((row) => ({ ...unpack(row), row }));
+    return minHoldWatchers(waiters, ({ row }) => row.connection).map(({ row }) => row);
   }
 
   /** The holder with this token, unless it has expired. `position` saves the search for it. */
@@ -92,7 +98,7 @@ export class QueueFront {
   /** Like `settle`, but reads and returns every holder. */
   settleAll(): readonly Row[] {
     this.#settle("read");
-    if (this.#hasChanged) this.notifyFirstWaiter();
+    if (this.#hasChanged) this.notifyFirstWaiters();
     return this.holders;
   }
 

@@ -28,7 +28,8 @@ SELECT request.position, request.request_id AS requestId, request.connection, re
        request.max_holders AS "limit", request.token, request.ends_ms AS endsMs, request.ttl_ms AS ttlMs,
        request.min_hold_ms AS minHoldMs, request.hold_ends_ms AS holdEndsMs, request.since_wall_ms AS sinceWallMs,
        request.renewals, request.client_id AS clientId, request.host, request.pid, connection.boot,
-       connection.crashed > connection.holders_live_on AS crashed
+       connection.crashed > connection.holders_live_on AS crashed,
+       CASE WHEN request.mode = 'shared' THEN request.value END AS value
   FROM request LEFT JOIN connection ON connection.id = request.connection
  WHERE request.name = ? AND request.position > ?
  ORDER BY request.position

@@ -136,6 +136,7 @@ class Table {
   readonly #names: readonly string[];
   readonly #draw: (below: number) => number;
   readonly #space = new MemorySpace();
+  readonly #connections = new Map(stores.map((store) => [store, recordEventsIn(this.wakeups)]));
   readonly #requests: LeaseRequest[] = [];
   /** The holders and requests at the beginning of a turn. A later inspection would drop expired ones. */
   readonly #holders = new Map<string, Holder[]>();
@@ -232,7 +233,7 @@ class Table {
       ours: () => store.request(request).then(plain),
       theirs: hasEnded
         ? { state: "gone" }
-        : plain(this.#space.request(request, recordEventsIn(this.wakeups), this.#moment())),
+        : plain(this.#space.request(request, this.#connections.get(store), this.#moment())),
     };
   }
 

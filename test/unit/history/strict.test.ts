@@ -51,27 +51,6 @@ test("prompt-grant: a minimum hold that began during a pause may outlast it", ()
   assert.deepEqual(verdict(paused(15_000)), { "prompt-grant": 1 });
 });
 
-test("prompt-grant: a killed waiter delays compatible ones by one keep-alive after a minimum hold", () => {
-  const check = (limit: number | null, grantedAtMs: number, isKilled: boolean) => {
-    const reader = { kind: "requested", name: "n", mode: "shared", limit } as const;
-    const story = new Story()
-      .tell("a", 9, { kind: "requested", id: "a", name: "n", mode: "exclusive", limit: 1, minHoldMs: 1_000 })
-      .tell("a", 10, { kind: "granted", id: "a", token: "1", untilMs: 30_000 })
-      .releases("a", 100)
-      .tell("b", 300, { ...reader, id: "b" })
-      .tell("b", grantedAtMs, { kind: "granted", id: "b", token: "2", untilMs: 30_000 })
-      .releases("b", grantedAtMs + 1);
-    if (isKilled) story.tell("c", 200, { ...reader, id: "c" }).tell("judge", 250, { kind: "killed", victim: "c" });
-    const options = { strict: { ...strict, waiterLeaseMs: 9_000 } };
-    return countByPromise(checkHistory(story.until(200_000).history, options).violations);
-  };
-  for (const limit of [null, 2]) {
-    assert.deepEqual(check(limit, 4_000, true), {});
-    assert.deepEqual(check(limit, 5_000, true), { "prompt-grant": 1 });
-    assert.deepEqual(check(limit, 4_000, false), { "prompt-grant": 1 });
-  }
-});
-
 test("a minimum hold ends neither early nor late", () => {
   const kept = () =>
     new Story()

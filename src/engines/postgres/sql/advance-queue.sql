@@ -16,10 +16,15 @@ DECLARE
   request       record;
   from_position bigint;
   is_changed    boolean := p_left_limit IS NOT NULL OR p_kept_until IS NOT NULL;
-  -- No operation runs when a minimum hold ends, so the first waiter must check when that will be.
+  -- No operation runs when a minimum hold ends, so the first waiters must check when that will be.
   tells_waiter  boolean := p_kept_until IS NOT NULL;
   has_new_front boolean := p_waiter_left;
   saw_min_hold  boolean := false;
+  -- The first waiters that can hold the lock together; see minHoldWatchers in queue.ts.
+  front_count   integer := 0;
+  front_weight  bigint := 0;
+  front_limit   integer := 2147483647;
+  told_channels text[] := '{}';
   -- The number of holders that were read, or null if the summary has skipped some.
   counted       integer;
   wakeups       text[] := '{}';
@@ -71,12 +76,20 @@ BEGIN
     END IF;
 
     IF request.token IS NULL THEN
-      IF queue.holders + request.weight > least(queue.lowest_limit, request.max_holders) THEN
+      IF front_count > 0 OR queue.holders + request.weight > least(queue.lowest_limit, request.max_holders) THEN
         -- The summary skips the holders, so a waiter's own minimum hold suggests that theirs are running.
-        IF tells_waiter OR (has_new_front AND (saw_min_hold OR (from_position > queue.head AND request.min_hold IS NOT NULL))) THEN
+        tells_waiter := tells_waiter
+          OR (has_new_front AND (saw_min_hold OR (from_position > queue.head AND request.min_hold IS NOT NULL)));
+        front_count := front_count + 1;
+        front_weight := front_weight + request.weight;
+        front_limit := least(front_limit, request.max_holders);
+        EXIT WHEN NOT tells_waiter OR front_weight > front_limit;
+        IF coalesce(request.channel, '-') <> ALL (told_channels) THEN
+          told_channels := told_channels || coalesce(request.channel, '-');
           wakeups := wakeups || concat_ws(' ', coalesce(request.channel, '-'), request.request_id);
         END IF;
-        EXIT;
+        EXIT WHEN front_weight = front_limit OR front_count = 32;
+        CONTINUE;
       END IF;
       queue.last_token := greatest(queue.last_token + 1, (date_part('epoch', now) * 1000000)::bigint);
       UPDATE holdfast.requests SET token = queue.last_token, since = now, min_hold_ends = coalesce(now + min_hold, '-infinity')

@@ -36,7 +36,7 @@ for _, request in ipairs(candidates) do
         token = token, since = request.since, minHold = minHold, limit = request.limit, position = callNumber,
         client = request.client,
       })
-      wakeFirstWaiter()
+      wakeFirstWaiters()
     end
     found = 1
   end

@@ -42,7 +42,7 @@ for _, n in ipairs(others) do
   local request = findRequest(id)
   if keepsMinHold == 's' then recordSteal(id) end
   local keepsHold = false
-  local wasFirst = request and request.token == 0 and queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER) == request
+  local wasPending = request and request.token == 0
   if request and request.token >= 0 then
     removeRequest(request)
     keepsHold = request.token > 0 and keepsMinHold == '1' and request.since + request.minHold * 1000 > now
@@ -51,7 +51,7 @@ for _, n in ipairs(others) do
   bringUpToDate()
   grantWaiting()
   -- Last, so that it does not go to a waiter whose own lease has ended.
-  if keepsHold or wasFirst then wakeFirstWaiter() end
+  if keepsHold or wasPending then wakeFirstWaiters() end
   saveQueue()
 end
 local answers = {}

@@ -5,10 +5,22 @@ local function mayHold(limit)
   return queue.holders == 0 or (limit > 0 and queue.limit > 0 and queue.holders < min(limit, queue.limit))
 end
 
--- The expiry of a minimum hold sends no wake-up, so the first waiter must check now to learn when it expires.
-local function wakeFirstWaiter()
-  local first = queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER)
-  if first then wake(first, 'c' .. first.id) end
+-- The expiry of a minimum hold sends no wake-up, so the first waiters must check now to learn when it expires; see
+-- minHoldWatchers in queue.ts. The search is bounded, because any number of positions may be missing.
+local function wakeFirstWaiters()
+  local request = queue.keptHolds > 0 and findPending(queue.firstPosition, NEVER)
+  if not request then return end
+  local last, total, room, told = request.position + 128, 0, NEVER, {}
+  for n = 1, 32 do
+    local weight, permits = weightOf(request.client)
+    total, room = total + (weight or 1), min(room, permits or max(request.limit, 1))
+    if total > room then return end
+    local channel = string.match(request.client, '^%S+')
+    if not told[channel] then wake(request, 'c' .. request.id) end
+    told[channel] = true
+    request = total < room and n < queue.waiting and findPending(request.position + 1, last)
+    if not request then return end
+  end
 end
 
 -- Reserves the lock after its holder has been removed, until the minimum hold expires.
@@ -38,7 +50,7 @@ local function removeExpired()
       countRequest(request)
     end
   end
-  if keepsHold then wakeFirstWaiter() end
+  if keepsHold then wakeFirstWaiters() end
 end
 
 local function removeRequest(request)
@@ -87,7 +99,7 @@ local function grantWaiting()
     granted = true
   end
   queue.hasStaleLimits = nil -- a grant removes a waiter, but not its weight
-  if granted then wakeFirstWaiter() end
+  if granted then wakeFirstWaiters() end
 end
 
 -- Removes expired requests and grants their successors. Every script calls this before deciding.

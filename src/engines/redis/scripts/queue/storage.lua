@@ -52,6 +52,12 @@ local function isWeighted(client)
   return string.byte(client, -2) == 93 -- ']'
 end
 
+-- The weight and the permits of a weighted request, otherwise nothing.
+local function weightOf(client)
+  local weight, permits = string.match(string.sub(client, -20), '%[(%d+),(%d+)%]%]$')
+  if weight then return tonumber(weight), tonumber(permits) end
+end
+
 -- The order of the queue: holders by their tokens, then waiters.
 local function isAhead(a, b)
   if a.token > 0 and b.token > 0 then return a.token < b.token end

@@ -10,8 +10,8 @@ local function deriveLimits(newcomer)
   table.sort(list, isAhead)
   local permits, extra = NEVER, 0
   local function limitOf(client)
-    local weight, own = string.match(string.sub(client, -20), '%[(%d+),(%d+)%]%]$')
-    permits, extra = min(permits, tonumber(own)), extra + weight - 1
+    local weight, own = weightOf(client)
+    permits, extra = min(permits, own), extra + weight - 1
     return max(1, permits - extra)
   end
   if queue.limit > 0 then queue.limit, queue.limitHolders = NEVER, 0 end
