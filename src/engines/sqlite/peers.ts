@@ -122,13 +122,17 @@ export class Peers {
 
   /** Removes a bounded number of crashed processes' rows and files. Later connections continue. */
   sweep(): void {
-    const open = this.#statements.get("open-connections").all(MAX_PROBES) as unknown as { id: number }[];
-    for (const { id } of open) if (id !== this.self) this.#probe(id);
-    this.#prune();
+    const files = this.#folder.list([PRESENCE_SUFFIX, SOCKET_SUFFIX]);
     const registered = this.#statements.get("registered-file");
-    for (const name of this.#folder.list([PRESENCE_SUFFIX, SOCKET_SUFFIX]).slice(0, MAX_LEFTOVERS)) {
+    // This precedes the probes, whose files must stay until the commit.
+    for (const name of files.slice(0, MAX_LEFTOVERS)) {
       if (registered.get(name, name) === undefined) this.#folder.removeUnregistered(name);
     }
+    // A restored backup lists connections that have closed since. Their files are gone, so probing them proves nothing.
+    const existing = new Set(files);
+    const open = this.#statements.get("open-connections").all(this.self) as { id: number; presence: string }[];
+    for (const { id } of open.filter(({ presence }) => existing.has(presence)).slice(0, MAX_PROBES)) this.#probe(id);
+    this.#prune();
   }
 
   #prune(): void {

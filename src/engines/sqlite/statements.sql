@@ -207,8 +207,8 @@ UPDATE connection SET crashed = 1 WHERE id = ?
 UPDATE connection SET presence = NULL, presence_inode = NULL, socket = NULL WHERE id = ?
 
 -- name: open-connections
--- A random sample, to probe for crashes. Arguments: maximum rows.
-SELECT id FROM connection WHERE presence IS NOT NULL AND crashed = 0 ORDER BY random() LIMIT ?
+-- In random order, to probe a sample for crashes. Arguments: own id.
+SELECT id, presence FROM connection WHERE presence IS NOT NULL AND crashed = 0 AND id <> ? ORDER BY random()
 
 -- name: prune-connections
 -- Crashed, closed or of an old boot, and without requests. Arguments: own boot, wall clock a week ago.
@@ -217,8 +217,8 @@ DELETE FROM connection
    AND id NOT IN (SELECT connection FROM request)
 
 -- name: registered-file
--- Arguments: file name, file name.
-SELECT 1 FROM connection WHERE presence = ? OR socket = ?
+-- Whether a connection that is not known to have crashed owns the file. Arguments: file name, file name.
+SELECT 1 FROM connection WHERE (presence = ? OR socket = ?) AND crashed = 0
 
 -- name: swept-name
 SELECT swept_name AS name FROM counter WHERE only_row = 1
