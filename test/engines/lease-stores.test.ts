@@ -26,7 +26,7 @@ const LONG = { ttlMs: 600_000, pendingTtlMs: 600_000 };
 const MIN_HOLD_MS = 100_000;
 const WRITER = { mode: "exclusive", limit: 1 };
 const READER = { mode: "shared", limit: Infinity };
-const permits = (limit, weight = undefined) => ({ mode: "shared", limit, weight });
+const permits = (limit, weight) => ({ mode: "shared", limit, weight });
 
 /** The holders, and the terms of two waiters that can hold the lock together. */
 const QUEUES = {

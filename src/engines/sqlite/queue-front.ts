@@ -78,10 +78,14 @@ export class QueueFront {
   /** The waiters that track the end of the minimum holds, if there are any. */
   minHoldWatchers(): readonly Row[] {
     if (this.firstWaiter === undefined || !this.holders.some(({ requestId }) => requestId === "")) return [];
-    const waiters = this.all(this.firstWaiter.position - 1)
-      .filter((row) => this.leftMs(row) > 0)
-      .map((row) => ({ ...unpack(row), row }));
-    return minHoldWatchers(waiters, ({ row }) => row.connection).map(({ row }) => row);
+    return minHoldWatchers(this.#unexpiredFrom(this.firstWaiter.position), ({ connection }) => connection);
+  }
+
+  /** With their weights and permits instead of the derived limits. */
+  *#unexpiredFrom(position: number): Generator<Row> {
+    for (const row of this.all(position - 1)) {
+      if (this.leftMs(row) > 0) yield { ...row, ...unpack(row), value: row.value };
+    }
   }
 
   /** The holder with this token, unless it has expired. `position` saves the search for it. */

@@ -49,8 +49,8 @@ test("the files of a crashed process are removed, however many closed connection
   const { url, database, presences } = await afterCrash(t, {});
   database.exec(`
     WITH RECURSIVE copies (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM copies WHERE n < 5000)
-    INSERT INTO connection (id, boot, presence, presence_inode, opened_wall_ms)
-    SELECT n, boot, n || '.alive', presence_inode, opened_wall_ms FROM copies, connection`);
+    INSERT INTO connection (id, boot, presence, presence_inode, holders_live_on, opened_wall_ms)
+    SELECT n, boot, n || '.alive', presence_inode, 0, opened_wall_ms FROM copies, connection`);
   await (await connect(url)).close();
   assert.deepEqual(presences(), []);
 });
