@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
+import { withPlaintextAdvice } from "../../../src/clients/redis/errors.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
 import { server } from "./stage.ts";
 
@@ -31,6 +32,12 @@ test("rediss:// to a plaintext server names the address and the likely cause", a
     `redlock:${[0, 1, 2].map((database) => `rediss://${address}/${database}`).join()}?connectTimeoutMs=200`,
   ];
   await Promise.all(urls.map((url) => assertAdvice(url, port)));
+});
+
+test("so does the timeout of a driver", () => {
+  for (const message of ["Connection timeout", "connect ETIMEDOUT"]) {
+    assert.match(withPlaintextAdvice(new Error(message), "cache:6379").message, /cache:6379 may not use TLS/);
+  }
 });
 
 test("so does a plaintext reply to the handshake", async (t) => {
