@@ -42,5 +42,5 @@ for _, request in ipairs(candidates) do
   end
 end
 grantWaiting()
-saveQueue()
+saveAndWake()
 return reply({ found })

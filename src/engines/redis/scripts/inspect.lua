@@ -36,7 +36,7 @@ for n = 1, #KEYS do
     if ARGV[2] ~= 'n' then openQueue(KEYS[n]) end
     bringUpToDate()
     answers[n] = ARGV[2] == 'n' and queue.holders or listRequests()
-    saveQueue()
+    saveAndWake()
   end
 end
 for _, message in ipairs(callerWakeups) do answers[#answers + 1] = message end

@@ -52,7 +52,7 @@ for _, n in ipairs(others) do
   grantWaiting()
   -- Last, so that it does not go to a waiter whose own lease has ended.
   if keepsHold or wasPending then wakeFirstWaiters() end
-  saveQueue()
+  saveAndWake()
 end
 local answers = {}
 for n = 1, #KEYS do answers[n] = 0 end

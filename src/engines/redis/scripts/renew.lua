@@ -42,6 +42,6 @@ for n = 1, #KEYS do
     end
     answers[n] = ENDINGS[request.token] or renewRequest(request, tonumber(ARGV[3 * n]), tonumber(ARGV[3 * n + 1]))
   end
-  saveQueue()
+  saveAndWake()
 end
 return reply(answers)

@@ -95,6 +95,6 @@ for _, n in ipairs(others) do
   bringUpToDate()
   answers[n] = addRequest(id, client, tonumber(ttl), tonumber(pendingTtl), tonumber(minHold), tonumber(limit), manner)
   if queue.hasStaleLimits or isWeighted(client) then grantWaiting() end
-  saveQueue()
+  saveAndWake()
 end
 return reply(answers)

@@ -25,5 +25,5 @@ elseif kept and not queue.isReadOnly then
   grant(request)
   answer = request.token
 end
-saveQueue()
+saveAndWake()
 return reply({ answer })

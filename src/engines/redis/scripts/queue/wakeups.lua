@@ -5,14 +5,24 @@
 
 -- For the caller's own process; they travel with the answer.
 local callerWakeups = {}
+-- For other processes: channel, message, channel …
+local unsent = {}
 
 local function wake(request, message)
   local channel = string.match(request.client, '^%S+')
   if channel == callerChannel then
     callerWakeups[#callerWakeups + 1] = message
   else
-    redis.pcall('PUBLISH', channel, message) -- never fails the script: its writes would stay half done
+    unsent[#unsent + 1], unsent[#unsent + 2] = channel, message
   end
+end
+
+-- A server that refuses writes still delivers messages, so a grant is announced only after it has been stored.
+local function saveAndWake()
+  saveQueue()
+  if not unsent[1] then return end
+  for n = 1, #unsent, 2 do redis.pcall('PUBLISH', unsent[n], unsent[n + 1]) end -- a refused wake-up only causes a delay
+  unsent = {}
 end
 
 -- Whether the request's process is still subscribed. A Cluster node cannot tell, because it knows only its own subscribers.
