@@ -104,8 +104,10 @@ export class SimulatedStore implements LeaseStore {
     });
   }
 
+  /** A second copy would end the grace period, so a store sends this command once or recognizes its copies. */
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean> {
-    return this.#call(() => this.#inner.evict(name, token, graceMs));
+    let outcome: Promise<boolean> | undefined;
+    return this.#call(() => (outcome ??= this.#inner.evict(name, token, graceMs)));
   }
 
   async close(): Promise<void> {}

@@ -46,13 +46,14 @@ function* compare(
   if (gone.filter(({ expiresAtMs }) => expiresAtMs > nowMs).length > 1) yield "S4: one verb has ended several requests";
   let last = -1;
   let heldBefore = 0;
-  for (const [index, { requestId, token }] of queue.entries()) {
-    const former = earlier[index];
-    // A transferred hold: another request has taken its position.
-    const isTakenOver =
-      token !== undefined && former?.token !== undefined && alive(index) && !present.has(former.requestId);
+  // A transferred hold: another request has taken its position. Expired requests ahead of it may have left at the same time.
+  const transferred = earlier.findIndex(
+    ({ requestId, token }, position) => requestId === keptId(token) && alive(position) && !present.has(requestId),
+  );
+  for (const { requestId, token } of queue) {
+    const isTakenOver = token !== undefined && transferred >= 0;
     const position =
-      positions.get(requestId) ?? holds.get(requestId) ?? (isTakenOver ? index : earlier.length + queue.length);
+      positions.get(requestId) ?? holds.get(requestId) ?? (isTakenOver ? transferred : earlier.length + queue.length);
     if (position < last) yield "order: a request has overtaken another";
     last = position;
     if (earlier[position]?.token !== undefined) heldBefore++;

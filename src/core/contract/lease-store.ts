@@ -117,7 +117,7 @@ export interface LeaseStore {
   /**
    * Revokes the hold with `token`, including a minimum hold; resolves to false if there is none. The holder's next
    * renewal answers "gone" with the reason "evicted". A positive `graceMs` reserves the name like a minimum hold, which
-   * a second eviction ends.
+   * a second eviction ends. A store must therefore not apply one call twice.
    */
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean>;
   /** Optional: see `Engine.watch`. Leave it out rather than poll. */
