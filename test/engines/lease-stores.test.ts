@@ -85,6 +85,15 @@ for (const [engine, create] of Object.entries(STORES)) {
       await assertTold(running, reader);
     });
 
+    test("a writer checks again when the lease of the stopped waiter ahead of it ends", async (t) => {
+      const [holder, stopped, running] = [await open(t), await open(t), await open(t)];
+      await holder.add(WRITER);
+      await stopped.add({ pendingTtlMs: 60_000 });
+      const waiter = leaseRequest(t.name, LONG);
+      const answers = [await running.store.request(waiter), ...(await running.store.renew([waiter]))];
+      for (const { recheckMs } of answers) assert.ok(recheckMs > 0 && recheckMs <= 60_001, `recheckMs is ${recheckMs}`);
+    });
+
     test("a minimum hold does not wake the writer behind another waiter", async (t) => {
       const [holder, first, second] = [await open(t), await open(t), await open(t)];
       const held = await holder.add({ minHoldMs: MIN_HOLD_MS });

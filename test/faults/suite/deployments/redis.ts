@@ -67,6 +67,14 @@ export async function redisDeployment(random: SeededRandom, scenario: Scenario):
           await server.command("CONFIG", "SET", "maxmemory", 0);
         },
       },
+      {
+        name: "writes refused",
+        async run(forMs) {
+          await server.command("CONFIG", "SET", "min-replicas-to-write", 1);
+          await sleep(forMs);
+          await server.command("CONFIG", "SET", "min-replicas-to-write", 0);
+        },
+      },
       { name: "scripts flushed", run: async () => void (await server.command("SCRIPT", "FLUSH")) },
       {
         name: "wake-up connections killed",

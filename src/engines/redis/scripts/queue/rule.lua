@@ -120,8 +120,8 @@ local POLL_READ_ONLY = 'p200'
 -- The answers for a request that another client has ended.
 local ENDINGS = { [STOLEN] = 's', [EVICTED] = 'e' }
 
--- Renews a request. Returns its token, or 'p', the ms until a lease ahead of it may expire, and the holder. The expiry
--- of another waiter can unblock only shared requests.
+-- Renews a request. Returns its token, or 'p', the ms until a lease ahead of it may expire, and the holder. A waiter's
+-- lease counts too, because it keeps running when that waiter is granted.
 local function renewRequest(request, ttl, pendingTtl)
   local ends = now + (request.token == 0 and pendingTtl or ttl) * 1000
   if ends > request.ends then
@@ -129,7 +129,7 @@ local function renewRequest(request, ttl, pendingTtl)
     putRequest(request)
   end
   if request.token > 0 then return request.token end
-  local nextEnd = request.limit > 0 and min(queue.heldEnd, queue.otherEnd) or queue.heldEnd
+  local nextEnd = min(queue.heldEnd, queue.otherEnd)
   return 'p' .. max(0, math.ceil((nextEnd - now) / 1000)) .. holderText()
 end
 
