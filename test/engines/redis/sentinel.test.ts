@@ -1,6 +1,6 @@
 /** After SENTINEL FAILOVER the former master accepts writes for about ten seconds. No client may lock there. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import { REDIS_AUTH } from "../../../servers/redis.ts";
 import { connect } from "../../../src/index.ts";
@@ -9,10 +9,14 @@ import { eventually, incident, locksOn, locksOver, sleep, within } from "./stage
 
 const HOUR = { ttlMs: 3_600_000 };
 
+/** The groups outlive their tests, because closing a node-redis client can hang once its Sentinels are gone. */
+const groups = [];
+after(() => Promise.all(groups.map((group) => group.stop())));
+
 /** The URL names only the last Sentinel, and `failOver` uses the first. */
-async function sentinelGroup(t, options) {
+async function sentinelGroup(options) {
   const group = await startSentinelRedis(options);
-  t.after(() => group.stop());
+  groups.push(group);
   const { port } = group.sentinels[2];
   return { ...group, port, url: `redis+sentinel://${REDIS_AUTH}127.0.0.1:${port}/main` };
 }
@@ -20,7 +24,7 @@ async function sentinelGroup(t, options) {
 test(
   "every lock that is granted during a planned failover is on the new master",
   incident(async (t) => {
-    const group = await sentinelGroup(t);
+    const group = await sentinelGroup();
     for (const sentinel of group.sentinels) {
       await sentinel.command("ACL", "SETUSER", "deaf", "on", ">secret", "+@all", "-subscribe");
       await sentinel.command("ACL", "SETUSER", "least", "on", ">secret", "+sentinel|get-master-addr-by-name");
@@ -64,7 +68,7 @@ test(
 test(
   "errors name a promotion that does not finish, and locks resume when it does",
   incident(async (t) => {
-    const group = await sentinelGroup(t);
+    const group = await sentinelGroup();
     const url = `${group.url}?connectTimeoutMs=1000`;
     const locks = await locksOn(t, group.url, { commandTimeoutMs: 1_000 });
     const managers = [locks];
@@ -85,7 +89,7 @@ test(
 test(
   "without any Sentinel, locks work for as long as the master has all its replicas",
   incident(async (t) => {
-    const group = await sentinelGroup(t);
+    const group = await sentinelGroup();
     const locks = await locksOn(t, group.url, { commandTimeoutMs: 1_000 });
     const lock = await locks.acquire("held", HOUR);
     await Promise.all(group.sentinels.map((sentinel) => sentinel.kill()));
