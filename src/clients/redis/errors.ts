@@ -129,7 +129,8 @@ export function withTlsAdvice(message: string): string {
  * A plaintext port waits for the rest of what it takes for a command, or sends an error that is not a TLS record. The timeout of
  * node-redis or ioredis may fire before ours.
  */
-const NO_HANDSHAKE = /(within \d+ ms|Connection timeout|connect ETIMEDOUT)$|wrong version number|packet length too long/;
+const NO_HANDSHAKE =
+  /(within \d+ ms|Connection timeout|connect ETIMEDOUT)$|wrong version number|packet length too long/;
 
 /** Adds the likely cause to a failure to connect with TLS. */
 export function withPlaintextAdvice(error: Error, tlsAddresses: string | undefined): Error {

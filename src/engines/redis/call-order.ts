@@ -68,9 +68,14 @@ export class CallOrder {
 
   /** Resolves when the calls made so far on `names` (default: all) have settled. Undefined if there are none. */
   settled(names: Iterable<string> = this.#names.keys()): Promise<unknown> | undefined {
-    const earlier = Array.from(names, (name) => this.#names.get(name)).flatMap((calls) =>
-      [calls?.requests, calls?.removals].filter((each) => each !== undefined),
-    );
+    const earlier: Promise<unknown>[] = [];
+    for (const name of names) {
+      const calls = this.#names.get(name);
+      if (calls === undefined) continue;
+      // A later request may have to wait for the caller, so it must not join a group that the caller waits for.
+      calls.group = undefined;
+      earlier.push(...[calls.requests, calls.removals].filter((each) => each !== undefined));
+    }
     return earlier.length === 0 ? undefined : Promise.allSettled(earlier);
   }
 

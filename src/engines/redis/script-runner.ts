@@ -23,6 +23,8 @@ export interface Item {
 export interface RunOptions extends SendOptions {
   /** Whether a grant counts only when `minReplicas` replicas have it. */
   readonly isReplicated?: boolean;
+  /** For `run` and `send`: whether the command is repeated once after a lost connection, before later calls on its names. */
+  readonly isResent?: boolean;
   /** For `runMany` in a Cluster: how long after the first answer the items that are still unanswered count as failed. */
   readonly patienceMs?: number;
 }
@@ -67,9 +69,12 @@ export class ScriptRunner {
     args: readonly string[],
     options: RunOptions,
   ): Promise<unknown> {
-    if (!this.#waitsForReplicas(options)) return this.#redis.run(script, keys, args, options);
-    const { minReplicas, replicaTimeoutMs } = this.#settings;
-    return this.#redis.runReplicated(script, keys, args, { replicas: minReplicas, waitMs: replicaTimeoutMs }, options);
+    const { minReplicas: replicas, replicaTimeoutMs: waitMs } = this.#settings;
+    const sendOnce = (): Promise<unknown> =>
+      this.#waitsForReplicas(options)
+        ? this.#redis.runReplicated(script, keys, args, { replicas, waitMs }, options)
+        : this.#redis.run(script, keys, args, options);
+    return options.isResent === true ? sendAgain(sendOnce) : sendOnce();
   }
 
   read(result: unknown, count: number, options: RunOptions): readonly unknown[] {

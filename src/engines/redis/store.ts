@@ -198,6 +198,7 @@ export class RedisStore implements LeaseStore {
     const batches = new ScriptBatches(runner);
     const requests = batches.lane(scripts.request, (items) => ({
       isReplicated: true,
+      isResent: true,
       late: () => this.#withdrawEnded(items, events),
     }));
     const releases = batches.lane(scripts.release, () => PLAIN);

@@ -16,6 +16,7 @@ import {
   server,
   sleep,
   storeOn,
+  within,
 } from "./stage.ts";
 
 async function withScripts(t) {
@@ -105,11 +106,41 @@ test("requests that wait for an earlier one share commands, and a release does n
 
 test("requests that wait for an earlier one fail with it instead of timing out in turn", async (t) => {
   const redis = await server(t);
-  const relay = await startRelay(t, redis.port);
-  const store = await storeOn(t, relay.url);
-  relay.silence();
-  const outcomes = Promise.allSettled(Array.from({ length: 250 }, (_, n) => store.request(requestFor("name", `${n}`))));
-  await sleep(0);
-  relay.reset();
+  const store = await storeOn(t, redis.url, { commandTimeoutMs: 1_000 });
+  redis.freeze();
+  const requests = Array.from({ length: 250 }, (_, n) => store.request(requestFor("name", `${n}`)));
+  const outcomes = Promise.allSettled(requests);
+  await requests[0].catch(() => {});
+  redis.thaw();
   assert.ok((await outcomes).every(({ reason }) => reason instanceof EngineUnavailableError));
 });
+
+test(
+  "a request after an eviction does not join the requests that the eviction waits for",
+  incident(async (t) => {
+    const store = await storeOn(t, (await server(t)).url);
+    const calls = [
+      store.request(requestFor("name", "first")),
+      store.request(requestFor("name", "second")),
+      store.evict("name", 1n),
+      store.request(requestFor("name", "third", { wait: false })),
+    ];
+    const answers = await within("the calls", Promise.all(calls));
+    assert.deepEqual(
+      answers.map((answer) => answer.state ?? answer),
+      ["held", "pending", false, "busy"],
+    );
+  }),
+);
+
+test(
+  "requests stay in order when the server has just closed the connection",
+  incident(async (t) => {
+    const { relay, locks } = await withScripts(t);
+    const order = [];
+    const numbers = Array.from({ length: 30 }, (_, n) => n);
+    relay.reset();
+    await Promise.all(numbers.map((n) => locks.request("name", () => void order.push(n))));
+    assert.deepEqual(order, numbers);
+  }),
+);
