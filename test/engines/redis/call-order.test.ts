@@ -14,7 +14,6 @@ import {
   requestFor,
   scriptCalls,
   server,
-  sleep,
   storeOn,
   within,
 } from "./stage.ts";
