@@ -1,6 +1,7 @@
 /** Ownership transfer when takers compete or nodes fail. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
 import { proxiesTo, threeNodes } from "./deployment.ts";
 
@@ -158,4 +159,39 @@ test("a holder that never waited subscribes, and learns of an eviction before it
   await operator.evict("job", lock.token);
   await eventually(30_000, "the signal aborts", () => lock.signal.aborted);
   assert.equal(lock.signal.reason.reason, "evicted");
+});
+
+test("evicting a transfer does not affect that of another name with the same token", async (t) => {
+  const deployment = await threeNodes(t);
+  const { servers } = deployment;
+  // Tokens are counted per name. These counters are ahead of the clocks, so both names get the next value.
+  const counter = String((Date.now() + 600_000) * 1_000);
+  for (const server of servers)
+    for (const name of ["job", "other"]) await server.command("SET", `holdfast:redlock:lock:${name}`, counter);
+  const owner = await deployment.connect();
+  const [job, other] = [await owner.acquire("job"), await owner.acquire("other")];
+  assert.equal(job.token, other.token);
+  const [text] = [await job.handOver(), await other.handOver()];
+  await eventually(30_000, "the third node has the transfer", () => isInTransit(servers[2]));
+  await servers[2].command("SET", "holdfast:redlock:lock:job", String(job.token));
+  assert.equal(await owner.evict("other", other.token), true);
+
+  // The node that lacks the transfer responds first.
+  const { proxies, urls } = await proxiesTo(t, servers);
+  const taker = await deployment.connect({ urls });
+  for (const proxy of proxies.slice(0, 2)) proxy.set({ toClient: "stall" });
+  const taking = taker.takeOver(text);
+  await eventually(30_000, "the takeover has arrived", async () => !(await isInTransit(servers[0])));
+  await sleep(200);
+  for (const proxy of proxies) proxy.set({ toClient: "pass" });
+  assert.equal((await taking)?.token, job.token + 1n);
+});
+
+test("an evicted transfer is refused although only one of the nodes that respond knows of the eviction", async (t) => {
+  const { servers, owner, text } = await inTransit(t);
+  const before = await record(servers[1]);
+  const [{ token }] = (await owner.query({ name: "job" })).held;
+  assert.equal(await owner.evict("job", token), true);
+  await servers[1].command("SET", "holdfast:redlock:lock:job", before);
+  assert.equal(await owner.takeOver(text), null);
 });

@@ -20,7 +20,9 @@ local token = request_id and (redis.call("GET", KEYS[3] .. ":token:" .. request_
 if not token or tonumber(token) ~= tonumber(ARGV[1]) then return { 0, time[1], time[2] } end
 if (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease <= 0 then return { 0, time[1], time[2] } end
 redis.call("SET", KEYS[1], counter, "KEEPTTL")
-redis.call("SET", KEYS[3] .. ":evicted:" .. request_id, "1", "PX", ARGV[2])
+-- The id of a lock in transit is unique only within its name.
+local scope = string.find(request_id, "^handed%-over%.") and ":" .. KEYS[1] or ""
+redis.call("SET", KEYS[3] .. ":evicted:" .. request_id .. scope, "1", "PX", ARGV[2])
 publish(string.match(request_id, "^[^.]*"), "evicted|0|" .. ARGV[4])
 local waiting = redis.call("HKEYS", KEYS[2])
 for _, channel in ipairs(waiting) do

@@ -11,12 +11,14 @@ local time = redis.call("TIME")
 local node = redis.call("HMGET", KEYS[2], "key", "high")
 if ARGV[1] ~= "" and node[1] ~= ARGV[1] then return { "no-vote", time[1], time[2] } end
 
+local is_takeover = string.find(ARGV[3], "^handed%-over%.")
 local taker_key = KEYS[2] .. ":taker:" .. ARGV[3] .. ":" .. KEYS[1]
 local record = redis.call("GET", KEYS[1]) or ""
 local holder, counter, waiting, s, us, lease = string.match(record, "^([^|]*)|(%d+)|(%d)|(%d+)|(%d+)|(%d+)|")
 local left = holder and (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease or 0
 if left <= 0 or holder ~= ARGV[3] and holder ~= ARGV[4] then
-  if redis.call("GET", KEYS[2] .. ":evicted:" .. ARGV[3]) then return { "evicted", time[1], time[2] } end
+  local scope = is_takeover and ":" .. KEYS[1] or ""
+  if redis.call("GET", KEYS[2] .. ":evicted:" .. ARGV[3] .. scope) then return { "evicted", time[1], time[2] } end
   local reply, taker = { left > 0 and "taken|" .. holder or "free", time[1], time[2] }, redis.call("GET", taker_key)
   if taker and redis.call("GET", KEYS[2] .. ":undo:" .. taker) then reply[4] = taker end
   return reply
@@ -24,7 +26,7 @@ end
 if holder == ARGV[4] and left >= tonumber(ARGV[6]) then return { "passed", time[1], time[2] } end
 
 -- For undo-take-over.lua.
-if holder == ARGV[3] and string.find(holder, "^handed%-over%.") then
+if holder == ARGV[3] and is_takeover then
   redis.call("SET", KEYS[2] .. ":undo:" .. ARGV[4], record, "PX", string.format("%.0f", left))
   redis.call("SET", taker_key, ARGV[4], "PX", string.format("%.0f", left))
 end
