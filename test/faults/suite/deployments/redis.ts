@@ -59,14 +59,7 @@ export async function redisDeployment(random: SeededRandom, scenario: Scenario):
       frozen("servers frozen", () => server),
       restarted("servers killed and restarted", () => server),
       ...breaking,
-      {
-        name: "memory full",
-        async run(forMs) {
-          await server.command("CONFIG", "SET", "maxmemory", 1);
-          await sleep(forMs);
-          await server.command("CONFIG", "SET", "maxmemory", 0);
-        },
-      },
+      { name: "memory full", run: (forMs) => whileFull([server], () => sleep(forMs)) },
       {
         name: "writes refused",
         async run(forMs) {
@@ -196,4 +189,11 @@ export async function connectionsTo(servers: readonly RedisServer[]): Promise<st
     }
   }
   return found;
+}
+
+/** Keeps the servers above their memory limit until `wait` resolves. */
+export async function whileFull(servers: readonly RedisServer[], wait: () => Promise<unknown>): Promise<void> {
+  await Promise.all(servers.map((server) => server.command("CONFIG", "SET", "maxmemory", 1)));
+  await wait();
+  await Promise.all(servers.map((server) => server.command("CONFIG", "SET", "maxmemory", 0)));
 }

@@ -18,7 +18,7 @@ import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from 
 import { backupAndRestore, STEADY_MS } from "../procedures.ts";
 import { clockJumps, frozen, frozenInTurn, until } from "../server-faults.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { connectionsTo, immortalKeys, redisLoginProcedures } from "./redis.ts";
+import { connectionsTo, immortalKeys, redisLoginProcedures, whileFull } from "./redis.ts";
 
 const SHORT_LEASES = { ttlMs: 1_500, maxTtlMs: 2_000, nodeTimeoutMs: 100 };
 /** The shortest lease at which a waiter retries as rarely as by default. The default quarantine would last a minute. */
@@ -218,6 +218,10 @@ function procedures(nodes: Nodes): Procedure[] {
       },
     },
     {
+      name: "minorities out of memory",
+      run: (stage) => whileFull(pickMinority(stage.random), () => stage.steady(STEADY_MS)),
+    },
+    {
       name: "spaced rolling restarts",
       async run(stage) {
         // A majority is enough to replace every vote that a holder started with.
@@ -285,6 +289,7 @@ export async function redlockDeployment(
           for (const server of frozenOnes) server.thaw();
         },
       },
+      { name: "memory full", run: (forMs) => whileFull(nodes.voting(), () => sleep(forMs)) },
       clockJumps("clock jumps of a node", 2_500, (random) => {
         const server = random.pick(nodes.servers);
         return {

@@ -1,0 +1,42 @@
+/** Nodes at `maxmemory`, which refuse a script's first write if it may need more memory. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
+import { threeNodes } from "./deployment.ts";
+
+/** Acquires a lock and then fills the memory of all nodes. */
+async function heldWhileFull(t) {
+  const deployment = await threeNodes(t);
+  const [owner, other] = [await deployment.connect(), await deployment.connect()];
+  const lock = await owner.acquire("job");
+  for (const server of deployment.servers) await server.command("CONFIG", "SET", "maxmemory", 1);
+  return { lock, other };
+}
+
+test("a holder renews its lock, and requests for free names fail with the cause", async (t) => {
+  const { lock, other } = await heldWhileFull(t);
+  await lock.renew({ ttlMs: 60_000 });
+  assert.ok(lock.remainingMs() > 45_000);
+  assert.equal(await other.tryAcquire("job"), null);
+  const error = await rejectsWith("ENGINE_UNAVAILABLE", other.tryAcquire("free"));
+  assert.match(error.message, /maxmemory/);
+});
+
+test("a release frees the lock", async (t) => {
+  const { lock, other } = await heldWhileFull(t);
+  const releasing = lock.release();
+  await eventually(10_000, "the lock is free", async () => (await other.query({ name: "job" })).held.length === 0);
+  await releasing;
+});
+
+test("an eviction ends the lock", async (t) => {
+  const { lock, other } = await heldWhileFull(t);
+  assert.equal(await other.evict("job", lock.token), true);
+  await assert.rejects(lock.renew(), { code: "LOCK_LOST", reason: "evicted" });
+});
+
+test("a lock is transferred", async (t) => {
+  const { lock, other } = await heldWhileFull(t);
+  const successor = await other.takeOver(await lock.handOver());
+  assert.equal(successor?.token, lock.token + 1n);
+});
