@@ -85,6 +85,7 @@ test("a leader reports a rejected login once, although its renewals and its next
   const { stderr } = await leading.finished;
   const reports = stderr.split("\n").filter((line) => /refused the login/.test(line) && !/leadership lost/.test(line));
   assert.equal(reports.length, 1, stderr);
+  assert.match(stderr, /leadership lost.*refused the login/);
 });
 
 test("lead and --store-wait outlast a read-only server", async (t) => {

@@ -1,5 +1,5 @@
 /** Maps the way the command ended to the exit code of holdfast. */
-import { EngineUnavailableError, type LockLostError } from "../../runtime/errors.ts";
+import { HoldfastError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
 import type { Ended } from "./launched.ts";
@@ -18,7 +18,7 @@ export function endOf(outcome: Outcome, { name, maxHoldMs }: RunOptions): number
 }
 
 export function lostFailure({ message, cause }: LockLostError, hasBegun = true): Failure {
-  const why = cause instanceof EngineUnavailableError ? ` (${cause.message})` : "";
+  const why = cause instanceof HoldfastError ? ` (${cause.message})` : "";
   return new Failure(EXIT.lost, `${message}${why}; COMMAND was ${hasBegun ? "stopped" : "not started"}`);
 }
 
