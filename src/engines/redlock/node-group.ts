@@ -34,6 +34,7 @@ export class NodeGroup {
   readonly timeouts: Timeouts;
   readonly #admission: Admission;
   readonly #onChange = new Set<() => void>();
+  readonly #onQuorum = new Set<() => void>();
   readonly #warned = new Set<string>();
   #watch: Alarm | undefined;
   #users = 0;
@@ -152,15 +153,24 @@ export class NodeGroup {
 
   /** Resolves when a node connects, disconnects or is admitted, or after `ms`. */
   change(ms: number): Promise<void> {
+    return this.#waitIn(this.#onChange, ms);
+  }
+
+  /** Like `change`, but ignores changes that leave no quorum. Each would cost every waiting request a futile attempt. */
+  changeWithQuorum(ms: number): Promise<void> {
+    return this.#waitIn(this.#onQuorum, ms);
+  }
+
+  #waitIn(listeners: Set<() => void>, ms: number): Promise<void> {
     if (this.#closed) return Promise.resolve();
     return new Promise((resolve) => {
       const changed = (): void => {
         alarm.cancel();
-        this.#onChange.delete(changed);
+        listeners.delete(changed);
         resolve();
       };
       const alarm = this.alarms.set(this.clock.monotonicMs() + ms, changed);
-      this.#onChange.add(changed);
+      listeners.add(changed);
     });
   }
 
@@ -274,6 +284,7 @@ export class NodeGroup {
 
   #notifyChange(): void {
     for (const changed of this.#onChange) changed();
+    if (this.#closed || this.hasQuorum()) for (const changed of this.#onQuorum) changed();
   }
 
   /** Warns immediately, because a majority hides one faulty server until a second one fails. */

@@ -244,16 +244,15 @@ export class Acquisition {
     if (configError !== undefined && !(isRetryable(configError) && queue?.isConfirmed)) throw configError;
     if (outdated && configError === undefined) {
       this.#withoutVotesSinceMs ??= this.#now();
-      if (this.#now() - this.#withoutVotesSinceMs < OUTDATED_TIMEOUT_MS) {
-        if (!group.hasQuorum()) await this.#orAborted(group.change(group.settings.nodeTimeoutMs));
-        return;
-      }
+      const leftMs = this.#withoutVotesSinceMs + OUTDATED_TIMEOUT_MS - this.#now();
+      // An attempt can fail without any I/O, so a retry without a pause could block the event loop.
+      if (leftMs > 0) return await this.#orAborted(group.changeWithQuorum(group.hasQuorum() ? 1 : leftMs));
     }
     const { message, passes } = group.outage(why);
     if (passes && configError === undefined) {
       if (queue === undefined) throw new EngineUnavailableError(message);
       queue.outageSinceMs = undefined;
-      await this.#orAborted(group.change(1_000));
+      await this.#orAborted(group.changeWithQuorum(1_000));
       return;
     }
     const sinceMs = queue === undefined ? (this.#silentSinceMs ??= this.#now()) : (queue.outageSinceMs ??= this.#now());
@@ -267,7 +266,7 @@ export class Acquisition {
     this.#silentBackoff ??= new Backoff(group.clock, FIRST_SILENT_PAUSE_MS, 1_000);
     const delayMs = this.#silentBackoff.next();
     if (group.hasQuorum()) await this.#pause(delayMs);
-    else await this.#orAborted(group.change(delayMs).then(() => group.reconnected()));
+    else await this.#orAborted(group.changeWithQuorum(delayMs).then(() => group.reconnected()));
   }
 
   #splitPauseMs(): number {

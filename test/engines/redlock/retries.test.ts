@@ -1,0 +1,52 @@
+/** The work that requests do while they cannot get a majority. With thousands of them, it must not block the event loop. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
+import { Attempt } from "../../../src/engines/redlock/acquire.ts";
+import { RedlockNode } from "../../../src/engines/redlock/node.ts";
+import { threeNodes } from "./deployment.ts";
+
+/** Connects after the first `count` of three nodes have restarted, so they are quarantined for a minute. */
+async function withQuarantined(t, count) {
+  const deployment = await threeNodes(t);
+  const first = await deployment.connect();
+  await first.request("used", () => {});
+  await Promise.all(deployment.servers.slice(0, count).map((server) => server.restartEmpty()));
+  return { servers: deployment.servers, locks: await deployment.connect() };
+}
+
+test("a waiter does not retry for a reconnection that brings no quorum", async (t) => {
+  const { servers, locks } = await withQuarantined(t, 2);
+  const attempts = t.mock.method(Attempt, "run").mock;
+  const stop = new AbortController();
+  const startMs = performance.now();
+  const waiting = locks.acquire("job", { signal: stop.signal });
+  const reconnect = async () => (await servers[0].command("CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")) > 0;
+  for (let count = 0; count < 20; count++) await eventually(30_000, "a connection to reset", reconnect);
+  stop.abort();
+  await assert.rejects(waiting, { name: "AbortError" });
+  const seconds = (performance.now() - startMs) / 1_000;
+  assert.ok(attempts.callCount() <= 2 + seconds, `${attempts.callCount()} attempts in ${seconds} s`);
+});
+
+test("attempts that fail without I/O let the event loop run in between", async (t) => {
+  const { locks } = await withQuarantined(t, 1);
+  let turns = 0;
+  const seen = [];
+  const ticker = setInterval(() => turns++, 0);
+  t.after(() => clearInterval(ticker));
+  // A driver may fail its commands before it reports the end of the connection.
+  t.mock.method(RedlockNode.prototype, "call", (call) => queueMicrotask(() => call.failed(new Error("closed"))));
+  const run = Attempt.run.bind(Attempt);
+  t.mock.method(Attempt, "run", (...parameters) => {
+    seen.push(turns);
+    return run(...parameters);
+  });
+  await rejectsWith("ENGINE_UNAVAILABLE", locks.tryAcquire("job"));
+  const longest = Math.max(
+    ...Map.groupBy(seen, (turn) => turn)
+      .values()
+      .map(({ length }) => length),
+  );
+  assert.ok(longest < 10, `${longest} attempts in one turn of the event loop`);
+});
