@@ -146,7 +146,13 @@ function zookeeperSubject({ name, fair, size }: Variant): Subject {
       async loseSession(locks) {
         const session = engines.get(locks)?.session;
         if (session === undefined) throw new Error("the manager has no session");
-        await endSession(stand.addresses, session.zk);
+        // A session expires while its client is cut off. A connected client may see its node deleted first, as in an eviction.
+        for (const proxy of stand.proxies) {
+          proxy.set({ refuse: true });
+          proxy.reset();
+        }
+        await endSession(stand.servers.map(({ port }) => `127.0.0.1:${port}`).join(), session.zk);
+        for (const proxy of stand.proxies) proxy.set({ refuse: false });
       },
       async freezeServer() {
         for (const server of stand.servers) server.freeze();
