@@ -8,20 +8,31 @@ export interface NodeScript extends Script {
 }
 
 const CONNECTION_CHECK = readFileSync(new URL("./scripts/connection-check.lua", import.meta.url), "utf8");
+const FULL_MEMORY = readFileSync(new URL("./scripts/full-memory.lua", import.meta.url), "utf8");
 
 function checked(source: string): NodeScript {
   return { ...createScript(CONNECTION_CHECK + source), checksConnection: true };
 }
 
 export const VOTE: NodeScript = checked(readFileSync(new URL("./scripts/vote.lua", import.meta.url), "utf8"));
-export const RENEW: NodeScript = checked(readFileSync(new URL("./scripts/renew.lua", import.meta.url), "utf8"));
-export const TRANSFER: NodeScript = checked(readFileSync(new URL("./scripts/transfer.lua", import.meta.url), "utf8"));
+export const RENEW: NodeScript = checked(
+  FULL_MEMORY + readFileSync(new URL("./scripts/renew.lua", import.meta.url), "utf8"),
+);
+export const TRANSFER: NodeScript = checked(
+  FULL_MEMORY + readFileSync(new URL("./scripts/transfer.lua", import.meta.url), "utf8"),
+);
 export const ANNOUNCE: NodeScript = checked(readFileSync(new URL("./scripts/announce.lua", import.meta.url), "utf8"));
 export const RAISE: Script = createScript(readFileSync(new URL("./scripts/raise.lua", import.meta.url), "utf8"));
-export const EVICT: Script = createScript(readFileSync(new URL("./scripts/evict.lua", import.meta.url), "utf8"));
+export const EVICT: Script = createScript(
+  FULL_MEMORY + readFileSync(new URL("./scripts/evict.lua", import.meta.url), "utf8"),
+);
 export const INSPECT: Script = createScript(readFileSync(new URL("./scripts/inspect.lua", import.meta.url), "utf8"));
-export const IDENTIFY: Script = createScript(readFileSync(new URL("./scripts/identify.lua", import.meta.url), "utf8"));
-export const ADMIT: Script = createScript(readFileSync(new URL("./scripts/admit.lua", import.meta.url), "utf8"));
+export const IDENTIFY: Script = createScript(
+  FULL_MEMORY + readFileSync(new URL("./scripts/identify.lua", import.meta.url), "utf8"),
+);
+export const ADMIT: Script = createScript(
+  FULL_MEMORY + readFileSync(new URL("./scripts/admit.lua", import.meta.url), "utf8"),
+);
 export const DELETE_NAMES: Script = createScript(
   readFileSync(new URL("./scripts/delete-names.lua", import.meta.url), "utf8"),
 );
@@ -32,16 +43,16 @@ export const STORE_ALIASES: Script = createScript(
   readFileSync(new URL("./scripts/store-aliases.lua", import.meta.url), "utf8"),
 );
 export const START_WAIT: Script = createScript(
-  readFileSync(new URL("./scripts/start-wait.lua", import.meta.url), "utf8"),
+  FULL_MEMORY + readFileSync(new URL("./scripts/start-wait.lua", import.meta.url), "utf8"),
 );
 export const LIST_NAMES: Script = createScript(
   readFileSync(new URL("./scripts/list-names.lua", import.meta.url), "utf8"),
 );
 export const UNDO_TAKE_OVER: Script = createScript(
-  readFileSync(new URL("./scripts/undo-take-over.lua", import.meta.url), "utf8"),
+  FULL_MEMORY + readFileSync(new URL("./scripts/undo-take-over.lua", import.meta.url), "utf8"),
 );
 export const MERGE_MARKERS: Script = createScript(
-  readFileSync(new URL("./scripts/merge-markers.lua", import.meta.url), "utf8"),
+  FULL_MEMORY + readFileSync(new URL("./scripts/merge-markers.lua", import.meta.url), "utf8"),
 );
 export const MIGRATE_1_TO_2: Script = createScript(
   readFileSync(new URL("./scripts/migrate-1-to-2.lua", import.meta.url), "utf8"),

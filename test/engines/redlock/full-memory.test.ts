@@ -40,3 +40,14 @@ test("a lock is transferred", async (t) => {
   const successor = await other.takeOver(await lock.handOver());
   assert.equal(successor?.token, lock.token + 1n);
 });
+
+test("a full node does not prevent recovery after the others have restarted", async (t) => {
+  const deployment = await threeNodes(t, { maxTtlMs: 2_000 });
+  const [full, ...others] = deployment.servers;
+  const locks = await deployment.connect();
+  const before = await locks.request("job", (lock) => lock.token);
+  await full.command("CONFIG", "SET", "maxmemory", 1);
+  await Promise.all(others.map((server) => server.restartEmpty()));
+  const lock = await (await deployment.connect()).acquire("job", { waitMs: 20_000 });
+  assert.ok(lock.token > before);
+});

@@ -19,7 +19,6 @@ local request_id, counter, s, us, lease = string.match(record, "^([^|]*)|(%d+)|%
 local token = request_id and (redis.call("GET", KEYS[3] .. ":token:" .. request_id) or counter)
 if not token or tonumber(token) ~= tonumber(ARGV[1]) then return { 0, time[1], time[2] } end
 if (s - time[1]) * 1000 + math.ceil((us - time[2]) / 1000) + lease <= 0 then return { 0, time[1], time[2] } end
-redis.call("HDEL", KEYS[3], "") -- for full memory; see renew.lua
 redis.call("SET", KEYS[1], counter, "KEEPTTL")
 -- The id of a lock in transit is unique only within its name.
 local scope = string.find(request_id, "^handed%-over%.") and ":" .. KEYS[1] or ""

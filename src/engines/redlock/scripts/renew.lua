@@ -15,8 +15,6 @@ local time = redis.call("TIME")
 local now_ms = time[1] * 1000 + math.floor(time[2] / 1000)
 local node = redis.call("HMGET", KEYS[1], "key", "high", "floor")
 if ARGV[1] ~= "" and node[1] ~= ARGV[1] then return { "no-vote", time[1], time[2] } end
--- When memory is full, Redis refuses a script's first write if it may need more memory, but none after it. This one changes nothing.
-redis.call("HDEL", KEYS[1], "")
 local high, floor = tonumber(node[2] or 0), tonumber(node[3] or 0)
 
 local function store(key, request_id, counter, waiting, lease_ms, since, client)

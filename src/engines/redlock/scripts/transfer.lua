@@ -25,7 +25,6 @@ if left <= 0 or holder ~= ARGV[3] and holder ~= ARGV[4] then
 end
 if holder == ARGV[4] and left >= tonumber(ARGV[6]) then return { "passed", time[1], time[2] } end
 
-redis.call("HDEL", KEYS[2], "") -- for full memory; see renew.lua
 -- For undo-take-over.lua.
 if holder == ARGV[3] and is_takeover then
   redis.call("SET", KEYS[2] .. ":undo:" .. ARGV[4], record, "PX", string.format("%.0f", left))

@@ -10,7 +10,6 @@ local holder, counter, waiting = string.match(redis.call("GET", KEYS[1]) or "", 
 if holder == ARGV[1] then
   local head, tail = string.match(redis.call("GET", undo_key) or "", "^([^|]*|%d+|)%d(.*)$")
   local keep_ms = string.format("%.0f", math.max(redis.call("PTTL", undo_key), 0) + ARGV[2])
-  redis.call("HDEL", KEYS[2], "") -- for full memory; see renew.lua
   redis.call("SET", KEYS[1], head and head .. waiting .. tail or counter, "PX", keep_ms)
 end
 redis.call("DEL", undo_key)

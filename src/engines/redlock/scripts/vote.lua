@@ -106,7 +106,7 @@ for index = 2, #KEYS do
       answer, counter = "1", sub(record, length + 1, length + 16)
       -- What is left of the lease and rememberMs is enough: KEEPTTL costs half of PX.
       if redis.pcall("SET", key, counter, "KEEPTTL").err then
-        call("HDEL", sub(KEYS[1], 1, -10), "") -- for full memory; see renew.lua
+        call("HDEL", sub(KEYS[1], 1, -10), "") -- changes nothing; see full-memory.lua
         call("SET", key, counter, "KEEPTTL")
       end
       serves = serves or option == "wake" and sub(record, length + 18, length + 18) == "1"
