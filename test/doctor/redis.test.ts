@@ -53,3 +53,12 @@ test("each fault of a misconfigured master is named, and a replica is refused", 
   await expectFaults(`${master.url}?minReplicas=1`, { persistence: ["unsafe", /appendfsync everysec.*always/] });
   await expectFaults(replicas[0]?.url ?? "", { ...faults, writes: ["broken", /replica.*connect to the master/] });
 });
+
+test("full memory is reported", async (t) => {
+  const server = await startRedis({ durable: true, privileges: "+config|get" });
+  t.after(() => server.stop());
+  await server.command("CONFIG", "SET", "maxmemory", "1gb");
+  await expectGood(server.url);
+  await server.command("CONFIG", "SET", "maxmemory", 1);
+  await expectFaults(server.url, { memory: ["broken", /reached maxmemory.*free memory/] });
+});

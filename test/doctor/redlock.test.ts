@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { REDIS_AUTH, REDIS_LOGIN, startRedis } from "../../servers/redis.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { holdfast } from "../cli/command-line.ts";
+import { threeNodes } from "../engines/redlock/deployment.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 
 test("new nodes, a good deployment, then one fault after the other", async (t) => {
@@ -101,4 +102,15 @@ test("durable nodes keep their votes through a restart, also while one is down",
   const locks = await connect(url);
   assert.ok(await locks.tryAcquire("name"));
   await locks.close();
+});
+
+test("full memory is unsafe on a minority of the nodes, and broken on a majority", async (t) => {
+  const deployment = await threeNodes(t);
+  const url = `redlock:${deployment.servers.map((server) => server.url).join()}?nodeTimeoutMs=10000`;
+  const hosts = ["unsafe", /one host/] as const;
+  for (const [index, verdict] of (["unsafe", "broken"] as const).entries()) {
+    const server = deployment.servers[index];
+    await server.command("CONFIG", "SET", "maxmemory", 1);
+    await expectFaults(url, { hosts, memory: [verdict, new RegExp(`:${server.port} cannot vote.*maxmemory`)] });
+  }
 });

@@ -1,5 +1,6 @@
 /** The checks of `holdfast doctor` for Redis. They write no key. */
 import { isUnavailableCommand, type RedisClient, type ServerInfo } from "../../clients/redis/index.ts";
+import { FULL_MEMORY_ADVICE, isMemoryFull } from "../../clients/redis/info.ts";
 import { readPersistence } from "../../clients/redis/persistence.ts";
 import { missingPermissions } from "../../clients/redis/permissions.ts";
 import {
@@ -37,6 +38,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
         await judgePersistence(redis, address, info),
         judgeReplicas(info, minReplicas),
       ];
+      if (isMemoryFull(info)) found.push(broken("memory", "the server has reached maxmemory", FULL_MEMORY_ADVICE));
       yield* masters.length === 1
         ? found
         : found.map((each) => ({ ...each, found: `master ${address}: ${each.found}` }));

@@ -12,7 +12,7 @@ import {
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
-import { parseInfo } from "../../clients/redis/info.ts";
+import { FULL_MEMORY_ADVICE, isMemoryFull, parseInfo } from "../../clients/redis/info.ts";
 import { readPersistence } from "../../clients/redis/persistence.ts";
 import { missingPermissions } from "../../clients/redis/permissions.ts";
 import { nextStep } from "./admission-rule.ts";
@@ -53,6 +53,7 @@ async function* runChecks(
     if (nodes.length < settings.quorum || hosts.verdict === "broken") return;
     yield checkFormat(nodes);
     yield checkVotes(all, settings);
+    yield* checkMemory(nodes, settings);
     yield checkGuards(settings);
     yield await checkPersistence(nodes, settings);
     yield await checkRights(nodes);
@@ -147,6 +148,16 @@ function checkVotes(all: readonly RedlockNode[], settings: Settings): Finding {
     `${found}: they are new or have restarted, and may vote ${waitSeconds} s after the first connection`,
     "if no lock is held, connect once with bootstrap=true",
   );
+}
+
+async function* checkMemory(nodes: readonly RedlockNode[], { quorum }: Settings): AsyncIterable<Finding> {
+  const full: string[] = [];
+  for (const node of nodes) {
+    if (isMemoryFull(parseInfo(String(await node.command(["info", "memory"]))))) full.push(node.address);
+  }
+  if (full.length === 0) return;
+  const found = `${full.join(", ")} cannot vote, having reached maxmemory`;
+  yield (nodes.length - full.length < quorum ? broken : unsafe)("memory", found, FULL_MEMORY_ADVICE);
 }
 
 function checkGuards({ restartGuard, clockGuard }: Settings): Finding {
