@@ -104,7 +104,7 @@ test("durable nodes keep their votes through a restart, also while one is down",
   await locks.close();
 });
 
-test("full memory is unsafe on a minority of the nodes, and broken on a majority", async (t) => {
+test("full memory is unsafe on a minority of the nodes, and broken if too few voters remain", async (t) => {
   const deployment = await threeNodes(t);
   const url = `redlock:${deployment.servers.map((server) => server.url).join()}?nodeTimeoutMs=10000`;
   const hosts = ["unsafe", /one host/] as const;
@@ -113,4 +113,6 @@ test("full memory is unsafe on a minority of the nodes, and broken on a majority
     await server.command("CONFIG", "SET", "maxmemory", 1);
     await expectFaults(url, { hosts, memory: [verdict, new RegExp(`:${server.port} cannot vote.*maxmemory`)] });
   }
+  await deployment.servers[1].restartEmpty();
+  await expectFaults(url, { hosts, votes: ["unsafe", /2 of 3 nodes may vote/], memory: ["broken", /maxmemory/] });
 });

@@ -157,7 +157,11 @@ async function* checkMemory(nodes: readonly RedlockNode[], { quorum }: Settings)
   }
   if (full.length === 0) return;
   const found = `${full.join(", ")} cannot vote, having reached maxmemory`;
-  yield (nodes.length - full.length < quorum ? broken : unsafe)("memory", found, FULL_MEMORY_ADVICE);
+  const newest = newestList(nodes.map(({ view }) => view));
+  const voters = nodes.filter(({ view }) => isVoter(view, newest));
+  // Without a majority of voters, `checkVotes` says whether the others will get their votes.
+  const usable = (voters.length >= quorum ? voters : nodes).filter(({ address }) => !full.includes(address));
+  yield (usable.length < quorum ? broken : unsafe)("memory", found, FULL_MEMORY_ADVICE);
 }
 
 function checkGuards({ restartGuard, clockGuard }: Settings): Finding {
