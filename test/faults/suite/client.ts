@@ -113,6 +113,7 @@ function forkClient(
 }
 
 const ENDS_WITHIN_MS = 30_000;
+const CLOSES_WITHIN_MS = 120_000;
 const VISITOR_TIMEOUT_MS = 120_000;
 export const COMPILE_CACHE = "compile-cache";
 
@@ -193,7 +194,11 @@ class ClientProcess implements Client {
   }
 
   async close(): Promise<readonly string[]> {
-    const left = (await this.#call("close")) as readonly string[];
+    // Without a deadline, the run would end without a verdict or a history.
+    const late = setTimeout(() => this.#child.kill("SIGKILL"), CLOSES_WITHIN_MS);
+    const left = (await this.#call("close")
+      .catch((error: unknown) => [`its work unfinished, and ended without an answer (${String(error)})`])
+      .finally(() => clearTimeout(late))) as readonly string[];
     if (this.#child.connected) this.#child.disconnect();
     return [...left, ...(await this.#endsByItself())];
   }

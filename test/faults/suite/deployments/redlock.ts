@@ -42,6 +42,8 @@ class Nodes {
   readonly leases: typeof SHORT_LEASES | typeof LONG_LEASES;
   /** A restarted or new node votes after this long, including the time that clients need to notice it. */
   readonly awayMs: number;
+  /** Whether a client runs with the current list of nodes. Those that list a replaced node cannot restart the deployment. */
+  isRolledOut = true;
 
   constructor(size: number, scenario: Scenario, settings: readonly string[]) {
     this.size = size;
@@ -109,6 +111,7 @@ class Nodes {
     this.#replaces.push(formerProxy.address);
     this.servers[position] = server;
     this.proxies[position] = proxy;
+    this.isRolledOut = false;
     await this.whileAway(server, async () => {
       const client = engineFor(this.spec);
       await client.open();
@@ -146,7 +149,7 @@ function restarts(nodes: Nodes): FaultKind[] {
   const one = (name: string, restart: (server: RedisServer) => Promise<void>): FaultKind => ({
     name,
     // Losing a majority stops all grants until the quarantine ends, which is a separate fault.
-    possible: () => nodes.away < nodes.minority,
+    possible: () => nodes.isRolledOut && nodes.away < nodes.minority,
     async run(forMs, random) {
       const server = random.pick(nodes.voting());
       await nodes.whileAway(server, async () => {
@@ -158,6 +161,7 @@ function restarts(nodes: Nodes): FaultKind[] {
   });
   const all = (name: string, restart: (server: RedisServer) => Promise<void>): FaultKind => ({
     name,
+    possible: () => nodes.isRolledOut,
     async run(_, random) {
       for (const server of nodes.servers) {
         await nodes.whileAway(server, () => restart(server));
@@ -175,7 +179,7 @@ function restarts(nodes: Nodes): FaultKind[] {
 }
 
 function replacements(nodes: Nodes): FaultKind[] {
-  const isCalm = (): boolean => nodes.away === 0 && nodes.retired < MAX_EXTRA_SERVERS;
+  const isCalm = (): boolean => nodes.isRolledOut && nodes.away === 0 && nodes.retired < MAX_EXTRA_SERVERS;
   return [
     {
       name: "nodes replaced",
@@ -266,7 +270,9 @@ export async function redlockDeployment(
     engine: size === 5 ? "redlock" : "redlock-3",
     what: `${size} nodes${unusual(nodes.settings)}`,
     traits: engineFor(nodes.spec).traits,
+    // Read when a client starts.
     get spec() {
+      nodes.isRolledOut = true;
       return nodes.spec;
     },
     compat: scenario === "maintenance" ? { urls: nodes.spec.options.urls as string[], maxTtlMs } : undefined,
