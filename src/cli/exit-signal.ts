@@ -10,9 +10,14 @@ const RAISED = new Set<NodeJS.Signals>(["SIGHUP", "SIGINT", "SIGTERM"]);
 
 const received = new Map<number, NodeJS.Signals>();
 
+/** The exit code that a shell reports for a process that `signal` has ended. */
+export function exitCodeOfSignal(signal: NodeJS.Signals): number {
+  return EXIT.signal + constants.signals[signal];
+}
+
 /** Records that this process has received `signal`, and has passed it to COMMAND as `passedAs`. */
 export function noteSignal(signal: NodeJS.Signals, passedAs: NodeJS.Signals = signal): void {
-  if (RAISED.has(signal)) received.set(EXIT.signal + constants.signals[passedAs], signal);
+  if (RAISED.has(signal)) received.set(exitCodeOfSignal(passedAs), signal);
 }
 
 /** The received signal that explains `exitCode`, if any. */

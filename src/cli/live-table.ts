@@ -4,10 +4,9 @@ import { isInForeground } from "../platform/process-list.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { describeMs } from "./duration.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
-import { exitProcess, noteSignal } from "./exit-signal.ts";
+import { exitCodeOfSignal, exitProcess, noteSignal } from "./exit-signal.ts";
 import { ageOf, holderOf, inOrder, tableOf } from "./lock-table.ts";
 import { type OutputStyle, outputStyleOf } from "./output.ts";
-import { signalNumber } from "./run/signals.ts";
 import { withoutSecrets } from "./secrets.ts";
 import { printable } from "./shell-words.ts";
 import type { Store } from "./store.ts";
@@ -65,7 +64,7 @@ function enterScreen(refresh: () => void): void {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"] as const) {
     process.once(signal, () => {
       noteSignal(signal);
-      exitProcess(signal === "SIGINT" ? EXIT.ok : EXIT.signal + signalNumber(signal));
+      exitProcess(signal === "SIGINT" ? EXIT.ok : exitCodeOfSignal(signal));
     });
   }
   // Reading the terminal would suspend a background process, such as one started by timeout(1).

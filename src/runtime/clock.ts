@@ -31,7 +31,7 @@ export interface Clock {
 }
 
 /** Node's longest timer. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+export const MAX_TIMER_MS: number = 2 ** 31 - 1;
 const RANDOM_POOL_BYTES = 4096;
 
 /**

@@ -2,9 +2,9 @@
 import { HoldfastError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
+import { exitCodeOfSignal } from "../exit-signal.ts";
 import type { Ended } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
-import { signalNumber } from "./signals.ts";
 import type { Outcome } from "./supervisor.ts";
 
 /** COMMAND's own exit code, or the reason why it was stopped. */
@@ -40,5 +40,5 @@ export class EndedEarly extends Error {
 
 /** The command's exit code, or 128 + N after signal N. */
 function exitCodeOfCommand({ code, signal }: Ended): number {
-  return signal === null ? (code ?? EXIT.failure) : EXIT.signal + signalNumber(signal);
+  return signal === null ? (code ?? EXIT.failure) : exitCodeOfSignal(signal);
 }

@@ -1,8 +1,7 @@
 /** Handles signals: they cancel the wait before COMMAND starts, and are forwarded while it runs. */
-import { constants } from "node:os";
 import { sleep, systemClock, type Timer } from "../../runtime/clock.ts";
-import { EXIT, QuietExit } from "../exit-codes.ts";
-import { noteSignal } from "../exit-signal.ts";
+import { QuietExit } from "../exit-codes.ts";
+import { exitCodeOfSignal, noteSignal } from "../exit-signal.ts";
 import { Keyboard } from "./posix/keyboard.ts";
 import type { Launched } from "./launched.ts";
 import { isStopped } from "../../platform/process-list.ts";
@@ -14,16 +13,12 @@ const OTHERS = ["SIGUSR1", "SIGUSR2", "SIGALRM", "SIGWINCH"] as const;
 /** When to check whether COMMAND has stopped after Ctrl-Z. An editor restores the terminal first. */
 const STOP_CHECK_DELAYS_MS = [5, 20, 75, 200, 700];
 
-export function signalNumber(signal: NodeJS.Signals): number {
-  return constants.signals[signal];
-}
-
 /** The events that the supervisor handles. */
 export interface SignalListener {
   /** COMMAND was sent a termination signal. */
   endRequested(): void;
   /** This process has resumed after Ctrl-Z, and the lease may have expired. Without --foreground, COMMAND is still stopped. */
-  continued(): void;
+  continued(): Promise<void>;
 }
 
 interface Running {
@@ -47,7 +42,7 @@ export class Signals {
     this.#watchKeyboard();
     for (const signal of [...ENDING, ...OTHERS]) process.on(signal, () => void this.#received(signal));
     process.on("SIGTSTP", () => void this.#stop());
-    process.on("SIGCONT", () => this.#running?.listener.continued());
+    process.on("SIGCONT", () => void this.#running?.listener.continued());
   }
 
   /** Aborts when a signal ends the wait for the lock. */
@@ -57,7 +52,7 @@ export class Signals {
 
   /** Throws `QuietExit` when a signal has ended the wait. */
   throwIfEnded(): void {
-    if (this.#endedWait !== undefined) throw new QuietExit(EXIT.signal + signalNumber(this.#endedWait));
+    if (this.#endedWait !== undefined) throw new QuietExit(exitCodeOfSignal(this.#endedWait));
   }
 
   /** Waits. Throws `QuietExit` when a signal ends the wait. */

@@ -1,10 +1,10 @@
 /** Supervises COMMAND: stops it before the lease expires, and leaves none of its processes running after a stop. */
 import { setImmediate, setTimeout as pause } from "node:timers/promises";
-import { systemClock } from "../../runtime/clock.ts";
+import { MAX_TIMER_MS, systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import { signalBehind } from "../exit-signal.ts";
 import type { Holding } from "./holding.ts";
-import type { Ended, Launched, Watchdog } from "./launched.ts";
+import type { Ended, Launched } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import type { SignalListener } from "./signals.ts";
 
@@ -12,8 +12,6 @@ import type { SignalListener } from "./signals.ts";
 const POLL_MS = 20;
 /** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
-/** Node's longest timer. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
 /** How many times per lease the watchdog receives the deadline. */
 const UPDATES_PER_LEASE = 12;
 const MIN_INTERVAL_MS = 10;
@@ -27,7 +25,6 @@ export type Outcome = Ended & {
 export class Supervisor implements SignalListener {
   readonly #lock: Holding["lock"];
   readonly #launched: Launched;
-  readonly #watchdog: Watchdog;
   readonly #options: RunOptions;
   readonly #timers = new Set<NodeJS.Timeout>();
   #stopping: Promise<void> | undefined;
@@ -38,7 +35,6 @@ export class Supervisor implements SignalListener {
   constructor(lock: Holding["lock"], launched: Launched, options: RunOptions) {
     this.#lock = lock;
     this.#launched = launched;
-    this.#watchdog = launched.watchdog;
     this.#options = options;
   }
 
@@ -52,7 +48,7 @@ export class Supervisor implements SignalListener {
     this.#watchMaxHold();
     this.#launched.begin(token, held);
     const ended = await this.#launched.ended;
-    const stoppedByWatchdog = this.#watchdog.hasActed && this.#stopping === undefined;
+    const stoppedByWatchdog = this.#launched.watchdog.hasActed && this.#stopping === undefined;
     signal.removeEventListener("abort", onLoss);
     // Ctrl-C reaches both processes, and Node may report COMMAND's exit first. Two turns include a poll for signals.
     if (ended.code !== 0) for (let turn = 0; turn < 2; turn++) await setImmediate();
@@ -60,7 +56,7 @@ export class Supervisor implements SignalListener {
     const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
     if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
     for (const timer of this.#timers) clearTimeout(timer);
-    this.#watchdog.dismiss();
+    this.#launched.watchdog.dismiss();
     return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByWatchdog };
   }
 
@@ -68,12 +64,8 @@ export class Supervisor implements SignalListener {
     this.#endRequested = true;
   }
 
-  continued(): void {
-    void this.#continue();
-  }
-
   /** COMMAND stays stopped until the engine has confirmed the lease. */
-  async #continue(): Promise<void> {
+  async continued(): Promise<void> {
     await this.#lock.renew().catch(() => {}); // without confirmation, the remaining lease decides
     if (this.#lock.isHeld()) {
       this.#updateWatchdog();
@@ -95,7 +87,7 @@ export class Supervisor implements SignalListener {
     // The watchdog keeps its own countdown, so it needs an update only after a renewal.
     if (untilMs < this.#watchdogKnowsUntilMs + 5) return;
     this.#watchdogKnowsUntilMs = untilMs;
-    this.#watchdog.setRemainingLease(remainingMs);
+    this.#launched.watchdog.setRemainingLease(remainingMs);
   }
 
   #watchMaxHold(): void {
@@ -129,13 +121,11 @@ export class Supervisor implements SignalListener {
     }
     while (this.#untilKillMs(killAtMs) > 0 && !processes.haveExited()) await pause(POLL_MS);
     const untilMs = systemClock.monotonicMs() + AFTER_KILL_MS;
-    // Repeated, because a process may start another group between the listing and the signal.
-    for (
-      processes.signal("SIGKILL");
-      systemClock.monotonicMs() < untilMs && !processes.haveExited();
-      processes.signal("SIGKILL")
-    ) {
+    processes.signal("SIGKILL");
+    while (systemClock.monotonicMs() < untilMs && !processes.haveExited()) {
       await pause(POLL_MS);
+      // Repeated, because a process may start another group between the listing and the signal.
+      processes.signal("SIGKILL");
     }
   }
 

@@ -5,7 +5,6 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
-import type { Writable } from "node:stream";
 import { kill } from "../../../platform/process-tree.ts";
 import { systemClock } from "../../../runtime/clock.ts";
 import { type LaunchOptions, notStarted, type Watchdog } from "../launched.ts";
@@ -17,11 +16,11 @@ const MAX_PAUSE_MS = 5_000;
 type WatchdogOptions = Pick<LaunchOptions, "foreground" | "killAfterMs" | "slackMs"> & { readonly pid: number };
 
 export class ShellWatchdog implements Watchdog {
+  hasActed = false;
   readonly #options: WatchdogOptions;
   readonly #script = readFileSync(new URL("./watchdog.sh", import.meta.url), "utf8");
   #child: ChildProcess | undefined;
   #leaseEndsMs: number | undefined;
-  #hasActed = false;
   #dismissed = false;
   #pauseMs = 0;
 
@@ -41,10 +40,6 @@ export class ShellWatchdog implements Watchdog {
   setRemainingLease(remainingMs: number): void {
     this.#leaseEndsMs = systemClock.monotonicMs() + remainingMs;
     this.#sendCountdown();
-  }
-
-  get hasActed(): boolean {
-    return this.#hasActed;
   }
 
   dismiss(): void {
@@ -67,7 +62,7 @@ export class ShellWatchdog implements Watchdog {
     this.#child = child;
     // Both are missing if the process could not be started.
     child.stdin?.on("error", () => {}); // the "exit" event reports this
-    child.stdout?.once("data", () => (this.#hasActed = true));
+    child.stdout?.once("data", () => (this.hasActed = true));
     child.once("error", () => this.#restartLater());
     child.once("exit", () => {
       if (this.#dismissed) return;
@@ -86,7 +81,7 @@ export class ShellWatchdog implements Watchdog {
   }
 
   #sendCountdown(): void {
-    const pipe: Writable | null | undefined = this.#child?.stdin;
+    const pipe = this.#child?.stdin;
     // A suspended watchdog does not read, so updates are dropped instead of buffered. It receives the next one when it
     // resumes.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
