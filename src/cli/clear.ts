@@ -8,15 +8,12 @@ import { printJson, printMessage } from "./output.ts";
 import { describePeriod, type GivenSchedule, scheduleSelector } from "./schedule.ts";
 import { chooseStore, scopeOf, type Store, withLocks } from "./store.ts";
 
-type Cleared = JobPeriod | "hold" | "busy" | null;
-
 export async function clear(given: Arguments): Promise<number> {
   const name = readName(given, 1);
   const store = chooseStore(given, process.env);
   if (given.has("forget")) return await forget(store, name, given);
   const select = await scheduleSelector(given, name);
   const cleared = await withLocks(store, async (locks) => clearName(locks, store, name, given, await select(locks)));
-  if (cleared === "busy") throw stillHeld(name);
   if (given.has("json")) {
     await printJson(cleared === null ? [] : [{ name, period: cleared === "hold" ? null : cleared.key }]);
   } else if (cleared === null) {
@@ -50,9 +47,9 @@ async function clearName(
   name: string,
   given: Arguments,
   schedule: GivenSchedule | undefined,
-): Promise<Cleared> {
+): Promise<JobPeriod | "hold" | null> {
   const { held } = await locks.query({ name });
-  if (held.some(({ isReleased }) => !isReleased)) return "busy";
+  if (held.some(({ isReleased }) => !isReleased)) throw stillHeld(name);
   // --once and --at-least leave a minimum hold. The store reports an eviction's grace period and an ownership transfer in the
   // same way, and ending one of those would admit a second holder.
   const mayEnd = held.every(({ token }) => schedule === undefined && hasEndedHere(store, name, token));
@@ -66,7 +63,6 @@ async function clearName(
   try {
     return (await locks.clearJob(name, schedule)) ?? (evicted.includes(true) ? "hold" : null);
   } catch (error) {
-    if (error instanceof LockTimeoutError) return "busy";
-    throw error;
+    throw error instanceof LockTimeoutError ? stillHeld(name) : error;
   }
 }

@@ -25,12 +25,8 @@ export function recordRun(store: Store, run: FinishedRun): void {
   try {
     const path = fileOfRuns();
     const line = `${JSON.stringify({ store: idsOf(store)[0], ...run })}\n`;
-    try {
-      appendFileSync(path, line, { mode: 0o600 });
-    } catch {
-      createDirectories(dirname(path));
-      appendFileSync(path, line, { mode: 0o600 });
-    }
+    createDirectories(dirname(path));
+    appendFileSync(path, line, { mode: 0o600 });
     if (statSync(path).size > MAX_FILE_BYTES) renameSync(path, path + OLD);
   } catch {
     // The user has no home directory, or the disk is read-only or full.
@@ -53,11 +49,11 @@ export function hasEndedHere(store: Store, name: string, token: bigint | null): 
 function lastRun(store: Store, name: string, token?: string): FinishedRun | undefined {
   const ids = idsOf(store);
   for (const suffix of ["", OLD]) {
-    const found = linesOf(suffix).findLast((line) => {
-      const run = parse(line);
-      return run?.name === name && ids.includes(run.store) && (token === undefined || run.token === token);
-    });
-    if (found !== undefined) return parse(found);
+    for (const line of linesOf(suffix).toReversed()) {
+      // Undefined for a line that was cut off by a full disk.
+      const run = parseJson(line) as (FinishedRun & { readonly store: string }) | undefined;
+      if (run?.name === name && ids.includes(run.store) && (token === undefined || run.token === token)) return run;
+    }
   }
   return undefined;
 }
@@ -78,11 +74,6 @@ function linesOf(suffix: string): string[] {
   } catch {
     return [];
   }
-}
-
-/** Undefined for a line that was cut off by a full disk. */
-function parse(line: string): (FinishedRun & { readonly store: string }) | undefined {
-  return parseJson(line) as (FinishedRun & { readonly store: string }) | undefined;
 }
 
 function fileOfRuns(): string {
