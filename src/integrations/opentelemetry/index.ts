@@ -37,6 +37,8 @@ export interface HoldfastInstrumentationConfig {
 const HASH_LENGTH = 8;
 const BUSY: Attributes = { "holdfast.lock.busy": true };
 
+type NamedEvent = Pick<AcquireEvent, "name" | "engine">;
+
 /** A request that waits, or a lock that is held. */
 interface Ongoing {
   readonly fromMs: number;
@@ -108,7 +110,7 @@ export class HoldfastInstrumentation {
   readonly #listeners = Object.entries({
     "tracing:holdfast:acquire:start": (event: AcquireEvent) => this.#begin(event, "pending"),
     "tracing:holdfast:acquire:asyncEnd": (event: AcquireEvent) => this.#endRequest(event),
-    "tracing:holdfast:election-backoff:start": (event: Pick<AcquireEvent, "name" | "engine">) => {
+    "tracing:holdfast:election-backoff:start": (event: NamedEvent) => {
       const candidate = { ...this.#identify(event), "holdfast.lock.state": "pending" };
       this.#instruments.candidates.add(1, candidate);
       this.#backingOff.set(event, candidate);
@@ -120,25 +122,20 @@ export class HoldfastInstrumentation {
     "holdfast:lost": (event: HoldEvent) => this.#endByLoss(event),
     "holdfast:released": (event: HoldEvent) => this.#end(event, {}),
     "holdfast:job": (event: JobEvent) => {
-      const { engine, name, outcome } = event;
-      this.#instruments.jobs.add(1, {
-        "holdfast.engine": engine,
-        "holdfast.job.outcome": outcome,
-        ...this.#named(name),
-      });
+      this.#instruments.jobs.add(1, this.#attributesOf(event, { "holdfast.job.outcome": event.outcome }));
       this.#jobDeadlines.record(event, this.#identify(event));
     },
-    "holdfast:deadlock": ({ engine, name, isRejected }: DeadlockEvent) => {
-      const outcome = { "holdfast.deadlock.outcome": isRejected ? "rejected" : "warned" };
-      this.#instruments.deadlocks.add(1, { "holdfast.engine": engine, ...outcome, ...this.#named(name) });
+    "holdfast:deadlock": (event: DeadlockEvent) => {
+      const outcome = { "holdfast.deadlock.outcome": event.isRejected ? "rejected" : "warned" };
+      this.#instruments.deadlocks.add(1, this.#attributesOf(event, outcome));
     },
-    "holdfast:single-flight": ({ engine, name, outcome }: SingleFlightEvent) => {
-      const attributes = { "holdfast.engine": engine, "holdfast.single_flight.outcome": outcome };
-      this.#instruments.singleFlights.add(1, { ...attributes, ...this.#named(name) });
+    "holdfast:single-flight": (event: SingleFlightEvent) => {
+      const outcome = { "holdfast.single_flight.outcome": event.outcome };
+      this.#instruments.singleFlights.add(1, this.#attributesOf(event, outcome));
     },
-    "tracing:holdfast:transaction:asyncEnd": ({ engine, name, error }: TransactionEvent) => {
-      const failure = error === undefined ? {} : { "error.type": typeOf(error) };
-      this.#instruments.transactions.add(1, { "holdfast.engine": engine, ...failure, ...this.#named(name) });
+    "tracing:holdfast:transaction:asyncEnd": (event: TransactionEvent) => {
+      const failure = event.error === undefined ? {} : { "error.type": typeOf(event.error) };
+      this.#instruments.transactions.add(1, this.#attributesOf(event, failure));
     },
     "tracing:holdfast:run:start": (event: RunEvent) => {
       this.#scoped.add(event.hold);
@@ -155,23 +152,20 @@ export class HoldfastInstrumentation {
     return instruments;
   }
 
-  #named(name: string): Attributes {
-    return this.#config.lockNames === true ? { "holdfast.lock.name": name } : {};
+  #attributesOf({ engine, name }: NamedEvent, others: Attributes): Attributes {
+    const named = this.#config.lockNames === true ? { "holdfast.lock.name": name } : {};
+    return { "holdfast.engine": engine, ...others, ...named };
   }
 
   /** Lets a query compare one election or job across processes, also if names are not exported. */
-  #identify({ engine, name }: { readonly engine: string; readonly name: string }): Attributes {
-    const hash = createHash("sha256").update(name).digest("hex").slice(0, HASH_LENGTH);
-    return { "holdfast.engine": engine, "holdfast.name.hash": hash, ...this.#named(name) };
+  #identify(event: NamedEvent): Attributes {
+    const hash = createHash("sha256").update(event.name).digest("hex").slice(0, HASH_LENGTH);
+    return this.#attributesOf(event, { "holdfast.name.hash": hash });
   }
 
   #begin(event: AcquireEvent | HoldEvent, state: Ongoing["state"]): void {
     const { lockNames = false } = this.#config;
-    const attributes: Attributes = {
-      "holdfast.engine": event.engine,
-      "holdfast.lock.mode": event.mode,
-      ...this.#named(event.name),
-    };
+    const attributes = this.#attributesOf(event, { "holdfast.lock.mode": event.mode });
     if (event.isElection) attributes["holdfast.election"] = true;
     this.#instruments.active.add(1, { ...attributes, "holdfast.lock.state": state });
     const election = event.isElection ? { ...this.#identify(event), "holdfast.lock.state": state } : undefined;
