@@ -3,7 +3,7 @@ import { hostname } from "node:os";
 import { isCausedBy } from "../../../runtime/abort.ts";
 import type { Clock } from "../../../runtime/clock.ts";
 import type { Client, Grant, Obstacle, RequestSpec } from "../../contract/engine.ts";
-import { EngineUnavailableError, LockLostError, LockTimeoutError, NOT_ANSWERED } from "../../../runtime/errors.ts";
+import { LockLostError, LockTimeoutError, NOT_ANSWERED } from "../../../runtime/errors.ts";
 import { isRetryable } from "../../../runtime/temporary-condition.ts";
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
@@ -13,7 +13,7 @@ import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
 import { isDeliverable } from "../holds/freshness.ts";
 import { handleFor, type HeldLock } from "../holds/held-lock.ts";
-import { labelled, withLabel } from "../codec.ts";
+import { withLabel } from "../codec.ts";
 import { closedInstead, Hold } from "../holds/hold.ts";
 import { HoldKeeper } from "../holds/hold-keeper.ts";
 import { Lifecycle } from "./lifecycle.ts";
@@ -30,6 +30,7 @@ import {
 } from "../options.ts";
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
+import { type TimedOut, timeoutError } from "./timeout-error.ts";
 
 /** The key of an observer in the options of a call. It includes the version, because internals change between versions. */
 export const OBSERVER: unique symbol = Symbol.for(`holdfast.observer@${VERSION}`);
@@ -85,8 +86,11 @@ export class Requests {
     if (options[OBSERVER] === undefined) return resolved;
     const obstacle: ResolvedRequest["obstacle"] = {};
     const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) =>
-      this.#standingRefusal(obstacle) ??
-      this.timeout({ name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined } });
+      timeoutError(
+        { name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined } },
+        this.client.clientId,
+        this.#refusals.get(obstacle),
+      );
     options[OBSERVER]({ requests: this, name, isNested: this.nesting.isInside, explain });
     return { ...resolved, obstacle, isUnbounded: resolved.obstacle === undefined };
   }
@@ -307,53 +311,28 @@ export class Requests {
   }
 
   /** Repeats a request that failed with `error`, if that is a temporary condition. */
-  async #retry(
+  #retry(
     spec: RequestSpec,
     resolved: ResolvedRequest,
     signal: AbortSignal | undefined,
     error: unknown,
   ): Promise<Grant | null> {
-    const restarts = new Restarts(this, resolved);
     const { obstacle = {} } = resolved;
-    let failure = error;
-    for (;;) {
-      if (signal?.aborted === true || !restarts.allows(failure)) break;
-      try {
-        obstacle.reason = NOT_ANSWERED;
-        this.#refusals.set(obstacle, failure);
-        await restarts.pause(signal);
-        this.lifecycle.checkOpen();
-        const grant = await this.engine.request(spec, signal);
-        this.engine.endEpisode();
-        return grant;
-      } catch (next) {
-        // The store has refused every attempt until the timeout, and its error says why.
-        if (next instanceof LockTimeoutError && this.#standingRefusal(obstacle) !== undefined) break;
-        failure = next;
-      }
-    }
-    throw failure;
+    const request = (): Promise<Grant | null> => {
+      this.lifecycle.checkOpen();
+      return this.engine.request(spec, signal);
+    };
+    const refused = (refusal: unknown): void => {
+      obstacle.reason = NOT_ANSWERED;
+      this.#refusals.set(obstacle, refusal);
+    };
+    return new Restarts(this, resolved)
+      .retry(error, request, signal, refused)
+      .finally(() => this.#refusals.delete(obstacle));
   }
 
-  /**
-   * The error of the previous attempt, unless the engine has reported a response since by replacing the reason. A flag cannot
-   * replace this comparison, because engines that were written for earlier releases would not clear it.
-   */
-  #standingRefusal(obstacle: Obstacle): unknown {
-    return obstacle.reason === NOT_ANSWERED ? this.#refusals.get(obstacle) : undefined;
-  }
-
-  /** Creates the timeout error, including the holder or outage that the engine reported. */
-  timeout({ name, waitMs, obstacle }: Pick<ResolvedRequest, "name" | "waitMs" | "obstacle">): Error {
-    if (obstacle?.isOutage === true) {
-      return new EngineUnavailableError(
-        `the store was still unavailable after waiting ${waitMs} ms: ${obstacle.reason}`,
-      );
-    }
-    const holder = obstacle?.holder === undefined ? undefined : labelled(obstacle.holder);
-    const isOurs = holder !== undefined && holder.clientId === this.client.clientId;
-    const reason = obstacle?.reason ?? (isOurs ? `held by this process (${holder.label})` : undefined);
-    const cycle = obstacle?.reason === undefined ? obstacle?.cycle : undefined;
-    return new LockTimeoutError(name, waitMs, holder, reason, cycle);
+  /** Creates the error for a timeout at this moment. */
+  timeout(wait: TimedOut): unknown {
+    return timeoutError(wait, this.client.clientId, wait.obstacle && this.#refusals.get(wait.obstacle));
   }
 }

@@ -64,17 +64,27 @@ export class Restarts {
     return keeper.during(lifecycle.interruptible(sleep(clock, Math.min(this.#backoff.next(), maxMs)), signal));
   }
 
-  /** Calls `work` until it resolves or `allows` returns false. */
-  async repeat<T>(work: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-    for (;;) {
+  /**
+   * Calls `work` again after it has failed with `error`, until it resolves or `allows` returns false. `onRetry` receives each error
+   * that does not end the wait.
+   */
+  async retry<T>(
+    error: unknown,
+    work: () => Promise<T>,
+    signal: AbortSignal | undefined,
+    onRetry?: (error: unknown) => void,
+  ): Promise<T> {
+    for (let failure = error; ;) {
+      if (signal?.aborted || !this.allows(failure)) throw failure;
+      onRetry?.(failure);
+      await this.pause(signal);
       try {
         const result = await work();
-        if (this.wasInterrupted) this.#requests.engine.endEpisode();
+        this.#requests.engine.endEpisode();
         return result;
-      } catch (error) {
-        if (signal?.aborted || !this.allows(error)) throw error;
+      } catch (next) {
+        failure = next;
       }
-      await this.pause(signal);
     }
   }
 }

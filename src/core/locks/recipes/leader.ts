@@ -64,11 +64,11 @@ export async function* observeLeader(
   if (signal.aborted) return;
   requests.lifecycle.checkOpen();
   const { clock, engine, keeper, lifecycle } = requests;
-  const patiently = <T>(read: () => Promise<T>): Promise<T> =>
-    new Restarts(requests, { waitMs: Infinity, isPatient: true }).repeat(
-      () => lifecycle.interruptible(read(), signal),
-      signal,
-    );
+  const patiently = <T>(read: () => Promise<T>): Promise<T> => {
+    const work = (): Promise<T> => lifecycle.interruptible(read(), signal);
+    const restarts = new Restarts(requests, { waitMs: Infinity, isPatient: true });
+    return work().catch((error: unknown) => restarts.retry(error, work, signal));
+  };
   let change = new AbortController();
   let stopWatching: (() => void) | undefined;
   let seen: bigint | null | undefined;
