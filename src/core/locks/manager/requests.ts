@@ -108,7 +108,8 @@ export class Requests {
     reentrant = false,
   ): Promise<Awaited<T>> {
     const untilMs = this.#waitEnd(resolved);
-    const hold = await this.wait(resolved, untilMs);
+    const enclosing = this.nesting.enclosingHolds();
+    const hold = await (enclosing ? this.holdNested(resolved, untilMs, enclosing) : this.hold(resolved));
     if (hold === null) return await run(this.#busy(resolved));
     try {
       return await this.#deliver(hold, resolved, untilMs, (lock) => this.runInside(hold, lock, reentrant, run));
@@ -120,7 +121,8 @@ export class Requests {
   /** Passes the lock to `receive`, and resolves to its result. Resolves to null if the lock is busy and `ifAvailable` is set. */
   acquire<T>(resolved: ResolvedRequest, receive: Receiver<T>): Promise<T | null> {
     const untilMs = this.#waitEnd(resolved);
-    return this.wait(resolved, untilMs).then((hold) =>
+    const enclosing = this.nesting.enclosingHolds();
+    return (enclosing ? this.holdNested(resolved, untilMs, enclosing) : this.hold(resolved)).then((hold) =>
       hold === null ? this.#busy(resolved) : this.#deliver(hold, resolved, untilMs, receive),
     );
   }
@@ -164,11 +166,9 @@ export class Requests {
     );
   }
 
-  /** Like `hold`, with deadlock detection if the caller is inside a callback or already holds `partialSet`. */
-  wait(resolved: ResolvedRequest, untilMs: number, partialSet?: readonly Hold[]): Promise<Hold | null> {
-    const enclosing = this.nesting.enclosingHolds();
-    if (enclosing === undefined && partialSet === undefined) return this.hold(resolved);
-    const holds = [...(enclosing ?? []), ...(partialSet ?? [])].filter(canDeadlock);
+  /** Like `hold`, with deadlock detection for a caller that already has `held`: enclosing locks, or part of a set. */
+  holdNested(resolved: ResolvedRequest, untilMs: number, held: Iterable<Hold>): Promise<Hold | null> {
+    const holds = [...held].filter(canDeadlock);
     const mayWait = !resolved.ifAvailable && !resolved.steal && resolved.waitMs > 0;
     if (holds.length === 0 || !mayWait || !canDeadlock(resolved))
       return this.nesting.waiting(resolved.name, this.hold(resolved));

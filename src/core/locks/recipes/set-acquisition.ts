@@ -95,11 +95,12 @@ export class SetAcquisition {
   }
 
   async #acquireOne(resolved: ResolvedRequest): Promise<Hold> {
-    const { clock, engine, keeper } = this.#requests;
+    const { clock, engine, keeper, nesting } = this.#requests;
     const backoff = new Backoff(clock, 4, 250);
     for (let retries = 0; ; retries++) {
       if (resolved.obstacle !== undefined) resolved.obstacle.holder = undefined;
-      const hold = await this.#requests.wait(resolved, this.#untilMs, this.#holds);
+      const held = [...(nesting.enclosingHolds() ?? []), ...this.#holds];
+      const hold = await this.#requests.holdNested(resolved, this.#untilMs, held);
       if (hold !== null) return hold;
       // A set that holds nothing has obstructed no other set, so it can fail without a check.
       const mayRetry = this.#holds.length > 0 && retries < MAX_PROVISIONAL_RETRIES;
