@@ -1,10 +1,25 @@
 /**
- * Keeps the calls on one name in order. Pipelining does not: a command that the server refuses with NOSCRIPT or a redirection is
- * sent again, and the one behind it may have succeeded by then. See internals/design/redis.md.
+ * Sends requests and releases. Those of one turn of the event loop share commands, and the calls on one name stay in order. Pipelining
+ * does not ensure that: a command that the server refuses with NOSCRIPT or a redirection is sent again, and the one behind it may have
+ * succeeded by then. See internals/design/redis.md.
  */
+import type { Script } from "../../clients/redis/index.ts";
+import { Batcher } from "../../runtime/batcher.ts";
+import { nextTick } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import type { Lane, ScriptBatches } from "./script-batches.ts";
-import { type Item, MAX_ITEMS } from "./script-runner.ts";
+import { toEngineError } from "./errors.ts";
+import { type Item, MAX_ITEMS, type RunOptions, type ScriptRunner } from "./script-runner.ts";
+import type { Scripts } from "./scripts.ts";
+
+/** Small enough that the server works on one command while the client prepares the next. */
+const MAX_BATCH = 16;
+
+/** The calls of one script. */
+interface Lane {
+  readonly script: Script;
+  readonly optionsFor: (items: readonly Item[]) => RunOptions;
+  readonly batcher: Batcher<Item, unknown>;
+}
 
 /** Requests that wait for earlier calls, and then share one command. */
 interface Group {
@@ -22,20 +37,21 @@ interface Unanswered {
 }
 
 export class CallOrder {
-  readonly #batches: ScriptBatches;
-  readonly #lane: Lane;
+  readonly #runner: ScriptRunner;
+  readonly #requests: Lane;
+  readonly #releases: Lane;
   /** By name and not by key: a key is a new string in every call, which would have to be hashed again. */
   readonly #names = new Map<string, Unanswered>();
 
-  /** `lane` is that of the requests. */
-  constructor(batches: ScriptBatches, lane: Lane) {
-    this.#batches = batches;
-    this.#lane = lane;
-  }
-
-  /** Whether every call has been answered. */
-  get isIdle(): boolean {
-    return this.#names.size === 0;
+  /** `late` receives the requests that the server has executed after their call was rejected. */
+  constructor(runner: ScriptRunner, scripts: Scripts, late: (items: readonly Item[]) => void) {
+    this.#runner = runner;
+    this.#requests = this.#lane(scripts.request, (items) => ({
+      isReplicated: true,
+      isResent: true,
+      late: () => late(items),
+    }));
+    this.#releases = this.#lane(scripts.release, () => ({}));
   }
 
   /**
@@ -43,11 +59,11 @@ export class CallOrder {
    * too. A request that queues may overtake a release, which then grants it.
    */
   request<T>(name: string, item: Item, queues: boolean, read: (answer: unknown) => T | Promise<T>): Promise<T> {
-    const { isIdle } = this;
+    const isAlone = this.#names.size === 0;
     const calls = this.#callsOn(name);
     const removals = queues ? undefined : calls.removals;
     if (calls.requests === undefined && removals === undefined) {
-      const answered = this.#batches.call(this.#lane, item, isIdle, read);
+      const answered = this.#send(this.#requests, item, isAlone, read);
       this.#track(name, calls, "requests", answered);
       return answered;
     }
@@ -58,7 +74,12 @@ export class CallOrder {
     return group.answers.then((answers) => read(answers[index]));
   }
 
-  /** Records a release, withdrawal or eviction. A release never waits, because that would delay the handoff. */
+  /** Sends a release or withdrawal. It never waits for earlier calls, because that would delay the handoff. */
+  release(name: string, item: Item): Promise<void> {
+    return this.removal(name, this.#send(this.#releases, item, this.#names.size === 0, ignore));
+  }
+
+  /** Records a call that removes a request, so that later calls can wait for it. */
   removal<T>(name: string, answered: Promise<T>): Promise<T> {
     const calls = this.#callsOn(name);
     const latest = (): Promise<T> => answered;
@@ -79,6 +100,37 @@ export class CallOrder {
     return earlier.length === 0 ? undefined : Promise.allSettled(earlier);
   }
 
+  /** Must precede any command that may not overtake earlier calls. */
+  flush(): void {
+    this.#requests.batcher.flush();
+    this.#releases.batcher.flush();
+  }
+
+  #lane(script: Script, optionsFor: Lane["optionsFor"]): Lane {
+    const batcher = new Batcher<Item, unknown>({
+      maxSize: MAX_BATCH,
+      send: (items) => this.#runner.run(script, [], items, optionsFor(items)),
+      schedule: nextTick,
+      retrySeparately: this.#runner.mayBeOneItem,
+    });
+    return { script, optionsFor, batcher };
+  }
+
+  /** Resolves to what `read` makes of the item's answer. With `isAlone`, no other call is unanswered. */
+  #send<T>(lane: Lane, item: Item, isAlone: boolean, read: (answer: unknown) => T | Promise<T>): Promise<T> {
+    // A lone call skips the batcher, whose promises are a measurable part of an uncontended lock.
+    if (isAlone) {
+      const options = lane.optionsFor([item]);
+      return this.#runner
+        .send(lane.script, [item.key], item.args, options)
+        .then((reply) => read(this.#runner.read(reply, 1, options)[0]), rethrow);
+    }
+    if (this.#runner.isSharded && lane.batcher.some(({ key }) => key !== item.key)) lane.batcher.flush();
+    const other = lane === this.#requests ? this.#releases : this.#requests;
+    if (other.batcher.some(({ key }) => key === item.key)) other.batcher.flush();
+    return lane.batcher.add(item).then(read, rethrow);
+  }
+
   #openGroup(name: string, calls: Unanswered): Group {
     const items: Item[] = [];
     const earlier = new Set([calls.requests ?? Promise.resolve()]);
@@ -88,7 +140,9 @@ export class CallOrder {
       } finally {
         if (calls.group?.items === items) calls.group = undefined;
       }
-      return await this.#batches.callTogether(this.#lane, items);
+      this.flush();
+      const { script, optionsFor } = this.#requests;
+      return await this.#runner.run(script, [], items, optionsFor(items)).catch(rethrow);
     };
     const group = { items, earlier, answers: send() };
     calls.group = group;
@@ -114,6 +168,12 @@ export class CallOrder {
     };
     answered.then(forget, forget);
   }
+}
+
+function ignore(): void {}
+
+function rethrow(error: unknown): never {
+  throw toEngineError(error);
 }
 
 /** Otherwise each group would wait for a timeout of its own. */

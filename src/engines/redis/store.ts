@@ -12,7 +12,6 @@ import { toEngineError } from "./errors.ts";
 import { keyOf, nameOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
 import { toAnswer, toQueue } from "./replies.ts";
-import { type Lane, ScriptBatches } from "./script-batches.ts";
 import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { loadScripts, type Scripts } from "./scripts.ts";
 import { checkConnection, checkServer, judgeMaster, requireMaster } from "./server-check.ts";
@@ -23,14 +22,11 @@ interface Opened {
   readonly redis: RedisClient;
   readonly runner: ScriptRunner;
   readonly scripts: Scripts;
-  readonly batches: ScriptBatches;
   readonly order: CallOrder;
-  readonly releases: Lane;
   readonly wakeups: Wakeups;
   readonly encoder: ArgumentEncoder;
 }
 
-const PLAIN: RunOptions = {};
 const HOLDER_RENEWAL: RunOptions = { isReplicated: true, background: true, priority: PRIORITY.urgent };
 const WAITER_RENEWAL: RunOptions = { ...HOLDER_RENEWAL, priority: PRIORITY.high };
 /** The share of a lease for which the renewals on healthy Cluster nodes wait for a slow node. */
@@ -94,8 +90,8 @@ export class RedisStore implements LeaseStore {
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const { runner, scripts, wakeups, batches } = this.#open;
-    batches.flush();
+    const { runner, scripts, wakeups, order } = this.#open;
+    order.flush();
     const items = renewals.map(({ name, requestId, ttlMs, pendingTtlMs }) => ({
       key: this.#key(name),
       args: [requestId, String(ttlMs), String(pendingTtlMs)],
@@ -197,23 +193,8 @@ export class RedisStore implements LeaseStore {
     const scripts = loadScripts({ rememberMs, cluster: isSharded });
     // A sharding proxy would run the whole script on the shard of its first key.
     const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.mayBeProxy);
-    const batches = new ScriptBatches(runner);
-    const requests = batches.lane(scripts.request, (items) => ({
-      isReplicated: true,
-      isResent: true,
-      late: () => this.#withdrawEnded(items, events),
-    }));
-    const releases = batches.lane(scripts.release, () => PLAIN);
-    return {
-      redis,
-      runner,
-      scripts,
-      batches,
-      order: new CallOrder(batches, requests),
-      releases,
-      wakeups,
-      encoder: new ArgumentEncoder(wakeups, rememberMs),
-    };
+    const order = new CallOrder(runner, scripts, (items) => this.#withdrawEnded(items, events));
+    return { redis, runner, scripts, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */
@@ -235,9 +216,8 @@ export class RedisStore implements LeaseStore {
   }
 
   #remove(name: string, requestId: string, removal: Removal): Promise<void> {
-    const { batches, order, releases, encoder } = this.#open;
-    const args = [encoder.release(requestId, removal)];
-    return order.removal(name, batches.call(releases, { key: this.#key(name), args }, order.isIdle, ignore));
+    const { order, encoder } = this.#open;
+    return order.release(name, { key: this.#key(name), args: [encoder.release(requestId, removal)] });
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
@@ -254,7 +234,12 @@ export class RedisStore implements LeaseStore {
   }
 
   /** Runs after the earlier calls on the names. Rejects if the script fails for any of the names. */
-  async #run(script: Script, args: readonly string[], names: readonly string[], options = PLAIN): Promise<unknown[]> {
+  async #run(
+    script: Script,
+    args: readonly string[],
+    names: readonly string[],
+    options: RunOptions = {},
+  ): Promise<unknown[]> {
     const items = names.map((name) => ({ key: this.#key(name), args: [] }));
     const { order, runner } = this.#open;
     const earlier = order.settled(names);
