@@ -8,17 +8,6 @@ const GROWTH = 1.5;
 /** A store extends a shorter eviction grace period to this: the time until the next poll, and to replace a dead connection. */
 export const MIN_POLLED_GRACE_MS: number = 3 * MAX_INTERVAL_MS;
 
-/** A poll looks up this many holders. The others are found through the table of losses. */
-export const MAX_POLLED_HOLDERS = 100;
-
-/** Grants follow queue order, so a poll can omit the waiters behind these. */
-const POLLED_WAITERS_PER_NAME = 100;
-
-/** The waiters that a poll checks. `waiters` must be in queue order. */
-export function frontWaiters(waiters: readonly string[], nameOf: (requestId: string) => string | undefined): string[] {
-  return [...Map.groupBy(waiters, nameOf).values()].flatMap((queue) => queue.slice(0, POLLED_WAITERS_PER_NAME));
-}
-
 type Poll = (waiters: readonly string[], holders: readonly string[]) => Promise<unknown>;
 
 export class GrantPoller {

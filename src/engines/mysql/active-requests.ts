@@ -1,9 +1,7 @@
 /** This client's requests: their wake-up locks, and how each one learns that it was granted or lost. */
-import { MinHoldWatch } from "../../clients/sql/min-hold-watch.ts";
-import { Successors } from "../../clients/sql/successors.ts";
 import type { Lease } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
-import { frontWaiters, GrantPoller, MAX_POLLED_HOLDERS } from "../../core/lease/grant-poller.ts";
+import { type Poll, type PollResult, type SqlRequest, SqlRequests } from "../../core/lease/sql/requests.ts";
 import type { LossReason } from "../../runtime/errors.ts";
 import type { Row } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
@@ -15,86 +13,56 @@ import type { Session } from "./session.ts";
 import { packet, type Packet, together } from "./statements.ts";
 import { WakeupListener } from "./wakeups.ts";
 
-export interface Request {
-  readonly name: string;
-  readonly ttlMs: number;
-  /** Increases with each request of this client. */
-  readonly order: number;
+interface QueueState {
   /** Exclusive and without a minimum hold, so that handoff.sql can release it. */
   readonly isSimple: boolean;
   /** It may be granted while its predecessor stays, and so may its successor. It therefore neither has nor awaits a wake-up lock. */
   readonly isWeighted: boolean;
-  /** Whether a command may have added it to the database. */
-  wasSent: boolean;
   /** The session that holds `wakeupLock`. */
   session: Session | undefined;
   wakeupLock: string | null;
   /** Known to be in holdfast_requests rather than in the row of its name. */
   isQueued: boolean;
-  /** A late answer must not start polling for it again. */
-  isLeaving: boolean;
 }
 
-export class Requests {
-  readonly successors: Successors = new Successors();
-  readonly #requests = new Map<string, Request>();
+export type Request = SqlRequest & QueueState;
+
+export class Requests extends SqlRequests<QueueState> {
   /** The holders that locked the row of their name, by name. Another request moves them to a queue. */
   readonly #rowHolders = new Map<string, string>();
   readonly #commands: Commands;
   readonly #events: StoreEvents;
   readonly #hasNamedLocks: boolean;
-  readonly #poller: GrantPoller;
   readonly #presence: Presence;
   readonly #listener: WakeupListener;
-  readonly #minHolds = new MinHoldWatch();
-  #added = 0;
 
   constructor(options: ResolvedOptions, commands: Commands, events: StoreEvents, hasNamedLocks: boolean) {
+    super(options.clock, (requestId) => events.check(requestId));
     this.#commands = commands;
     this.#events = events;
     this.#hasNamedLocks = hasNamedLocks;
-    this.#presence = new Presence(options.clock, commands, () => this.#requests.size > 0);
-    this.#poller = new GrantPoller(options.clock, (waiters, holders) => this.#poll(this.#front(waiters), holders));
+    this.#presence = new Presence(options.clock, commands, () => this.all.size > 0);
     this.#listener = new WakeupListener({
       clock: options.clock,
-      poller: this.#poller,
+      poller: this.poller,
       idleTimeoutMs: options.idleTimeoutMs,
       maxSessions: hasNamedLocks ? options.waitingConnections : 0,
       connect: (controller) => commands.openSession(controller),
       isOurs: (lock) => commands.holds(lock),
-      poll: (waiters) => void this.#poll(waiters, []),
+      poll: (waiters) => void this.poll(waiters, []).catch(() => {}),
       granted: (rows) => this.reportGranted(rows),
       check: (requestId) => events.check(requestId),
     });
-  }
-
-  get(requestId: string): Request | undefined {
-    return this.#requests.get(requestId);
   }
 
   isConfirming(requestId: string): boolean {
     return this.#events.active?.get(requestId)?.state === "confirming";
   }
 
-  add(added: LeaseRequest): Request {
-    const { requestId, name, ttlMs, mode, minHoldMs, weight } = added;
-    if (added.wait) this.successors.add(added);
+  protected begin({ name, mode, minHoldMs, weight }: LeaseRequest): QueueState {
     this.#expectRelease(this.#rowHolders.get(name));
     const isSimple = mode === "exclusive" && minHoldMs === 0;
-    const request = {
-      name,
-      ttlMs,
-      order: this.#added++,
-      isSimple,
-      isWeighted: weight !== undefined,
-      wasSent: false,
-      session: undefined,
-      wakeupLock: null,
-      isQueued: false,
-      isLeaving: false,
-    };
-    this.#requests.set(requestId, request);
-    return request;
+    return { isSimple, isWeighted: weight !== undefined, session: undefined, wakeupLock: null, isQueued: false };
   }
 
   /** The request's wake-up lock. If it has none in a live session, it gets one from the session that is about to send it. */
@@ -108,27 +76,23 @@ export class Requests {
     return request.wakeupLock;
   }
 
-  /** Stops watching the request. */
-  leave(requestId: string): Request | undefined {
-    const request = this.#requests.get(requestId);
+  override leave(requestId: string): Request | undefined {
+    const request = super.leave(requestId);
     if (request !== undefined) {
-      request.isLeaving = true;
-      this.successors.remove(request.name, requestId);
       if (request.session?.nextToRelease.delete(requestId) === true) {
         this.#expectRelease(this.successors.first(request.name)?.requestId);
       }
       if (this.#rowHolders.get(request.name) === requestId) this.#rowHolders.delete(request.name);
     }
     this.#listener.end(requestId);
-    this.#poller.remove(requestId);
     return request;
   }
 
   /** Forgets the request. Its wake-up lock was released, is still held and may have waiters, or was never visible to any. */
   end(requestId: string, lock: "released" | "held" | "unseen"): void {
     const { session, wakeupLock } = this.leave(requestId) ?? {};
-    this.#requests.delete(requestId);
-    if (this.#requests.size === 0) this.#presence.leaveAfter();
+    this.all.delete(requestId);
+    if (this.all.size === 0) this.#presence.leaveAfter();
     if (session === undefined || !wakeupLock) return;
     if (lock === "unseen") session.locks.reuse(wakeupLock);
     else session.locks.released(wakeupLock);
@@ -143,7 +107,7 @@ export class Requests {
 
   /** Forgets a request that the database no longer has. If it vanished without a steal or eviction, its holder gets one lease to stop. */
   lost({ requestId, ttlMs, isWaiting }: Renewal, reason: LossReason): void {
-    if (this.#requests.get(requestId)?.isLeaving !== false) return;
+    if (this.all.get(requestId)?.isLeaving !== false) return;
     if (reason === "expired" && !isWaiting) this.#presence.leaveAfter(ttlMs);
     this.end(requestId, "held");
   }
@@ -151,10 +115,9 @@ export class Requests {
   /** MySQL cannot notify a holder, so the client polls for its eviction. */
   held(requestId: string, token: bigint, ttlMs: number): Answer {
     this.#listener.end(requestId);
-    const request = this.#requests.get(requestId);
+    const request = this.all.get(requestId);
     if (request?.isLeaving === false) {
-      this.#poller.addHolder(requestId, ttlMs);
-      this.successors.remove(request.name, requestId);
+      this.watchHolder(requestId, request.name, ttlMs);
       if (request.isQueued) this.#expectRelease(requestId);
       else this.#rowHolders.set(request.name, requestId);
     }
@@ -163,7 +126,7 @@ export class Requests {
 
   /** Converts a row of state.sql, and starts watching for the next change. */
   stateOf(requestId: string, row: Row, { ttlMs, pendingTtlMs }: Renewal): Answer {
-    const request = this.#requests.get(requestId);
+    const request = this.all.get(requestId);
     if (request !== undefined) request.isQueued = true;
     const token = tokenOf(row);
     if (token !== null) return this.held(requestId, token, ttlMs);
@@ -180,7 +143,7 @@ export class Requests {
     for (const row of rows) {
       const requestId = text(row["request_id"]);
       const token = tokenOf(row);
-      const request = this.#requests.get(requestId);
+      const request = this.all.get(requestId);
       if (requestId === except || token === null || request === undefined) continue;
       if (!this.#commands.awaitsReplica) this.granted(requestId, token);
       else {
@@ -193,7 +156,7 @@ export class Requests {
 
   /** `lease`: the one that the granting transaction has set, if any. */
   granted(requestId: string, token: bigint, lease?: Lease): void {
-    const request = this.#requests.get(requestId);
+    const request = this.all.get(requestId);
     if (request === undefined) return;
     this.held(requestId, token, request.ttlMs);
     this.#events.granted(requestId, token, lease);
@@ -201,66 +164,50 @@ export class Requests {
 
   /** After a steal or eviction by this client, makes its other requests for the name refresh their state. */
   checkName(name: string, except?: string): void {
-    for (const [requestId, request] of this.#requests) {
+    for (const [requestId, request] of this.all) {
       if (request.name === name && requestId !== except) this.#events.check(requestId);
     }
   }
 
   /** Whether an unused session must stay open: for its named locks, or because the server might not accept another login in time. */
   needs(session: Session, isLast: boolean): boolean {
-    return this.#requests.size > 0 ? isLast || session.locks.isInUse : this.#presence.has(session);
+    return this.all.size > 0 ? isLast || session.locks.isInUse : this.#presence.has(session);
   }
 
   close(): void {
-    this.#poller.stop();
+    this.poller.stop();
     this.#presence.close();
     this.#listener.close();
   }
 
   #expectRelease(requestId: string | undefined): void {
-    if (requestId !== undefined) this.#requests.get(requestId)?.session?.nextToRelease.add(requestId);
-  }
-
-  /** A waiter enters the poller when it loses its wake-up lock, which can be after later ones did. */
-  #front(waiters: readonly string[]): string[] {
-    const orderOf = (requestId: string): number => this.#requests.get(requestId)?.order ?? 0;
-    const sorted = waiters.toSorted((left, right) => orderOf(left) - orderOf(right));
-    return frontWaiters(sorted, (requestId) => this.#requests.get(requestId)?.name);
+    if (requestId !== undefined) this.all.get(requestId)?.session?.nextToRelease.add(requestId);
   }
 
   /** Looking holders up, rather than their losses, also detects tables that were emptied or recreated by another client. */
-  async #poll(waiters: readonly string[], holders: readonly string[]): Promise<void> {
-    const sample = holders.slice(0, MAX_POLLED_HOLDERS);
-    const nameOf = (requestId: string): string => this.#requests.get(requestId)?.name ?? "";
-    const names = sample.map(nameOf).map(bytes);
-    const awaited = { request_ids: waiters.map(bytes), names: [...new Set(waiters.map(nameOf))].map(bytes) };
+  protected async read({ waiters, awaitedNames, holders, heldNames, hasMoreHolders }: Poll): Promise<PollResult> {
+    const awaited = { request_ids: waiters.map(bytes), names: awaitedNames.map(bytes) };
     const query = together(
       ...(waiters.length > 0 ? [packet("granted", awaited), packet("min-holds", awaited)] : []),
-      ...(sample.length > 0 ? [packet("still-held", { names, request_ids: sample.map(bytes) })] : []),
-      ...(holders.length > sample.length ? [packet("recent-losses")] : []),
+      ...(holders.length > 0
+        ? [packet("still-held", { names: heldNames.map(bytes), request_ids: holders.map(bytes) })]
+        : []),
+      ...(hasMoreHolders ? [packet("recent-losses")] : []),
     );
     const build = (session: Session): Packet => {
-      if (this.#hasNamedLocks && sample.length > 0 && this.#requests.size > 0) this.#presence.enter(session, true);
+      if (this.#hasNamedLocks && holders.length > 0 && this.all.size > 0) this.#presence.enter(session, true);
       return query;
     };
     try {
-      const results = await this.#commands.send(build, {
-        priority: sample.length > 0 ? "renewal" : "keep-alive",
-      });
+      const results = await this.#commands.send(build, { priority: holders.length > 0 ? "renewal" : "keep-alive" });
       const idsOf = (result: string): string[] => rowsOf(results, result).map((row) => text(row["request_id"]));
       this.reportGranted(rowsOf(results, "granted"));
       const held = new Set(idsOf("held"));
-      const granted = new Set(idsOf("granted"));
-      const due = this.#minHolds.due(
-        waiters.filter((each) => !granted.has(each)),
-        nameOf,
-        minHoldEnds(results),
-      );
-      for (const requestId of [...sample.filter((each) => !held.has(each)), ...idsOf("loss"), ...due]) {
-        if (this.#requests.get(requestId)?.isLeaving === false) this.#events.check(requestId);
-      }
+      const lost = [...holders.filter((each) => !held.has(each)), ...idsOf("loss")];
+      return { granted: new Set(idsOf("granted")), lost, minHoldEnds: minHoldEnds(results) };
     } catch (error) {
       if (isMissingTable(error)) this.#events.checkAll();
+      throw error;
     }
   }
 }

@@ -44,7 +44,7 @@ export class Queues {
 
   async request(request: LeaseRequest, isCancelled: () => boolean): Promise<Answer> {
     const { requestId, name, ttlMs, wait } = request;
-    const own = this.#requests.get(requestId) ?? this.#requests.add(request);
+    const own = this.#requests.add(request);
     const values = requestValues(request);
     const earlier = this.#arrivals.get(name);
     const seen = this.#lastSeen.get(name);
@@ -211,7 +211,7 @@ export class Queues {
 
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     const { requestId, name, ttlMs } = request;
-    const own = this.#requests.get(requestId) ?? this.#requests.add(request);
+    const own = this.#requests.add(request);
     const values = { ...requestValues(request), token };
     const results = await this.#commands.send(
       (session) => packet("take-over", { ...values, wakeup_lock: this.#requests.wakeupLock(own, session) }),

@@ -3,7 +3,7 @@ import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.t
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
 import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
-import { SQL_TRAITS, SqlStore } from "../../core/lease/sql-store.ts";
+import { SQL_TRAITS, SqlStore } from "../../core/lease/sql/store.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { Commands } from "./commands.ts";
 import { Connector } from "./connector.ts";

@@ -1,10 +1,9 @@
 /** The lease store in PostgreSQL. Each operation is one call of a procedure in sql/. */
-import { MinHoldWatch } from "../../clients/sql/min-hold-watch.ts";
 import type { Client, InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
-import { MAX_POLLED_HOLDERS, MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
-import { SQL_TRAITS, SqlStore } from "../../core/lease/sql-store.ts";
+import { MIN_POLLED_GRACE_MS } from "../../core/lease/grant-poller.ts";
+import { SQL_TRAITS, SqlStore } from "../../core/lease/sql/store.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ActiveRequests } from "./active-requests.ts";
@@ -14,7 +13,7 @@ import { weightsError } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { RecentReleases } from "./recent-releases.ts";
 import { answerOf, entryOf, NO_LIMIT, type PollReply, type QueueRow, type StateReply } from "./replies.ts";
-import { arrayOf, bytes } from "./statements.ts";
+import { bytes } from "./statements.ts";
 
 /** The procedure can extend the grace period of some holders, but `evict` already extends it for all. */
 const NO_MIN_GRACE = "0";
@@ -24,7 +23,6 @@ export class PostgresStore extends SqlStore implements LeaseStore {
   readonly #options: ResolvedOptions;
   readonly #active: ActiveRequests;
   readonly #recentReleases: RecentReleases;
-  readonly #minHolds = new MinHoldWatch();
   #database: Database;
   #latestDetails: { readonly client: Client; readonly text: string } | undefined;
 
@@ -33,7 +31,16 @@ export class PostgresStore extends SqlStore implements LeaseStore {
     const { clock } = options;
     this.#options = options;
     this.#database = this.#createDatabase();
-    this.#active = new ActiveRequests(clock);
+    this.#active = new ActiveRequests({
+      clock,
+      pollsWaiters: () => this.#database.listener === undefined,
+      send: (values, hasHolders) => {
+        const sending = { priority: hasHolders ? "renewal" : "release", isReadOnly: true } as const;
+        return this.recovery.run(() => this.#database.send<PollReply>("poll", values, sending));
+      },
+      check: (requestId) => this.events?.check(requestId),
+    });
+    if (options.driver.singleSession) this.#active.stopPolling();
     this.#recentReleases = new RecentReleases(clock, (name, requestId) => super.release(name, requestId));
   }
 
@@ -63,9 +70,6 @@ export class PostgresStore extends SqlStore implements LeaseStore {
     }
     this.events = events;
     if (database.schema === "damaged") this.recovery.noticeLoss(database.damagedForMs);
-    if (!this.#options.driver.singleSession) {
-      this.#active.startPolling((waiters, holders) => this.#poll(waiters, holders), database.listener === undefined);
-    }
     await this.sweeper.start(async () => database.schema !== "damaged" && this.sweep(this.#isFormat1 ? "" : null));
   }
 
@@ -253,24 +257,6 @@ export class PostgresStore extends SqlStore implements LeaseStore {
         : this.#database.send("evict", [...values, holderId, NO_MIN_GRACE], options),
     );
     return evicted;
-  }
-
-  async #poll(waiters: readonly string[], holders: readonly string[]): Promise<void> {
-    const nameOf = (requestId: string): string => this.#active.nameOf(requestId);
-    const sample = holders.slice(0, MAX_POLLED_HOLDERS);
-    const values = [
-      arrayOf(waiters),
-      arrayOf(sample),
-      arrayOf(sample.map(nameOf).map(bytes)),
-      String(holders.length > sample.length),
-      arrayOf([...new Set(waiters.map(nameOf))].map(bytes)),
-    ];
-    const options = { priority: holders.length > 0 ? "renewal" : "release", isReadOnly: true } as const;
-    const reply = await this.recovery.run(() => this.#database.send<PollReply>("poll", values, options));
-    const granted = new Set(reply.granted.map(([requestId]) => requestId));
-    const ends = new Map(reply.minHolds.map(([name, end]) => [Buffer.from(name, "hex").toString(), end]));
-    const pending = waiters.filter((requestId) => !granted.has(requestId));
-    for (const requestId of this.#minHolds.due(pending, nameOf, ends)) this.events?.check(requestId);
   }
 
   /** `after` is hexadecimal, or null for a random page. */

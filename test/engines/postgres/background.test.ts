@@ -1,26 +1,27 @@
 /** When polling, sweeping and schema recovery use the database, on a manual clock. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SchemaRecovery } from "../../../src/core/lease/schema-recovery.ts";
+import { SchemaRecovery } from "../../../src/core/lease/sql/schema-recovery.ts";
 import { Sweeper } from "../../../src/core/lease/sweeper.ts";
 import { ActiveRequests } from "../../../src/engines/postgres/active-requests.ts";
 import { RecentReleases } from "../../../src/engines/postgres/recent-releases.ts";
+import { arrayOf } from "../../../src/engines/postgres/statements.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { leaseRequest } from "../store-model.ts";
 import { warningsOf } from "./database.ts";
 
 test("polling stops for a withdrawn request despite a late answer, and for any request when its lease expires", async () => {
   const clock = new ManualClock();
-  const active = new ActiveRequests(clock);
   const polled: string[] = [];
-  active.startPolling(async (waiters) => polled.push(...waiters));
+  const send = async ([waiters]) => (polled.push(waiters), { granted: [], minHolds: [] });
+  const active = new ActiveRequests({ clock, pollsWaiters: () => true, send, check() {} });
   for (const requestId of ["withdrawn", "forgotten"]) {
     active.add(leaseRequest("name", { requestId }));
     active.remove("withdrawn");
     active.answered(requestId, { state: "pending", ttlMs: 1_000, recheckMs: null });
   }
   await clock.advance(1_000);
-  assert.deepEqual(new Set(polled.splice(0)), new Set(["forgotten"]));
+  assert.deepEqual(new Set(polled.splice(0)), new Set([arrayOf(["forgotten"])]));
   await clock.advance(10_000);
   assert.deepEqual(polled, []);
 });

@@ -1,8 +1,8 @@
 /** What the PostgreSQL and MySQL stores share: when they sweep, and how their operations behave while the tables are missing. */
-import type { Clock } from "../../runtime/clock.ts";
-import type { Answer, LeaseRequest, StoreEvents } from "../contract/lease-store.ts";
+import type { Clock } from "../../../runtime/clock.ts";
+import type { Answer, LeaseRequest, StoreEvents } from "../../contract/lease-store.ts";
 import { SchemaRecovery } from "./schema-recovery.ts";
-import { Sweeper } from "./sweeper.ts";
+import { Sweeper } from "../sweeper.ts";
 
 /** Large, because `query()` also pages through the job records, which it drops. */
 const NAMES_PAGE = 5_000;

@@ -5,13 +5,13 @@
  * The lost leases are unknown, so each client assumes that the holders of its names use the same `ttlMs` as it does. It keeps
  * waiting if the tables reappear: the client that created them may use shorter leases, for other names.
  */
-import type { Clock } from "../../runtime/clock.ts";
-import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { isRetryable } from "../../runtime/temporary-condition.ts";
-import { warn } from "../../runtime/warning.ts";
-import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
-import { JOB_RECORD_PREFIX } from "../contract/markers.ts";
-import { MIN_POLLED_GRACE_MS } from "./grant-poller.ts";
+import type { Clock } from "../../../runtime/clock.ts";
+import { EngineUnavailableError } from "../../../runtime/errors.ts";
+import { isRetryable } from "../../../runtime/temporary-condition.ts";
+import { warn } from "../../../runtime/warning.ts";
+import type { Answer, LeaseRequest, Renewal } from "../../contract/lease-store.ts";
+import { JOB_RECORD_PREFIX } from "../../contract/markers.ts";
+import { MIN_POLLED_GRACE_MS } from "../grant-poller.ts";
 
 /** The delay of a client that has not requested a lock. */
 const DEFAULT_DELAY_MS = 30_000;
