@@ -79,15 +79,17 @@ function currentUrl({ url, file }: Store): string {
 function readUrlFile(file: string): string {
   const bytes = Buffer.alloc(MAX_URL_FILE_BYTES);
   let length = 0;
+  let descriptor: number | undefined;
   try {
     // The file may be a pipe, whose size is unknown.
-    const descriptor = openSync(file, "r");
+    descriptor = openSync(file, "r");
     for (let count = 1; count > 0; length += count)
       count = readSync(descriptor, bytes, length, bytes.length - length, null);
-    closeSync(descriptor);
   } catch (cause) {
     const advice = file.includes("://") ? ". Use --url to pass a URL." : "";
     throw new Failure(EXIT.config, `cannot read --url-file ${quoted(file)} (${codeOf(cause)})${advice}`);
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor);
   }
   const text = bytes.toString("utf8", 0, length).trim();
   if (/^\S+$/.test(text) && length < bytes.length) return text;
