@@ -12,6 +12,24 @@ export interface SqlConnection {
   end?(): void;
 }
 
+/** Reports the end of a connection once, including to listeners that are added afterwards. */
+export class EndNotifier {
+  /** Whether this client closed the connection gracefully. */
+  hasQuit = false;
+  #listeners: (() => void)[] | undefined = [];
+
+  onEnd(listener: () => void): void {
+    if (this.#listeners === undefined) listener();
+    else this.#listeners.push(listener);
+  }
+
+  protected notifyEnd(): void {
+    const listeners = this.#listeners ?? [];
+    this.#listeners = undefined;
+    for (const listener of listeners) listener();
+  }
+}
+
 export interface Connector<Connection extends SqlConnection> {
   readonly clock: Clock;
   /** The product name, for messages. */

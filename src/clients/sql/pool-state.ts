@@ -36,19 +36,12 @@ export interface Flight<Connection, Command, Result> {
   isPinging: boolean;
 }
 
-export function needsProbe({
-  options,
-  passedProbe,
-}: {
-  readonly options: SendOptions<unknown>;
-  readonly passedProbe?: boolean;
-}): boolean {
+type AnyCall = Call<unknown, unknown, never>;
+
+export function needsProbe({ options, passedProbe }: AnyCall): boolean {
   return options.name !== undefined && options.isReadOnly !== true && passedProbe !== true;
 }
 
-export function mayResend(
-  flight: { readonly isPinging: boolean },
-  call: { readonly wasResent: boolean; readonly options: SendOptions<unknown> },
-): boolean {
+export function mayResend(flight: { readonly isPinging: boolean }, call: AnyCall): boolean {
   return !call.wasResent && (flight.isPinging || call.options.isIdempotent !== false);
 }

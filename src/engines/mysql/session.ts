@@ -1,4 +1,5 @@
 /** One connection to the server. It runs one packet at a time, and keeps the process alive only while it does. */
+import { EndNotifier } from "../../clients/sql/connection.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
@@ -12,7 +13,7 @@ import { WakeupLocks } from "./wakeup-locks.ts";
 
 const MAX_QUERY_ATTEMPTS = 30;
 
-export class Session {
+export class Session extends EndNotifier {
   readonly locks: WakeupLocks;
   /** The settings and counters that session.sql reads, in lower case, and `handshake_version`. */
   readonly variables: Map<string, string> = new Map();
@@ -24,14 +25,13 @@ export class Session {
   readonly #queries = new QueryBatches((sent, timeoutMs, received) =>
     this.#within(timeoutMs, this.run(sent, false, received)),
   );
-  readonly #endListeners: (() => void)[] = [];
   #reject: ((error: unknown) => void) | undefined;
   #ended = false;
-  #hasQuit = false;
   #textOnly = false;
 
   /** `timeoutMs` applies to `query`. */
   constructor(connection: Connection, clock: Clock, timeoutMs: number) {
+    super();
     this.locks = new WakeupLocks(clock);
     this.#connection = connection;
     this.#clock = clock;
@@ -49,22 +49,12 @@ export class Session {
     return this.#ended;
   }
 
-  /** Whether the session was closed gracefully. */
-  get hasQuit(): boolean {
-    return this.#hasQuit;
-  }
-
   get isGalera(): boolean {
     return this.variables.get("wsrep_on") === "ON";
   }
 
   get isMariadb(): boolean {
     return /mariadb/i.test(this.variables.get("version") ?? "");
-  }
-
-  onEnd(listener: () => void): void {
-    if (this.#ended) listener();
-    else this.#endListeners.push(listener);
   }
 
   async setUp(): Promise<void> {
@@ -162,13 +152,13 @@ export class Session {
     this.#connection.destroy();
     // The driver only half-closes the socket, which then stays open if the server is unreachable.
     this.#connection.stream.destroy?.();
-    for (const listener of this.#endListeners) listener();
+    this.notifyEnd();
   }
 
   /** Sends COM_QUIT on an idle connection, so that the server does not count it as aborted. */
   end(): void {
     if (this.#ended) return;
-    this.#hasQuit = true;
+    this.hasQuit = true;
     // The driver calls back just before it writes the message.
     this.#connection.end(() => setImmediate(() => this.destroy()));
   }

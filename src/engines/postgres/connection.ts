@@ -32,24 +32,6 @@ export interface Driver {
   readonly idleTimeoutMs?: number | undefined;
 }
 
-/** Reports the end of a connection once, including to listeners that are added afterwards. */
-export class EndNotifier {
-  endReason: unknown;
-  hasQuit = false;
-  #listeners: (() => void)[] | undefined = [];
-
-  onEnd(listener: () => void): void {
-    if (this.#listeners === undefined) listener();
-    else this.#listeners.push(listener);
-  }
-
-  protected ended(): void {
-    const listeners = this.#listeners ?? [];
-    this.#listeners = undefined;
-    for (const listener of listeners) listener();
-  }
-}
-
 /**
  * A commit whose wait for a synchronous standby is cancelled succeeds with only a warning. That warning has no SQLSTATE of its
  * own and may be translated, so it is recognized by the server function that raises it.

@@ -1,7 +1,8 @@
 /** The adapter for `pg`. It connects with the settings of a URL or of the application's pool. */
+import { EndNotifier } from "../../clients/sql/connection.ts";
 import { importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { CommitWatch, type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
+import { CommitWatch, type Connection, type Driver, type Values } from "./connection.ts";
 
 /** A `Pool` of `pg`. Holdfast uses only its settings and its client class, and never closes it. */
 export interface PgPool {
@@ -97,6 +98,7 @@ async function open(Client: PgClientClass, options: PgOptions, signal: AbortSign
 }
 
 class PgConnection extends EndNotifier implements Connection {
+  endReason: unknown;
   readonly #client: PgClient;
   readonly #commits = new CommitWatch();
   readonly #listeners = new Map<string, (payload: string) => void>();
@@ -109,7 +111,7 @@ class PgConnection extends EndNotifier implements Connection {
       this.destroy();
     });
     client.on("notice", this.#commits.onNotice);
-    client.on("end", () => this.ended());
+    client.on("end", () => this.notifyEnd());
     client.on("notification", ({ channel, payload = "" }) => this.#listeners.get(channel)?.(payload));
   }
 
@@ -140,7 +142,7 @@ class PgConnection extends EndNotifier implements Connection {
 
   destroy(): void {
     this.#client.connection.stream.destroy();
-    this.ended();
+    this.notifyEnd();
   }
 
   /** The socket keeps the process alive only during a query. */

@@ -1,6 +1,7 @@
 /** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
+import { EndNotifier } from "../../clients/sql/connection.ts";
 import { ConfigError } from "../../runtime/errors.ts";
-import { type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
+import type { Connection, Driver, Values } from "./connection.ts";
 
 /** An instance of `PGlite`. */
 export interface Pglite {
@@ -42,6 +43,6 @@ class PgliteConnection extends EndNotifier implements Connection {
   destroy(): void {
     this.#subscription?.then((unsubscribe) => unsubscribe()).catch(() => {});
     this.#subscription = undefined;
-    this.ended();
+    this.notifyEnd();
   }
 }

@@ -1,10 +1,11 @@
 /** The adapter for postgres.js. Each connection is a separate instance with the application's settings and one socket. */
 import { once } from "node:events";
 import { Socket } from "node:net";
+import { EndNotifier } from "../../clients/sql/connection.ts";
 import { nextTick } from "../../runtime/clock.ts";
 import { importFailure, installAdvice, loadDriver } from "../../runtime/driver.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import { CommitWatch, type Connection, type Driver, EndNotifier, type Values } from "./connection.ts";
+import { CommitWatch, type Connection, type Driver, type Values } from "./connection.ts";
 import { demotedError } from "./errors.ts";
 
 /** An instance of postgres.js. Holdfast uses only its settings, and never closes it. */
@@ -104,6 +105,7 @@ async function installedLibrary(): Promise<Library> {
 
 class PostgresJsConnection extends EndNotifier implements Connection {
   serverProcess: number | undefined;
+  endReason: unknown;
   isWritable = false;
   readonly #instance: Instance;
   readonly #commits = new CommitWatch();
@@ -167,7 +169,7 @@ class PostgresJsConnection extends EndNotifier implements Connection {
 
   destroy(): void {
     this.#ending ??= this.#instance.end({ timeout: 0 }).catch(() => {});
-    this.ended();
+    this.notifyEnd();
   }
 
   /** Version 3 can neither unreference nor destroy its socket, and retries a failed login forever. */
