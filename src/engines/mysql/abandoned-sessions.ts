@@ -3,7 +3,7 @@
  * connection slot and wake-up locks until `wait_timeout`.
  */
 import { EngineUnavailableError } from "../../runtime/errors.ts";
-import { classify } from "./errors.ts";
+import { ignoreUnlessBroken } from "./errors.ts";
 import { supportsSemiSync } from "./semi-sync.ts";
 import type { Session } from "./session.ts";
 
@@ -32,9 +32,7 @@ export class AbandonedSessions {
       );
     }
     for (const each of alive) {
-      await kill(session, each.id).catch((error: unknown) => {
-        if (classify(error) === "broken") throw error;
-      });
+      await kill(session, each.id).catch(ignoreUnlessBroken);
       each.isSurvivor = true;
     }
     session.onEnd(() => {

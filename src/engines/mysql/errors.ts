@@ -109,6 +109,11 @@ export function classify(error: unknown): Failure {
   return isConflict(error) ? "conflict" : "refused";
 }
 
+/** For `catch`: turns an error that leaves the session usable into undefined. */
+export function ignoreUnlessBroken(error: unknown): undefined {
+  if (classify(error) === "broken") throw error;
+}
+
 /** For a client that has not connected yet, and may have been given the address of a replica. */
 export function readOnlyError(): ConfigError {
   return temporaryError("read-only", "the MySQL server is read-only (a replica?). Connect to the primary.");

@@ -1,6 +1,6 @@
 /** What `connect` and `holdfast doctor` can learn about replication from one server. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import { classify } from "./errors.ts";
+import { ignoreUnlessBroken } from "./errors.ts";
 import type { Row } from "./mysql2.ts";
 import { awaitsReplica, NOT_WAITING, semiSync } from "./semi-sync.ts";
 import type { Session } from "./session.ts";
@@ -18,13 +18,8 @@ export const IS_REPLICA: Finding = unsafe(
 );
 
 /** Resolves to undefined if the account may not run the statement, or the server does not know it. */
-async function read(session: Session, sql: string): Promise<readonly Row[] | undefined> {
-  try {
-    return await session.query(sql);
-  } catch (error) {
-    if (classify(error) === "broken") throw error;
-    return undefined;
-  }
+function read(session: Session, sql: string): Promise<readonly Row[] | undefined> {
+  return session.query(sql).catch(ignoreUnlessBroken);
 }
 
 /**

@@ -1,6 +1,6 @@
 /** The checks of the server that `connect` and `holdfast doctor` share. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
-import { classify, isConflict } from "./errors.ts";
+import { classify, ignoreUnlessBroken, isConflict } from "./errors.ts";
 import { type ConnectionSettings, resolveSettings } from "./mysql2.ts";
 import { allInOrder } from "./query-batches.ts";
 import type { Session } from "./session.ts";
@@ -85,10 +85,7 @@ export async function checkLogin(session: Session, settings: ConnectionSettings)
   // Drivers without this option always retrieve the key.
   if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return [];
   if (["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name])) return [];
-  const [account = {}] = await session.query("SHOW CREATE USER CURRENT_USER()").catch((error: unknown) => {
-    if (classify(error) === "broken") throw error;
-    return [];
-  });
+  const [account = {}] = (await session.query("SHOW CREATE USER CURRENT_USER()").catch(ignoreUnlessBroken)) ?? [];
   if (!/IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]))) return [];
   return [
     unsafe(
