@@ -24,9 +24,9 @@ const REQUIRED: Readonly<Record<string, string>> = {
   transaction_read_only: "OFF",
 };
 
-/** Opens a session without checking the server. The session is destroyed when `controller` aborts. */
-export function openUncheckedSession(options: ResolvedOptions, controller?: AbortController): Promise<Session> {
-  return withDeadline(options, (signal) => logIn(options, signal), controller);
+/** Opens a session without checking the server. */
+export function openUncheckedSession(options: ResolvedOptions): Promise<Session> {
+  return withDeadline(options, (signal) => logIn(options, signal));
 }
 
 /** Checks every new session, because an address may lead to another server at any time. */
@@ -83,7 +83,7 @@ export class Connector {
 function withDeadline(
   { clock, connectTimeoutMs }: ResolvedOptions,
   connect: (signal: AbortSignal) => Promise<Session>,
-  controller: AbortController | undefined,
+  controller?: AbortController,
 ): Promise<Session> {
   return connectWithDeadline({ clock, connectTimeoutMs, server: "MySQL", connect }, controller);
 }

@@ -114,10 +114,13 @@ const WRITABLE = "(~0 + (CONCAT(@@global.read_only) NOT IN ('0', 'OFF') OR @@glo
 
 const START = "START TRANSACTION;";
 const COMMIT = "COMMIT;";
+const VALUE = /:([a-z_]+)/g;
 
 interface Template {
   /** SQL and the names of values, alternating. */
   readonly parts: readonly string[];
+  /** The text with a placeholder for each value. */
+  readonly preparedSql: string;
   readonly statements: number;
 }
 
@@ -134,7 +137,8 @@ function templateOf(operation: Operation): Template {
     .trim()
     .replaceAll(":now", NOW)
     .replaceAll(":writable", WRITABLE);
-  const template = { parts: sql.split(/:([a-z_]+)/), statements: sql.split(";").length - 1 };
+  const preparedSql = sql.replaceAll(VALUE, "?").replace(/;$/, "");
+  const template = { parts: sql.split(VALUE), preparedSql, statements: sql.split(";").length - 1 };
   templates.set(operation, template);
   return template;
 }
@@ -164,18 +168,9 @@ export function packet(operation: Operation, values: Values = {}): Packet {
   };
 }
 
-const preparedTexts = new Map<Operation, string>();
-
 /** The single statement of an operation, with its values as parameters. */
 export function preparedPacket(operation: Operation, values: Values): Packet {
-  const { parts } = templateOf(operation);
-  const text =
-    preparedTexts.get(operation) ??
-    parts
-      .map((part, index) => (index % 2 === 0 ? part : "?"))
-      .join("")
-      .replace(/;$/, "");
-  preparedTexts.set(operation, text);
+  const { parts, preparedSql } = templateOf(operation);
   const given: (number | string | Uint8Array | null)[] = [];
   for (let index = 1; index < parts.length; index += 2) given.push(parameter(values[parts[index] ?? ""], parts[index]));
   return {
@@ -183,7 +178,7 @@ export function preparedPacket(operation: Operation, values: Values): Packet {
       return packet(operation, values).sql;
     },
     statements: 1,
-    prepared: { sql: text, values: given },
+    prepared: { sql: preparedSql, values: given },
   };
 }
 

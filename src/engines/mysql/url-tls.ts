@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { booleanOption } from "../../config/option-table.ts";
 import { contradiction, readTls, warnUnverified } from "../../config/tls.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { parseJson } from "../../runtime/json.ts";
 import { translateLegacyTls } from "./deprecated.ts";
 
 export interface UrlTls {
@@ -113,10 +114,8 @@ function readDriverSsl(parameters: Map<string, string>, modes: Map<Mode, string>
     modes.set("verify-ca", "ssl");
     return text;
   }
-  let ssl: { rejectUnauthorized?: unknown; verifyIdentity?: unknown };
-  try {
-    ssl = JSON.parse(text) as typeof ssl;
-  } catch {
+  const ssl = parseJson(text) as { rejectUnauthorized?: unknown; verifyIdentity?: unknown } | undefined;
+  if (ssl === undefined) {
     throw new ConfigError(
       'ssl in the URL must be valid JSON, such as {"rejectUnauthorized":true}. A shell may have removed the quotes.',
     );

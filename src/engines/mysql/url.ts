@@ -9,6 +9,7 @@ import {
 import { TLS_OPTIONS } from "../../config/tls.ts";
 import { decode, type ServerUrl } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { parseJson } from "../../runtime/json.ts";
 import type { ConnectionSettings } from "./mysql2.ts";
 import { readUrlTls } from "./url-tls.ts";
 
@@ -67,9 +68,6 @@ export function urlSettings(
 
 /** The rule of mysql2's own parser, which cannot be used here because it rejects an empty host and a literal % in a password. */
 function driverValue(name: string, text: string): unknown {
-  try {
-    return name.startsWith("password") ? text : JSON.parse(text);
-  } catch {
-    return text;
-  }
+  const value = name.startsWith("password") ? undefined : parseJson(text);
+  return value === undefined ? text : value;
 }
