@@ -1,5 +1,5 @@
 /** Routes commands and scripts to the right master, on any deployment and through any driver. */
-import { type Clock, sleep } from "../../runtime/clock.ts";
+import { sleep } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { PRIORITY, type Priority } from "./call-queue.ts";
 import {
@@ -11,7 +11,7 @@ import {
   type Source,
   untilServing,
 } from "./connection.ts";
-import { type Call, Endpoint } from "./endpoint.ts";
+import { type Call, type ClientOptions, Endpoint } from "./endpoint.ts";
 import {
   isDropped,
   isServerFull,
@@ -31,15 +31,6 @@ import { Rediscovery } from "./topology/rediscovery.ts";
 import { type Replicated, Replicator, type Wait } from "./replicator.ts";
 import { evalAfterNoScript, type Script } from "./script.ts";
 import { type Subscriber, Subscription } from "./subscription.ts";
-
-export interface ClientOptions {
-  readonly clock: Clock;
-  /** A command without a reply after this long has an unknown outcome. */
-  readonly commandTimeoutMs: number;
-  readonly connectTimeoutMs: number;
-  /** Strings that must not appear in an error. */
-  readonly secrets: readonly string[];
-}
 
 export interface SendOptions {
   /** Whether the process may exit before the reply. Default: false. */

@@ -1,9 +1,9 @@
 /** Sends calls to one server: connects on demand, limits what is in flight, and replaces a connection that is dead or demoted. */
-import type { Clock, Timer } from "../../runtime/clock.ts";
+import type { Timer } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import { CallQueue, MAX_WEIGHT_IN_FLIGHT, type Queued } from "./call-queue.ts";
-import { type Connection, SharedClient } from "./connection.ts";
+import { type Connection, SharedClient, type SourceSettings } from "./connection.ts";
 import {
   isFromReplica,
   RedisConnectionLostError,
@@ -13,11 +13,14 @@ import {
 } from "./errors.ts";
 import { Link } from "./link.ts";
 
-export interface EndpointOptions {
-  readonly clock: Clock;
+export interface ClientOptions extends SourceSettings {
+  /** A command without a reply after this long has an unknown outcome. */
   readonly commandTimeoutMs: number;
-  readonly connectTimeoutMs: number;
+  /** Strings that must not appear in an error. */
   readonly secrets: readonly string[];
+}
+
+export interface EndpointOptions extends ClientOptions {
   readonly open: () => Connection;
   /** Opens the connection that takes over from a dead or demoted one. It is never the user's client. */
   readonly openReplacement: () => Connection;

@@ -3,12 +3,13 @@ import { ConfigError } from "../../runtime/errors.ts";
 import { builtinDialer } from "./wire/builtin.ts";
 import { RedisClient } from "./client.ts";
 import type { Source, SourceSettings } from "./connection.ts";
+import { loadDialer } from "./drivers/drivers.ts";
 import { guardErrors } from "./drivers/error-guard.ts";
 import { ioredisClusterSource, ioredisSource, type IoredisClient, type IoredisCluster } from "./drivers/ioredis.ts";
 import { isSupportedNodeRedis, nodeRedisClusterSource, nodeRedisSource } from "./drivers/node-redis.ts";
 import type { NodeRedisClient, NodeRedisCluster } from "./drivers/node-redis.ts";
 import { type NodeRedisSentinel, nodeRedisSentinelSource } from "./drivers/node-redis-sentinel.ts";
-import { sourceFromDialer, sourceFromUrl } from "./url-source.ts";
+import { sourceFromDialer } from "./url-source.ts";
 import { parseRedisUrl, type RedisUrl } from "./url.ts";
 
 /** A client of `ioredis` 5 or later, or a connected client of `redis` 4.6 or later, for one server, Sentinel or Cluster. */
@@ -52,7 +53,8 @@ export async function openSource(
     return { source: sourceOf(target, settings), secrets: [], release: guardErrors(target) };
   }
   const url = typeof target === "string" ? parseRedisUrl(target) : target;
-  return { source: await sourceFromUrl(url, settings), secrets: secretsOf(url), release: () => {} };
+  const dial = await loadDialer(url.library, settings);
+  return { source: sourceFromDialer(url, dial, settings), secrets: secretsOf(url), release: () => {} };
 }
 
 function secretsOf(url: RedisUrl): string[] {

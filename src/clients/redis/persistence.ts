@@ -1,6 +1,6 @@
 /** Whether a server keeps acknowledged writes across a crash. */
 import type { Command } from "./connection.ts";
-import { RedisReplyError, translate } from "./errors.ts";
+import { replyCode } from "./errors.ts";
 import type { ServerInfo } from "./info.ts";
 
 export interface Persistence {
@@ -29,7 +29,7 @@ export async function readPersistence(
   }
   const read = async (name: string): Promise<string | undefined> => {
     const reply = await send(["config", "get", name]).catch((error: unknown) => {
-      if (!(translate(error, []) instanceof RedisReplyError)) throw error;
+      if (replyCode(error) === undefined) throw error;
     });
     // RESP2 returns a list, RESP3 a map.
     return Object.values((reply ?? {}) as Record<string, string>).at(-1);

@@ -7,17 +7,12 @@ import { currentLogin } from "../../config/rotated-login.ts";
 import { serverName } from "../../config/tls.ts";
 import { clusterRouting } from "./topology/cluster.ts";
 import { type Dial, parseAddress, type Source, type SourceSettings, type Target } from "./connection.ts";
-import { loadDialer } from "./drivers/drivers.ts";
 import { sentinelRouting } from "./topology/sentinel-source.ts";
 import type { RedisUrl } from "./url.ts";
 
 type Routing = Pick<Source, "openDedicated"> & Partial<Source>;
 
-/** Does not connect. Rejects with `ConfigError` if the URL names a driver that is not installed. */
-export async function sourceFromUrl(url: RedisUrl, settings: SourceSettings): Promise<Source> {
-  return sourceFromDialer(url, await loadDialer(url.library, settings), settings);
-}
-
+/** Does not connect. */
 export function sourceFromDialer(url: RedisUrl, dial: Dial, settings: SourceSettings): Source {
   const routing = { single, sentinel, cluster }[url.topology](url, dial, settings);
   return {

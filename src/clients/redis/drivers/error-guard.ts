@@ -4,7 +4,7 @@
  */
 import { warn } from "../../../runtime/warning.ts";
 
-export interface ErrorEmitter {
+export interface Emitter {
   on(event: string, listener: (...args: unknown[]) => void): unknown;
   off(event: string, listener: (...args: unknown[]) => void): unknown;
   listenerCount(event: string): number;
@@ -16,16 +16,16 @@ interface Guard {
   readonly remove: () => void;
 }
 
-const guards = new WeakMap<ErrorEmitter, Guard>();
+const guards = new WeakMap<Emitter, Guard>();
 
 /** Calls `listener` whenever a guarded client has connected. Returns a function that removes it. */
-export function onReady(client: ErrorEmitter, listener: () => void): () => void {
+export function onReady(client: Emitter, listener: () => void): () => void {
   const listeners = guards.get(client)?.readyListeners.add(listener);
   return () => void listeners?.delete(listener);
 }
 
 /** Returns a function that removes the listener. Lock managers with the same client share one listener. */
-export function guardErrors(client: ErrorEmitter): () => void {
+export function guardErrors(client: Emitter): () => void {
   const guard = guards.get(client) ?? install(client);
   guard.users++;
   let released = false;
@@ -38,7 +38,7 @@ export function guardErrors(client: ErrorEmitter): () => void {
   };
 }
 
-function install(client: ErrorEmitter): Guard {
+function install(client: Emitter): Guard {
   let lastMessage = "";
   const onError = (error: unknown): void => {
     if (client.listenerCount("error") > 1) return;

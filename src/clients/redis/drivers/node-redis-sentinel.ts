@@ -15,16 +15,9 @@ import {
   type Source,
   type SourceSettings,
 } from "../connection.ts";
+import type { Emitter } from "./error-guard.ts";
 import { SERVERS_PER_LOOKUP } from "../topology/lookup.ts";
-import {
-  common,
-  type Emitter,
-  type Listener,
-  type NodeRedisClient,
-  OwnConnection,
-  PLAIN,
-  requireOldVersion,
-} from "./node-redis.ts";
+import { common, type Listener, type NodeRedisClient, OwnConnection, PLAIN, requireOldVersion } from "./node-redis.ts";
 import { type SentinelRouting, sentinelRouting } from "../topology/sentinel-source.ts";
 import { addressOf, fieldsOf } from "../topology/sentinel.ts";
 

@@ -15,17 +15,11 @@ import {
   type SourceSettings,
   untilServing,
 } from "../connection.ts";
-import { onReady } from "./error-guard.ts";
+import { type Emitter, onReady } from "./error-guard.ts";
 import { NoSpareConnectionError, replyCode } from "../errors.ts";
 import { closesConnection } from "../topology/proxy.ts";
 
 export type Listener = (message: string, channel: string) => unknown;
-
-export interface Emitter {
-  on(event: string, listener: (...args: unknown[]) => void): unknown;
-  off(event: string, listener: (...args: unknown[]) => void): unknown;
-  listenerCount(event: string): number;
-}
 
 /** What `createClient()` returns. */
 export interface NodeRedisClient extends Emitter {

@@ -4,7 +4,7 @@
  */
 import type { HostPort } from "../../../config/url.ts";
 import { type Command, type Connection, pick, SharedClient, type Source, type SourceSettings } from "../connection.ts";
-import type { ErrorEmitter } from "../drivers/error-guard.ts";
+import type { Emitter } from "../drivers/error-guard.ts";
 import { messageOf, RedisConnectionLostError } from "../errors.ts";
 import { Lookup, type LookupNodes, readRanges } from "./lookup.ts";
 import { hashSlot } from "./slot.ts";
@@ -65,11 +65,11 @@ export function clusterRouting(nodes: ClusterNodes, keyPrefix: string, settings:
 }
 
 /** How often each node's client has begun to reconnect. One listener serves all lock managers. */
-const reconnections = new WeakMap<ErrorEmitter, { count: number }>();
+const reconnections = new WeakMap<Emitter, { count: number }>();
 
 /** The user's connection to one node. It fails once the driver has reconnected it, possibly to another server. */
 export function nodeConnection(
-  client: ErrorEmitter,
+  client: Emitter,
   send: Connection["send"],
   { clock }: SourceSettings,
   isConnecting?: () => boolean,
