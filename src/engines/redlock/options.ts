@@ -55,19 +55,12 @@ export const SETTINGS: { readonly [Name in keyof RedlockSettings]-?: Option<Sett
   clockGuard: booleanOption,
 };
 
-export interface Settings {
+/** Every option has a value. */
+type Defaulted = { readonly [Name in keyof RedlockSettings]-?: NonNullable<RedlockSettings[Name]> };
+
+export interface Settings extends Defaulted {
   readonly nodes: number;
   readonly quorum: number;
-  readonly maxTtlMs: number;
-  readonly nodeTimeoutMs: number;
-  readonly connectTimeoutMs: number;
-  readonly maxClockSkewMs: number;
-  readonly rememberMs: number;
-  readonly durableNodes: boolean;
-  readonly bootstrap: boolean;
-  readonly replaces: readonly string[];
-  readonly restartGuard: boolean;
-  readonly clockGuard: boolean;
 }
 
 /** By how much two clocks may run at different rates. */
