@@ -28,9 +28,9 @@ export class NameQueue {
   readonly #now: Instant;
   readonly #front: QueueFront;
 
-  constructor(connection: Connection, name: Uint8Array | string, now: Instant) {
+  constructor(connection: Connection, name: string, now: Instant) {
     this.#connection = connection;
-    this.#name = typeof name === "string" ? Buffer.from(name) : name;
+    this.#name = Buffer.from(name);
     this.#now = now;
     this.#front = new QueueFront(connection, this.#name, now);
   }

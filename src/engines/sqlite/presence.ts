@@ -23,6 +23,14 @@ export function fileIdentity(path: string): string | undefined {
 /** With "unknown", only leases decide. */
 export type Presence = "alive" | "crashed" | "unknown";
 
+/** This connection's presence file, which is locked until `leave` or the process exits. */
+export interface OwnPresence {
+  readonly name: string;
+  readonly inode: string;
+  /** Unlocks and deletes the file. No row may refer to it any longer. */
+  leave(): void;
+}
+
 /** The directory next to the lock file that contains the presence files and sockets. */
 export class PresenceFolder {
   readonly path: string;
@@ -43,7 +51,11 @@ export class PresenceFolder {
       // Nothing is ever written to it, so it needs no journal file either.
       database.exec("PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE");
       this.share(name);
-      return new OwnPresence(name, path, fileIdentity(path) ?? "", database);
+      const leave = (): void => {
+        database.close();
+        tryUnlink(path);
+      };
+      return { name, inode: fileIdentity(path) ?? "", leave };
     } catch (error) {
       database.close();
       if (isBusy(error) || !existsSync(path)) return undefined;
@@ -123,26 +135,5 @@ function whileShared(path: string, work: () => void): void {
     work();
   } finally {
     database.close();
-  }
-}
-
-/** This connection's presence file, which is locked until `leave` or the process exits. */
-export class OwnPresence {
-  readonly name: string;
-  readonly inode: string;
-  readonly #path: string;
-  readonly #database: DatabaseSync;
-
-  constructor(name: string, path: string, inode: string, database: DatabaseSync) {
-    this.name = name;
-    this.#path = path;
-    this.inode = inode;
-    this.#database = database;
-  }
-
-  /** Unlocks and deletes the file. No row may refer to it any longer. */
-  leave(): void {
-    this.#database.close();
-    tryUnlink(this.#path);
   }
 }

@@ -99,14 +99,11 @@ export class Wakeups {
    * unnoticed.
    */
   watch(requestId: string, ahead: readonly Address[]): boolean {
-    const before = this.#watching.get(requestId);
-    if (before !== undefined) {
-      for (const peer of before) {
-        if (!ahead.some((each) => each.peer === peer)) this.#links.get(peer)?.watchers.delete(requestId);
-      }
+    for (const peer of this.#watching.get(requestId) ?? []) {
+      if (!ahead.some((each) => each.peer === peer)) this.#links.get(peer)?.watchers.delete(requestId);
     }
     if (ahead.length === 0) {
-      if (before !== undefined) this.#watching.delete(requestId);
+      this.#watching.delete(requestId);
       return true;
     }
     this.#watching.set(
