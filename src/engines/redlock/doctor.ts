@@ -36,7 +36,7 @@ export function diagnose(
   settings: Settings,
   clock: Clock,
 ): Promise<readonly Finding[]> {
-  return examine(clock, runChecks(servers, settings, clock), (error) => error);
+  return examine(clock, runChecks(servers, settings, clock));
 }
 
 async function* runChecks(

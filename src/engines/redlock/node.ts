@@ -7,6 +7,7 @@ import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import type { Command, Connection, Source } from "../../clients/redis/connection.ts";
 import type { Timeouts } from "../../runtime/timeouts.ts";
 import { parseInfo } from "../../clients/redis/info.ts";
+import type { OpenSource } from "../../clients/redis/open.ts";
 import { RedisReplyError, replyCode, UnexpectedReplyError } from "../../clients/redis/errors.ts";
 import { newRequestId } from "../../core/contract/name.ts";
 import type { ClockGuard } from "./clock-guard.ts";
@@ -18,14 +19,9 @@ import { FORMAT, isTime, NODE_KEY, type NodeScript, replacedConnectionKey, VOTE,
 import { responseTimeoutMs, type Settings } from "./options.ts";
 
 /** The address and connection source of a server. */
-export interface Server {
+export interface Server extends OpenSource {
   /** `host:port`, for messages and for the list of members. Never holds a secret. */
   readonly address: string;
-  readonly source: Source;
-  /** Never to appear in an error. */
-  readonly secrets: readonly string[];
-  /** Called when the node is closed. */
-  readonly release: () => void;
 }
 
 export interface NodeParts {
