@@ -7,6 +7,8 @@ import { PausableClock } from "../src/testing/pausable-clock.ts";
 
 /** The timeout of a command on a frozen engine. The command may still take effect when the engine resumes. */
 const COMMAND_TIMEOUT_MS = 800;
+/** Without a reason, each abort would create an error with a stack trace. */
+const ANSWERED = "answered";
 
 /** The active faults of one engine, shared by all of its `FaultyStore` connections. */
 export class Faults {
@@ -37,6 +39,10 @@ export class Faults {
   /** Aborts when the current connections are reset. */
   get connection(): AbortSignal {
     return this.#connections.signal;
+  }
+
+  get isFrozen(): boolean {
+    return this.#frozen !== undefined;
   }
 
   async thawed(): Promise<void> {
@@ -131,17 +137,15 @@ export class FaultyStore implements LeaseStore {
     const thawed = this.#faults.thawed();
     const effect = thawed.then(run);
     effect.catch(() => {}); // the caller may have timed out by then
-    const done = new AbortController();
-    const lost = this.#lost(AbortSignal.any([connection, done.signal]));
+    const timeoutAtMs = this.#clock.monotonicMs() + COMMAND_TIMEOUT_MS;
     try {
       // Only an injected fault times out. A store that is slow on a busy machine has its own timeout.
-      await Promise.race([thawed, lost]);
+      if (this.#faults.isFrozen) await this.#unlessLost(thawed, connection, timeoutAtMs);
       const result = await effect;
-      if (this.#faults.repliesLost) await lost;
+      if (this.#faults.repliesLost) await this.#unlessLost(new Promise(() => {}), connection, timeoutAtMs);
       connection.throwIfAborted();
       return result;
     } finally {
-      done.abort();
       if (this.#clock instanceof PausableClock) await this.#clock.running();
     }
   }
@@ -152,9 +156,16 @@ export class FaultyStore implements LeaseStore {
     else wake();
   }
 
-  /** Rejects when the command times out or its connection is reset. */
-  async #lost(signal: AbortSignal): Promise<never> {
-    await sleep(this.#clock, COMMAND_TIMEOUT_MS, signal);
-    throw new EngineUnavailableError("the engine has not answered in time");
+  /**
+   * Waits for `event`, and rejects if the command times out or its connection is reset first. Commands that meet no fault avoid this:
+   * the signals cost more than a lock, and a burst of commands would block the event loop for most of a short lease.
+   */
+  async #unlessLost(event: Promise<void>, connection: AbortSignal, timeoutAtMs: number): Promise<void> {
+    const done = new AbortController();
+    const delayMs = Math.max(0, timeoutAtMs - this.#clock.monotonicMs());
+    const lost = sleep(this.#clock, delayMs, AbortSignal.any([connection, done.signal])).then(() => {
+      throw new EngineUnavailableError("the engine has not answered in time");
+    });
+    await Promise.race([event, lost]).finally(() => done.abort(ANSWERED));
   }
 }
