@@ -1,6 +1,6 @@
 /** COMMAND's environment variables, and the selection of the store. */
 import assert from "node:assert/strict";
-import { existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
@@ -88,6 +88,13 @@ test("--url overrides --url-file, which overrides HOLDFAST_URL; a relative XDG_S
   assert.equal(chosen([], { HOLDFAST_URL: " sqlite:a.db\r\n" }), "sqlite:a.db");
   writeFileSync(file, "\n");
   assert.throws(() => chosen(["--url-file", file], {}), /must contain one URL/);
+});
+
+test("a --url-file that cannot be read leaves no descriptor open", () => {
+  const given = new Arguments(commandNamed("run"), ["x", "--url-file", directory.path]);
+  const openBefore = readdirSync("/dev/fd").length;
+  assert.throws(() => chooseStore(given, {}), /cannot read --url-file .*EISDIR/);
+  assert.equal(readdirSync("/dev/fd").length, openBefore);
 });
 
 test("a --url with a secret is hidden from ps while COMMAND runs", async () => {
