@@ -10,10 +10,12 @@ import { TLS_OPTIONS } from "../../config/tls.ts";
 import { decode, type ServerUrl } from "../../config/url.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { parseJson } from "../../runtime/json.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import type { ConnectionSettings } from "./mysql2.ts";
 import { readUrlTls } from "./url-tls.ts";
 
 export const EXAMPLE_URL = "mysql://user:password@host:3306/database";
+const DEFAULT_PORT = 3306;
 
 const URL_OPTIONS = { socket: stringOption("the path of a Unix socket", /./), allowPublicKeyRetrieval: booleanOption };
 
@@ -45,6 +47,10 @@ export function urlSettings(
     throw new ConfigError(
       "the URL has an unknown TLS parameter, but does not enable TLS. Add tls=true, or remove the parameter.",
     );
+  }
+  // Using it would move this client to another server than clients of earlier releases with the same URL.
+  if (parameters.has("port") && parameters.get("port") !== String(hosts[0]?.port ?? DEFAULT_PORT)) {
+    warnOnce("HOLDFAST_UNKNOWN_PARAMETER", `the URL parameter "port" is ignored. Write the port as in ${EXAMPLE_URL}`);
   }
   const host = hosts[0]?.host || parameters.get("host");
   const hostPath = [host, parameters.get("host")].find((each) => each?.startsWith("/"));

@@ -79,3 +79,15 @@ test("parameters of drivers and providers are accepted silently, and others with
   resolve("region=north");
   assert.equal(warnings.mock.callCount(), 1);
 });
+
+test("a port parameter warns unless it names the port that is used", (t) => {
+  const warnings = t.mock.method(process, "emitWarning", () => {});
+  const portOf = (url) => resolveOptions({ url }).settings().port;
+  assert.deepEqual(
+    [portOf("mysql://127.0.0.1/app?port=3306"), portOf("mysql://127.0.0.1:7/app?port=7")],
+    [undefined, 7],
+  );
+  assert.equal(warnings.mock.callCount(), 0);
+  assert.equal(portOf("mysql:///app?host=127.0.0.1&port=3307"), undefined);
+  assert.match(String(warnings.mock.calls[0]?.arguments[0]), /"port" is ignored/);
+});
