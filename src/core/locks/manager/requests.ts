@@ -87,7 +87,7 @@ export class Requests {
     const obstacle: ResolvedRequest["obstacle"] = {};
     const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) =>
       timeoutError(
-        { name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined } },
+        { name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined }, isShared: true },
         this.client.clientId,
         this.#refusals.get(obstacle),
       );

@@ -3,16 +3,20 @@ import { EngineUnavailableError, LockTimeoutError, NOT_ANSWERED } from "../../..
 import { labelled } from "../codec.ts";
 import type { ResolvedRequest } from "../options.ts";
 
-export type TimedOut = Pick<ResolvedRequest, "name" | "waitMs" | "obstacle">;
+export interface TimedOut extends Pick<ResolvedRequest, "name" | "waitMs" | "obstacle"> {
+  /** Whether this is the wait of a `singleFlight` call, which reports a refusal even during an outage. */
+  readonly isShared?: boolean;
+}
 
 /** `refusal`: the error of the previous attempt, if the request is being retried. */
 export function timeoutError(
-  { name, waitMs, obstacle = {} }: TimedOut,
+  { name, waitMs, obstacle = {}, isShared }: TimedOut,
   ownClientId: string,
   refusal: unknown,
 ): unknown {
   // Replacing the reason is the only way in which the engine contract reports a response.
-  if (refusal !== undefined && obstacle.reason === NOT_ANSWERED) return refusal;
+  const isRefused = refusal !== undefined && obstacle.reason === NOT_ANSWERED;
+  if (isRefused && (isShared || obstacle.isOutage !== true)) return refusal;
   if (obstacle.isOutage === true) {
     return new EngineUnavailableError(`the store was still unavailable after waiting ${waitMs} ms: ${obstacle.reason}`);
   }
