@@ -1,9 +1,7 @@
 /** Private ZooKeeper servers on 127.0.0.1, for tests, faults and benchmarks: one node, or an ensemble. */
-import { spawnSync } from "node:child_process";
-import { realpathSync } from "node:fs";
 import { cp, mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
-import { delimiter, dirname, join } from "node:path";
+import { join } from "node:path";
 import {
   digestId,
   OPEN_ACL,
@@ -20,7 +18,7 @@ import {
   type TemporaryDirectory,
   temporaryDirectory,
 } from "./server-process.ts";
-import { findProgram, requireFile, requireProgram } from "./programs.ts";
+import { ensembleZooKeeper, type Installation, installedZooKeeper } from "./zookeeper-installation.ts";
 import { type CounterSnapshot, writeSnapshot } from "./zookeeper-snapshot.ts";
 
 const USER = "app";
@@ -88,6 +86,8 @@ export interface ZooKeeperServer {
   readonly address: string;
   /** With the credentials and the root of the test account. */
   readonly url: string;
+  /** Such as "3.8.0". */
+  readonly version: string;
   readonly pid: number;
   readonly running: boolean;
   output(): string;
@@ -127,13 +127,10 @@ export interface Member {
   readonly enter?: readonly string[] | undefined;
 }
 
-const DEBIAN_JARS = "/usr/share/java";
-const CLASS_PATH = ["zookeeper", "slf4j-simple", "netty-codec", "netty-resolver", "netty-transport-native-unix-common"];
-
 export async function startZooKeeper(options: ZooKeeperServerOptions = {}, member?: Member): Promise<ZooKeeperServer> {
-  await ensureZooKeeper();
+  const installation = await (member === undefined ? installedZooKeeper() : ensembleZooKeeper());
   const directory = await temporaryDirectory("zookeeper");
-  const server = new PrivateZooKeeper(directory, options, member);
+  const server = new PrivateZooKeeper(installation, directory, options, member);
   try {
     await server.prepare();
     await server.start();
@@ -144,33 +141,8 @@ export async function startZooKeeper(options: ZooKeeperServerOptions = {}, membe
   }
 }
 
-let installation: ReturnType<typeof findInstallation> | undefined;
-
-/** Rejects with `UnavailableError` if ZooKeeper or Java is missing and cannot be installed. */
-export function ensureZooKeeper(): ReturnType<typeof findInstallation> {
-  return (installation ??= findInstallation());
-}
-
-async function findInstallation(): Promise<{ java: string; classPath: string }> {
-  const java = await requireProgram("java", {
-    debian: ["default-jre-headless"],
-    brew: "openjdk",
-    // macOS has a stub that only offers to install Java.
-    accept: (path) => process.platform !== "darwin" || spawnSync(path, ["-version"]).status === 0,
-  });
-  const script = findProgram("zkServer.sh");
-  const jar = await requireFile("zookeeper-[0-9]*.jar", {
-    what: "ZooKeeper",
-    directories: [...(script === undefined ? [] : [join(realpathSync(script), "../../lib")]), DEBIAN_JARS],
-    debian: ["libzookeeper-java"],
-    brew: "zookeeper",
-  });
-  // Debian keeps the jars of all packages in one directory; other distributions bundle the dependencies.
-  const jars = dirname(jar) === DEBIAN_JARS ? CLASS_PATH.map((name) => `${name}.jar`) : ["*"];
-  return { java, classPath: jars.map((name) => join(dirname(jar), name)).join(delimiter) };
-}
-
 class PrivateZooKeeper implements ZooKeeperServer {
+  readonly #installation: Installation;
   readonly #directory: TemporaryDirectory;
   #options: ZooKeeperServerOptions;
   readonly #member: Member | undefined;
@@ -180,7 +152,13 @@ class PrivateZooKeeper implements ZooKeeperServer {
   securePort: number | undefined;
   certificate: Certificate | undefined;
 
-  constructor(directory: TemporaryDirectory, options: ZooKeeperServerOptions, member: Member | undefined) {
+  constructor(
+    installation: Installation,
+    directory: TemporaryDirectory,
+    options: ZooKeeperServerOptions,
+    member: Member | undefined,
+  ) {
+    this.#installation = installation;
     this.#directory = directory;
     this.#options = options;
     this.#member = member;
@@ -204,7 +182,7 @@ class PrivateZooKeeper implements ZooKeeperServer {
   async start(): Promise<void> {
     // Rewritten at each start, because the server may modify it.
     await writeFile(this.#file, this.#settings().join("\n") + "\n");
-    const { java, classPath } = await ensureZooKeeper();
+    const { java, classPath } = this.#installation;
     const [command = "java", ...args] = [...(this.#member?.enter ?? []), java, ...this.#arguments(classPath)];
     this.#process = await startProcess({
       name: this.#member === undefined ? "zookeeper" : `zookeeper ${this.#member.id}`,
@@ -222,6 +200,10 @@ class PrivateZooKeeper implements ZooKeeperServer {
 
   get url(): string {
     return zookeeperUrl(this.address);
+  }
+
+  get version(): string {
+    return this.#installation.version;
   }
 
   get pid(): number {

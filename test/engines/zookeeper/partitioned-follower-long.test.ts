@@ -9,7 +9,7 @@ import { before, test } from "node:test";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { PRIVATE_NETWORK } from "../../../servers/private-network.ts";
 import { requireProgram } from "../../../servers/programs.ts";
-import { ensureZooKeeper } from "../../../servers/zookeeper.ts";
+import { ensembleZooKeeper } from "../../../servers/zookeeper-installation.ts";
 
 requireFacility("root", "namespaces");
 
@@ -33,7 +33,8 @@ async function cutOff(signal: AbortSignal, ...args: string[]): Promise<Times> {
 }
 
 before(async () => {
-  await ensureZooKeeper();
+  // The private network cannot download it.
+  await ensembleZooKeeper();
   await requireProgram("ip", { debian: ["iproute2"] });
   await requireProgram("nft", { debian: ["nftables"] });
 });
