@@ -20,13 +20,14 @@ import { hoarderKilled } from "../hoarder.ts";
 import { networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, oneDown, STEADY_MS } from "../procedures.ts";
 import { frozen, frozenInTurn, restarted, until } from "../server-faults.ts";
+import { watchDivergence } from "./zookeeper-divergence.ts";
 
 const SHORT_SESSIONS = { tickTimeMs: 500, syncLimit: 3, sessionTimeoutMs: 4_500 };
 /** The settings of ZooKeeper's sample configuration. */
 const DEFAULTS = { tickTimeMs: 2_000, syncLimit: 5, sessionTimeoutMs: 30_000 };
 /** Only short ticks leave room for a much lower session limit. */
 const SHORT_TICKS = { tickTimeMs: 500, syncLimit: 4, sessionTimeoutMs: 30_000 };
-/** Before 3.8.4, a member that is killed just after it has synchronized can lose committed transactions (ZOOKEEPER-4785). */
+/** Before 3.8.5 and 3.9.2, a member that is killed just after it has synchronized can lose committed transactions (ZOOKEEPER-4785). */
 const RESTART_SPACING_MS = 4_000;
 const ROOT = "/holdfast";
 const LOW_SESSION_LIMIT_MS = 10_000;
@@ -65,9 +66,10 @@ export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Sc
     const answers = await Promise.all(servers.map((server) => server.ask("wchs")));
     return answers.reduce((sum, answer) => sum + Number(/Total watches:(\d+)/.exec(answer)?.[1]), 0);
   };
+  const divergence = watchDivergence(servers);
   return {
     engine: "zookeeper",
-    what: `an ensemble of three, tickTime ${tickTimeMs}, syncLimit ${syncLimit}${forgets ? "; it loses all data now and then" : ""}`,
+    what: `an ensemble of three, version ${servers[0].version}, tickTime ${tickTimeMs}, syncLimit ${syncLimit}${forgets ? "; it loses all data now and then" : ""}`,
     traits: engineFor(spec).traits,
     spec,
     ttlMs: sessionTimeoutMs - lagMs,
@@ -107,6 +109,7 @@ export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Sc
       ...(timing === SHORT_TICKS ? [lowerSessionLimit(servers, sessionTimeoutMs)] : []),
     ],
     conditions: networkConditions(proxies),
+    complaints: divergence.complaints,
     serving: () =>
       until("the ensemble serves", async () => {
         const modes = await Promise.all(servers.map((server) => server.mode()));
@@ -135,6 +138,7 @@ export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Sc
       );
     },
     stop: async () => {
+      divergence.stop();
       await Promise.all(proxies.map((proxy) => proxy.close()));
       await ensemble.stop();
     },

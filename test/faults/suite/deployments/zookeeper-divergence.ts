@@ -1,0 +1,31 @@
+/** Detects ZooKeeper members whose trees differ after the same transaction, which no client can cause. */
+import type { ZooKeeperServer } from "../../../../servers/zookeeper.ts";
+
+const POLL_INTERVAL_MS = 2_000;
+
+/** Reports the first divergence only, because it persists. Polling is necessary, since a later fault may repair it. */
+export function watchDivergence(servers: readonly ZooKeeperServer[]): { complaints: readonly string[]; stop(): void } {
+  const complaints: string[] = [];
+  const timer = setInterval(async () => {
+    const found = findDivergence(await Promise.all(servers.map((server) => server.ask("hash").catch(() => ""))));
+    if (found !== undefined && complaints.length === 0) complaints.push(found);
+  }, POLL_INTERVAL_MS).unref();
+  return { complaints, stop: () => clearInterval(timer) };
+}
+
+/** Compares the members' responses to `hash`, which lists the digest of the tree after every 128th transaction. */
+export function findDivergence(answers: readonly string[]): string | undefined {
+  // The line end excludes a digest that a crash has truncated.
+  const histories = answers.map(
+    (answer) => new Map(Array.from(answer.matchAll(/^([0-9a-f]+): (-?\d+)\n/gm), ([, zxid, digest]) => [zxid, digest])),
+  );
+  for (const [index, history] of histories.entries()) {
+    for (const [earlier, other] of histories.slice(0, index).entries()) {
+      // Only the latest digest counts, because a member may replay older transactions on a newer tree.
+      const zxid = [...history.keys()].findLast((each) => other.has(each));
+      if (zxid !== undefined && history.get(zxid) !== other.get(zxid))
+        return `the servers diverged: members ${earlier + 1} and ${index + 1} have different trees after transaction 0x${zxid}`;
+    }
+  }
+  return undefined;
+}
