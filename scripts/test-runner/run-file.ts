@@ -6,6 +6,7 @@ import { run, type EventData } from "node:test";
 import { spec, type TestEvent } from "node:test/reporters";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
+import { NODE_FLAGS } from "./node-flags.ts";
 
 const FILE_TIMEOUT_MS = 900_000;
 const LONG_FILE_TIMEOUT_MS = 1_800_000;
@@ -59,7 +60,7 @@ async function collectEvents(file: string): Promise<TestEvent[]> {
   const abandoned = new AbortController();
   // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
   const timeout = AbortSignal.timeout(file.endsWith("-long.test.ts") ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
-  const stream = run({ files: [file], signal: AbortSignal.any([abandoned.signal, timeout]) });
+  const stream = run({ files: [file], execArgv: NODE_FLAGS, signal: AbortSignal.any([abandoned.signal, timeout]) });
   const events: TestEvent[] = [];
   const running = new Set<string>();
   let lacksPrerequisite = false;
