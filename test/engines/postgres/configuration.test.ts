@@ -1,6 +1,7 @@
 /** Realistic configurations of servers, roles and databases. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setFlagsFromString } from "node:v8";
 import { PGlite } from "@electric-sql/pglite";
 import { Pool } from "pg";
 import { eventually, rejectsWith, within } from "../../../engine-kit/expect.ts";
@@ -171,6 +172,8 @@ test("at the server's connection limit, the open connections serve all locks", a
 });
 
 test("PGlite: lock, wait, hand over, renew, and the database stays open", async (t) => {
+  // Optimizing the server's WebAssembly would take longer than running these few statements.
+  setFlagsFromString("--no-wasm-dynamic-tiering --no-wasm-tier-up");
   const pglite = new PGlite();
   t.after(() => pglite.close());
   const [one, other] = [await connect(postgres({ pglite })), await connect(postgres({ pglite }))];
