@@ -41,7 +41,8 @@ export function buildEngineKit(): void {
   rmSync(TARGET, { recursive: true, force: true });
   const folder = mkdtempSync(join(tmpdir(), "holdfast-kit-"));
   try {
-    const options = ["-p", "engine-kit/tsconfig.json", "--outDir", folder];
+    // `npm run types` checks the kit, and a check here would repeat that of `src` too.
+    const options = ["-p", "engine-kit/tsconfig.json", "--noCheck", "--outDir", folder];
     const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], { stdio: "inherit" });
     if (compiler.status !== 0) process.exit(compiler.status ?? 1);
     copyKit(join(folder, "engine-kit"), TARGET, entryFor);

@@ -145,7 +145,8 @@ export function publicInterface(root: string = process.cwd()): {
 } {
   const folder = mkdtempSync(join(tmpdir(), "holdfast-api-"));
   try {
-    const options = ["-p", "tsconfig.build.json", "--emitDeclarationOnly", "--outDir", folder];
+    // The build checks the same project.
+    const options = ["-p", "tsconfig.build.json", "--noCheck", "--emitDeclarationOnly", "--outDir", folder];
     const compiler = spawnSync(process.execPath, ["node_modules/typescript/bin/tsc", ...options], {
       cwd: root,
       encoding: "utf8",

@@ -61,7 +61,8 @@ export function typeBreaks(cwd, release, released): Map<string, string> {
   }
 
   writeFileSync(join(cwd, "compatible.mts"), lines.join("\n"));
-  const flags = "--noEmit --strict --skipLibCheck --module nodenext --target esnext --types node compatible.mts";
+  const flags =
+    "--noEmit --singleThreaded --strict --skipLibCheck --module nodenext --target esnext --types node compatible.mts";
   const compiler = [join(ROOT, "node_modules/typescript/bin/tsc"), ...flags.split(" ")];
   const { status, stdout, stderr } = spawnSync(process.execPath, compiler, {
     cwd,
