@@ -24,7 +24,6 @@ import { runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { summary } from "./test-runner/summary.ts";
 
-/** The slowest files start first, so that the others fill the gaps. */
 const SLOW_FILES =
   /conformance|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
 const FAST_FILES =
@@ -60,6 +59,12 @@ function matches(file: string, word: string): boolean {
   return parts(file).includes(parts(word));
 }
 
+/** The slowest files start first, so that the others fill the gaps. Files that never wait keep the CPUs busy at the end. */
+function rank(file: string): number {
+  if (SLOW_FILES.test(file)) return 0;
+  return FAST_FILES.test(file) ? 2 : 1;
+}
+
 function matchingFiles(): string[] {
   const affected = values.since === undefined ? undefined : affectedWords(changedSince(values.since));
   return (
@@ -70,7 +75,7 @@ function matchingFiles(): string[] {
       .filter((file) => !values.fast || FAST_FILES.test(file))
       .filter((file) => positionals.length === 0 || positionals.some((word) => matches(file, word)))
       .filter((file) => affected?.some((word) => matches(file, word)) ?? true)
-      .sort((a, b) => Number(SLOW_FILES.test(b)) - Number(SLOW_FILES.test(a)) || a.localeCompare(b))
+      .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
   );
 }
 

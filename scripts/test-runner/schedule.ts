@@ -6,7 +6,7 @@ import { cpus, getPriority } from "node:os";
 import { setTimeout } from "node:timers/promises";
 
 const MIN_IDLE_SHARE = 0.3;
-const POLL_INTERVAL_MS = 500;
+const POLL_INTERVAL_MS = 250;
 const MIN_CONCURRENCY = 2;
 const MAX_CONCURRENCY = 8;
 
