@@ -1,27 +1,58 @@
-/** `npm run check`: runs the type, lint, format and package checks concurrently, then the tests. */
-import { spawn } from "node:child_process";
+/**
+ * `npm run check`: the type, lint, format and package checks, and the tests. The tests start as soon as the package is
+ * built, and the other checks use the CPU time that they leave idle. The last line is the tests' count.
+ */
+import { spawn, type ChildProcess } from "node:child_process";
+import { constants, setPriority } from "node:os";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { npmCommand } from "../servers/npm.ts";
+import { packTarball } from "./pack.ts";
 
-const CHECKS = ["types", "lint:code", "lint:format", "package"];
+const TEST_COUNTS = /^\d+ passed, \d+ failed, \d+ skipped$/;
+
+// The compiler, the type-aware linter, esbuild and some servers are Go programs. This trades memory for fewer collections.
+process.env["GOGC"] ??= "400";
+
+function succeeds(child: ChildProcess): Promise<boolean> {
+  return new Promise((resolve, reject) => child.on("close", (code) => resolve(code === 0)).on("error", reject));
+}
 
 /** Prints the script's output after it exits. Returns whether it passed. */
-async function passes(script: string): Promise<boolean> {
+async function runCheck(script: string): Promise<boolean> {
   const from = performance.now();
   const child = spawn(...npmCommand(["run", "--silent", script]), {
     stdio: ["ignore", "pipe", "pipe"],
     // The checks share the CPUs, and a second type-checking thread would repeat much of the first one's work.
     env: { ...process.env, GOMAXPROCS: "1" },
   });
-  const ended = new Promise<number | null>((resolve, reject) => child.on("close", resolve).on("error", reject));
-  const [code, output, errors] = await Promise.all([ended, text(child.stdout), text(child.stderr)]);
+  if (child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_LOW);
+  const [passed, output, errors] = await Promise.all([succeeds(child), text(child.stdout), text(child.stderr)]);
   const seconds = Math.ceil((performance.now() - from) / 1_000);
-  console.log(`${output}${errors}${script}: ${code === 0 ? "passed" : "FAILED"} in ${seconds} s\n`);
-  return code === 0;
+  console.log(`${output}${errors}${script}: ${passed ? "passed" : "FAILED"} in ${seconds} s\n`);
+  return passed;
 }
 
-const outcomes = await Promise.all(CHECKS.map(passes));
-if (outcomes.includes(false)) process.exit(1);
-// The package check has already built it.
-const env = { ...process.env, HOLDFAST_BUILT: "1" };
-spawn(...npmCommand(["test"]), { stdio: "inherit", env }).on("close", (code) => process.exit(code ?? 1));
+/** Prints all output except the closing count, which it returns. */
+async function runTests(): Promise<{ passed: boolean; counts: string }> {
+  const env = { ...process.env, HOLDFAST_BUILT: "1" };
+  const child = spawn(...npmCommand(["test"]), { stdio: ["inherit", "pipe", "inherit"], env });
+  let counts = "";
+  createInterface(child.stdout).on("line", (line) => {
+    if (counts !== "") console.log(counts);
+    counts = TEST_COUNTS.test(line) ? line : "";
+    if (counts === "") console.log(line);
+  });
+  return { passed: await succeeds(child), counts };
+}
+
+const checks = new Map(["types", "lint:code"].map((script) => [script, runCheck(script)]));
+process.env["HOLDFAST_TARBALL"] = await packTarball();
+// Packing rewrites package.json, which the format check reads.
+for (const script of ["lint:format", "package"]) checks.set(script, runCheck(script));
+const tests = await runTests();
+const failed: string[] = [];
+for (const [script, passes] of checks) if (!(await passes)) failed.push(script);
+for (const script of failed) console.log(`failed: npm run ${script}`);
+console.log(tests.counts);
+process.exitCode = tests.passed && failed.length === 0 ? 0 : 1;

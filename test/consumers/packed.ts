@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
 import { npmCommand } from "../../servers/npm.ts";
-import { BUILT } from "../built.ts";
+import { BUILT, TARBALL } from "../built.ts";
 
 const run = promisify(execFile);
 export const ROOT: string = join(import.meta.dirname, "../..");
@@ -38,10 +38,18 @@ export async function pack(): Promise<Packed> {
     return join(folder, name);
   };
   return {
-    holdfast: await packIn(source),
+    holdfast: TARBALL ?? (await packIn(source)),
     engineKit: await packIn(join(source, "engine-kit")),
     remove: () => rmSync(folder, { recursive: true, force: true }),
   };
+}
+
+/** Installs the main package into `folder`. `linked` is as for `install`. */
+export async function installHoldfast(folder: string, linked: readonly string[]): Promise<void> {
+  if (TARBALL !== undefined) return await install(folder, [TARBALL], linked);
+  const packed = await pack();
+  await install(folder, [packed.holdfast], linked);
+  packed.remove();
 }
 
 function copySource(folder: string): void {

@@ -9,7 +9,7 @@ import { requireFacility } from "../../servers/facilities.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { cleanEnvironment, Running, until } from "../cli/command-line.ts";
-import { install, pack, ROOT } from "../consumers/packed.ts";
+import { installHoldfast, ROOT } from "../consumers/packed.ts";
 import { addressed } from "./examples.ts";
 
 requireFacility("posix");
@@ -36,9 +36,7 @@ const masked = (text) =>
     .replaceAll(/ +/g, " ");
 
 before(async () => {
-  const packed = await pack();
-  await install(cwd, [packed.holdfast], ["pg"]);
-  packed.remove();
+  await installHoldfast(cwd, ["pg"]);
 });
 
 test("the README's example runs as pasted", () => {

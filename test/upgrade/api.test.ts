@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { basename, join } from "node:path";
 import { before, test } from "node:test";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
-import { install, pack, ROOT } from "../consumers/packed.ts";
+import { installHoldfast, ROOT } from "../consumers/packed.ts";
 import { typeBreaks } from "./type-compatibility.ts";
 import { AMENDMENTS, KNOWN_DIFFERENCES } from "./type-differences.ts";
 
@@ -16,9 +16,7 @@ const fixtures = globSync("fixtures/api-*.txt", { cwd: import.meta.dirname });
 
 before(async () => {
   assert.ok(fixtures.length >= 2);
-  const packed = await pack();
-  await install(cwd, [packed.holdfast], ["@types/node", "@nestjs/common", "@opentelemetry/api"]);
-  packed.remove();
+  await installHoldfast(cwd, ["@types/node", "@nestjs/common", "@opentelemetry/api"]);
 });
 
 function exportsOf(release) {
@@ -34,7 +32,8 @@ function exportsOf(release) {
 
 function assertCompiles(program) {
   writeFileSync(join(cwd, "program.mts"), program);
-  const flags = "--noEmit --strict --skipLibCheck --module nodenext --target esnext --types node program.mts";
+  const flags =
+    "--noEmit --singleThreaded --strict --skipLibCheck --module nodenext --target esnext --types node program.mts";
   const compiler = [join(ROOT, "node_modules/typescript/bin/tsc"), ...flags.split(" ")];
   const { status, stdout } = spawnSync(process.execPath, compiler, { cwd, encoding: "utf8" });
   assert.equal(status, 0, stdout);

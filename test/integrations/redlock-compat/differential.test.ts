@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import { startRedis } from "../../../servers/redis.ts";
-import { install, pack, ROOT } from "../../consumers/packed.ts";
+import { installHoldfast, ROOT } from "../../consumers/packed.ts";
 import { sample } from "../../support/extent.ts";
 import { SCENARIOS } from "./scenarios.ts";
 
@@ -23,9 +23,7 @@ let servers = [];
 let imported;
 
 before(async () => {
-  const packed = await pack();
-  await install(folder, [packed.holdfast], ["redlock4", "redlock5", "ioredis", "@types"]);
-  packed.remove();
+  await installHoldfast(folder, ["redlock4", "redlock5", "ioredis", "@types"]);
   writeFileSync(join(folder, "load.mjs"), "export default (name) => import(name);\n");
   imported = (await import(pathToFileURL(join(folder, "load.mjs")).href)).default;
   servers = await Promise.all([0, 1, 2].map(() => startRedis()));
@@ -103,7 +101,16 @@ test("typed programs compile with either package, as ES modules and as CommonJS"
     writeFileSync(join(folder, name), readFileSync(join(import.meta.dirname, "typed-previous.txt")));
     files.push(name);
   }
-  const options = ["--noEmit", "--strict", "--skipLibCheck", "--module", "nodenext", "--types", "node"];
+  const options = [
+    "--noEmit",
+    "--singleThreaded",
+    "--strict",
+    "--skipLibCheck",
+    "--module",
+    "nodenext",
+    "--types",
+    "node",
+  ];
   await node(join(ROOT, "node_modules/typescript/bin/tsc"), ...options, ...files).catch((error) =>
     assert.fail(error.stdout),
   );

@@ -1,0 +1,21 @@
+/** Builds and packs the package as `npm publish` would. */
+import { execFile } from "node:child_process";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { temporaryDirectory } from "../servers/exit-cleanup.ts";
+import { npmCommand } from "../servers/npm.ts";
+
+/** Returns the path of the tarball, which is removed when this process exits. Exits if the build fails. */
+export async function packTarball(): Promise<string> {
+  const { path } = await temporaryDirectory("tarball");
+  try {
+    await promisify(execFile)(...npmCommand(["pack", "--loglevel=error", "--pack-destination", path]));
+  } catch (error) {
+    // The compiler reports on standard output, which the message lacks.
+    const { stdout = "", message } = error as Error & { stdout?: string };
+    console.error(`${stdout}${message}`);
+    process.exit(1);
+  }
+  return join(path, ...readdirSync(path));
+}
