@@ -66,7 +66,7 @@ test("a stolen or evicted holder can learn the reason until its lease would have
   assert.equal(await victim.store.evict("x", token), true);
   assert.equal(await victim.store.evict("x", token), false);
   assert.deepEqual(await renewOne(thief, theft), { state: "gone", reason: "evicted" });
-  await file.clock.advance(DAY_MS);
+  await file.clock.block(DAY_MS); // `advance` would check the file twice in every second of that day
   const next = file.ask();
   tokenOf(await victim.store.request(next));
   await thief.store.request(file.ask({ steal: true }));
