@@ -6,10 +6,11 @@ const POLL_INTERVAL_MS = 2_000;
 /** Reports the first divergence only, because it persists. Polling is necessary, since a later fault may repair it. */
 export function watchDivergence(servers: readonly ZooKeeperServer[]): { complaints: readonly string[]; stop(): void } {
   const complaints: string[] = [];
-  const timer = setInterval(async () => {
+  const compare = async (): Promise<void> => {
     const found = findDivergence(await Promise.all(servers.map((server) => server.ask("hash").catch(() => ""))));
     if (found !== undefined && complaints.length === 0) complaints.push(found);
-  }, POLL_INTERVAL_MS).unref();
+  };
+  const timer = setInterval(() => void compare(), POLL_INTERVAL_MS).unref();
   return { complaints, stop: () => clearInterval(timer) };
 }
 
