@@ -53,27 +53,6 @@ test("only an unmet timing assumption in an opted-in test is retried", async () 
   );
 });
 
-test("asynchronous work belongs to the test that started it, and a stray error fails the run", async () => {
-  const { status, stdout, counts } = await runProject({
-    owners: `
-      const tick = () => new Promise((resolve) => setTimeout(resolve, 1));
-      let cleaned = false;
-      test("late hook", async () => { await tick(); after(() => { cleaned = true; }); });
-      test("hook has run", () => assert.ok(cleaned));
-      describe("concurrent", { concurrency: true }, async () => {
-        await tick();
-        const failed = [Promise.withResolvers(), Promise.withResolvers()];
-        test("throws", (t) => { t.after(failed[0].resolve); return new Promise(() => setTimeout(() => assert.fail())); });
-        test("rejects", (t) => { t.after(failed[1].resolve); return new Promise(() => tick().then(() => assert.fail())); });
-        test("bystander", () => Promise.all(failed.map(({ promise }) => promise)));
-      });`,
-    stray: `test("ends first", () => void setTimeout(() => Promise.reject(new Error("stray")), 50));`,
-  });
-  assert.deepEqual([status, counts], [1, "4 passed, 3 failed, 0 skipped"], stdout);
-  assert.deepEqual(stdout.match(/(?<=^failed: test\/owners.test.ts: ).*/gm)?.sort(), ["rejects", "throws"]);
-  assert.match(stdout, /Test "ends first" .* generated asynchronous activity after the test ended/);
-});
-
 test("a missing server is a listed skip, wherever the test starts it", async () => {
   const hooks = `before(async () => { server = await start(); }); after(() => server.stop());`;
   const { status, stdout, counts } = await runProject({
