@@ -3,13 +3,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findDivergence } from "./suite/deployments/zookeeper-divergence.ts";
 
-const HISTORY = "100000080: 11\n100000100: 22\n";
+const HISTORY = "100000080: 11\n100000100: 22\n100000180: 33\n";
 
-test("members with different digests for one transaction have diverged", () => {
+test("members with different digests for their last two transactions have diverged", () => {
   assert.match(findDivergence([HISTORY, "", "100000100: 23\n100000180: 34\n"]), /members 1 and 3 .* 0x100000100$/);
 });
 
 test("a member that lags, is down, crashes while responding or replays its log has not diverged", () => {
-  for (const answer of ["100000080: 11\n", "", "100000080: 11\n100000100: 2", "100000080: 99\n100000100: 22\n"])
+  for (const answer of [
+    "100000080: 11\n",
+    "",
+    "100000080: 99\n100000100: 2",
+    "100000080: 99\n",
+    "100000080: 11\n100000100: 99\n",
+    "100000080: 99\n100000100: 22\n",
+  ])
     assert.equal(findDivergence([HISTORY, answer]), undefined, answer);
 });

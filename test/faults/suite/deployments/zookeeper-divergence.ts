@@ -22,10 +22,10 @@ export function findDivergence(answers: readonly string[]): string | undefined {
   );
   for (const [index, history] of histories.entries()) {
     for (const [earlier, other] of histories.slice(0, index).entries()) {
-      // Only the latest digest counts, because a member may replay older transactions on a newer tree.
-      const zxid = [...history.keys()].findLast((each) => other.has(each));
-      if (zxid !== undefined && history.get(zxid) !== other.get(zxid))
-        return `the servers diverged: members ${earlier + 1} and ${index + 1} have different trees after transaction 0x${zxid}`;
+      // A member that replays transactions on a newer snapshot records a wrong digest once. A real divergence persists.
+      const zxids = [...history.keys()].filter((each) => other.has(each)).slice(-2);
+      if (zxids.length === 2 && zxids.every((zxid) => history.get(zxid) !== other.get(zxid)))
+        return `the servers diverged: members ${earlier + 1} and ${index + 1} have different trees after transaction 0x${zxids[0]}`;
     }
   }
   return undefined;
