@@ -6,17 +6,15 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { cachedDirectory } from "./cache.ts";
 import { temporaryDirectory } from "./exit-cleanup.ts";
-import { findProgram } from "./programs.ts";
 
 const run = promisify(execFile);
 
 const KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg";
 
-/** Returns the directory with the package's files, without its dependencies. Undefined if apt uses no Debian archive. */
-export async function unpackDebianPackage(name: string, release: string): Promise<string | undefined> {
-  const archive = await findArchive();
-  if (archive === undefined) return undefined;
+/** Returns the directory with the package's files, without its dependencies. */
+export async function unpackDebianPackage(name: string, release: string): Promise<string> {
   return await cachedDirectory(`debian-${release}-${name}`, async (directory) => {
+    const archive = await findArchive();
     const state = await temporaryDirectory("apt");
     try {
       await run("dpkg-deb", ["--extract", await download(name, release, archive, state.path), directory]);
@@ -26,11 +24,12 @@ export async function unpackDebianPackage(name: string, release: string): Promis
   });
 }
 
-/** The label excludes the security archive and other vendors. apt knows it only after an `apt-get update`. */
-async function findArchive(): Promise<string | undefined> {
-  if (findProgram("apt-get") === undefined) return undefined;
+/** The label excludes the security archive and other vendors. */
+async function findArchive(): Promise<string> {
   const { stdout } = await run("apt-get", ["indextargets", "--format", "$(REPO_URI)", "Label: Debian"]);
-  return /^\S+/.exec(stdout)?.[0];
+  const [archive] = /^\S+/.exec(stdout) ?? [];
+  if (archive === undefined) throw new Error("apt lists no Debian archive; on Debian, run `apt-get update`");
+  return archive;
 }
 
 async function download(name: string, release: string, archive: string, state: string): Promise<string> {
@@ -46,6 +45,7 @@ async function download(name: string, release: string, archive: string, state: s
     Dir::State::lists "${state}/lists";
     Dir::Cache "${state}";
     #clear APT::Update;
+    #clear APT::Default-Release;
   `;
   await writeFile(join(state, "apt.conf"), settings);
   await run("apt-get", ["-c", "apt.conf", "--error-on=any", "update"], { cwd: state });

@@ -1,6 +1,6 @@
 /** Selects the ZooKeeper that test servers run: the installed one, or for ensembles a newer one from Debian. */
 import { spawnSync } from "node:child_process";
-import { globSync, realpathSync } from "node:fs";
+import { existsSync, globSync, readFileSync, realpathSync } from "node:fs";
 import { basename, delimiter, dirname, join } from "node:path";
 import { unpackDebianPackage } from "./debian-download.ts";
 import { findProgram, requireFile, requireProgram } from "./programs.ts";
@@ -11,6 +11,7 @@ export interface Installation {
   readonly version: string;
 }
 
+const OS_RELEASE = "/etc/os-release";
 const PACKAGE = "libzookeeper-java";
 const SERVER_JAR = "zookeeper-[0-9]*.jar";
 const DEBIAN_JARS = "/usr/share/java";
@@ -58,19 +59,22 @@ async function findInstalled(): Promise<Installation> {
 async function findForEnsembles(): Promise<Installation> {
   const system = await installedZooKeeper();
   const isOld = system.version.localeCompare(MIN_ENSEMBLE_VERSION, "en", { numeric: true }) < 0;
-  const release = process.env["HOLDFAST_ZOOKEEPER"] ?? (isOld ? DEBIAN_RELEASE : "installed");
+  const release = process.env["HOLDFAST_ZOOKEEPER"] ?? (isOld && isDebian() ? DEBIAN_RELEASE : "installed");
   if (release === "installed") return system;
   const directory = await unpackDebianPackage(PACKAGE, release).catch((cause: unknown) => {
     const advice = "Set HOLDFAST_ZOOKEEPER=installed to use the installed version.";
     throw new Error(`ZooKeeper could not be downloaded from Debian ${release}. ${advice}`, { cause });
   });
-  if (directory === undefined) return system;
   const jars = join(directory, DEBIAN_JARS);
   const [server] = globSync(SERVER_JAR, { cwd: jars });
   if (server === undefined) throw new Error(`${PACKAGE} was unpacked, but ${jars} has no ${SERVER_JAR}.`);
   // The installed version supplies the dependencies. Jute comes first, because the server's manifest names the installed one.
   const classPath = [join(jars, "zookeeper-jute.jar"), join(jars, server), system.classPath].join(delimiter);
   return { java: system.java, classPath, version: versionOf(server) };
+}
+
+function isDebian(): boolean {
+  return existsSync(OS_RELEASE) && /^ID=debian$/m.test(readFileSync(OS_RELEASE, "utf8"));
 }
 
 function versionOf(jar: string): string {
