@@ -47,12 +47,17 @@ async function runTests(): Promise<{ passed: boolean; counts: string }> {
 }
 
 const checks = new Map(["types", "lint:code"].map((script) => [script, runCheck(script)]));
-process.env["HOLDFAST_TARBALL"] = await packTarball();
+const tarball = await packTarball();
 // Packing rewrites package.json, which the format check reads.
-for (const script of ["lint:format", "package"]) checks.set(script, runCheck(script));
-const tests = await runTests();
-const failed: string[] = [];
+checks.set("lint:format", runCheck("lint:format"));
+let tests = { passed: false, counts: "" };
+if (tarball !== undefined) {
+  process.env["HOLDFAST_TARBALL"] = tarball;
+  checks.set("package", runCheck("package"));
+  tests = await runTests();
+}
+const failed = tests.passed ? [] : [tarball === undefined ? "build" : "test"];
 for (const [script, passes] of checks) if (!(await passes)) failed.push(script);
 for (const script of failed) console.log(`failed: npm run ${script}`);
-console.log(tests.counts);
-process.exitCode = tests.passed && failed.length === 0 ? 0 : 1;
+if (tests.counts !== "") console.log(tests.counts);
+process.exitCode = failed.length === 0 ? 0 : 1;

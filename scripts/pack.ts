@@ -6,8 +6,8 @@ import { promisify } from "node:util";
 import { temporaryDirectory } from "../servers/exit-cleanup.ts";
 import { npmCommand } from "../servers/npm.ts";
 
-/** Returns the path of the tarball, which is removed when this process exits. Exits if the build fails. */
-export async function packTarball(): Promise<string> {
+/** Returns the path of the tarball, which is removed when this process exits. Undefined if the build fails. */
+export async function packTarball(): Promise<string | undefined> {
   const { path } = await temporaryDirectory("tarball");
   try {
     await promisify(execFile)(...npmCommand(["pack", "--loglevel=error", "--pack-destination", path]));
@@ -15,7 +15,7 @@ export async function packTarball(): Promise<string> {
     // The compiler reports on standard output, which the message lacks.
     const { stdout = "", message } = error as Error & { stdout?: string };
     console.error(`${stdout}${message}`);
-    process.exit(1);
+    return undefined;
   }
   return join(path, ...readdirSync(path));
 }

@@ -18,7 +18,7 @@ test("the etcd backend compiles and passes the conformance kit", async (t) => {
   t.after(() => etcd.stop());
   const packed = await pack();
   t.after(() => packed.remove());
-  const cwd = join(dirname(packed.holdfast), "app");
+  const cwd = join(dirname(packed.engineKit), "app");
   await install(cwd, [packed.holdfast, packed.engineKit], ["@types/node"]);
   const program = conformance.code.replace("127.0.0.1:2379", `127.0.0.1:${etcd.port}`);
   assert.notEqual(program, conformance.code);
