@@ -1,4 +1,4 @@
-/** The connection behavior that all network engines share. */
+/** The connection behavior that engines share. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -128,6 +128,16 @@ function configurationTests(engine, store) {
   });
 }
 
+const OVERLAPPING_READS = "reads that overlap close() settle with a result or a Holdfast error, and the process exits";
+
+async function assertReadsSurviveClose({ url }) {
+  const program = [join(import.meta.dirname, "closing-program.ts"), url];
+  const outcomes = JSON.parse((await promisify(execFile)(process.execPath, program, { timeout: 60_000 })).stdout);
+  const codes = outcomes.filter((outcome) => outcome !== "fulfilled");
+  assert.notEqual(codes.length, 0, "no read overlapped close()");
+  for (const code of codes) assert.match(code, /^(CLOSED|ENGINE_UNAVAILABLE)$/);
+}
+
 function networkTests(engine, store) {
   test("a lazy manager starts while the store is down and works once it is up", async (t) => {
     const { relay, locks } = await relayed(t, store(), { lazy: true }, true);
@@ -178,6 +188,15 @@ for (const engine of NETWORK_ENGINES) {
     before(async () => (store = await startStore(engine)));
     after(() => store?.stop());
     configurationTests(engine, () => store);
+    test(OVERLAPPING_READS, () => assertReadsSurviveClose(store));
     describe("network faults", { concurrency: true }, () => networkTests(engine, () => store));
   });
 }
+
+describe("sqlite", () => {
+  test(OVERLAPPING_READS, async (t) => {
+    const store = await startStore("sqlite");
+    t.after(() => store.stop());
+    await assertReadsSurviveClose(store);
+  });
+});

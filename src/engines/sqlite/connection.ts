@@ -85,7 +85,7 @@ export class Connection {
     } catch (error) {
       connection.wakeups.close();
       connection.#presence?.leave();
-      file.database.close();
+      connection.statements.close();
       throw engineError(error, file.path);
     }
   }
@@ -302,7 +302,7 @@ export class Connection {
       if (!this.endsAsCrash) this.#presence?.leave();
       // A later connection would otherwise share SQLite's state of the deleted log.
       // The log of an aliased file may vanish with its container, so it must be checkpointed.
-      if (this.#isFileLost || !this.#endsWithProcess || this.#file.isAliased) this.#file.database.close();
+      if (this.#isFileLost || !this.#endsWithProcess || this.#file.isAliased) this.statements.close();
     }
   }
 }

@@ -1,6 +1,7 @@
 /** The statements of statements.sql, prepared once for each connection. */
 import { readFileSync } from "node:fs";
 import type { DatabaseSync, StatementSync } from "node:sqlite";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 
 const STATEMENTS = readFileSync(new URL("./statements.sql", import.meta.url), "utf8");
 
@@ -13,13 +14,15 @@ for (const part of STATEMENTS.split(/^-- name: /m).slice(1)) {
 export class Statements {
   readonly #database: DatabaseSync;
   readonly #prepared = new Map<string, StatementSync>();
+  #isClosed = false;
 
   constructor(database: DatabaseSync) {
     this.#database = database;
   }
 
-  /** Returns the named statement, which is prepared on first use. */
+  /** Returns the named statement, which is prepared on first use. Callers must not keep it, because `close` finalizes it. */
   get(name: string): StatementSync {
+    if (this.#isClosed) throw new EngineUnavailableError("the connection to the lock file is closed");
     const known = this.#prepared.get(name);
     if (known !== undefined) return known;
     const text = TEXTS.get(name);
@@ -27,5 +30,11 @@ export class Statements {
     const statement = this.#database.prepare(text);
     this.#prepared.set(name, statement);
     return statement;
+  }
+
+  /** Closes the database. Operations that are still under way then throw `EngineUnavailableError`. */
+  close(): void {
+    this.#isClosed = true;
+    this.#database.close();
   }
 }

@@ -3,7 +3,6 @@
  * runtime/batcher.ts, a batch is formed only once the write lock is held, so that renewals can overtake a backlog.
  */
 import { queueMicrotask, setImmediate } from "../../runtime/clock.ts";
-import type { StatementSync } from "node:sqlite";
 import { FORMAT, unsupportedFormat } from "./schema.ts";
 import type { LockFile } from "./lock-file.ts";
 import { engineError } from "./errors.ts";
@@ -30,10 +29,7 @@ interface Job {
 
 export class Transactions {
   readonly #file: LockFile;
-  readonly #begin: StatementSync;
-  readonly #commit: StatementSync;
-  readonly #rollback: StatementSync;
-  readonly #format: StatementSync;
+  readonly #statements: Statements;
   readonly #renewals: Job[] = [];
   readonly #jobs: Job[] = [];
   #scheduled = false;
@@ -46,10 +42,7 @@ export class Transactions {
 
   constructor(file: LockFile, statements: Statements) {
     this.#file = file;
-    this.#format = statements.get("format");
-    this.#begin = statements.get("begin");
-    this.#commit = statements.get("commit");
-    this.#rollback = statements.get("rollback");
+    this.#statements = statements;
   }
 
   /**
@@ -84,7 +77,7 @@ export class Transactions {
 
   #next(): void {
     this.#file.writeLock.take(
-      () => this.#begin.run(),
+      () => this.#statements.get("begin").run(),
       (error) => {
         if (error === undefined) this.#runBatch();
         else this.#failAll(error);
@@ -117,10 +110,10 @@ export class Transactions {
   #write(batch: readonly Job[], results: unknown[]): unknown {
     try {
       // A newer release may have migrated the file since it was opened.
-      const format = this.#format.get()?.["user_version"];
+      const format = this.#statements.get("format").get()?.["user_version"];
       if (format !== FORMAT) throw unsupportedFormat(this.#file.path, format);
       for (const job of batch) results.push(job.work());
-      this.#commit.run();
+      this.#statements.get("commit").run();
     } catch (error) {
       this.#undo();
       return error;
@@ -134,7 +127,7 @@ export class Transactions {
 
   #undo(): void {
     try {
-      this.#rollback.run();
+      this.#statements.get("rollback").run();
     } catch {
       // SQLite has already rolled back.
     }

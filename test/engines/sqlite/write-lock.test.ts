@@ -1,7 +1,7 @@
 /** SQLite's write lock: its cost, its fairness, and a process that never releases it. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync, StatementSync } from "node:sqlite";
 import { test, type TestContext } from "node:test";
@@ -80,6 +80,16 @@ test("while another process writes, the event loop turns and the request waits",
   other.free();
   await (await acquired).release();
   await locks.close();
+});
+
+test("an operation that still waits for the write lock when its file is lost fails as unavailable", async (t) => {
+  const file = new LockFile(t);
+  // It has no row yet, so it closes without a transaction of its own.
+  const { store } = await file.open({ clock: systemClock, endsWithProcess: true });
+  occupy(t, file.path);
+  const asking = assert.rejects(store.request(file.ask()), { code: "ENGINE_UNAVAILABLE", message: /is closed/ });
+  rmSync(`${file.path}-wal`);
+  await asking;
 });
 
 test("incident 43: the clock is read after waiting for the write lock, so expiries are seen and new leases are complete", async (t) => {
