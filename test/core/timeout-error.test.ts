@@ -1,44 +1,78 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { timeoutError } from "../../src/core/locks/manager/timeout-error.ts";
+import { memory } from "../../src/engines/memory/index.ts";
+import { connect, singleFlight } from "../../src/index.ts";
 import { NOT_ANSWERED } from "../../src/runtime/errors.ts";
 import { temporaryError } from "../../src/runtime/temporary-condition.ts";
+import { ManualClock } from "../../src/testing/manual-clock.ts";
+import { track, watchWarnings } from "./unreliable-store.ts";
 
-const refusal = temporaryError("read-only", "the server is a replica");
 const other = { clientId: "other", host: "web-1", pid: 7 };
 const own = { clientId: "own", host: "web-2", pid: 8 };
 const cycle = [{ label: "web-2:8", holds: "a", waitsFor: "job" }];
-const silentOutage = { reason: NOT_ANSWERED, isOutage: true };
 const TIMEOUT = 'lock "job" was not granted within 50 ms';
 const OUTAGE = "the store was still unavailable after waiting 50 ms: refused";
 
 const ROWS = [
-  ["nothing is known", undefined, undefined, "LOCK_TIMEOUT", TIMEOUT],
-  ["another client holds the lock", { holder: other }, undefined, "LOCK_TIMEOUT", `${TIMEOUT}: held by web-1:7`],
-  ["this client holds it", { holder: own }, undefined, "LOCK_TIMEOUT", `${TIMEOUT}: held by this process (web-2:8)`],
-  ["the store is silent", { reason: NOT_ANSWERED }, undefined, "LOCK_TIMEOUT", `${TIMEOUT}: ${NOT_ANSWERED}`],
-  ["a command has failed", { holder: own, reason: "refused" }, undefined, "LOCK_TIMEOUT", `${TIMEOUT}: refused`],
-  ["the store is down", { holder: other, reason: "refused", isOutage: true }, undefined, "ENGINE_UNAVAILABLE", OUTAGE],
-  ["a retry is unanswered", { reason: NOT_ANSWERED }, refusal, "CONFIG", refusal.message],
-  ["a refusal follows an outage", silentOutage, refusal, "ENGINE_UNAVAILABLE", OUTAGE.replace("refused", NOT_ANSWERED)],
-  ["a retry is queued", { holder: other }, refusal, "LOCK_TIMEOUT", `${TIMEOUT}: held by web-1:7`],
-  ["a retry meets an outage", { reason: "refused", isOutage: true }, refusal, "ENGINE_UNAVAILABLE", OUTAGE],
+  ["nothing is known", undefined, "LOCK_TIMEOUT", TIMEOUT],
+  ["another client holds the lock", { holder: other }, "LOCK_TIMEOUT", `${TIMEOUT}: held by web-1:7`],
+  ["this client holds it", { holder: own }, "LOCK_TIMEOUT", `${TIMEOUT}: held by this process (web-2:8)`],
+  ["the store is silent", { reason: NOT_ANSWERED }, "LOCK_TIMEOUT", `${TIMEOUT}: ${NOT_ANSWERED}`],
+  ["a command has failed", { holder: own, reason: "refused" }, "LOCK_TIMEOUT", `${TIMEOUT}: refused`],
+  ["the store is down", { holder: other, reason: "refused", isOutage: true }, "ENGINE_UNAVAILABLE", OUTAGE],
 ] as const;
 
-for (const [situation, obstacle, previous, code, message] of ROWS) {
+for (const [situation, obstacle, code, message] of ROWS) {
   test(`a timeout when ${situation} is ${code}`, () => {
-    const error = timeoutError({ name: "job", waitMs: 50, obstacle }, "own", previous);
+    const error = timeoutError({ name: "job", waitMs: 50, obstacle }, "own");
     assert.deepEqual({ code: error.code, message: error.message }, { code, message });
   });
 }
 
-test("a shared wait reports a refusal that follows an outage", () => {
-  const wait = { name: "job", waitMs: 50, obstacle: silentOutage, isShared: true };
-  assert.equal(timeoutError(wait, "own", refusal), refusal);
-});
-
 test("a timeout names a deadlock only while the store responds", () => {
-  const cycleOf = (obstacle) => timeoutError({ name: "job", waitMs: 50, obstacle }, "own", undefined).cycle;
+  const cycleOf = (obstacle) => timeoutError({ name: "job", waitMs: 50, obstacle }, "own").cycle;
   assert.equal(cycleOf({ holder: other, cycle }), cycle);
   assert.equal(cycleOf({ holder: other, cycle, reason: "refused" }), undefined);
 });
+
+function refuse() {
+  throw temporaryError("read-only", "the server is a replica");
+}
+
+const untilAborted = (signal) =>
+  new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
+const report = (facts) => (obstacle, signal) => (Object.assign(obstacle, facts), untilAborted(signal));
+const respondToAbort = (obstacle, signal) => untilAborted(signal).finally(() => (obstacle.reason = undefined));
+
+/** What an engine does with the retry of a refused request, and the resulting codes of `acquire` and `singleFlight`. */
+const RETRIES = [
+  ["is refused again", refuse, "CONFIG", "CONFIG"],
+  ["is unanswered", report({}), "CONFIG", "CONFIG"],
+  ["is queued", report({ holder: other, reason: undefined }), "LOCK_TIMEOUT", "LOCK_TIMEOUT"],
+  ["meets an outage", report({ reason: "refused", isOutage: true }), "ENGINE_UNAVAILABLE", "ENGINE_UNAVAILABLE"],
+  ["is unanswered during an outage", report({ isOutage: true }), "ENGINE_UNAVAILABLE", "CONFIG"],
+  ["is answered as it is withdrawn", respondToAbort, "LOCK_TIMEOUT", "CONFIG"],
+] as const;
+
+for (const [situation, retry, ...codes] of RETRIES) {
+  test(`a wait whose retry ${situation} times out with ${codes.join(" and ")}`, async (t) => {
+    watchWarnings(t, "HOLDFAST_RETRYING");
+    const results = [];
+    for (const call of [
+      (locks) => locks.acquire("job", { waitMs: 5_000 }),
+      (locks) => singleFlight(locks, "job", { waitMs: 5_000, read: () => undefined, load: assert.fail }),
+    ]) {
+      const clock = new ManualClock();
+      const engine = memory({ clock });
+      let attempts = 0;
+      engine.request = async ({ obstacle, wait }, signal) =>
+        await (wait && attempts++ > 0 ? retry(obstacle, signal) : refuse());
+      await using locks = await connect(engine);
+      const result = track(call(locks));
+      await clock.advance(5_000);
+      results.push(result.status);
+    }
+    assert.deepEqual(results, codes);
+  });
+}

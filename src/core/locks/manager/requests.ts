@@ -30,7 +30,7 @@ import {
 } from "../options.ts";
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
-import { type TimedOut, timeoutError } from "./timeout-error.ts";
+import { timeoutError } from "./timeout-error.ts";
 
 /** The key of an observer in the options of a call. It includes the version, because internals change between versions. */
 export const OBSERVER: unique symbol = Symbol.for(`holdfast.observer@${VERSION}`);
@@ -86,11 +86,8 @@ export class Requests {
     if (options[OBSERVER] === undefined) return resolved;
     const obstacle: ResolvedRequest["obstacle"] = {};
     const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) =>
-      timeoutError(
-        { name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined }, isShared: true },
-        this.client.clientId,
-        this.#refusals.get(obstacle),
-      );
+      this.#unansweredRefusal(obstacle) ??
+      this.timeout({ name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined } });
     options[OBSERVER]({ requests: this, name, isNested: this.nesting.isInside, explain });
     return { ...resolved, obstacle, isUnbounded: resolved.obstacle === undefined };
   }
@@ -328,11 +325,22 @@ export class Requests {
     };
     return new Restarts(this, resolved)
       .retry(error, request, signal, refused)
+      .catch((next: unknown) => {
+        throw next instanceof LockTimeoutError ? (this.#unansweredRefusal(obstacle) ?? next) : next;
+      })
       .finally(() => this.#refusals.delete(obstacle));
   }
 
+  /**
+   * The error that ended the last attempt, if the store has not responded since. It explains a timeout better than
+   * `LockTimeoutError` does. Replacing the reason is the only way in which the engine contract reports a response.
+   */
+  #unansweredRefusal(obstacle: Obstacle): unknown {
+    return obstacle.reason === NOT_ANSWERED ? this.#refusals.get(obstacle) : undefined;
+  }
+
   /** Creates the error for a timeout at this moment. */
-  timeout(wait: TimedOut): unknown {
-    return timeoutError(wait, this.client.clientId, wait.obstacle && this.#refusals.get(wait.obstacle));
+  timeout(wait: Pick<ResolvedRequest, "name" | "waitMs" | "obstacle">): Error {
+    return timeoutError(wait, this.client.clientId);
   }
 }
