@@ -1,7 +1,8 @@
 /** The comparison of ZooKeeper members' digests. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findDivergence } from "./suite/deployments/zookeeper-divergence.ts";
+import { setImmediate } from "node:timers/promises";
+import { findDivergence, watchDivergence } from "./suite/deployments/zookeeper-divergence.ts";
 
 const HISTORY = "100000080: 11\n100000100: 22\n100000180: 33\n";
 
@@ -19,4 +20,21 @@ test("a member that lags, is down, crashes while responding or replays its log h
     "100000080: 99\n100000100: 22\n",
   ])
     assert.equal(findDivergence([HISTORY, answer]), undefined, answer);
+});
+
+test("a run complains unless two members have reported digests", async (t) => {
+  t.mock.timers.enable({ apis: ["setInterval"] });
+  const answers = [HISTORY, "hash is not executed because it is not in the whitelist.\n"];
+  const watch = watchDivergence([0, 1].map((index) => ({ ask: async () => answers[index] })));
+  t.after(() => watch.stop());
+  const poll = async () => {
+    t.mock.timers.tick(2_000);
+    await setImmediate();
+    return watch.complaints.join();
+  };
+  assert.match(await poll(), /never compared/);
+  answers[1] = HISTORY;
+  assert.equal(await poll(), "");
+  answers[1] = "100000100: 23\n100000180: 34\n";
+  assert.match(await poll(), /^the servers diverged/);
 });

@@ -2,12 +2,16 @@
 import type { ZooKeeperServer } from "../../../../servers/zookeeper.ts";
 
 const POLL_INTERVAL_MS = 2_000;
+const NOT_COMPARED = "the servers were never compared: fewer than two members reported digests";
 
 /** Reports the first divergence only, because it persists. Polling is necessary, since a later fault may repair it. */
 export function watchDivergence(servers: readonly ZooKeeperServer[]): { complaints: readonly string[]; stop(): void } {
-  const complaints: string[] = [];
+  const complaints: string[] = [NOT_COMPARED];
   const compare = async (): Promise<void> => {
-    const found = findDivergence(await Promise.all(servers.map((server) => server.ask("hash").catch(() => ""))));
+    const answers = await Promise.all(servers.map((server) => server.ask("hash").catch(() => "")));
+    const reporting = answers.filter((answer) => digestsOf(answer).size > 0);
+    if (complaints[0] === NOT_COMPARED && reporting.length > 1) complaints.pop();
+    const found = findDivergence(answers);
     if (found !== undefined && complaints.length === 0) complaints.push(found);
   };
   const timer = setInterval(() => void compare(), POLL_INTERVAL_MS).unref();
@@ -16,10 +20,7 @@ export function watchDivergence(servers: readonly ZooKeeperServer[]): { complain
 
 /** Compares the members' responses to `hash`, which lists the digest of the tree after every 128th transaction. */
 export function findDivergence(answers: readonly string[]): string | undefined {
-  // The line end excludes a digest that a crash has truncated.
-  const histories = answers.map(
-    (answer) => new Map(Array.from(answer.matchAll(/^([0-9a-f]+): (-?\d+)\n/gm), ([, zxid, digest]) => [zxid, digest])),
-  );
+  const histories = answers.map(digestsOf);
   for (const [index, history] of histories.entries()) {
     for (const [earlier, other] of histories.slice(0, index).entries()) {
       // A member that replays transactions on a newer snapshot records a wrong digest once. A real divergence persists.
@@ -29,4 +30,9 @@ export function findDivergence(answers: readonly string[]): string | undefined {
     }
   }
   return undefined;
+}
+
+/** By transaction. The line end excludes a digest that a crash has truncated. */
+function digestsOf(answer: string): Map<string | undefined, string | undefined> {
+  return new Map(Array.from(answer.matchAll(/^([0-9a-f]+): (-?\d+)\n/gm), ([, zxid, digest]) => [zxid, digest]));
 }
