@@ -1,6 +1,7 @@
 /**
  * `npm run check`: the type, lint, format and package checks, and the tests. The tests start as soon as the package is
- * built, and the other checks use the CPU time that they leave idle. The last line is the tests' count.
+ * built, and the other checks use the CPU time that they leave idle. The last line is the tests' count, in which
+ * every other failed step is one more failure.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { constants, setPriority } from "node:os";
@@ -9,7 +10,7 @@ import { text } from "node:stream/consumers";
 import { npmCommand } from "../servers/npm.ts";
 import { packTarball } from "./pack.ts";
 
-const TEST_COUNTS = /^\d+ passed, \d+ failed, \d+ skipped$/;
+const TEST_COUNTS = /^(\d+) passed, (\d+) failed, (\d+) skipped$/;
 
 // The compiler, the type-aware linter, esbuild and some servers are Go programs. This trades memory for fewer collections.
 process.env["GOGC"] ??= "400";
@@ -59,5 +60,7 @@ if (tarball !== undefined) {
 const failed = tests.passed ? [] : [tarball === undefined ? "build" : "test"];
 for (const [script, passes] of checks) if (!(await passes)) failed.push(script);
 for (const script of failed) console.log(`failed: npm run ${script}`);
-if (tests.counts !== "") console.log(tests.counts);
+const [, passed = 0, failedTests = 0, skipped = 0] = TEST_COUNTS.exec(tests.counts)?.map(Number) ?? [];
+const otherFailures = failed.length - (failedTests > 0 ? 1 : 0);
+console.log(`${passed} passed, ${failedTests + otherFailures} failed, ${skipped} skipped`);
 process.exitCode = failed.length === 0 ? 0 : 1;
