@@ -20,7 +20,7 @@ import { parseArgs } from "node:util";
 import { installPackage } from "../servers/npm.ts";
 import { fillCompileCache } from "./compile-cache.ts";
 import { affectedWords, changedSince } from "./test-runner/affected.ts";
-import { runFile, type Outcome } from "./test-runner/run-file.ts";
+import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { summary } from "./test-runner/summary.ts";
 
@@ -28,6 +28,9 @@ const SLOW_FILES =
   /conformance|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
 const FAST_FILES =
   /^test\/(core(?!\/jobs\/engines)|engine-kit|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
+/** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
+const UNTIMED_FILES =
+  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|lab\/scenarios|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
@@ -100,12 +103,18 @@ async function runTests(files: readonly string[]): Promise<boolean> {
 
   const isCi = !["", "0", "false"].includes(process.env["CI"] ?? "");
   const outcomes: Outcome[] = [];
-  async function runAndReport(file: string): Promise<void> {
-    const outcome = await runFile(file, isCi);
+  async function runAndReport(file: string, isBackground: boolean): Promise<void> {
+    const outcome = await runFile(file, isCi, isBackground);
     outcomes.push(outcome);
     console.log(`${outcome.report}[${outcomes.length} of ${files.length}] ${file}: ${outcome.seconds} s\n`);
   }
-  await schedule(files, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
+  // At low priority, a long file could exceed its timeout.
+  const planned = files.map((path) => ({
+    path,
+    isLong: isLong(path),
+    isUntimed: UNTIMED_FILES.test(path) && !isLong(path),
+  }));
+  await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
   console.log(summary(outcomes));
   return outcomes.every(({ failures }) => failures.length === 0) && outcomes.some(({ passed }) => passed > 0);
 }
@@ -114,7 +123,7 @@ if (!/^[1-9]\d*$/.test(values.jobs ?? "1")) usage(`--jobs must be a positive int
 const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
 if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
 const matching = matchingFiles();
-const selected = matching.filter((file) => values.all || !file.endsWith("-long.test.ts"));
+const selected = matching.filter((file) => values.all || !isLong(file));
 if ((positionals.length > 0 || values.since !== undefined) && selected.length < matching.length)
   console.error(`Long test files not selected: ${matching.length - selected.length}. Add --all to run them.`);
 // The slow files come first, so each shard gets an equal number of them.

@@ -11,3 +11,6 @@ export const NODE_FLAGS: readonly string[] = process.version.startsWith(TUNED_VE
       `--require=${join(import.meta.dirname, "resolve-source.ts")}`,
     ]
   : [];
+
+/** `run` of node:test has no option for the priority, and does not reveal the process. */
+export const LOW_PRIORITY = '--import=data:text/javascript,process.getBuiltinModule("node:os").setPriority(19)';

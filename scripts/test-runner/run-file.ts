@@ -6,7 +6,7 @@ import { run, type EventData } from "node:test";
 import { spec, type TestEvent } from "node:test/reporters";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
-import { NODE_FLAGS } from "./node-flags.ts";
+import { LOW_PRIORITY, NODE_FLAGS } from "./node-flags.ts";
 
 const FILE_TIMEOUT_MS = 900_000;
 const LONG_FILE_TIMEOUT_MS = 1_800_000;
@@ -25,10 +25,14 @@ export interface Outcome {
   readonly seconds: number;
 }
 
-/** With `requireAll`, a missing prerequisite is a failure instead of a skip. */
-export async function runFile(file: string, requireAll: boolean): Promise<Outcome> {
+export function isLong(file: string): boolean {
+  return file.endsWith("-long.test.ts");
+}
+
+/** With `requireAll`, a missing prerequisite is a failure instead of a skip. With `isBackground`, the file has the lowest priority. */
+export async function runFile(file: string, requireAll: boolean, isBackground: boolean): Promise<Outcome> {
   const startMs = performance.now();
-  const all = (await collectEvents(file)).filter(
+  const all = (await collectEvents(file, isBackground ? [...NODE_FLAGS, LOW_PRIORITY] : NODE_FLAGS)).filter(
     ({ type, data }) => type !== "test:diagnostic" || !FILE_COUNTS.test(data.message),
   );
   const events = requireAll ? all : skipUnavailable(file, all);
@@ -56,11 +60,11 @@ export async function runFile(file: string, requireAll: boolean): Promise<Outcom
  * If one of several servers is missing, the file's cleanup may never stop the others, and they keep its process alive. Such a process is
  * ended once it has had no running test for a while.
  */
-async function collectEvents(file: string): Promise<TestEvent[]> {
+async function collectEvents(file: string, execArgv: readonly string[]): Promise<TestEvent[]> {
   const abandoned = new AbortController();
   // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
-  const timeout = AbortSignal.timeout(file.endsWith("-long.test.ts") ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
-  const stream = run({ files: [file], execArgv: NODE_FLAGS, signal: AbortSignal.any([abandoned.signal, timeout]) });
+  const timeout = AbortSignal.timeout(isLong(file) ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
+  const stream = run({ files: [file], execArgv, signal: AbortSignal.any([abandoned.signal, timeout]) });
   const events: TestEvent[] = [];
   const running = new Set<string>();
   let lacksPrerequisite = false;

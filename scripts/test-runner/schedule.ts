@@ -2,13 +2,22 @@
  * Runs test files concurrently. Most files mainly wait for servers and leases, so another one starts whenever the CPUs
  * have idle time.
  */
-import { cpus, getPriority } from "node:os";
+import { availableParallelism, cpus, getPriority } from "node:os";
 import { setTimeout } from "node:timers/promises";
 
 const MIN_IDLE_SHARE = 0.3;
 const POLL_INTERVAL_MS = 250;
 const MIN_CONCURRENCY = 2;
 const MAX_CONCURRENCY = 8;
+/** A long file is idle while its servers start, but may then need a whole CPU for minutes. */
+const MAX_LONG_FILES = availableParallelism() + 1;
+
+export interface TestFile {
+  readonly path: string;
+  readonly isLong: boolean;
+  /** It only computes, and passes however slowly it runs. */
+  readonly isUntimed: boolean;
+}
 
 function processorTimes(): { idle: number; total: number } {
   const sum = { idle: 0, total: 0 };
@@ -27,19 +36,34 @@ async function hasIdleTime(): Promise<boolean> {
   return after.idle - before.idle > MIN_IDLE_SHARE * (after.total - before.total);
 }
 
-/** `jobs` limits the number of files that run at once. */
+/**
+ * Starts `files` in order, and at most `jobs` of them at once. Untimed files come last. Until then, one of them at a time runs at low
+ * priority in the idle time that is too short for another file.
+ */
 export async function schedule(
-  files: readonly string[],
-  run: (file: string) => Promise<void>,
+  files: readonly TestFile[],
+  run: (path: string, isBackground: boolean) => Promise<void>,
   jobs: number = MAX_CONCURRENCY,
 ): Promise<void> {
-  const running = new Set<Promise<void>>();
-  for (const file of files) {
-    while (running.size >= Math.min(MIN_CONCURRENCY, jobs)) {
-      if ((await Promise.race([hasIdleTime(), ...running])) === true && running.size < jobs) break;
+  const queue = files.toSorted((a, b) => Number(a.isUntimed) - Number(b.isUntimed));
+  const running = new Map<Promise<void>, TestFile>();
+  const hasRoomFor = ({ isLong }: TestFile): boolean =>
+    running.size < jobs && (!isLong || [...running.values()].filter((each) => each.isLong).length < MAX_LONG_FILES);
+
+  async function runInBackground(): Promise<void> {
+    for (let file = queue.at(-1); file?.isUntimed; file = queue.at(-1)) {
+      queue.pop();
+      await run(file.path, true);
     }
-    const task: Promise<void> = run(file).then(() => void running.delete(task));
-    running.add(task);
   }
-  await Promise.all(running);
+  // A limit that the user has lowered is exact.
+  const background = jobs < MAX_CONCURRENCY ? undefined : runInBackground();
+  for (let file = queue.shift(); file !== undefined; file = queue.shift()) {
+    while (running.size >= Math.min(MIN_CONCURRENCY, jobs)) {
+      if ((await Promise.race([hasIdleTime(), ...running.keys()])) === true && hasRoomFor(file)) break;
+    }
+    const task: Promise<void> = run(file.path, false).then(() => void running.delete(task));
+    running.set(task, file);
+  }
+  await Promise.all([...running.keys(), background]);
 }

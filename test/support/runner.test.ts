@@ -19,7 +19,7 @@ let server;
 
 async function runProject(files: Record<string, string>, CI = "", flags = []) {
   const { path } = await temporaryDirectory("runner");
-  mkdirSync(join(path, "test"));
+  mkdirSync(join(path, "test/simulation"), { recursive: true });
   writeFileSync(join(path, "package.json"), '{ "type": "module" }');
   for (const [name, source] of Object.entries(files))
     writeFileSync(join(path, `test/${name}.test.ts`), PRELUDE + source);
@@ -80,6 +80,13 @@ test("a filter matches whole words, and selects long files only with --all", asy
     (await runProject(files, "", ["--list", "cli", ...flags])).stdout.trim().split("\n");
   assert.deepEqual(await listed(), ["test/cli.test.ts"]);
   assert.deepEqual(await listed("--all"), ["test/cli-long.test.ts", "test/cli.test.ts"]);
+});
+
+test("a simulation runs at the lowest priority, and its failure counts", async () => {
+  const report = `test("priority", () => assert.fail("priority " + process.getBuiltinModule("node:os").getPriority()));`;
+  const { status, stdout, counts } = await runProject({ "simulation/a": report });
+  assert.deepEqual([status, counts], [1, "0 passed, 1 failed, 0 skipped"], stdout);
+  assert.match(stdout, /priority 19/);
 });
 
 test("the shards together run each file once", async () => {
