@@ -6,6 +6,8 @@ import { isInTransaction } from "./transaction-nesting.ts";
 
 type Values = (string | Buffer)[];
 type Body<Tx> = (tx: Tx) => Promise<unknown>;
+/** `NoInfer` for TypeScript before 5.4. */
+type Uninferred<T> = [T][T extends unknown ? 0 : never];
 
 /** Spread it into the options of `fencedTransaction`. */
 export interface SqlAdapter<Tx> {
@@ -105,7 +107,7 @@ export const adapters = {
   /** Kysely hides its pool, so pass the dialect's `pool` too: a `Pool` of pg needs `error` listeners. Otherwise pass undefined. */
   kysely<Tx extends { executeQuery(query: never): unknown }, Level>(
     db: { transaction(): KyselyBuilder<Tx, Level> },
-    options: { pool: object | undefined; isolationLevel?: NoInfer<Level> | undefined },
+    options: { pool: object | undefined; isolationLevel?: Uninferred<Level> | undefined },
   ): SqlAdapter<Tx> {
     check(db, "transaction", "a Kysely instance");
     if (!("pool" in Object(options)))
@@ -125,7 +127,7 @@ export const adapters = {
   drizzle<Sql, Tx extends { execute(query: Sql): unknown }, Options>(
     db: { transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>; $client?: unknown },
     sql: (strings: TemplateStringsArray, ...values: Values) => Sql,
-    options?: NoInfer<Options>,
+    options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
     check(db, "execute", "a Drizzle database for PostgreSQL or MySQL");
     if (typeof sql !== "function") throw new TypeError("the Drizzle adapter requires the sql tag: drizzle(db, sql)");
@@ -144,7 +146,7 @@ export const adapters = {
   /** A Knex instance. */
   knex<Tx extends { raw(sql: string, values: Values): unknown }, Options>(
     db: { transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown> },
-    options?: NoInfer<Options>,
+    options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
     check(db, "raw", "a Knex instance");
     return adapter(
@@ -160,7 +162,7 @@ export const adapters = {
       transaction(level: Level, body: Body<Tx>): PromiseLike<unknown>;
       readonly options?: { readonly type: string };
     },
-    level?: NoInfer<Level>,
+    level?: Uninferred<Level>,
   ): SqlAdapter<Tx> {
     check(db, "manager", "a DataSource of TypeORM");
     if (/sqlite|sqljs/.test(db.options?.type ?? "")) throw sharedSessionError("TypeORM");
@@ -173,11 +175,11 @@ export const adapters = {
   /** A Sequelize instance. */
   sequelize<Tx, Options>(
     db: {
-      transaction(options: NoInfer<Options>, body: Body<NoInfer<Tx>>): PromiseLike<unknown>;
+      transaction(options: Uninferred<Options>, body: Body<Uninferred<Tx>>): PromiseLike<unknown>;
       transaction(options?: Options): Promise<Tx>;
-      query(sql: string, options: { bind: Values; transaction: NoInfer<Tx> }): unknown;
+      query(sql: string, options: { bind: Values; transaction: Uninferred<Tx> }): unknown;
     },
-    options?: NoInfer<Options>,
+    options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
     check(db, "getQueryInterface", "a Sequelize instance");
     return adapter(
@@ -195,7 +197,7 @@ export const adapters = {
   /** A Prisma client. `maxWait` defaults to 60,000 and `timeout` to 120,000 milliseconds. */
   prisma<Tx extends { $queryRawUnsafe(sql: string, ...values: Values): unknown }, Options>(
     db: { $transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown> },
-    options?: NoInfer<Options>,
+    options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
     check(db, "$disconnect", "a Prisma client");
     return adapter(
