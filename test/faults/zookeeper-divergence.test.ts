@@ -22,7 +22,7 @@ test("a member that lags, is down, crashes while responding or replays its log h
     assert.equal(findDivergence([HISTORY, answer]), undefined, answer);
 });
 
-test("a run complains unless two members have reported digests", async (t) => {
+test("a run complains unless two members have reported digests for the same transactions", async (t) => {
   t.mock.timers.enable({ apis: ["setInterval"] });
   const answers = [HISTORY, "hash is not executed because it is not in the whitelist.\n"];
   const watch = watchDivergence([0, 1].map((index) => ({ ask: async () => answers[index] })));
@@ -32,6 +32,8 @@ test("a run complains unless two members have reported digests", async (t) => {
     await setImmediate();
     return watch.complaints.join();
   };
+  assert.match(await poll(), /never compared/);
+  answers[1] = "100000180: 34\n100000200: 45\n";
   assert.match(await poll(), /never compared/);
   answers[1] = HISTORY;
   assert.equal(await poll(), "");
