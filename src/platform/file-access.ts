@@ -1,5 +1,5 @@
 /** The permissions of a lock file, for its owner or for a group. The auxiliary files get the same permissions. */
-import { accessSync, chmodSync, chownSync, constants, statSync, unlinkSync } from "node:fs";
+import { accessSync, chmodSync, chownSync, constants, existsSync, statSync, unlinkSync } from "node:fs";
 
 const OWNER_ONLY = 0o600;
 const OWNER_AND_GROUP = 0o660;
@@ -42,7 +42,8 @@ export function shareAs(lockFile: string, path: string): void {
  */
 export function accessProblem(lockFile: string): string | undefined {
   for (const path of ["", "-wal", "-shm"].map((suffix) => lockFile + suffix)) {
-    const file = statSync(path, { throwIfNoEntry: false });
+    // Unlike `statSync`, this does not throw if the directory is inaccessible.
+    const file = existsSync(path) ? statSync(path, { throwIfNoEntry: false }) : undefined;
     if (file === undefined) continue;
     try {
       accessSync(path, constants.R_OK | constants.W_OK);

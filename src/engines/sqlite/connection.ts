@@ -1,8 +1,9 @@
 /** One open connection to the lock file: its write transactions, its presence, and its wake-ups. */
+import type { SQLInputValue } from "node:sqlite";
 import { instant, type Clock, type Instant } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { StoreEvents } from "../../core/contract/lease-store.ts";
-import { identityOf, type LockFile, openLockFile } from "./lock-file.ts";
+import { isInPlace, type LockFile, openLockFile } from "./lock-file.ts";
 import { Lifetimes } from "./lifetimes.ts";
 import { bootId, lacksBootId, randomId } from "./machine.ts";
 import { Observations } from "./observations.ts";
@@ -10,7 +11,7 @@ import { Peers } from "./peers.ts";
 import { type OwnPresence, PresenceFolder } from "./presence.ts";
 import { pidSpace, type ProcessGroup } from "../../platform/process-group.ts";
 import { QueueFront } from "./queue-front.ts";
-import { engineError } from "./errors.ts";
+import { engineError, isLogMissing } from "./errors.ts";
 import { Statements } from "./statements.ts";
 import { type Priority, Transactions } from "./transactions.ts";
 import { Wakeups } from "./wakeups.ts";
@@ -101,7 +102,7 @@ export class Connection {
     this.#endsWithProcess = options.endsWithProcess === true;
     this.#holdersLiveOn = options.holdersLiveOn === true;
     this.statements = new Statements(file.database);
-    this.#transactions = new Transactions(file, this.statements);
+    this.#transactions = new Transactions(file, this.statements, (error) => this.#failure(error));
     this.peers = new Peers(options.bootId ?? bootId(clock), clock, this.#folder, this.statements, (run) =>
       this.#transactions.afterCommit(run),
     );
@@ -144,6 +145,21 @@ export class Connection {
       priority,
       size,
     );
+  }
+
+  /** Runs a query that needs no write lock. */
+  read(statement: string, ...parameters: SQLInputValue[]): unknown[] {
+    try {
+      return this.statements.get(statement).all(...parameters);
+    } catch (error) {
+      throw this.#failure(error);
+    }
+  }
+
+  #failure(error: unknown): unknown {
+    // The log was deleted before this connection opened. Staying open would keep its index in use.
+    if (isLogMissing(error)) this.#loseFile();
+    return engineError(error, this.#file.path);
   }
 
   /** The number of operations that wait for a transaction. */
@@ -252,7 +268,11 @@ export class Connection {
     const now = this.#clock.monotonicMs();
     if (this.#isFileLost || now - this.#identifiedAtMs < IDENTIFY_EVERY_MS) return;
     this.#identifiedAtMs = now;
-    if (identityOf(this.#file.path) === this.#file.identity) return;
+    if (!isInPlace(this.#file)) this.#loseFile();
+  }
+
+  #loseFile(): void {
+    if (this.#isFileLost) return;
     this.#isFileLost = true;
     this.#fileLost();
   }
@@ -270,7 +290,7 @@ export class Connection {
   /** An evicted holder must stop within the grace period even if the wake-up is lost. Reading needs no write lock. */
   #checkEvictions(): void {
     try {
-      const ended = this.statements.get("ended-requests").all() as unknown as { requestId: string }[];
+      const ended = this.read("ended-requests") as { requestId: string }[];
       for (const { requestId } of ended) if (this.requests.has(requestId)) this.#events.check(requestId);
     } catch {
       // The next renewal reports the problem.

@@ -13,6 +13,7 @@ const FULL = 13;
 const CANTOPEN = 14;
 const PROTOCOL = 15;
 const NOTADB = 26;
+const IOERR_SHORT_READ = 522;
 /** The space that a new lock file's companion files need. With less, SQLite reports many different errors. */
 const LITTLE_SPACE_BYTES = 64 * 1024;
 
@@ -20,7 +21,7 @@ const LITTLE_SPACE_BYTES = 64 * 1024;
 export class TryAgain extends Error {}
 
 /** Reads a field without `instanceof`, which fails for errors from another realm, as in Jest. */
-function field(error: unknown, name: "code" | "errcode" | "message"): unknown {
+function field(error: unknown, name: "code" | "errcode" | "message" | "syscall"): unknown {
   return typeof error === "object" && error !== null ? (error as Record<string, unknown>)[name] : undefined;
 }
 
@@ -51,6 +52,11 @@ export function isBusy(error: unknown): boolean {
   return code === BUSY || code === LOCKED || code === PROTOCOL || error instanceof TryAgain;
 }
 
+/** Whether the log is shorter than its index says. SQLite rebuilds the index only after every connection has closed. */
+export function isLogMissing(error: unknown): boolean {
+  return field(error, "errcode") === IOERR_SHORT_READ;
+}
+
 export function isDiskFull(error: unknown): boolean {
   const code = field(error, "code");
   return resultCode(error) === FULL || code === "ENOSPC" || code === "EDQUOT";
@@ -64,9 +70,8 @@ export function engineError(error: unknown, path: string): unknown {
   if (isDiskFull(error) || ((code === IOERR || code === CANTOPEN) && hasLittleSpace(path))) {
     return new EngineUnavailableError(`the lock file ${path} cannot be written: its disk is full`, options);
   }
-  switch (code) {
-    case undefined:
-      return error;
+  if (code === undefined && field(error, "syscall") === undefined) return error;
+  switch (isDenied(error) ? CANTOPEN : code) {
     case READONLY:
       return new ConfigError(
         accessProblem(path) ??
@@ -95,6 +100,10 @@ export function engineError(error: unknown, path: string): unknown {
     default:
       return new EngineUnavailableError(`the lock file ${path} cannot be used: ${messageOf(error)}`, options);
   }
+}
+
+function isDenied(error: unknown): boolean {
+  return field(error, "code") === "EACCES";
 }
 
 export function hasLittleSpace(path: string): boolean {

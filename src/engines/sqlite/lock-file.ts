@@ -43,8 +43,17 @@ export interface LockFile {
 }
 
 /** Identifies the lock file and the two companion files that SQLite keeps while it is open. */
-export function identityOf(path: string): string {
+function identityOf(path: string): string {
   return ["", "-wal", "-shm"].map((suffix) => fileIdentity(path + suffix) ?? "none").join(" ");
+}
+
+/** Whether other processes still open the same files. False if that cannot be checked. */
+export function isInPlace({ path, identity }: LockFile): boolean {
+  try {
+    return identityOf(path) === identity;
+  } catch {
+    return false;
+  }
 }
 
 /** Opens the lock file at `path`. Throws `ConfigError`, or `EngineUnavailableError` if it stays busy. */
@@ -57,7 +66,7 @@ export async function openLockFile(path: string, clock: Clock): Promise<LockFile
       try {
         return await tryOpen(resolve(path), clock);
       } catch (error) {
-        if (isLast || !(error instanceof UsedElsewhereError)) throw error;
+        if (isLast || !(error instanceof UsedElsewhereError)) throw engineError(error, resolve(path));
       }
       await sleep(clock, clock.random() * MAX_CLAIM_DELAY_MS);
     }
@@ -70,7 +79,7 @@ async function tryOpen(given: string, clock: Clock): Promise<LockFile> {
   checkPath(given);
   refuseNetworkFileSystem(dirname(given));
   const leftToSqlite = createEmpty(given, clock);
-  const database = connectTo(given);
+  const database = new DatabaseSync(given);
   try {
     const path = realpathSync(given);
     refuseNetworkFileSystem(dirname(path));
@@ -93,15 +102,7 @@ async function tryOpen(given: string, clock: Clock): Promise<LockFile> {
     return { database, path, identity: identityOf(path), writeLock, isAliased };
   } catch (error) {
     database.close();
-    throw engineError(error, given);
-  }
-}
-
-function connectTo(path: string): DatabaseSync {
-  try {
-    return new DatabaseSync(path);
-  } catch (error) {
-    throw engineError(error, path);
+    throw error;
   }
 }
 
@@ -133,7 +134,7 @@ function createEmpty(path: string, clock: Clock): boolean {
     closeSync(openSync(draft, "wx", 0o600));
     chmodSync(draft, newFileMode(directory));
   } catch (error) {
-    if (isDiskFull(error)) throw engineError(error, path);
+    if (isDiskFull(error)) throw error;
     const advice = "Grant this user write permission or choose another path.";
     throw new ConfigError(`cannot create a lock file in ${directory}. ${advice}`, { cause: error });
   }

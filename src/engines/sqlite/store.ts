@@ -125,8 +125,7 @@ export class SqliteStore implements LeaseStore {
     const below = Buffer.concat([Buffer.from(prefix), Buffer.from([0xff])]);
     for (let after: Uint8Array | string = BEFORE_ALL_NAMES; ;) {
       this.#connection?.checkFile();
-      const { statements } = await this.#open();
-      const page = statements.get("names").all(after, from, below) as unknown as { name: Uint8Array }[];
+      const page = (await this.#open()).read("names", after, from, below) as { name: Uint8Array }[];
       for (const { name } of page) yield Buffer.from(name).toString();
       const last = page.at(-1);
       if (last === undefined) return;

@@ -5,7 +5,6 @@
 import { queueMicrotask, setImmediate } from "../../runtime/clock.ts";
 import { FORMAT, unsupportedFormat } from "./schema.ts";
 import type { LockFile } from "./lock-file.ts";
-import { engineError } from "./errors.ts";
 import type { Statements } from "./statements.ts";
 
 /** The maximum number of operations in one transaction. */
@@ -30,6 +29,7 @@ interface Job {
 export class Transactions {
   readonly #file: LockFile;
   readonly #statements: Statements;
+  readonly #failure: (error: unknown) => unknown;
   readonly #renewals: Job[] = [];
   readonly #jobs: Job[] = [];
   #scheduled = false;
@@ -40,9 +40,11 @@ export class Transactions {
   #afterCommit: (() => void)[] = [];
   #onRollback: (() => void)[] = [];
 
-  constructor(file: LockFile, statements: Statements) {
+  /** `failure` returns the error with which jobs are rejected. */
+  constructor(file: LockFile, statements: Statements, failure: (error: unknown) => unknown) {
     this.#file = file;
     this.#statements = statements;
+    this.#failure = failure;
   }
 
   /**
@@ -96,7 +98,7 @@ export class Transactions {
     if (error === undefined) {
       for (const [index, job] of batch.entries()) job.resolve(results[index] as never);
     } else if (batch.length === 1) {
-      batch[0]?.reject(engineError(error, this.#file.path));
+      batch[0]?.reject(this.#failure(error));
     } else {
       this.#jobs.unshift(...batch);
       this.#separate = batch.length;
@@ -141,7 +143,7 @@ export class Transactions {
     const jobs = [...this.#renewals.splice(0), ...this.#jobs.splice(0)];
     this.#separate = 0;
     this.#scheduled = false;
-    const known = engineError(error, this.#file.path);
+    const known = this.#failure(error);
     for (const job of jobs) job.reject(known);
   }
 }

@@ -118,8 +118,12 @@ export class WriteLock {
 
 /** A value that changes with every write to the lock file, including its creation. */
 function lastWritten(path: string): string {
-  return ["", "-journal", "-wal"]
-    .map((suffix) => statSync(path + suffix, { throwIfNoEntry: false }))
-    .map((file) => (file === undefined ? "" : `${file.ino} ${file.size} ${file.mtimeMs}`))
-    .join();
+  try {
+    return ["", "-journal", "-wal"]
+      .map((suffix) => statSync(path + suffix, { throwIfNoEntry: false }))
+      .map((file) => (file === undefined ? "" : `${file.ino} ${file.size} ${file.mtimeMs}`))
+      .join();
+  } catch {
+    return "inaccessible";
+  }
 }

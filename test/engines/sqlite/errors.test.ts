@@ -19,3 +19,10 @@ test("an error from another realm is recognized by its code", () => {
   assert.ok(error instanceof ConfigError);
   assert.match(error.message, /^locks.db is not a lock file/);
 });
+
+test("a system error becomes a Holdfast error, and a defect stays what it is", () => {
+  const codeFor = (code) => engineError(foreignError({ code, syscall: "stat" }), "locks.db").code;
+  assert.deepEqual(["EACCES", "ENOENT"].map(codeFor), ["CONFIG", "ENGINE_UNAVAILABLE"]);
+  const defect = new TypeError("a defect");
+  assert.equal(engineError(defect, "locks.db"), defect);
+});
