@@ -8,7 +8,7 @@ import { checkStoredVersion } from "./migration.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { allInOrder } from "./query-batches.ts";
 import { IS_REPLICA, isReplica } from "./replication.ts";
-import { checkLogin, assessBinaryLog, assessDurability, assessVersion } from "./server-check.ts";
+import { checkLogin, lacksFullLogin, assessBinaryLog, assessDurability, assessVersion } from "./server-check.ts";
 import { Session } from "./session.ts";
 import { REQUIRE_WRITABLE } from "./statements.ts";
 
@@ -54,10 +54,12 @@ export class Connector {
     const session = await logIn(this.#options, signal);
     try {
       this.report([assessBinaryLog(session.variables), assessDurability(session.variables)], "HOLDFAST_DURABILITY");
+      // Awaited first, so that the queries below share a packet.
+      const checksLogin = await lacksFullLogin(session, this.#options.settings());
       const [, , login, replicates] = await allInOrder([
         session.query(REQUIRE_WRITABLE.sql),
         checkStoredVersion(session),
-        checkLogin(session, this.#options.settings()),
+        checksLogin ? checkLogin(session) : [],
         this.#isReplica === undefined ? undefined : isReplica(session, true),
       ]);
       this.#isReplica = replicates;

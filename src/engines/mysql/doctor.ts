@@ -18,6 +18,7 @@ import { bytes } from "./replies.ts";
 import { FORMAT } from "./schema.ts";
 import {
   checkLogin,
+  lacksFullLogin,
   checkNamedLocks,
   checkWriting,
   assessBinaryLog,
@@ -42,7 +43,7 @@ async function* check(options: ResolvedOptions): AsyncIterable<Finding> {
   try {
     yield good("connection", "the server is reachable and applies Holdfast's session settings");
     yield assessVersion(session.variables);
-    yield* await checkLogin(session, options.settings());
+    if (await lacksFullLogin(session, options.settings())) yield* await checkLogin(session);
     yield assessDurability(session.variables);
     yield await assessSettings(session);
     const replicates = await isReplica(session);

@@ -78,13 +78,17 @@ export async function checkWriting(session: Session): Promise<void> {
   }
 }
 
-/** Reports a login that the driver cannot repeat after a restart or FLUSH PRIVILEGES has emptied the server's cache. */
-export async function checkLogin(session: Session, settings: ConnectionSettings): Promise<readonly Finding[]> {
-  if (session.isMariadb) return [];
+/** Whether the driver has no secure way to send the password. Only then does `checkLogin` apply. */
+export async function lacksFullLogin(session: Session, settings: ConnectionSettings): Promise<boolean> {
+  if (session.isMariadb) return false;
   const config = await resolveSettings(settings);
   // Drivers without this option always retrieve the key.
-  if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return [];
-  if (["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name])) return [];
+  if (config["allowPublicKeyRetrieval"] !== false || !config["password"]) return false;
+  return !["ssl", "socketPath", "serverPublicKey", "authPlugins"].some((name) => config[name]);
+}
+
+/** Reports a login that the driver cannot repeat after a restart or FLUSH PRIVILEGES has emptied the server's cache. */
+export async function checkLogin(session: Session): Promise<readonly Finding[]> {
   const [account = {}] = (await session.query("SHOW CREATE USER CURRENT_USER()").catch(ignoreUnlessBroken)) ?? [];
   if (!/IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]))) return [];
   return [
