@@ -1,14 +1,15 @@
 /** Every kind of client stays with its Cluster while nodes join and leave, and while their addresses pass to other servers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Cluster } from "ioredis";
+import { Cluster, Redis } from "ioredis";
+import { Cluster as Cluster5, Redis as Redis5 } from "ioredis5";
 import { createCluster } from "redis";
 import { createCluster as createCluster4 } from "redis4";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { serveAllSlots, startClusterNode, startScalingCluster } from "../../../servers/redis-scaling.ts";
 import { REDIS_AUTH, REDIS_LOGIN } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
-import { LIBRARIES, REDIS_4 } from "../../clients/redis/clients.ts";
+import { ioredis, LIBRARIES, REDIS_4 } from "../../clients/redis/clients.ts";
 import { aborted, eventually, incident, locksOn, locksOver, server, sleep, within } from "./stage.ts";
 
 /** Their slots belong to the first and the last of three masters. */
@@ -157,6 +158,9 @@ test(
     const cluster = await clusterFor(t);
     const ports = cluster.nodes.map(({ port }) => port);
     const users = await Promise.all(LIBRARIES.map((library) => library.cluster(ports)));
+    t.after(() => Promise.all(users.map((user) => user.close())));
+    // ioredis itself never becomes ready if its ready check goes to a frozen node.
+    await Promise.all(users.map((user) => user.ping()));
     const formatSlot = hashSlot("holdfast:format");
     const owned = await Promise.all(cluster.nodes.map((node) => cluster.slotsOf(node)));
     const dead = owned.findIndex((slots) => slots.includes(formatSlot));
@@ -172,7 +176,27 @@ test(
       await within("the locks", Promise.all(managers.map((locks) => locks.request(name, () => {}))));
       if (fault === "kill") await assert.rejects(managers.at(-1).query(), { code: "ENGINE_UNAVAILABLE" });
     }
-    t.after(() => Promise.all(users.map((user) => user.close())));
+  }),
+);
+
+test(
+  "an ioredis Cluster that is still connecting can be used although one shard is frozen",
+  incident(async (t) => {
+    const cluster = await clusterFor(t);
+    const ports = cluster.nodes.map(({ port }) => port);
+    cluster.nodes[2].freeze();
+    const options = { enableReadyCheck: false };
+    const libraries = [ioredis("6", Redis, Cluster, options), ioredis("5", Redis5, Cluster5, options)];
+    // The driver sends a command without a key to a random node.
+    const attempts = libraries.flatMap((library) =>
+      Array.from({ length: 8 }, async () => {
+        const user = await library.cluster(ports);
+        assert.notEqual(user.client.status, "ready");
+        return await (await locksOver(t, user, DEFAULT_TIMEOUTS)).request(ON_FIRST, () => "granted");
+      }),
+    );
+    const outcomes = await Promise.all(attempts.map((attempt) => attempt.catch((error) => error.message)));
+    assert.deepEqual(outcomes, Array(16).fill("granted"));
   }),
 );
 
@@ -197,14 +221,14 @@ test(
     });
     const options = { rootNodes: [{ url: first.bareUrl }], nodeAddressMap: map, defaults: REDIS_LOGIN };
     const clients = [];
-    const ioredis = new Cluster([`${host}:${first.port}`], {
+    const prefixed = new Cluster([`${host}:${first.port}`], {
       natMap: map,
       keyPrefix: "holdfast-app:",
       redisOptions: REDIS_LOGIN,
     });
-    for (const client of [ioredis, createCluster(options), createCluster4(options)]) {
+    for (const client of [prefixed, createCluster(options), createCluster4(options)]) {
       client.on("error", () => {});
-      if (client !== ioredis) await client.connect();
+      if (client !== prefixed) await client.connect();
       clients.push(
         await locksOver(t, { client, close: async () => (client.destroy ? client.destroy() : client.disconnect()) }),
       );

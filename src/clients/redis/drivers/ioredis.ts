@@ -227,8 +227,11 @@ export function ioredisClusterSource(cluster: IoredisCluster & Details, settings
     written: (key) => key,
     prepare: async () => {
       if (cluster.status === "ready") return;
-      await shared.ready();
-      await untilServing(shared, settings.clock);
+      const ready = Promise.withResolvers<void>();
+      const stopListening = onReady(cluster, ready.resolve);
+      // The ping reports why the client cannot connect. It goes to a random node, which may never answer.
+      const pinged = shared.ready().then(() => untilServing(shared, settings.clock));
+      await Promise.race([ready.promise, pinged]).finally(stopListening);
     },
     close: () => routing.close().finally(() => shared.close()),
   };
