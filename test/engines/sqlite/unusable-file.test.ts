@@ -37,11 +37,11 @@ test("a holder that can no longer check its file loses the lock, and requests fa
 test("a request fails if its file becomes inaccessible while it waits for the write lock", async (t) => {
   const { directory, path, locks } = await connectInOwnDirectory(t);
   const other = new DatabaseSync(path);
-  t.after(() => other.close());
   other.exec("BEGIN IMMEDIATE");
   const trying = locks.tryAcquire("x");
   makeInaccessible(directory);
-  await assert.rejects(trying, { code: "ENGINE_UNAVAILABLE" });
+  const outcome = within(30_000, "the failure", trying).finally(() => other.close());
+  await assert.rejects(outcome, { code: "ENGINE_UNAVAILABLE" });
 });
 
 test("listing the names of a damaged file fails with a Holdfast error", async (t) => {
