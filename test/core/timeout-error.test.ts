@@ -36,8 +36,10 @@ test("a timeout names a deadlock only while the store responds", () => {
   assert.equal(cycleOf({ holder: other, cycle, reason: "refused" }), undefined);
 });
 
+const REPLICA = "the server is a replica";
+
 function refuse() {
-  throw temporaryError("read-only", "the server is a replica");
+  throw temporaryError("read-only", REPLICA);
 }
 
 const untilAborted = (signal) =>
@@ -45,18 +47,21 @@ const untilAborted = (signal) =>
 const report = (facts) => (obstacle, signal) => (Object.assign(obstacle, facts), untilAborted(signal));
 const respondToAbort = (obstacle, signal) => untilAborted(signal).finally(() => (obstacle.reason = undefined));
 
-/** What an engine does with the retry of a refused request, and the resulting codes of `acquire` and `singleFlight`. */
+/**
+ * What an engine does with the retry of a refused request, the resulting code of `acquire`, and the reason in the
+ * `LockTimeoutError` of `singleFlight`.
+ */
 const RETRIES = [
-  ["is refused again", refuse, "CONFIG", "CONFIG"],
-  ["is unanswered", report({}), "CONFIG", "CONFIG"],
-  ["is queued", report({ holder: other, reason: undefined }), "LOCK_TIMEOUT", "LOCK_TIMEOUT"],
-  ["meets an outage", report({ reason: "refused", isOutage: true }), "ENGINE_UNAVAILABLE", "ENGINE_UNAVAILABLE"],
-  ["is unanswered during an outage", report({ isOutage: true }), "ENGINE_UNAVAILABLE", "CONFIG"],
-  ["is answered as it is withdrawn", respondToAbort, "LOCK_TIMEOUT", "CONFIG"],
+  ["is refused again", refuse, "CONFIG", REPLICA],
+  ["is unanswered", report({}), "CONFIG", REPLICA],
+  ["is queued", report({ holder: other, reason: undefined }), "LOCK_TIMEOUT", "held by web-1:7"],
+  ["meets an outage", report({ reason: "refused", isOutage: true }), "ENGINE_UNAVAILABLE", "refused"],
+  ["is unanswered during an outage", report({ isOutage: true }), "ENGINE_UNAVAILABLE", REPLICA],
+  ["is answered as it is withdrawn", respondToAbort, "LOCK_TIMEOUT", REPLICA],
 ] as const;
 
-for (const [situation, retry, ...codes] of RETRIES) {
-  test(`a wait whose retry ${situation} times out with ${codes.join(" and ")}`, async (t) => {
+for (const [situation, retry, code, reason] of RETRIES) {
+  test(`a wait whose retry ${situation} times out with ${code}, and a flight with LOCK_TIMEOUT`, async (t) => {
     watchWarnings(t, "HOLDFAST_RETRYING");
     const results = [];
     for (const call of [
@@ -71,8 +76,10 @@ for (const [situation, retry, ...codes] of RETRIES) {
       await using locks = await connect(engine);
       const result = track(call(locks));
       await clock.advance(5_000);
-      results.push(result.status);
+      results.push(result);
     }
-    assert.deepEqual(results, codes);
+    const [request, flight] = results;
+    assert.deepEqual([request.status, flight.status], [code, "LOCK_TIMEOUT"]);
+    assert.equal(flight.value.message, `lock "job" was not granted within 5000 ms: ${reason}`);
   });
 }

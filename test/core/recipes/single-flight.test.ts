@@ -263,17 +263,17 @@ test("a graceful shutdown serves callers that hold a lock, whichever caller came
   }
 });
 
-test("every merged caller's timeout reports what a request would", async (t) => {
+test("every merged caller's timeout is a LockTimeoutError that names its cause", async (t) => {
   watchWarnings(t, "HOLDFAST_RETRYING");
   const faults = [
-    [{}, undefined, "LOCK_TIMEOUT", /within \d+ ms: held by loader/],
-    [{ condition: "read-only" }, undefined, "CONFIG", /says read-only/],
-    [{ condition: "credentials" }, undefined, "CONFIG", /says credentials/],
-    [{ condition: "read-only" }, { condition: undefined }, "LOCK_TIMEOUT", /held by loader/],
-    [{}, { isDown: true }, "ENGINE_UNAVAILABLE", /the store is down/],
-    [{ latencyMs: 100_000 }, undefined, "LOCK_TIMEOUT", /has not answered/],
+    [{}, undefined, /within \d+ ms: held by loader/],
+    [{ condition: "read-only" }, undefined, /says read-only/],
+    [{ condition: "credentials" }, undefined, /says credentials/],
+    [{ condition: "read-only" }, { condition: undefined }, /held by loader/],
+    [{}, { isDown: true }, /the store is down/],
+    [{ latencyMs: 100_000 }, undefined, /has not answered/],
   ];
-  for (const [before, after, code, message] of faults) {
+  for (const [before, after, message] of faults) {
     const { clock, join, link, call } = await setUp();
     await (await join()).locks.acquire("a", { label: "loader" });
     Object.assign(link, before);
@@ -281,7 +281,7 @@ test("every merged caller's timeout reports what a request would", async (t) => 
     await clock.advance(1_000);
     Object.assign(link, after);
     await clock.advance(38_999);
-    assert.deepEqual(statuses(calls), [code, code, "pending"]);
+    assert.deepEqual(statuses(calls), ["LOCK_TIMEOUT", "LOCK_TIMEOUT", "pending"]);
     await clock.advance(1);
     for (const { value } of calls) assert.match(value.message, message);
   }

@@ -44,8 +44,11 @@ export interface ObservedRequest {
   readonly requests: Requests;
   readonly name: string;
   readonly isNested: boolean;
-  /** The error of a timeout at this moment. A caller that only shares the request is not part of its deadlock. */
-  explain(name: string, waitMs: number, isOwn: boolean): unknown;
+  /**
+   * The `LockTimeoutError` of a timeout at this moment, which quotes any failure of the store. A caller that only shares the
+   * request is not part of its deadlock.
+   */
+  explain(name: string, waitMs: number, isOwn: boolean): Error;
 }
 
 type Receiver<T> = (lock: HeldLock, hold: Hold) => T | Promise<T>;
@@ -85,9 +88,11 @@ export class Requests {
     this.lifecycle.checkOpen();
     if (options[OBSERVER] === undefined) return resolved;
     const obstacle: ResolvedRequest["obstacle"] = {};
-    const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) =>
-      this.#unansweredRefusal(obstacle) ??
-      this.timeout({ name: shownName, waitMs, obstacle: isOwn ? obstacle : { ...obstacle, cycle: undefined } });
+    const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) => {
+      const { holder, cycle } = obstacle;
+      const reason = (this.#unansweredRefusal(obstacle) as Error | undefined)?.message ?? obstacle.reason;
+      return this.timeout({ name: shownName, waitMs, obstacle: { holder, reason, cycle: isOwn ? cycle : undefined } });
+    };
     options[OBSERVER]({ requests: this, name, isNested: this.nesting.isInside, explain });
     return { ...resolved, obstacle, isUnbounded: resolved.obstacle === undefined };
   }
