@@ -41,7 +41,7 @@ export function shareAs(lockFile: string, path: string): void {
  * cause.
  */
 export function accessProblem(lockFile: string): string | undefined {
-  for (const path of ["", "-wal", "-shm"].map((suffix) => lockFile + suffix)) {
+  for (const path of ["", "-wal", "-shm", "-presence"].map((suffix) => lockFile + suffix)) {
     // Unlike `statSync`, this does not throw if the directory is inaccessible.
     const file = existsSync(path) ? statSync(path, { throwIfNoEntry: false }) : undefined;
     if (file === undefined) continue;

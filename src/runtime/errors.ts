@@ -152,7 +152,7 @@ const LOSS_TEXT: Record<LossReason, string> = {
   stolen: "another request stole it",
   evicted: "it was evicted",
   session: "the session with the server ended",
-  deleted: "the lock file was deleted or replaced",
+  deleted: "the lock file was deleted or replaced, or became inaccessible",
   "max-hold": "it was held for maxHoldMs",
   forgotten: "its handle and its signal were garbage collected",
   "handed-over": "its holder called handOver()",

@@ -14,6 +14,7 @@ const CANTOPEN = 14;
 const PROTOCOL = 15;
 const NOTADB = 26;
 const IOERR_SHORT_READ = 522;
+const INVALID_PATH: ReadonlySet<unknown> = new Set(["ELOOP", "ENAMETOOLONG", "ENOTDIR"]);
 /** The space that a new lock file's companion files need. With less, SQLite reports many different errors. */
 const LITTLE_SPACE_BYTES = 64 * 1024;
 
@@ -71,6 +72,8 @@ export function engineError(error: unknown, path: string): unknown {
     return new EngineUnavailableError(`the lock file ${path} cannot be written: its disk is full`, options);
   }
   if (code === undefined && field(error, "syscall") === undefined) return error;
+  if (INVALID_PATH.has(field(error, "code")))
+    return new ConfigError(`the lock file ${path} cannot be opened: ${messageOf(error)}`, options);
   switch (isDenied(error) ? CANTOPEN : code) {
     case READONLY:
       return new ConfigError(

@@ -1,6 +1,6 @@
 /** A lock file that becomes unusable while it is open. */
 import assert from "node:assert/strict";
-import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
+import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
@@ -25,13 +25,20 @@ async function connectInOwnDirectory(t) {
   return { directory, path, locks };
 }
 
-test("a holder that can no longer check its file loses the lock, and requests fail as unavailable", async (t) => {
+test("a holder that can no longer check its file loses the lock, and later calls name the cause", async (t) => {
   const { directory, path, locks } = await connectInOwnDirectory(t);
   const lock = await locks.acquire("x");
   makeInaccessible(directory);
   assert.equal((await within(60_000, "the loss", aborted(lock.signal))).reason, "deleted");
   for (const call of [() => locks.tryAcquire("y"), () => locks.query(), () => connect(`sqlite:${path}`)])
-    await assert.rejects(call, { code: "ENGINE_UNAVAILABLE", message: /ELOOP/ });
+    await assert.rejects(call, { code: "CONFIG", message: /ELOOP/ });
+});
+
+test("a path that the system rejects is a configuration error, which a campaign does not retry", async (t) => {
+  const folder = temporaryFolder(t);
+  writeFileSync(join(folder, "file"), "");
+  for (const path of ["x".repeat(300), "file/a/locks.db"])
+    await assert.rejects(connect(`sqlite:${join(folder, path)}`), { code: "CONFIG" }, path);
 });
 
 test("a request fails if its file becomes inaccessible while it waits for the write lock", async (t) => {
@@ -41,7 +48,7 @@ test("a request fails if its file becomes inaccessible while it waits for the wr
   const trying = locks.tryAcquire("x");
   makeInaccessible(directory);
   const outcome = within(30_000, "the failure", trying).finally(() => other.close());
-  await assert.rejects(outcome, { code: "ENGINE_UNAVAILABLE" });
+  await assert.rejects(outcome, { code: "CONFIG", message: /ELOOP/ });
 });
 
 test("listing the names of a damaged file fails with a Holdfast error", async (t) => {

@@ -1,5 +1,6 @@
 /** One lock file for several users of a group. Requires root, to start processes as other users. */
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { chmodSync, chownSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -72,4 +73,18 @@ test("incident 97: a user without access to the lock file is told its owner and 
   });
   chmodSync(folder, 0o2775);
   await assert.rejects(outsider.connect(path), { code: "CONFIG", message: /belongs to user/ });
+});
+
+test("an inaccessible presence directory is named by connect and fails the doctor", async (t) => {
+  const path = join(sharedFolder(t), "locks.db");
+  const ann = startAs(t, ANN);
+  await ann.connect(path);
+  chmodSync(`${path}-presence`, 0o700);
+  const message = new RegExp(`${path}-presence belongs to user ${ANN}`);
+  await assert.rejects(startAs(t, BOB).connect(path), { code: "CONFIG", message });
+  const cli = [process.execPath, join(import.meta.dirname, "../../../src/cli/main.ts")];
+  const asBob = [`--reuid=${BOB}`, `--regid=${BOB}`, `--groups=${GROUP}`];
+  const doctor = spawnSync("setpriv", [...asBob, ...cli, "doctor", "--json", "--url", `sqlite:${path}`]);
+  assert.match(String(doctor.stdout), message, String(doctor.stderr));
+  assert.equal(doctor.status, 69);
 });
