@@ -170,13 +170,13 @@ export function checkRequest(
   };
 }
 
-/** The part of a request that an engine receives. */
+/** The part of a request that an engine receives. The type makes it an error to omit an optional field. */
 export function specOf(
   request: ResolvedRequest,
   wait: boolean,
   isInner: boolean,
   outageMs: number,
-): Required<RequestSpec> {
+): RequestSpec & Record<keyof RequestSpec, unknown> {
   const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle } = request;
   // prettier-ignore
   return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, outageMs };
