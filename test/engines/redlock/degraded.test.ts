@@ -166,6 +166,8 @@ describe("degraded operation", { concurrency: 3 }, () => {
     const locks = await deployment.connect({ urls, nodeTimeoutMs: 300 });
     const areSubscribed = async () => (await Promise.all(servers.map(subscribers))).every((count) => count > 0);
     const lock = await locks.acquire("evicted");
+    // A client that neither holds nor waits stops checking its subscriptions, perhaps after replacing only one.
+    await locks.acquire("kept");
     await eventually(SOON_MS, "the subscriptions", areSubscribed);
     // Afterwards only the subscriptions pass through the inner proxies.
     for (const [n, server] of servers.entries()) {
@@ -176,7 +178,7 @@ describe("degraded operation", { concurrency: 3 }, () => {
     await pause(300);
     for (const proxy of inner.proxies) proxy.set({ toClient: "drop", toServer: "drop" });
     for (const server of servers) await server.command("CLIENT", "KILL", "TYPE", "pubsub");
-    await other.evict("evicted", lock.token);
+    assert.equal(await other.evict("evicted", lock.token), true);
     await within(SOON_MS, "the signal", aborted(lock.signal));
     await eventually(SOON_MS, "new subscriptions", areSubscribed);
     const held = await other.acquire("name");
