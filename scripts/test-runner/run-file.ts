@@ -16,7 +16,7 @@ const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms
 export interface Outcome {
   readonly file: string;
   readonly passed: number;
-  /** The names of the failed tests. */
+  /** The name of each failed test, and the first line of its error. */
   readonly failures: readonly string[];
   /** The reason for each skipped test. */
   readonly skips: readonly string[];
@@ -44,7 +44,7 @@ export async function runFile(file: string, requireAll: boolean, isBackground: b
     if (type === "test:diagnostic" && data.message.startsWith(RETRY_PREFIX)) {
       retries.push(data.message.slice(RETRY_PREFIX.length));
     } else if (type === "test:fail") {
-      if (failureType(data) !== "subtestsFailed" || failures.length === 0) failures.push(data.name);
+      if (failureType(data) !== "subtestsFailed" || failures.length === 0) failures.push(describeFailure(data));
     } else if (type === "test:pass") {
       const reason = data.skip ?? data.todo;
       if (typeof reason === "string") skips.push(reason);
@@ -81,6 +81,10 @@ async function collectEvents(file: string, execArgv: readonly string[]): Promise
   }
   clearTimeout(timer);
   return events;
+}
+
+function describeFailure({ name, details: { error } }: EventData.TestFail): string {
+  return `${name} (${error.message.split("\n", 1).join()})`;
 }
 
 function failureType({ details }: EventData.TestFail): string | undefined {
