@@ -1,7 +1,7 @@
 /** Generates the chart, and the parts of the pages that lie between `<!-- bench: NAME -->` and `<!-- end -->`. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { format } from "prettier";
+import { formatted } from "../scripts/format.ts";
 import { percent } from "./control.ts";
 import { rounded, type Table } from "./harness.ts";
 import { type Contender, readResults, type Result, SECTIONS, STORE_NAMES } from "./results.ts";
@@ -75,7 +75,7 @@ export async function renderPages(directory: string): Promise<Map<string, string
         return `\n\n${parts[part]}\n\n`;
       },
     );
-    pages.set(page, await format(text, { parser: "markdown", printWidth: 120 }));
+    pages.set(page, await formatted(page, text));
   }
   if (unused.size > 0) throw new Error(`no page has <!-- bench: ${[...unused].join(", ")} -->`);
   return pages;

@@ -49,7 +49,15 @@ export type Covered = (typeof PROMISES)[number] | Option | (typeof SURFACE)[numb
 
 /** A trait that a case needs. An engine without it must refuse the feature or meet a weaker guarantee. */
 export type NeededTrait =
-  "shared" | "limits" | "steal" | "minHold" | "handOver" | "fair" | "lease" | "session" | "restart";
+  | "shared"
+  | "limits"
+  | "steal"
+  | "minHold"
+  | "handOver"
+  | "fair"
+  | "lease"
+  | "session"
+  | "restart";
 
 export interface Needs {
   readonly traits?: readonly NeededTrait[];

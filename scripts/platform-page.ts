@@ -1,6 +1,6 @@
 /** Writes the generated tables of the page on platforms and runtimes. */
 import { readFileSync, writeFileSync } from "node:fs";
-import { format } from "prettier";
+import { formatted } from "./format.ts";
 
 export const PAGE = "internals/platforms.md";
 
@@ -9,5 +9,5 @@ export async function writeTable(script: string, header: readonly string[], rows
   const table = [`| ${header.join(" | ")} |`, `|${" --- |".repeat(header.length)}`, ...rows].join("\n");
   const place = new RegExp(`(?<=<!-- table: npm run ${script} -->)[^]*?(?=<!-- end -->)`);
   const page = readFileSync(PAGE, "utf8").replace(place, () => `\n\n${table}\n\n`);
-  writeFileSync(PAGE, await format(page, { parser: "markdown" }));
+  writeFileSync(PAGE, await formatted(PAGE, page));
 }

@@ -6,8 +6,8 @@
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { format } from "prettier";
 import { cliReference } from "./cli-reference.ts";
+import { formatted } from "./format.ts";
 import { type Declaration, type Entry, publicInterface, withoutDocs } from "./public-interface.ts";
 
 export const REFERENCE = "docs/reference";
@@ -197,11 +197,8 @@ export async function reference({ entries } = publicInterface()): Promise<Map<st
     ["cli.md", cliReference()],
   ]);
   for (const entry of entries) pages.set(pageOf(entry.name), entryPage(entry, entries));
-  const formatted = [...pages].map(
-    async ([path, text]) =>
-      [join(REFERENCE, path), await format(text, { parser: "markdown", printWidth: 120 })] as const,
-  );
-  return new Map(await Promise.all(formatted));
+  const files = [...pages].map(async ([path, text]) => [join(REFERENCE, path), await formatted(path, text)] as const);
+  return new Map(await Promise.all(files));
 }
 
 if (import.meta.main) {

@@ -7,7 +7,6 @@ import { availableParallelism } from "node:os";
 import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
-import { format, resolveConfig } from "prettier";
 import { connect } from "../src/index.ts";
 import { buildCheckout } from "../test/faults/suite/build.ts";
 import { SCENARIOS } from "../test/faults/suite/deployment.ts";
@@ -15,6 +14,7 @@ import { DEPLOYMENTS } from "../test/faults/suite/deployments/index.ts";
 import { coverageTable, details, page, table } from "../test/faults/suite/report.ts";
 import { isClean, type RunResult, type SavedResults } from "../test/faults/suite/result.ts";
 import { COMMON_HELP, COMMON_OPTIONS, plan, readOptions, usage, type Plan } from "./fault-options.ts";
+import { formatted } from "./format.ts";
 import { buildRelease } from "./releases.ts";
 
 const HELP = `Usage: npm run soak -- [OPTIONS]
@@ -103,9 +103,8 @@ async function write(result: RunResult): Promise<void> {
         (left, right) => rank(left) - rank(right),
       ),
     };
-    const style = await resolveConfig(PAGE);
-    writeFileSync(SAVED, await format(JSON.stringify(saved), { ...style, parser: "json" }));
-    writeFileSync(PAGE, await format(page(readFileSync(PAGE, "utf8"), saved), { ...style, parser: "markdown" }));
+    writeFileSync(SAVED, await formatted(SAVED, JSON.stringify(saved)));
+    writeFileSync(PAGE, await formatted(PAGE, page(readFileSync(PAGE, "utf8"), saved)));
   });
   await locks.close();
 }

@@ -2,7 +2,19 @@
 
 /** The placeholder for an option's value. */
 export type Argument =
-  "TIME" | "DATE" | "EXPR" | "PERIOD" | "ZONE" | "KEY" | "N" | "NAME" | "URL" | "FILE" | "MODULE" | "LINE" | "FORMAT";
+  | "TIME"
+  | "DATE"
+  | "EXPR"
+  | "PERIOD"
+  | "ZONE"
+  | "KEY"
+  | "N"
+  | "NAME"
+  | "URL"
+  | "FILE"
+  | "MODULE"
+  | "LINE"
+  | "FORMAT";
 
 export interface OptionSpec {
   readonly long: string;

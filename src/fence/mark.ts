@@ -8,7 +8,8 @@ import type { LockMode } from "../core/contract/queue.ts";
  * the others.
  */
 export type Fencing =
-  bigint | { readonly token: bigint; readonly mode?: LockMode | undefined; readonly epoch?: number | undefined };
+  | bigint
+  | { readonly token: bigint; readonly mode?: LockMode | undefined; readonly epoch?: number | undefined };
 
 export interface FenceOptions {
   /**

@@ -3,7 +3,13 @@ import { jsonFields } from "./json.ts";
 import { redact, revealsSecret } from "./secrets.ts";
 
 export type ErrorCode =
-  "LOCK_TIMEOUT" | "LOCK_LOST" | "STALE_TOKEN" | "ENGINE_UNAVAILABLE" | "CONFIG" | "CLOSED" | "NOT_SUPPORTED";
+  | "LOCK_TIMEOUT"
+  | "LOCK_LOST"
+  | "STALE_TOKEN"
+  | "ENGINE_UNAVAILABLE"
+  | "CONFIG"
+  | "CLOSED"
+  | "NOT_SUPPORTED";
 
 /** Why a lock was lost. "forgotten" no longer occurs: garbage collection never releases a lock. */
 export type LossReason =

@@ -13,7 +13,7 @@ const OUTAGES = [
 const CONDITIONS = [temporaryError("read-only", "replica"), temporaryError("credentials", "denied")];
 const PERMANENT = [new ConfigError("wrong"), new LockLostError("a", "evicted"), new LockLostError("a", "stolen"), null];
 
-// prettier-ignore
+// oxfmt-ignore
 const TABLE: readonly [title: string, Partial<Wait>, outage: Decision, condition: Decision, permanent: Decision][] = [
   ["a new request", {}, "fail", "fail", "fail"],
   ["a new request with attempts left", { hasAttemptsLeft: true }, "retry", "retry", "fail"],

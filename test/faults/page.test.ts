@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { format, resolveConfig } from "prettier";
+import { formatted } from "../../scripts/format.ts";
 import { page } from "./suite/report.ts";
 import type { SavedResults } from "./suite/result.ts";
 
@@ -12,9 +12,6 @@ const results = JSON.parse(readFileSync(join(INTERNALS, "faults.json"), "utf8"))
 
 void test("the page of the fault suite is rendered from its runs", async () => {
   const path = join(INTERNALS, "faults.md");
-  const rendered = await format(page(readFileSync(path, "utf8"), results), {
-    ...(await resolveConfig(path)),
-    parser: "markdown",
-  });
+  const rendered = await formatted(path, page(readFileSync(path, "utf8"), results));
   assert.equal(readFileSync(path, "utf8"), rendered);
 });

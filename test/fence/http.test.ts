@@ -70,8 +70,8 @@ function guarded(send: Fetch, epoch: number): Guarded {
   };
 }
 
-guardCases("HTTP, fetch", () => guarded(fetchStyle, 0), (epoch) => guarded(fetchStyle, epoch)); // prettier-ignore
-guardCases("HTTP, node", () => guarded(nodeStyle, 0), (epoch) => guarded(nodeStyle, epoch)); // prettier-ignore
+guardCases("HTTP, fetch", () => guarded(fetchStyle, 0), (epoch) => guarded(fetchStyle, epoch)); // oxfmt-ignore
+guardCases("HTTP, node", () => guarded(nodeStyle, 0), (epoch) => guarded(nodeStyle, epoch)); // oxfmt-ignore
 
 test("HTTP: a missing or malformed token is rejected for unsafe methods", async () => {
   for (const send of [fetchStyle, nodeStyle]) {

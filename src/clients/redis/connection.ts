@@ -200,7 +200,10 @@ export function pick<T>(list: readonly T[], clock: Clock): T | undefined {
 
 /** The drivers' option for nodes that announce an address which the client cannot reach. */
 export type AddressMap =
-  Record<string, HostPort> | ((address: string) => HostPort | null | undefined) | null | undefined;
+  | Record<string, HostPort>
+  | ((address: string) => HostPort | null | undefined)
+  | null
+  | undefined;
 
 export function mapAddress(map: AddressMap, address: string): HostPort {
   return (typeof map === "function" ? map(address) : map?.[address]) ?? parseAddress(address);

@@ -63,7 +63,7 @@ const STEAL_WITHDRAWAL_MS = 15 * 60_000;
 export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
   const { name, mode, limit, weight, ttlMs, minHoldMs, wait, steal, client, value } = spec;
   const requestId = newRequestId(clock);
-  // prettier-ignore
+  // oxfmt-ignore
   return { name, requestId, mode, limit, weight, ttlMs, pendingTtlMs: pendingTtlMs(ttlMs), minHoldMs, wait, steal, client, value };
 }
 

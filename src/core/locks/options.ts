@@ -163,7 +163,7 @@ export function checkRequest(
   const onDeadlock = checkOnDeadlock(given.onDeadlock === undefined ? defaults.onDeadlock : given.onDeadlock);
   const isPatient = given.waitMs !== undefined && waitMs > 0;
   const obstacle = waitMs === Infinity ? undefined : {};
-  // prettier-ignore
+  // oxfmt-ignore
   return {
     name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
     value: undefined, waitMs, isPatient, signal, ifAvailable, isElection: false, onDeadlock, obstacle,
@@ -178,7 +178,7 @@ export function specOf(
   outageMs: number,
 ): RequestSpec & Record<keyof RequestSpec, unknown> {
   const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle } = request;
-  // prettier-ignore
+  // oxfmt-ignore
   return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, outageMs };
 }
 

@@ -259,7 +259,8 @@ export class NameQueue {
     this.#front.settle();
     this.#front.notifyFirstWaiters();
     const next = this.#get("next-behind").get(this.#name, position) as
-      { requestId: string; connection: number; token: number | null } | undefined;
+      | { requestId: string; connection: number; token: number | null }
+      | undefined;
     if (next?.token === null) this.#connection.wake(next.connection, next.requestId);
   }
 

@@ -45,7 +45,8 @@ export class Observations {
   #elapsedMs(name: Uint8Array, row: Observed, clockId: string, nowMs: number): number {
     const { position, requestId, renewals, token } = row;
     const seen = this.#statements.get("foreign-request").get(name, position, clockId) as
-      (Observed & { readonly seenMs: number }) | undefined;
+      | (Observed & { readonly seenMs: number })
+      | undefined;
     const isUnchanged = seen?.requestId === requestId && seen.renewals === renewals && seen.token === token;
     if (isUnchanged && seen.seenMs <= nowMs) return nowMs - seen.seenMs;
     this.#statements.get("watch-foreign-request").run(name, position, clockId, nowMs, requestId, renewals, token);

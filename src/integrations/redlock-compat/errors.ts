@@ -16,7 +16,8 @@ export interface ExecutionResult {
 
 /** The outcome of one attempt on one client. */
 export type ClientExecutionResult =
-  { client: Client; vote: "for"; value: number } | { client: Client; vote: "against"; error: Error };
+  | { client: Client; vote: "for"; value: number }
+  | { client: Client; vote: "against"; error: Error };
 
 /** Another lock holds one of the resources. */
 export class ResourceLockedError extends Error {

@@ -192,7 +192,7 @@ export class DeadlockDetector {
       const id = `${(victim ?? start).id}.${(++this.#lastId).toString(36)}`;
       const { resolved, untilMs } = last;
       const { order, rejection } = victim ?? start;
-      // prettier-ignore
+      // oxfmt-ignore
       const proxy: Wait = {
         id, order, resolved, holds, unpublished: holds, untilMs, rejection, supplements: [], intervalMs: MIN_CHECK_MS, path,
       };
