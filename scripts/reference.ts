@@ -120,7 +120,9 @@ function section(declaration: Declaration): string {
   const [first = ""] = own.split("\n");
   const hasMembers = /^(interface|class)/.test(own);
   const kind = hasMembers ? first.replace(/\s*\{\}?$/, "") : own.replaceAll(/^declare /gm, "").trim();
-  const heading = `## ${declaration.name}\n\n\`\`\`typescript\n${kind}\n\`\`\`\n\n${docs.text}\n${exampleBlock(docs)}`;
+  // A constant without a value is valid only with `declare`, and the formatter leaves invalid code as it is.
+  const signature = kind.replace(/^const /, "declare const ");
+  const heading = `## ${declaration.name}\n\n\`\`\`typescript\n${signature}\n\`\`\`\n\n${docs.text}\n${exampleBlock(docs)}`;
   if (!hasMembers) return heading;
   const members = membersOf(own).map(
     (member) =>
