@@ -30,7 +30,7 @@ const FAST_FILES =
   /^test\/(core(?!\/jobs\/engines)|engine-kit|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
 /** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
 const UNTIMED_FILES =
-  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|lab\/scenarios|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
+  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 

@@ -8,6 +8,8 @@ export const NODE_FLAGS: readonly string[] = process.version.startsWith(TUNED_VE
   ? [
       // By default the young generation starts small, and loading the modules alone takes many collections.
       "--min-semi-space-size=16",
+      // The CPUs are busy with other test files, so helper threads would only add coordination.
+      "--single-threaded-gc",
       `--require=${join(import.meta.dirname, "resolve-source.ts")}`,
     ]
   : [];

@@ -8,6 +8,8 @@ import { requireFacility } from "../../servers/facilities.ts";
 import { requireProgram } from "../../servers/programs.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { connect, type LockManager } from "../../src/index.ts";
+import { sample } from "../support/extent.ts";
+import { longTest } from "../support/long-test.ts";
 import { cleanEnvironment, folder, holdfast, MAIN, Running, start } from "./command-line.ts";
 import { requireScript } from "./terminal.ts";
 
@@ -75,7 +77,7 @@ test("bash", async () => {
   assert.deepEqual(await complete("run", "x", "--", "cat", `${directory.path}/a`), [`${directory.path}/a file`]);
 });
 
-test("fish", async () => {
+longTest("fish", async () => {
   await installed("fish");
   const path = await script("fish");
   const complete = async (line: string): Promise<string[]> => {
@@ -104,7 +106,7 @@ test("fish", async () => {
   assert(!(await complete("holdfast run x -- slee")).includes("--max-hold"));
 });
 
-test("zsh", async () => {
+longTest("zsh", async () => {
   requireScript();
   await installed("zsh");
   const path = await script("zsh");
@@ -134,10 +136,10 @@ test("zsh", async () => {
   await terminal.finished;
 });
 
-for (const [shell, setup] of [
+for (const [shell, setup] of sample([
   ["bash --norc -i", ":"],
   ["zsh -f -i", "autoload -Uz compinit; compinit -u -D"],
-] as const) {
+] as const)) {
   test(`${shell} completes the names of locks and jobs`, async () => {
     const [name = ""] = shell.split(" ");
     requireScript();

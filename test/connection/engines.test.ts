@@ -13,6 +13,7 @@ import { createClient } from "redis";
 import { createClient as createClient4 } from "redis4";
 import { startPgbouncer } from "../../servers/pgbouncer.ts";
 import { connect, diagnose } from "../../src/index.ts";
+import { longTest } from "../support/long-test.ts";
 import { NETWORK_ENGINES, RECORD_ENGINES, startStore, urlWithSecret } from "../support/stores.ts";
 import { startRelay } from "./relay.ts";
 
@@ -93,7 +94,7 @@ function configurationTests(engine, store) {
   }
 
   if (engine === "postgres") {
-    test("a client behind a pooler reaches the same locks", async (t) => {
+    longTest("a client behind a pooler reaches the same locks", async (t) => {
       const pooler = await startPgbouncer(store().servers[0]);
       t.after(() => pooler.stop());
       await assertSameLocks(store().url, pooler.url);

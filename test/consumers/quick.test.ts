@@ -7,6 +7,7 @@ import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { bundle, SLIM_REDIS_PROGRAM } from "../../bench/bundle-size.ts";
 import { entryPoints } from "../../scripts/entry-points.ts";
+import { sample } from "../support/extent.ts";
 import { CLIENTS, InstalledConsumer, QUICK } from "./consumers.ts";
 import { install, pack, type Packed } from "./packed.ts";
 import { Servers } from "./servers.ts";
@@ -16,6 +17,9 @@ const MAX_TARBALL_BYTES = 1_500_000;
 const MAX_SLIM_BUNDLE_BYTES = 170_000;
 /** Unbundled, the same imports load more than 100 files. */
 const MAX_FILES_FOR_REDIS = 45;
+
+/** A bundle is the hardest place to load an engine, so one of them runs on every engine in `npm test` too. */
+const EVERY_ENGINE = QUICK.find(({ program }) => program === "bundle");
 
 const folder = mkdtempSync(join(tmpdir(), "holdfast-consumers-"));
 const template = join(folder, "template");
@@ -37,7 +41,7 @@ describe("consumers", { concurrency: 2 }, () => {
     let installed: Promise<InstalledConsumer> | undefined;
     // One test for each engine, so that a missing server skips only its own.
     describe(consumer.name, { concurrency: 1 }, () => {
-      for (const engine of consumer.engines) {
+      for (const engine of consumer === EVERY_ENGINE ? consumer.engines : sample(consumer.engines, 2)) {
         test(engine, async () => {
           installed ??= InstalledConsumer.make(consumer, folder, template, packed.holdfast);
           await (await installed).use(await servers.urlFor(engine));

@@ -1,4 +1,4 @@
-/** A few seconds of fault injection on two engines, or on most deployments in `npm run test:all`. */
+/** A few seconds of fault injection on Redis, or on most deployments in `npm run test:all`. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { SEED } from "../seed.ts";
@@ -20,7 +20,7 @@ const LONG = [
   "mongodb-replica-set",
 ];
 const SHORT = Object.keys(DEPLOYMENTS).filter((engine) => !LONG.includes(engine));
-const ENGINES = IS_FULL_RUN ? SHORT : ["redis", "postgres"];
+const ENGINES = IS_FULL_RUN ? SHORT : ["redis"];
 const FAULT_SECONDS = 4;
 /** The cases that the safety checks must judge. A run without them would also pass on a faulty engine. */
 const MIN_JUDGED = { S1: 100, S2: 100, S3: 20, L5: 100 };

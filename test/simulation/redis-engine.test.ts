@@ -1,10 +1,11 @@
 /** The Redis engine with its Lua scripts, over a simulated driver and network. */
 import { test } from "node:test";
+import { scaled } from "../support/extent.ts";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
 import { admitsOneReaderTooMany, reordersRequests, withBug } from "./injected-bugs.ts";
 import { redisWorld } from "./worlds/redis.ts";
 
-const SEEDS = 14;
+const SEEDS = scaled(35);
 
 test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(redisWorld(), SEEDS));
 

@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Attempt } from "../../src/engines/redlock/acquire.ts";
+import { scaled } from "../support/extent.ts";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
 import { play } from "./play.ts";
 import { FAIR_WEATHER, type Program } from "./program.ts";
 import type { SettingKind } from "./setting.ts";
 import { redlockWorld } from "./worlds/redlock.ts";
 
-const SEEDS = 14;
+const SEEDS = scaled(35);
 
 test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(redlockWorld(), SEEDS));
 

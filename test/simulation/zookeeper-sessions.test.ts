@@ -1,12 +1,13 @@
 /** The ZooKeeper engine and its client, byte for byte, over a simulated network to a simulated ensemble. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { scaled } from "../support/extent.ts";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
 import { play } from "./play.ts";
 import { FAIR_WEATHER, type Program } from "./program.ts";
 import { zookeeperWorld } from "./worlds/zookeeper.ts";
 
-const SEEDS = 14;
+const SEEDS = scaled(35);
 
 test(`${SEEDS} seeds violate nothing`, async () => {
   const outcomes = await assertSeedsPass(zookeeperWorld(), SEEDS);

@@ -8,6 +8,7 @@ import { connect, diagnose } from "../../src/index.ts";
 import { leaseRequest } from "../engines/store-model.ts";
 import { clientOn, database, locksOn, newDatabase, storeOn, warningsOf } from "../engines/postgres/database.ts";
 import { checkLargeQueue } from "../engines/postgres/large-queue.ts";
+import { IS_FULL_RUN, sample } from "../support/extent.ts";
 
 const server = database();
 const fixtureOf = (commit) => readFileSync(new URL(`fixtures/postgres-${commit}.dump`, import.meta.url), "utf8");
@@ -74,7 +75,7 @@ test("a migration killed after each step leaves working locks, and the next clie
   const steps = schemaSql().split(/(?<=\$\$;)/);
   assert.ok(steps.length > 10);
   // Each step is committed, as by psql. A client's own migration is one transaction.
-  for (let done = 1; done < steps.length; done++) {
+  for (let done = 1; done < steps.length; done += IS_FULL_RUN ? 1 : 5) {
     const { open, owner } = await restore(t);
     await owner.query(steps.slice(0, done).join(""));
     for (const migrate of [false, true]) {
@@ -157,7 +158,7 @@ test("the procedures of both formats can take turns on one queue", async (t) => 
   const scripts = [FIXTURE.replaceAll("CREATE PROCEDURE", "CREATE OR REPLACE PROCEDURE"), schemaSql()].map((script) =>
     script.match(/CREATE OR REPLACE PROCEDURE holdfast.re(?:quest|lease)_v1.*?\$\$;/gs)?.join(""),
   );
-  for (const period of [2, 3]) {
+  for (const period of sample([3, 2])) {
     await checkLargeQueue(
       store,
       period,

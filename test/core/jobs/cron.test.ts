@@ -5,6 +5,7 @@ import { memory } from "../../../src/engines/memory/index.ts";
 import { connect, describeJob } from "../../../src/index.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { SEED } from "../../seed.ts";
+import { sample } from "../../support/extent.ts";
 import { EXPRESSIONS, runFleet } from "./cron-fleet.ts";
 
 const DAY = 86_400_000;
@@ -21,12 +22,15 @@ async function start(t, time) {
   return { clock, locks, attempt };
 }
 
-for (const [timeZone, change] of [
-  ["Europe/Berlin", "2027-03-28"],
-  ["Europe/Berlin", "2027-10-31"],
-  ["America/Havana", "2027-03-14"],
-  ["Australia/Lord_Howe", "2027-04-04"],
-]) {
+for (const [timeZone, change] of sample(
+  [
+    ["Europe/Berlin", "2027-03-28"],
+    ["Europe/Berlin", "2027-10-31"],
+    ["America/Havana", "2027-03-14"],
+    ["Australia/Lord_Howe", "2027-04-04"],
+  ],
+  2,
+)) {
   test(`three hosts run each tick once in ${timeZone} around ${change}`, async () => {
     const clock = new ManualClock({ seed: SEED });
     const [fromMs, toMs] = [Date.parse(change) - DAY, Date.parse(change) + DAY];

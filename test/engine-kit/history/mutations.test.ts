@@ -5,9 +5,10 @@ import { assemble } from "../../../engine-kit/history/assemble.ts";
 import type { HistoryEvent } from "../../../engine-kit/history/event.ts";
 import { checkHistory, countByPromise, type Judged } from "../../../engine-kit/history/index.ts";
 import { holdEndMs, type Operation } from "../../../engine-kit/history/operation.ts";
+import { scaled } from "../../support/extent.ts";
 import { PATIENCE_MS, TTL_MS, ValidWorld } from "./world.ts";
 
-const SEEDS = 150;
+const SEEDS = scaled(200);
 const OPTIONS = { passesOnWithinMs: PATIENCE_MS, complete: true };
 
 const verdict = (events: readonly HistoryEvent[]): Partial<Record<Judged, number>> =>

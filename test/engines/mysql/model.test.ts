@@ -7,7 +7,7 @@ import { database, storeOn } from "./database.ts";
 
 const server = database();
 
-for (const seed of sample([1, 2, 3, 4], 2)) {
+for (const seed of sample([1, 2, 3, 4])) {
   test(`seed ${seed}: 150 random commands`, async (t) => {
     const { store } = await storeOn(t, await server());
     await compareWithModel(store, seed, 150);

@@ -28,7 +28,7 @@ const BEHAVIOR = [
   "incidents",
   "lost-data",
   "shared-transactions",
-  "database-view",
+  "database-view-long",
   "paused-client",
   "tenant",
   "weights",

@@ -9,6 +9,7 @@ import { POSTGRES_PASSWORD, startPostgres } from "../../../servers/postgres.ts";
 import { postgres, schemaSql } from "../../../src/engines/postgres/index.ts";
 import { connect, diagnose } from "../../../src/index.ts";
 import { leaseRequest } from "../store-model.ts";
+import { longTest } from "../../support/long-test.ts";
 import { clientOn, database, locksOn, newDatabase, storeOn } from "./database.ts";
 
 const server = database();
@@ -171,7 +172,7 @@ test("at the server's connection limit, the open connections serve all locks", a
   await Promise.all(held.map((lock) => lock.release()));
 });
 
-test("PGlite: lock, wait, hand over, renew, and the database stays open", async (t) => {
+longTest("PGlite: lock, wait, hand over, renew, and the database stays open", async (t) => {
   // Optimizing the server's WebAssembly would take longer than running these few statements.
   setFlagsFromString("--no-wasm-dynamic-tiering --no-wasm-tier-up");
   const pglite = new PGlite();

@@ -7,7 +7,7 @@ import { heldPrefix } from "../../../src/core/contract/queue.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { SEED } from "../../seed.ts";
 import { weightedTerms } from "../store-model.ts";
-import { sample } from "../../support/extent.ts";
+import { sample, scaled } from "../../support/extent.ts";
 import { LockFile, renewal, renewOne, tokenOf } from "./stores.ts";
 
 for (const limit of sample([Infinity, 5_000])) {
@@ -64,7 +64,7 @@ for (const [what, terms] of Object.entries({
     const { store, granted } = await file.open();
     const random = (below) => Math.floor(file.clock.random() * below);
     let queue = [];
-    for (let step = 0; step < 2_000; step++) {
+    for (let step = 0; step < scaled(2_500); step++) {
       await file.clock.advance(10);
       const nowMs = file.clock.monotonicMs();
       queue = queue.filter(({ endsMs }) => endsMs > nowMs);

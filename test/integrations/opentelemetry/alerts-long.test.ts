@@ -1,4 +1,4 @@
 import { ENGINES } from "../../support/stores.ts";
 import { alertCases } from "./alert-cases.ts";
 
-for (const engine of ENGINES.filter((each) => each !== "redis")) alertCases(engine);
+for (const engine of ENGINES) alertCases(engine);

@@ -1,13 +1,10 @@
-/** The shipped alerts and dashboard. alerts-long.test.ts covers the other engines. */
+/** The shipped dashboard, and the alerts that do not depend on the engine. */
 import assert from "node:assert/strict";
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { test } from "node:test";
 import { connect } from "../../../src/index.ts";
 import { createWorld } from "../../core/unreliable-store.ts";
-import { alertCases } from "./alert-cases.ts";
 import { panelQuery, startPrometheus } from "./prometheus.ts";
-
-alertCases("redis");
 
 test("the request panels separate grants from refusals and timeouts", async (t) => {
   const { scrape, assertResults, assertFired } = await startPrometheus(t);
