@@ -131,8 +131,11 @@ export function lacking(traits: Traits, needs: Needs): NeededTrait | "weights" |
   return needs.traits?.find((trait) => !HAS[trait](traits));
 }
 
-/** Faults that affect one manager only. A shifted clock is not one: on SQLite it prunes the loss reasons of other managers. */
-const PRIVATE_HOOKS = new Set<HookName>(["connectNowhere", "loseSession"]);
+/**
+ * Faults that affect one manager only. A shifted clock is not one: on SQLite it prunes the loss reasons of other managers.
+ * Nor is an expired session, for which a subject may have to cut every connection.
+ */
+const PRIVATE_HOOKS = new Set<HookName>(["connectNowhere"]);
 
 export function disturbs(needs: Needs): boolean {
   return needs.alone ?? needs.hooks?.some((hook) => !PRIVATE_HOOKS.has(hook)) ?? false;
