@@ -9,6 +9,8 @@ import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { serveAllSlots, startClusterNode, startScalingCluster } from "../../../servers/redis-scaling.ts";
 import { REDIS_AUTH, REDIS_LOGIN } from "../../../servers/redis.ts";
 import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
+import { redis } from "../../../src/engines/redis/index.ts";
+import { connect } from "../../../src/index.ts";
 import { ioredis, LIBRARIES, REDIS_4 } from "../../clients/redis/clients.ts";
 import { aborted, eventually, incident, locksOn, locksOver, server, sleep, within } from "./stage.ts";
 
@@ -175,6 +177,25 @@ test(
       const managers = await Promise.all([...overUsers, ...overUrls]);
       await within("the locks", Promise.all(managers.map((locks) => locks.request(name, () => {}))));
       if (fault === "kill") await assert.rejects(managers.at(-1).query(), { code: "ENGINE_UNAVAILABLE" });
+    }
+  }),
+);
+
+test(
+  "an ioredis Cluster whose login is rejected fails with ConfigError",
+  incident(async (t) => {
+    const [{ port }] = (await clusterFor(t)).nodes;
+    for (const Client of [Cluster, Cluster5]) {
+      for (const lazyConnect of [false, true]) {
+        for (const [redisOptions, message] of [
+          [{ ...REDIS_LOGIN, password: "wrong" }, /rejected the user name or password/],
+          [{}, /requires a password/],
+        ]) {
+          const client = new Client([{ host: "127.0.0.1", port }], { lazyConnect, redisOptions }).on("error", () => {});
+          t.after(() => client.disconnect());
+          await assert.rejects(connect(redis({ client })), { code: "CONFIG", message });
+        }
+      }
     }
   }),
 );

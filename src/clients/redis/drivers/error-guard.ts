@@ -13,6 +13,7 @@ export interface Emitter {
 interface Guard {
   users: number;
   readonly readyListeners: Set<() => void>;
+  readonly errorListeners: Set<(error: unknown) => void>;
   readonly remove: () => void;
 }
 
@@ -21,6 +22,12 @@ const guards = new WeakMap<Emitter, Guard>();
 /** Calls `listener` whenever a guarded client has connected. Returns a function that removes it. */
 export function onReady(client: Emitter, listener: () => void): () => void {
   const listeners = guards.get(client)?.readyListeners.add(listener);
+  return () => void listeners?.delete(listener);
+}
+
+/** Like `onReady`, for the client's errors. Unlike a listener on the client, it does not suppress the warning. */
+export function onError(client: Emitter, listener: (error: unknown) => void): () => void {
+  const listeners = guards.get(client)?.errorListeners.add(listener);
   return () => void listeners?.delete(listener);
 }
 
@@ -40,7 +47,9 @@ export function guardErrors(client: Emitter): () => void {
 
 function install(client: Emitter): Guard {
   let lastMessage = "";
-  const onError = (error: unknown): void => {
+  const errorListeners = new Set<(error: unknown) => void>();
+  const failed = (error: unknown): void => {
+    for (const listener of errorListeners) listener(error);
     if (client.listenerCount("error") > 1) return;
     const message = error instanceof Error ? error.message : String(error);
     if (message === lastMessage) return; // a client that cannot reconnect reports the same error again and again
@@ -52,13 +61,14 @@ function install(client: Emitter): Guard {
     lastMessage = "";
     for (const listener of readyListeners) listener();
   };
-  client.on("error", onError);
+  client.on("error", failed);
   client.on("ready", ready);
   const guard = {
     users: 0,
     readyListeners,
+    errorListeners,
     remove: () => {
-      client.off("error", onError);
+      client.off("error", failed);
       client.off("ready", ready);
     },
   };

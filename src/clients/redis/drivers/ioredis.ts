@@ -15,8 +15,8 @@ import {
   type SourceSettings,
   untilServing,
 } from "../connection.ts";
-import { onReady } from "./error-guard.ts";
-import { NoSpareConnectionError } from "../errors.ts";
+import { onError, onReady } from "./error-guard.ts";
+import { NoSpareConnectionError, replyCode } from "../errors.ts";
 import { SERVERS_PER_LOOKUP } from "../topology/lookup.ts";
 import { type SentinelRouting, sentinelRouting } from "../topology/sentinel-source.ts";
 
@@ -229,9 +229,17 @@ export function ioredisClusterSource(cluster: IoredisCluster & Details, settings
       if (cluster.status === "ready") return;
       const ready = Promise.withResolvers<void>();
       const stopListening = onReady(cluster, ready.resolve);
-      // The ping reports why the client cannot connect. It goes to a random node, which may never answer.
+      // If no startup node returns the slots, for example because of the login, ioredis retries and leaves commands queued.
+      const stopWatching = onError(cluster, (error) => {
+        const { lastNodeError } = error as { lastNodeError?: unknown };
+        if (![undefined, "LOADING"].includes(replyCode(lastNodeError))) ready.reject(lastNodeError);
+      });
+      // The ping starts a lazy client and fails on a closed one. It goes to a random node, which may never answer.
       const pinged = shared.ready().then(() => untilServing(shared, settings.clock));
-      await Promise.race([ready.promise, pinged]).finally(stopListening);
+      await Promise.race([ready.promise, pinged]).finally(() => {
+        stopListening();
+        stopWatching();
+      });
     },
     close: () => routing.close().finally(() => shared.close()),
   };
