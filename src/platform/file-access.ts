@@ -45,10 +45,14 @@ export function accessProblem(lockFile: string): string | undefined {
     // Unlike `statSync`, this does not throw if the directory is inaccessible.
     const file = existsSync(path) ? statSync(path, { throwIfNoEntry: false }) : undefined;
     if (file === undefined) continue;
+    if (path.endsWith("-presence") && path !== lockFile && !file.isDirectory())
+      return `the lock file ${lockFile} cannot be used: ${path} must be a directory. Move or delete that file.`;
     try {
-      accessSync(path, constants.R_OK | constants.W_OK);
+      accessSync(path, constants.R_OK | constants.W_OK | (file.isDirectory() ? constants.X_OK : 0));
     } catch {
       if (!hasFileModes()) return `${path} is not writable. Clear its read-only attribute and check its permissions.`;
+      if (file.isDirectory() && (file.mode & constants.S_IXUSR) === 0)
+        return `the lock file ${lockFile} cannot be used: the directory ${path} lacks execute permission. Restore it with chmod ug+x.`;
       return (
         `the lock file ${lockFile} cannot be used: ${path} belongs to user ${file.uid} and is not writable by this user. ` +
         "To share locks between users, use a group directory (install -d -m 2770 -g GROUP DIRECTORY). If the file predates " +

@@ -1,7 +1,7 @@
 /** One lock file for several users of a group. Requires root, to start processes as other users. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { chmodSync, chownSync, readdirSync, statSync } from "node:fs";
+import { chmodSync, chownSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { requireFacility } from "../../../servers/facilities.ts";
@@ -75,6 +75,14 @@ test("incident 97: a user without access to the lock file is told its owner and 
   await assert.rejects(outsider.connect(path), { code: "CONFIG", message: /belongs to user/ });
 });
 
+function assertDoctorRefuses(path, message) {
+  const cli = [process.execPath, join(import.meta.dirname, "../../../src/cli/main.ts")];
+  const asBob = [`--reuid=${BOB}`, `--regid=${BOB}`, `--groups=${GROUP}`];
+  const doctor = spawnSync("setpriv", [...asBob, ...cli, "doctor", "--json", "--url", `sqlite:${path}`]);
+  assert.match(String(doctor.stdout), message, String(doctor.stderr));
+  assert.equal(doctor.status, 69);
+}
+
 test("an inaccessible presence directory is named by connect and fails the doctor", async (t) => {
   const path = join(sharedFolder(t), "locks.db");
   const ann = startAs(t, ANN);
@@ -82,9 +90,19 @@ test("an inaccessible presence directory is named by connect and fails the docto
   chmodSync(`${path}-presence`, 0o700);
   const message = new RegExp(`${path}-presence belongs to user ${ANN}`);
   await assert.rejects(startAs(t, BOB).connect(path), { code: "CONFIG", message });
-  const cli = [process.execPath, join(import.meta.dirname, "../../../src/cli/main.ts")];
-  const asBob = [`--reuid=${BOB}`, `--regid=${BOB}`, `--groups=${GROUP}`];
-  const doctor = spawnSync("setpriv", [...asBob, ...cli, "doctor", "--json", "--url", `sqlite:${path}`]);
-  assert.match(String(doctor.stdout), message, String(doctor.stderr));
-  assert.equal(doctor.status, 69);
+  assertDoctorRefuses(path, message);
+});
+
+test("a presence directory without execute permission, or a file in its place, is named by connect and the doctor", async (t) => {
+  const path = join(sharedFolder(t), "locks.db");
+  await startAs(t, ANN).connect(path);
+  async function assertRefused(message) {
+    await assert.rejects(startAs(t, BOB).connect(path), { code: "CONFIG", message });
+    assertDoctorRefuses(path, message);
+  }
+  chmodSync(`${path}-presence`, 0o660);
+  await assertRefused(/-presence lacks execute permission/);
+  rmSync(`${path}-presence`, { recursive: true });
+  writeFileSync(`${path}-presence`, "");
+  await assertRefused(/-presence must be a directory/);
 });
