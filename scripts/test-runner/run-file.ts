@@ -11,12 +11,13 @@ import { LOW_PRIORITY, NODE_FLAGS } from "./node-flags.ts";
 const FILE_TIMEOUT_MS = 900_000;
 const LONG_FILE_TIMEOUT_MS = 1_800_000;
 const ABANDONED_AFTER_MS = 10_000;
+const MAX_ERROR_LENGTH = 300;
 const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
 
 export interface Outcome {
   readonly file: string;
   readonly passed: number;
-  /** The name of each failed test, and the first line of its error. */
+  /** The name of each failed test, and the start of its error. */
   readonly failures: readonly string[];
   /** The reason for each skipped test. */
   readonly skips: readonly string[];
@@ -84,7 +85,7 @@ async function collectEvents(file: string, execArgv: readonly string[]): Promise
 }
 
 function describeFailure({ name, details: { error } }: EventData.TestFail): string {
-  return `${name} (${error.message.split("\n", 1).join()})`;
+  return `${name} (${error.message.replaceAll(/\s+/g, " ").trim().slice(0, MAX_ERROR_LENGTH)})`;
 }
 
 function failureType({ details }: EventData.TestFail): string | undefined {

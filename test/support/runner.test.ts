@@ -53,9 +53,11 @@ test("only an unmet timing assumption in an opted-in test is retried", async () 
   );
 });
 
-test("the closing lines give the first line of each error", async () => {
-  const { stdout } = await runProject({ a: `test("broken", () => { throw new Error("first\\nsecond"); });` });
-  assert.equal(stdout.trimEnd().split("\n").at(-3), "failed: test/a.test.ts: broken (first)");
+test("the closing lines give the start of each error on one line", async () => {
+  const { stdout } = await runProject({
+    a: `test("broken", () => { throw new Error("one\\n\\n" + "x".repeat(999)); });`,
+  });
+  assert.equal(stdout.trimEnd().split("\n").at(-3), `failed: test/a.test.ts: broken (one ${"x".repeat(296)})`);
 });
 
 test("a missing server is a listed skip, wherever the test starts it", async () => {
