@@ -29,11 +29,14 @@ jobs:
           - name: Faults (maintenance)
             command: npm run soak -- --scenario maintenance --minutes 5 --keep histories
           - name: Oldest Node.js
-            command: npm test -- --runtime 22.13.0
+            command: >-
+              npm test -- --runtime 22.13.0 &&
+              npm test -- --runtime 22.13.0 --all docs/examples differential scenarios/counter postgres/configuration
           - name: Newest drivers
             command: >-
               npm install --no-save ioredis@latest redis@latest pg@latest postgres@latest mysql2@latest mongodb@latest &&
-              npm test -- redis redlock postgres mysql mongodb sql fence
+              npm test -- redis redlock postgres mysql mongodb sql fence &&
+              npm test -- --all differential postgres/queues database-view
     steps:
       - uses: actions/checkout@v5
         with:
