@@ -201,6 +201,23 @@ test(
 );
 
 test(
+  "a node-redis Cluster that has not read its slots is reported as such",
+  incident(async (t) => {
+    const { nodes } = await clusterFor(t);
+    const client = createCluster({ rootNodes: [{ url: nodes[0].bareUrl }], defaults: REDIS_LOGIN });
+    nodes[0].freeze();
+    const connecting = client.on("error", () => {}).connect();
+    try {
+      await assert.rejects(connect(redis({ client })), { code: "ENGINE_UNAVAILABLE", message: /knows no master yet/ });
+    } finally {
+      nodes[0].thaw();
+      await connecting;
+      client.destroy();
+    }
+  }),
+);
+
+test(
   "an ioredis Cluster that is still connecting can be used although one shard is frozen",
   incident(async (t) => {
     const cluster = await clusterFor(t);

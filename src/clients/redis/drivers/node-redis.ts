@@ -168,7 +168,9 @@ export function nodeRedisClusterSource(cluster: NodeRedisCluster & ClusterDetail
     // The client of a known node has the address from the user's nodeAddressMap.
     const known = await clientOf(nodeAt(address));
     if (known !== undefined) return new OwnConnection(known, settings, {});
-    template ??= await Promise.any(cluster.masters.map(clientOf));
+    template ??= await Promise.any(cluster.masters.map(clientOf)).catch(({ errors }: AggregateError) => {
+      throw errors[0] ?? new Error("the Cluster client knows no master yet");
+    });
     const socket = mapAddress(seeds().includes(address) ? undefined : nodeAddressMap, address);
     return new OwnConnection(template as NodeRedisClient, settings, socket);
   };
