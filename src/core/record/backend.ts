@@ -22,6 +22,8 @@ export interface StoredRecord {
         readonly stamp: string;
         /** Its lease, counted from when a Holdfast client first saw `stamp`. */
         readonly ttlMs: number;
+        /** When it claims to have renewed, in milliseconds since 1970 on its own clock. No grant depends on it. */
+        readonly renewedAtMs?: number | undefined;
       }
     | undefined;
 }
@@ -78,6 +80,11 @@ export interface RecordBackend {
   readonly clockStepMs?: number | undefined;
   /** How far the clocks in use may disagree. A lease expires up to this much later. Default: 0. */
   readonly skewMs?: number | undefined;
+  /**
+   * How many records the engine may work on at once for each kind of call, and twice as many for renewals. A backend
+   * that combines concurrent calls into one command raises it. Default: 16.
+   */
+  readonly concurrency?: number | undefined;
   /** Connects. May be called again after a failed connection attempt. `connectionId` is the id in `RecordChange.wake`. */
   open?(connectionId: string): Promise<void>;
   /** Returns the latest committed state, never one from a cache or a lagging replica. `signal` aborts at the timeout. */
@@ -95,6 +102,18 @@ export interface RecordBackend {
    * unsubscribes. There is one subscription per key at a time. Without this method, which may change during `open`, clients poll.
    */
   readonly watch?: ((key: string, changed: (record?: StoredRecord) => void) => () => void) | undefined;
+  /**
+   * Like `watch`, but it may omit every write whose `wake` does not name this connection. Idle waiters in a long queue
+   * use it instead of `watch`. Provide it if `watch` delivers every write to every subscriber.
+   */
+  readonly watchWakeups?: ((key: string, changed: (record?: StoredRecord) => void) => () => void) | undefined;
+  /**
+   * The versions of up to 500 records, in order, with null for a missing one. They may be stale, because the engine only
+   * uses them to decide which records to read. Provide it if `watch` is absent, or misses deletions and restores.
+   */
+  readonly peekVersions?:
+    | ((keys: readonly string[], signal: AbortSignal) => Promise<readonly (string | null)[]>)
+    | undefined;
   /** Disconnects. Also called if `open` failed or was never called. */
   close?(): Promise<void>;
   /** Called instead of `open`: see `Engine.diagnose`. */
