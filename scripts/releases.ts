@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { cachedDirectory } from "../servers/cache.ts";
 
 /** The release that must be able to share a store with this one. */
-export const PREVIOUS_RELEASE = "68e6dee";
+export const PREVIOUS_RELEASE = "4426d4f";
 
 const ROOT = join(import.meta.dirname, "..");
 const run = promisify(execFile);

@@ -1,8 +1,27 @@
 /** `npm run upgrades` runs the upgrade tests of every engine and prints their results by engine and stored format. */
 import { run } from "node:test";
 
-const SUITES = ["sqlite", "redis", "redlock", "postgres", "mysql", "zookeeper", "mixed-fleet-long"];
-const COLUMNS = ["opens", "held lock kept", "minimum hold kept", "tokens increase", "mixed fleet", "rollback"];
+const SUITES = [
+  "sqlite",
+  "redis",
+  "redlock",
+  "postgres",
+  "mysql",
+  "zookeeper",
+  "mongodb",
+  "kubernetes",
+  "fence",
+  "mixed-fleet-long",
+];
+const COLUMNS = [
+  "opens",
+  "held lock kept",
+  "minimum hold kept",
+  "tokens increase",
+  "fence marks kept",
+  "mixed fleet",
+  "rollback",
+];
 
 const rows = new Map<string, Map<string, string>>();
 for await (const event of run({ files: SUITES.map((name) => `test/upgrade/${name}.test.ts`) })) {

@@ -20,7 +20,7 @@ const OPERANDS = {
   sql: ["mysql"],
   completion: ["zsh"],
 };
-const VALUES = { N: "2", PERIOD: "1d", ZONE: "Europe/Berlin", EXPR: "30 3 * * *", DATE: "2026-03-01" };
+const VALUES = { FORMAT: "json", N: "2", PERIOD: "1d", ZONE: "Europe/Berlin", EXPR: "30 3 * * *", DATE: "2026-03-01" };
 const NEEDS_OPTION = {
   "--time-zone": ["--once-per", "1d"],
   "--retry-failed": ["--once-per", "1d"],
@@ -32,7 +32,7 @@ const { path } = await temporaryDirectory("cli-upgrade");
 const cli = cliAt(MAIN, path);
 const fields = jsonFields(cli, ["doctor"]);
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
   const { flags, exitCodes, json } = JSON.parse(readFileSync(fixture(`cli-${commit}.json`), "utf8"));
 
   test(`cli ${commit}: commands and flags are accepted`, () => {
@@ -63,21 +63,23 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee"]) {
   });
 }
 
-test("cli a60aa81: last-run records are read and appended to", () => {
-  const runs = join(path, "holdfast/runs.jsonl");
-  cpSync(fixture("cli-a60aa81-runs.jsonl"), runs);
-  cli("run", "other", "--url", "memory:", "-c", "exit 0");
-  assert.match(cli("show", "nightly", "--url", "memory:"), /with exit code 3,/);
-  const [old, onRedis, appended] = readFileSync(runs, "utf8")
-    .trim()
-    .split("\n")
-    .map((line) => JSON.parse(line));
-  assert.deepEqual([Object.keys(appended), appended.store], [Object.keys(old), old.store]);
-  process.env.XDG_STATE_HOME = path;
-  for (const query of ["", "?prefix=a@b:"]) {
-    const store = chooseStore(parseCommandLine(["ls"]), {
-      HOLDFAST_URL: onRedis.store.replace("***", "app:secret") + query,
-    });
-    assert.match(describeLastRun(store, "nightly"), /with exit code 4,/);
-  }
-});
+for (const commit of ["a60aa81", "4426d4f"]) {
+  test(`cli ${commit}: last-run records are read and appended to`, () => {
+    const runs = join(path, "holdfast/runs.jsonl");
+    cpSync(fixture(`cli-${commit}-runs.jsonl`), runs);
+    cli("run", "other", "--url", "memory:", "-c", "exit 0");
+    assert.match(cli("show", "nightly", "--url", "memory:"), /with exit code 3,/);
+    const [old, onRedis, appended] = readFileSync(runs, "utf8")
+      .trim()
+      .split("\n")
+      .map((line) => JSON.parse(line));
+    assert.deepEqual([Object.keys(appended), appended.store], [Object.keys(old), old.store]);
+    process.env.XDG_STATE_HOME = path;
+    for (const query of ["", "?prefix=a@b:"]) {
+      const store = chooseStore(parseCommandLine(["ls"]), {
+        HOLDFAST_URL: onRedis.store.replace("***", "app:secret") + query,
+      });
+      assert.match(describeLastRun(store, "nightly"), /with exit code 4,/);
+    }
+  });
+}

@@ -31,7 +31,7 @@ async function restore(t, commit) {
   return { redis, moveTo, locks: await locksOn(t, redis), tokenOf: (name) => BigInt(tokens[name]) };
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
   test(
     `redis ${commit}: opens`,
     incident(async (t) => {

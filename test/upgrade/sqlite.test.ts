@@ -30,7 +30,14 @@ async function open(file, offsetMs = 0) {
 
 const formatOf = (file) => file.rows("PRAGMA user_version")[0].user_version;
 
-for (const [commit, format] of Object.entries({ c7df3b7: 1, b104e4f: 2, a60aa81: 3, "2f4b707": 3, "68e6dee": 3 })) {
+for (const [commit, format] of Object.entries({
+  c7df3b7: 1,
+  b104e4f: 2,
+  a60aa81: 3,
+  "2f4b707": 3,
+  "68e6dee": 3,
+  "4426d4f": 3,
+})) {
   test(`sqlite ${commit}: opens`, async (t) => {
     const file = copy(t, commit);
     const findings = await diagnose(`sqlite:${file.path}`);

@@ -11,7 +11,7 @@ import { connect, diagnose } from "../../src/index.ts";
 
 const NAME = "held é";
 const releases = await Promise.all(
-  Object.entries({ c7df3b7: 1, a60aa81: 2, "2f4b707": 2, "68e6dee": 2 }).map(async ([commit, format]) => {
+  Object.entries({ c7df3b7: 1, a60aa81: 2, "2f4b707": 2, "68e6dee": 2, "4426d4f": 2 }).map(async ([commit, format]) => {
     const data = join(import.meta.dirname, `fixtures/zookeeper-${commit}`);
     const tokens = JSON.parse(readFileSync(join(data, "tokens.json"), "utf8"));
     return { commit, format, tokens, server: await startZooKeeper({ data }) };

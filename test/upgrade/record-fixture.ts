@@ -1,0 +1,69 @@
+/** The locks in the fixtures of MongoDB and Kubernetes, and the tests that open them. */
+import assert from "node:assert/strict";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { buildRelease } from "../../scripts/releases.ts";
+
+const HOUR_MS = 3_600_000;
+const JOB = { period: "1d", runKey: "before the upgrade" };
+
+async function queuesOf(locks) {
+  const { held, pending } = await locks.query();
+  return [...held, ...pending].map(({ name, mode, token, label }) => [name, mode, token, label].join(" ")).sort();
+}
+
+/** Uses locks with the release `commit`. Returns the fixture, whose `records` are the result of `dump`. */
+export async function recordFixture(commit, url, dump) {
+  os.hostname = () => "fixture";
+  syncBuiltinESMExports();
+  const { connect } = await import(pathToFileURL(join(await buildRelease(commit), "dist/index.js")).href);
+  const locks = await connect(url, { ttlMs: HOUR_MS });
+  const freeToken = await locks.request("free", ({ token }) => String(token));
+  await locks.request("kept", { minHoldMs: HOUR_MS }, () => {});
+  await locks.oncePer("job", JOB, () => {});
+  const transfer = await locks.request("transferred", (lock) => lock.handOver());
+  const holds = [
+    await locks.acquire("held é", { label: "import" }),
+    await locks.semaphore("pool", { permits: 3 }).acquire({ weight: 2 }),
+    await locks.acquire("queued", { mode: "shared" }),
+  ];
+  const waiting = locks.request("queued", () => {});
+  while ((await locks.query()).pending.length === 0);
+  const queues = await queuesOf(locks);
+  const fixture = { writtenAtMs: Date.now(), freeToken, transfer, queues, records: await dump() };
+  for (const lock of holds) await lock.release();
+  await waiting;
+  await locks.close();
+  return fixture;
+}
+
+/** `locks` is connected to a store that contains the fixture, and whose clock is earlier than the fixture's. */
+export async function testRecordFixture(t, fixture, locks) {
+  await t.test(`${t.name}: opens`, async () => assert.deepEqual(await queuesOf(locks), fixture.queues));
+
+  await t.test(`${t.name}: held lock kept`, async () => {
+    for (const name of ["held é", "queued", "transferred"])
+      assert.equal(await locks.tryAcquire(name, { mode: "shared" }), null, name);
+    const pool = locks.semaphore("pool", { permits: 3 });
+    assert.equal(await pool.tryAcquire({ weight: 2 }), null);
+    await (await pool.tryAcquire()).release();
+  });
+
+  await t.test(`${t.name}: minimum hold kept`, async () => assert.equal(await locks.tryAcquire("kept"), null));
+
+  await t.test(`${t.name}: tokens increase`, async () => {
+    assert.ok((await locks.request("free", ({ token }) => token)) > BigInt(fixture.freeToken));
+  });
+
+  await t.test(`${t.name}: a completed job does not run again`, async () => {
+    assert.equal((await locks.oncePer("job", JOB, () => {})).status, "done");
+  });
+
+  await t.test(`${t.name}: an ownership transfer completes`, async () => {
+    const lock = await locks.takeOver(fixture.transfer);
+    assert.ok(lock.token > BigInt(JSON.parse(fixture.transfer).token));
+    await lock.release();
+  });
+}

@@ -1,0 +1,18 @@
+/** `node test/upgrade/write-fence-fixture.ts COMMIT` saves the marks that the release's fences write. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { buildRelease } from "../../scripts/releases.ts";
+import { FENCE_STORES, MARKS } from "./fence-stores.ts";
+
+const [commit] = process.argv.slice(2);
+const load = async (file) => await import(pathToFileURL(join(await buildRelease(commit), "dist", file)).href);
+const [fences, zookeeper] = [await load("fence/index.js"), await load("clients/zookeeper/index.js")];
+const fixture = {};
+for (const [name, start] of Object.entries(FENCE_STORES)) {
+  const store = await start(fences, zookeeper);
+  for (const [resource, mark] of Object.entries(MARKS)) await store.enter(resource, mark);
+  fixture[name] = await store.dump();
+  await store.stop();
+}
+writeFileSync(new URL(`fixtures/fence-${commit}.json`, import.meta.url), `${JSON.stringify(fixture, null, 2)}\n`);
