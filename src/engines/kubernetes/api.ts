@@ -4,12 +4,12 @@ import { Agent, request } from "node:https";
 import { text } from "node:stream/consumers";
 import { withCertificateAdvice } from "../../config/tls.ts";
 import { sleep } from "../../runtime/clock.ts";
-import { ConfigError, EngineUnavailableError, printable } from "../../runtime/errors.ts";
+import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { parseJson } from "../../runtime/json.ts";
-import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { startTimeout, withTimeout } from "../../runtime/timeouts.ts";
 import { VERSION } from "../../runtime/version.ts";
 import type { Credentials } from "./credentials.ts";
+import { type Status, statusError } from "./errors.ts";
 import type { Settings } from "./options.ts";
 
 export interface Reply<T> {
@@ -19,8 +19,8 @@ export interface Reply<T> {
   readonly nowMs: number;
 }
 
-type Status = { kind?: string; message?: string; details?: { kind?: string } };
-
+/** With `includeObject=None`, a Table has the object's resourceVersion but not its content. */
+const ACCEPT_TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json";
 /** The kubelet replaces a token at least two minutes before it expires. */
 const CREDENTIALS_TTL_MS = 60_000;
 const MAX_RETRY_AFTER_MS = 60_000;
@@ -31,8 +31,9 @@ export class Api {
   /** The path of the namespace's Leases. */
   readonly leases: string;
   readonly #settings: Settings;
-  // Idle connections close before the API server or a typical load balancer would drop them.
-  readonly #agent = new Agent({ keepAlive: true, maxSockets: 32, timeout: 50_000 });
+  // Idle connections close before the API server or a typical load balancer would drop them. The record engine
+  // limits concurrency by priority, whereas a limit on sockets would make renewals wait behind other calls.
+  readonly #agent = new Agent({ keepAlive: true, timeout: 50_000 });
   #credentials: { readonly value: Promise<Credentials>; readonly untilMs: number } | undefined;
   #throttledUntilMs = -Infinity;
   #isClosed = false;
@@ -45,7 +46,7 @@ export class Api {
   /** Without `signal`, the command timeout applies. */
   async call<T>(method: string, path: string, body?: object, signal?: AbortSignal): Promise<Reply<T>> {
     if (!signal) return await this.within((own) => this.call(method, path, body, own), this.#settings.commandTimeoutMs);
-    const response = await this.send(method, path, body, signal);
+    const response = await this.#send(method, path, body, signal);
     const { statusCode = 0, headers } = response;
     const content = parseJson(await text(response)) as (T & Status) | undefined;
     const nowMs = Date.parse(headers.date ?? "");
@@ -54,6 +55,15 @@ export class Api {
     if (!content?.kind || (statusCode >= 300 && !isMiss)) throw statusError(statusCode, content);
     if (Number.isNaN(nowMs)) throw new ConfigError("the response has no Date header. A proxy must not remove it.");
     return { object: isMiss ? undefined : content, nowMs };
+  }
+
+  /** Starts a watch. The command timeout applies until the headers arrive. */
+  stream(path: string): Promise<IncomingMessage> {
+    return this.within(async (signal) => {
+      const response = await this.#send("GET", path, undefined, signal);
+      if (response.statusCode === 200) return response;
+      throw statusError(response.statusCode ?? 0, parseJson(await text(response)) as Status | undefined);
+    }, this.#settings.commandTimeoutMs);
   }
 
   /** Aborts `work` and rejects after `timeoutMs`. */
@@ -66,7 +76,7 @@ export class Api {
   }
 
   /** Resolves when the headers have arrived. Repeating a request is safe, because every write is conditional. */
-  async send(method: string, path: string, body: object | undefined, signal: AbortSignal): Promise<IncomingMessage> {
+  async #send(method: string, path: string, body: object | undefined, signal: AbortSignal): Promise<IncomingMessage> {
     const { clock, commandTimeoutMs, server } = this.#settings;
     const deadlineMs = clock.monotonicMs() + commandTimeoutMs;
     for (let isRetry = false; ; isRetry = true) {
@@ -100,9 +110,6 @@ export class Api {
 
   close(): void {
     this.#isClosed = true;
-    // Otherwise the agent would send its queued requests on new connections, and keep those open.
-    for (const queued of Object.values(this.#agent.requests).flat()) queued?.destroy();
-    this.#agent.maxFreeSockets = 0;
     this.#agent.destroy();
   }
 
@@ -111,6 +118,7 @@ export class Api {
     const content = body === undefined ? "" : JSON.stringify(body);
     const headers = {
       ...options.headers,
+      Accept: method === "PATCH" ? ACCEPT_TABLE : "application/json",
       "Content-Type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
       "Content-Length": Buffer.byteLength(content),
       "User-Agent": `holdfast/${VERSION}`,
@@ -148,17 +156,4 @@ export class Api {
     }
     return this.#credentials.value;
   }
-}
-
-function statusError(code: number, status: Status | undefined): Error {
-  const detail = typeof status?.message === "string" ? printable(status.message).slice(0, 500) : undefined;
-  const message = `the Kubernetes API server responded with ${code}: ${detail ?? "not a Kubernetes API response"}`;
-  if (code === 401 || message.includes('User "system:anonymous"'))
-    return temporaryError("credentials", `${message}. Check the token or client certificate.`);
-  // An API server that has just started also denies access, until it has loaded the Roles.
-  if (code === 403 && /cannot \w+ resource/.test(message)) {
-    return temporaryError("credentials", `${message}. Bind the Role in examples/kubernetes-role.yaml.`);
-  }
-  const isPermanent = detail !== undefined && [400, 403, 404, 413, 422].includes(code);
-  return isPermanent ? new ConfigError(message) : new EngineUnavailableError(message);
 }

@@ -14,14 +14,15 @@ export class KubernetesBackend implements RecordBackend {
   readonly maxBytes: number = 248 * 1024;
   readonly clockStepMs = 1_000;
   readonly skewMs: number;
-  readonly watch: RecordBackend["watch"] = (key, changed) => this.#wakeups.subscribe(key, changed);
   readonly diagnose: RecordBackend["diagnose"] = async () => (await import("./doctor.ts")).diagnose(this.#settings);
   readonly #settings: Settings;
   readonly #api: Api;
   /** For lists and watches. A server that is filling its watch cache rejects them with 429, which must not delay renewals. */
   readonly #listApi: Api;
-  readonly #wakeups: Wakeups;
   readonly #sweeper: Sweeper;
+  readonly #allWrites: Wakeups;
+  /** Undefined until `open` supplies the id of the connection. */
+  #wakingWrites: Wakeups | undefined;
   #firstSweep: Promise<void> | undefined;
   #serverMs = 0;
 
@@ -29,12 +30,13 @@ export class KubernetesBackend implements RecordBackend {
     this.#settings = settings;
     this.#api = new Api(settings);
     this.#listApi = new Api(settings);
-    this.#wakeups = new Wakeups(this.#listApi, settings);
+    this.#allWrites = new Wakeups(this.#listApi, settings, schema.STATE_LABEL);
     this.#sweeper = new Sweeper(settings.clock, Infinity, (after) => this.#sweepPage(after));
     this.skewMs = settings.maxClockSkewMs;
   }
 
-  async open(): Promise<void> {
+  async open(connectionId: string): Promise<void> {
+    this.#wakingWrites ??= new Wakeups(this.#listApi, this.#settings, schema.wakeSelector(connectionId));
     await this.#api.within((signal) => this.read("unused", signal), this.#settings.connectTimeoutMs);
   }
 
@@ -47,19 +49,20 @@ export class KubernetesBackend implements RecordBackend {
 
   async swap(key: string, expected: string | null, change: RecordChange, signal: AbortSignal): Promise<SwapResult> {
     // Unlike PUT, a merge patch keeps the fields of other software and never recreates a deleted Lease.
-    const [method, path] = expected === null ? ["POST", this.#api.leases] : ["PATCH", this.#pathOf(key)];
+    const [method, path] =
+      expected === null ? ["POST", this.#api.leases] : ["PATCH", `${this.#pathOf(key)}?includeObject=None`];
     const lease = schema.leaseOf(key, expected, change);
-    const written = this.#wakeups.expectEcho();
+    const written = this.#allWrites.expectEcho(schema.leaseName(key));
     const { object, nowMs } = await this.#api.call<schema.Lease>(method, path, lease, signal).catch((error: Error) => {
       // If old Leases have used up the quota, no creation succeeds until they are deleted.
       if (error.message.includes("exceeded quota")) this.#sweepIfDue(true);
       throw error;
     });
     if (object === undefined) return { ok: false, nowMs };
-    written();
+    written?.();
     this.#serverMs = nowMs;
     this.#sweepIfDue(expected === null);
-    return { ok: true, version: schema.recordOf(object).version, nowMs };
+    return { ok: true, version: schema.versionAfter(expected, object), nowMs };
   }
 
   async *list(prefix: string): AsyncIterable<string> {
@@ -70,8 +73,24 @@ export class KubernetesBackend implements RecordBackend {
     }
   }
 
+  readonly watch: RecordBackend["watch"] = (key, changed) => {
+    return this.#allWrites.subscribe(schema.leaseName(key), (event) => {
+      // A deletion carries the previous state, and may only mean that a restore has removed the label.
+      changed(event === undefined || event.type === "DELETED" ? undefined : schema.recordOf(event.object));
+    });
+  };
+
+  readonly watchWakeups: RecordBackend["watchWakeups"] = (key, changed) => {
+    if (this.#wakingWrites === undefined) throw new Error("the backend is not open");
+    return this.#wakingWrites.subscribe(schema.leaseName(key), (event) => {
+      // The write after a wake-up removes the label, which this watch reports as a deletion.
+      if (event?.type !== "DELETED") changed(event && schema.recordOf(event.object));
+    });
+  };
+
   async close(): Promise<void> {
-    this.#wakeups.close();
+    this.#allWrites.close();
+    this.#wakingWrites?.close();
     this.#sweeper.stop();
     await this.#firstSweep;
     this.#api.close();

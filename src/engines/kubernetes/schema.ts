@@ -1,5 +1,6 @@
 /** The stored format. A Lease has the record in an annotation, and shows the holder in `spec` for kubectl and client-go. */
 import { hash } from "node:crypto";
+import { labelled } from "../../core/locks/codec.ts";
 import type { RecordChange, StoredRecord } from "../../core/record/backend.ts";
 import { printable } from "../../runtime/errors.ts";
 
@@ -13,6 +14,9 @@ export const STATE_LABEL = "holdfast/state";
 export const EXPIRES_LABEL = "holdfast/expires";
 /** "holdfast" on the Leases that Holdfast created, which are the only ones that it deletes. */
 export const MANAGER_LABEL = "app.kubernetes.io/managed-by";
+/** Names the connection that the last write must wake, or is `WAKE_ALL` for several. Absent if there is none. */
+const WAKE_LABEL = "holdfast/wake";
+const WAKE_ALL = "all";
 
 export interface Lease {
   readonly metadata: { name: string; uid: string; resourceVersion: string; annotations?: Record<string, string> };
@@ -50,22 +54,44 @@ export function recordOf({ metadata, spec = {} }: Lease): StoredRecord & { reado
   const { uid, resourceVersion, annotations = {} } = metadata;
   const { holderIdentity: id = "", renewTime, leaseDurationSeconds: seconds = DEFAULT_DURATION_SECONDS } = spec;
   const isForeign = id !== (annotations[HOLDER_ANNOTATION] ?? "");
+  const renewedAtMs = renewTime ? Date.parse(renewTime) : undefined;
   return {
     version: `${uid} ${resourceVersion}`,
     body: annotations[RECORD_ANNOTATION] ?? null,
-    foreign: isForeign ? { id, stamp: `${id} ${renewTime} ${seconds}`, ttlMs: seconds * 1_000 } : undefined,
+    foreign: isForeign
+      ? { id, stamp: `${id} ${renewTime} ${seconds}`, ttlMs: seconds * 1_000, renewedAtMs }
+      : undefined,
   };
+}
+
+/** The version after a write to `expected`. The response to a patch has no uid, because it omits the Lease. */
+export function versionAfter(expected: string | null, { metadata }: Lease): string {
+  const [uid = metadata.uid] = expected?.split(" ") ?? [];
+  return `${uid} ${metadata.resourceVersion}`;
+}
+
+/** Selects the Leases whose last write may have to wake this connection. */
+export function wakeSelector(connectionId: string): string {
+  return `${WAKE_LABEL} in (${wakeValue([connectionId])},${WAKE_ALL})`;
+}
+
+function wakeValue([first, ...others]: readonly string[]): string | undefined {
+  if (first === undefined) return undefined;
+  // An id can start or end with a character that a label value cannot.
+  return others.length === 0 ? hash("sha256", first).slice(0, 12) : WAKE_ALL;
 }
 
 /** A new Lease if `expected` is null, and otherwise a merge patch that applies only to that version. */
 export function leaseOf(key: string, expected: string | null, change: RecordChange): object {
-  const { body, isFree, expiresAtMs, holder } = change;
+  const { body, isFree, expiresAtMs, holder, wake } = change;
   const [uid, resourceVersion] = expected?.split(" ") ?? [];
   const spec = holder === undefined ? undefined : specOf(holder);
   const labels = {
     [STATE_LABEL]: isFree ? "free" : "used",
     [EXPIRES_LABEL]: String(Math.ceil(expiresAtMs / 1_000)),
     [MANAGER_LABEL]: expected === null ? "holdfast" : undefined,
+    // Null removes a label in a patch, but would create an empty one in a new Lease.
+    [WAKE_LABEL]: wakeValue(wake) ?? (expected === null ? undefined : null),
   };
   const annotations = { [KEY_ANNOTATION]: key, [RECORD_ANNOTATION]: body, [HOLDER_ANNOTATION]: spec?.holderIdentity };
   return { metadata: { name: leaseName(key), uid, resourceVersion, labels, annotations }, spec };
@@ -73,7 +99,7 @@ export function leaseOf(key: string, expected: string | null, change: RecordChan
 
 function specOf(holder: RecordChange["holder"]): Lease["spec"] & { acquireTime?: string } {
   if (!holder) return { holderIdentity: "" };
-  const [host, label = `${host}:${holder.client.pid}`] = holder.client.host.split("\t");
+  const { label } = labelled(holder.client);
   const microTime = (ms: number): string => new Date(ms).toISOString().replace("Z", "000Z");
   return {
     // Without the prefix, a client-go candidate whose identity equals the label would consider itself the leader.

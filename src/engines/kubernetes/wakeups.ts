@@ -1,93 +1,92 @@
-/** One watch on the namespace's Holdfast Leases, open while any key has a subscriber. */
-import { createInterface } from "node:readline";
-import type { StoredRecord } from "../../core/record/backend.ts";
-import { Backoff } from "../../runtime/backoff.ts";
-import { queueMicrotask, sleep } from "../../runtime/clock.ts";
-import { startTimeout } from "../../runtime/timeouts.ts";
+/**
+ * The subscribers to one label selector. They share a watch on the namespace or, if the account may not open that, have
+ * one watch each. A watch is open only while it has a subscriber.
+ */
+import { queueMicrotask } from "../../runtime/clock.ts";
 import type { Api } from "./api.ts";
 import type { Settings } from "./options.ts";
-import { keyOf, type Lease, type LeaseList, recordOf, STATE_LABEL, UNUSED_NAME } from "./schema.ts";
+import { Watch, type WatchEvent } from "./watch.ts";
 
-const WATCH_SECONDS = 300;
-const ECHO_TIMEOUT_MS = 2_000;
+/** Called without an event when its watch has started or resumed. */
+type Subscriber = (event?: WatchEvent) => void;
+
+/** Each takes a connection. Further subscribers keep trying to watch the namespace. */
+const MAX_NAMED_WATCHES = 100;
+/** After this time, a new subscriber tries to watch the namespace again. */
+const DENIAL_TTL_MS = 600_000;
 
 export class Wakeups {
   readonly #api: Api;
   readonly #settings: Settings;
-  readonly #subscribers = new Map<string, (record?: StoredRecord) => void>();
-  #isRunning = false;
-  #stream: { events: number; end(): void } | undefined;
+  readonly #labelSelector: string;
+  /** By Lease name, because a restore can remove the annotation that contains the key. */
+  readonly #sharing = new Map<string, Subscriber>();
+  readonly #named = new Map<string, Watch>();
+  #shared: Watch | undefined;
+  #deniedUntilMs = -Infinity;
 
-  constructor(api: Api, settings: Settings) {
+  constructor(api: Api, settings: Settings, labelSelector: string) {
     this.#api = api;
     this.#settings = settings;
+    this.#labelSelector = labelSelector;
   }
 
-  subscribe(key: string, changed: (record?: StoredRecord) => void): () => void {
-    this.#subscribers.set(key, changed);
-    if (this.#stream !== undefined) queueMicrotask(() => this.#subscribers.get(key)?.());
-    if (!this.#isRunning) void this.#run();
-    return () => {
-      this.#subscribers.delete(key);
-      if (this.#subscribers.size === 0) this.#stream?.end();
-    };
+  /** There is one subscriber per Lease at a time. Returns a function that unsubscribes. */
+  subscribe(name: string, subscriber: Subscriber): () => void {
+    this.#sharing.set(name, subscriber);
+    if (this.#shared?.isStarted) queueMicrotask(() => this.#sharing.get(name)?.());
+    this.#updateWatches();
+    return () => this.#unsubscribe(name);
   }
 
-  /**
-   * A live watch reports this client's own writes, so silence after one reveals a dead connection without extra requests.
-   * Call this before a write, and the result after it has succeeded.
-   */
-  expectEcho(): () => void {
-    const stream = this.#stream;
-    const events = stream?.events;
-    const isSilent = (): boolean => stream !== undefined && stream.events === events;
-    return () => {
-      if (isSilent()) startTimeout(this.#settings.clock, ECHO_TIMEOUT_MS, () => isSilent() && stream?.end());
-    };
+  /** Gives each subscriber its own watch, including those that arrive within `durationMs`. */
+  watchByName(durationMs: number): void {
+    this.#deniedUntilMs = this.#settings.clock.monotonicMs() + durationMs;
+    this.#updateWatches();
+  }
+
+  /** See `Watch.expectEcho`. Undefined if no watch covers the Lease. */
+  expectEcho(name: string): (() => void) | undefined {
+    return (this.#named.get(name) ?? this.#shared)?.expectEcho();
   }
 
   close(): void {
-    this.#subscribers.clear();
-    this.#stream?.end();
+    for (const name of [...this.#sharing.keys(), ...this.#named.keys()]) this.#unsubscribe(name);
   }
 
-  async #run(): Promise<void> {
-    this.#isRunning = true;
-    for (let backoff: Backoff | undefined; this.#subscribers.size > 0;) {
-      // Failures only delay handoffs, because waiters also see the record whenever they renew their requests.
-      await this.#listen().catch(() => {});
-      if (backoff === undefined || this.#stream?.events) backoff = new Backoff(this.#settings.clock, 100, 5_000);
-      this.#stream?.end();
-      this.#stream = undefined;
-      await sleep(this.#settings.clock, backoff.next());
+  #unsubscribe(name: string): void {
+    this.#named.get(name)?.close();
+    this.#named.delete(name);
+    this.#sharing.delete(name);
+    this.#updateWatches();
+  }
+
+  #updateWatches(): void {
+    const isDenied = this.#settings.clock.monotonicMs() < this.#deniedUntilMs;
+    for (const [name, subscriber] of this.#sharing) {
+      if (!isDenied || this.#named.size >= MAX_NAMED_WATCHES) break;
+      this.#sharing.delete(name);
+      this.#named.set(name, this.#watchLease(name, subscriber));
     }
-    this.#isRunning = false;
+    if (this.#sharing.size > 0) {
+      this.#shared ??= this.#watchNamespace();
+    } else {
+      this.#shared?.close();
+      this.#shared = undefined;
+    }
   }
 
-  /** Always starts at the present and lets subscribers read, so an expired resourceVersion needs no special handling. */
-  async #listen(): Promise<void> {
-    const api = this.#api;
-    const empty = await api.call<LeaseList>("GET", `${api.leases}?fieldSelector=metadata.name=${UNUSED_NAME}`);
-    const from = encodeURIComponent(empty.object?.metadata.resourceVersion ?? "");
-    const path = `${api.leases}?watch=1&labelSelector=${STATE_LABEL}&timeoutSeconds=${WATCH_SECONDS}&resourceVersion=${from}`;
-    const response = await api.within(
-      (signal) => api.send("GET", path, undefined, signal),
-      this.#settings.commandTimeoutMs,
-    );
-    const stream = (this.#stream = { events: 0, end: () => response.destroy() });
-    if (response.statusCode !== 200 || this.#subscribers.size === 0) return;
-    const lines = createInterface({ input: response }).on("error", () => {});
-    const expiry = this.#settings.clock.after(WATCH_SECONDS * 1_000 + ECHO_TIMEOUT_MS, stream.end);
-    response.on("close", () => {
-      expiry.cancel();
-      lines.close();
+  #watchLease(name: string, subscriber: Subscriber): Watch {
+    const selector = { labelSelector: this.#labelSelector, name };
+    return new Watch(this.#api, this.#settings, selector, { started: subscriber, received: subscriber, denied() {} });
+  }
+
+  #watchNamespace(): Watch {
+    const selector = { labelSelector: this.#labelSelector };
+    return new Watch(this.#api, this.#settings, selector, {
+      started: () => this.#sharing.forEach((subscriber) => subscriber()),
+      received: (event) => this.#sharing.get(event.object.metadata.name)?.(event),
+      denied: () => this.watchByName(DENIAL_TTL_MS),
     });
-    for (const changed of this.#subscribers.values()) changed();
-    for await (const line of lines) {
-      const { type, object } = JSON.parse(line) as { type: string; object: Lease };
-      if (type === "ERROR") return;
-      stream.events++;
-      this.#subscribers.get(keyOf(object) ?? "")?.(type === "DELETED" ? undefined : recordOf(object));
-    }
   }
 }

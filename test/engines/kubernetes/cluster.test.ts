@@ -218,6 +218,52 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     await until("the watch is closed", async () => gateway.watches.size === 0, 20_000);
   });
 
+  test("watchWakeups reports only the writes that wake this connection", async (t) => {
+    const { gateway, url } = await stage(t);
+    const backend = new KubernetesBackend(readSettings({ url }));
+    t.after(() => backend.close());
+    await backend.open("-own_");
+    const seen: string[] = [];
+    const unwatch = backend.watchWakeups("lock/a", (record) => seen.push(record?.body ?? "started"));
+    await until("the watch has started", async () => seen.length > 0);
+    let version = null;
+    for (const wake of [[], ["-own_"], [], [], ["other"], ["-own_"], ["other", "-own_"]]) {
+      const result = await backend.swap("lock/a", version, { ...change(wake.join() || `${version}`), wake }, signal);
+      ({ version } = await backend.read("lock/a", signal));
+      assert.equal(result.ok && result.version, version);
+    }
+    await until("the last write is reported", async () => seen.includes("other,-own_"));
+    assert.deepEqual(seen, ["started", "-own_", "-own_", "other,-own_"]);
+    unwatch();
+    await until("the watch is closed", async () => gateway.watches.size === 0);
+  });
+
+  test("the watch reports a restore that removes the labels or the annotations", async (t) => {
+    const { account, cluster, url } = await stage(t);
+    const backend = new KubernetesBackend(readSettings({ url }));
+    t.after(() => backend.close());
+    for (const field of ["labels", "annotations"]) {
+      await backend.swap(`lock/${field}`, null, change("1"), signal);
+      let reports = 0;
+      backend.watch(`lock/${field}`, (record) => record?.body !== "1" && reports++);
+      await until("the watch has started", async () => reports === 1);
+      await cluster.admin("PATCH", `${account.leases}/${field}`, { metadata: { [field]: null } });
+      await until("the restore is reported", async () => reports === 2);
+    }
+  });
+
+  test("a call does not wait for the sockets of 95 others, and reports when a foreign holder renewed", async (t) => {
+    const { account, cluster, gateway, url } = await stage(t);
+    const backend = new KubernetesBackend(readSettings({ url }));
+    t.after(() => backend.close());
+    const spec = { holderIdentity: "other", renewTime: "2020-01-01T00:00:00.250000Z" };
+    await cluster.admin("POST", account.leases, { metadata: { name: "a" }, spec });
+    gateway.intercept = (request) => request.url.endsWith("/stalled");
+    for (let count = 0; count < 95; count++) backend.read("lock/stalled", new AbortController().signal).catch(() => {});
+    const { foreign } = await backend.read("lock/a", AbortSignal.timeout(30_000));
+    assert.equal(foreign.renewedAtMs, Date.UTC(2020, 0) + 250);
+  });
+
   test("the server rejects stale writes, also to a deleted or recreated Lease, and accepts maxBytes", async (t) => {
     const { account, cluster, open, url } = await stage(t);
     const backend = new KubernetesBackend(readSettings({ url }));
