@@ -1,7 +1,6 @@
 /**
  * Data that is packed into other fields, so that engines store it without knowing of it. These are stored formats.
  *
- * - `Client.host` is `HOST`, or `HOST<tab>LABEL`.
  * - The label of a job's schedule marker is `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Older clients reject any other.
  * - The `value` of a request in a batch of a set is `holdfast:set:BATCH_ID:["NAME",…]`, with the earlier names of that batch.
  * - The `value` of a nested request is `holdfast:wait:ID:POLICY:["NAME","TOKEN",…]`, with the locks that its caller holds. POLICY is
@@ -9,32 +8,14 @@
  */
 import { parseJson } from "../../runtime/json.ts";
 import type { Client } from "../contract/engine.ts";
-import type { LockHolder } from "../../runtime/errors.ts";
 import { MAX_VALUE_BYTES, nameProblem } from "../contract/name.ts";
 
-const SEPARATOR = "\t";
+export { labelled, type LabelledClient, withLabel } from "../contract/client-label.ts";
+
 const BATCH_VALUE = /^(holdfast:set:[\w-]+:)(\[.*\])$/s;
 const WAIT_VALUE = /^holdfast:wait:([\w.-]+):([a-z]):(\[.*\])$/s;
 /** Stores omit a holder from timeout errors if its client and value exceed 400 bytes. The rest is for the id, pid and field names. */
 const SHORT_HOST_AND_VALUE_BYTES = 300;
-
-/** A holder or waiter, as reported by `query()` and `leader()`. */
-export interface LabelledClient extends LockHolder {
-  /** Identifies the lock manager. */
-  readonly clientId: string;
-}
-
-/** Replaces the label of `client`, unless `label` is undefined. */
-export function withLabel(client: Client, label: string | undefined): Client {
-  if (label === undefined) return client;
-  const [host = ""] = client.host.split(SEPARATOR);
-  return { ...client, host: host + SEPARATOR + label };
-}
-
-export function labelled({ clientId, host: text, pid }: Client): LabelledClient {
-  const [host = "", ...label] = text.split(SEPARATOR);
-  return { clientId, host, pid, label: label.length === 0 ? `${host}:${pid}` : label.join(SEPARATOR) };
-}
 
 export interface PackedSchedule {
   readonly length: number | "month";
