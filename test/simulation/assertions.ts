@@ -1,5 +1,6 @@
 /** The assertions that the tests of all worlds share. */
 import assert from "node:assert/strict";
+import { SEED } from "../seed.ts";
 import { type Focus, programOf } from "./generate.ts";
 import { type Outcome, play, report } from "./play.ts";
 import type { SettingKind } from "./setting.ts";
@@ -9,10 +10,10 @@ const MIN_GRANTS_PER_SEED = 10;
 // The engines warn about the faults that the worlds inject.
 process.removeAllListeners("warning");
 
-/** Seeds 1 to `seeds` must violate nothing. */
+/** `seeds` consecutive seeds must violate nothing. They start at the run's seed, which is new in each full run. */
 export async function assertSeedsPass(kind: SettingKind, seeds: number, focus?: Focus): Promise<Outcome[]> {
   const outcomes: Outcome[] = [];
-  for (let seed = 1; seed <= seeds; seed++) {
+  for (let seed = SEED; seed < SEED + seeds; seed++) {
     const outcome = await play(programOf(seed, kind, focus), kind);
     if (outcome.complaints.length > 0) assert.fail(await report(outcome, kind));
     outcomes.push(outcome);

@@ -20,7 +20,8 @@ const WITH_SHORT_LEASES = /^(S\d|L\d|order|min-hold|job-once|campaign)$/;
 
 /** How long a handoff may take with default leases. */
 export function promptMsOf({ steps }: Program, { timersMs = 0 }: Shape): number {
-  const latencyMs = Math.max(MAX_LATENCY_MS, ...steps.map((step) => step.upToMs ?? 0));
+  const distanceMs = Math.max(0, ...steps.map((step) => step.oneWayMs ?? 0));
+  const latencyMs = distanceMs + Math.max(MAX_LATENCY_MS, ...steps.map((step) => step.upToMs ?? 0));
   const readMs = Math.max(0, ...steps.map((step) => step.everyMs ?? 0));
   const keepAliveMs = steps.some((step) => step.do === "deafen") ? KEEP_ALIVE_MS : 0;
   return HANDOFF_ROUND_TRIPS * (2 * latencyMs + readMs) + timersMs + keepAliveMs;

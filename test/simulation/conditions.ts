@@ -6,6 +6,8 @@ import type { Shape } from "./setting.ts";
 export interface Condition {
   /** The fault of `Shape` that it requires. */
   readonly needs?: Shape["faults"][number] | "minority";
+  /** See `Workload.share`. */
+  readonly share?: number;
   /** The minimum length of a program that includes it. */
   spanMs?(shape: Shape): number;
   steps(draw: Draw): Step[];
@@ -61,6 +63,7 @@ export const CONDITIONS: Record<string, Condition> = {
   pause: { steps: (draw) => repeated(draw, 12, () => ({ do: "pause", ...draw.target(), ms: durationMs(draw) })) },
   kill: { steps: (draw) => repeated(draw, 2, () => ({ do: "kill", ...draw.target() })) },
   jitter: { steps: (draw) => [{ do: "jitter", atMs: 0, share: draw.int(5, 50) / 100, upToMs: draw.int(10, 40) }] },
+  latency: { needs: "latency", share: 0.1, steps: (draw) => [{ do: "latency", atMs: 0, oneWayMs: draw.int(20, 100) }] },
 
   busy: {
     needs: "busy",

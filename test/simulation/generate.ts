@@ -3,11 +3,11 @@
  * them would rarely be undisturbed for long enough to expose a stall.
  */
 import { World } from "../../engine-kit/simulation/world.ts";
-import { CONDITIONS } from "./conditions.ts";
+import { type Condition, CONDITIONS } from "./conditions.ts";
 import { CLIENTS, Draw } from "./draw.ts";
 import { FAIR_WEATHER, type Program, type Setup } from "./program.ts";
 import type { SettingKind } from "./setting.ts";
-import { compatWorkload, WORKLOADS } from "./workloads.ts";
+import { compatWorkload, type Workload, WORKLOADS } from "./workloads.ts";
 
 /** Replaces the seed's choices. */
 export interface Focus {
@@ -19,18 +19,21 @@ export interface Focus {
 const MAX_SKEW_MS = 1_800_000;
 
 export function programOf(seed: number, kind: SettingKind, focus: Focus = {}): Program {
-  const world = new World(seed);
-  // The first numbers of neighboring seeds are correlated.
-  for (let skipped = 0; skipped < 8; skipped++) world.random();
+  const world = generatorOf(seed);
   const drawnLeases = world.chance(0.3) ? "short" : "default";
   const setup = drawSetup(world, kind, focus.leases ?? drawnLeases);
   const shape = kind.shapeOf(setup);
   const isShort = setup.leases === "short";
   const offered = [...shape.features, ...shape.faults, ...(shape.servers > 1 ? ["minority"] : []), undefined];
-  const choose = (table: Record<string, { needs?: string }>, given: readonly string[] | undefined, count: number) => {
+  // A second generator, so that an entry with a share does not change the rest of a seed's program.
+  const extras = generatorOf(~seed);
+  const choose = (table: Record<string, Workload | Condition>, given: readonly string[] | undefined, count: number) => {
     const names = (given ?? Object.keys(table)).filter((name) => offered.includes(table[name].needs));
-    const take = (): string[] => names.splice(Math.floor(world.random() * names.length), 1);
-    return given === undefined ? Array.from({ length: count }, take).flat() : names;
+    if (given !== undefined) return names;
+    const usual = names.filter((name) => table[name].share === undefined);
+    const added = names.filter((name) => !isShort && extras.chance(table[name].share ?? 0));
+    const take = (): string[] => usual.splice(Math.floor(world.random() * usual.length), 1);
+    return [...Array.from({ length: count }, take).flat(), ...added];
   };
   const below = (limit: number): number => Math.floor(world.random() * limit);
   const workloads = new Set(choose(WORKLOADS, focus.workloads, 1 + below(3)));
@@ -46,6 +49,13 @@ export function programOf(seed: number, kind: SettingKind, focus: Focus = {}): P
   const steps = [...draw.work, ...[...conditions].flatMap((name) => CONDITIONS[name].steps(draw))];
   const weather = isShort ? drawWeather(world) : FAIR_WEATHER;
   return { seed, setup, weather, steps: steps.sort((left, right) => left.atMs - right.atMs) };
+}
+
+function generatorOf(seed: number): World {
+  const world = new World(seed);
+  // The first numbers of neighboring seeds are correlated.
+  for (let skipped = 0; skipped < 8; skipped++) world.random();
+  return world;
 }
 
 function drawSetup(world: World, kind: SettingKind, leases: Setup["leases"]): Setup {

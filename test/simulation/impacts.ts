@@ -41,7 +41,8 @@ function withShortLeases(program: Program, { recoveryMs, ttlMs }: Shape): Impact
     ];
     if (step.do === "freeze") return outage(step.ms);
     if (step.do === "restart") return outage((step.ms ?? 0) + 2 * ttlMs + (step.ms > 0 ? RECONNECT_MS : 0));
-    if (["reset", "deafen", "jitter", "busy"].includes(step.do)) return outage(lastStepMs(program) - step.atMs + ttlMs);
+    if (["reset", "deafen", "jitter", "latency", "busy"].includes(step.do))
+      return outage(lastStepMs(program) - step.atMs + ttlMs);
     return "server" in step ? outage(step.ms + RECONNECT_MS) : [];
   });
   if (isFair(program.weather)) return spans;

@@ -10,6 +10,8 @@ export class Network {
   readonly world: World;
   /** May change while the world runs. */
   readonly weather: Weather;
+  /** Added to every message. */
+  distanceMs: number = 0;
   readonly links: Set<Link> = new Set();
   /** A busy process reads its sockets only at multiples of this interval, so several replies arrive in one read. */
   readonly readEveryMs: Map<SimulatedProcess, number> = new Map();
@@ -38,7 +40,7 @@ export class Network {
 
   latencyMs(): number {
     const { slow, slowMs } = this.weather;
-    return this.world.between(0.1, this.world.chance(slow) ? slowMs : MAX_LATENCY_MS);
+    return this.distanceMs + this.world.between(0.1, this.world.chance(slow) ? slowMs : MAX_LATENCY_MS);
   }
 }
 

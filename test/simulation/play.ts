@@ -170,6 +170,8 @@ class Stage {
     const process = client?.process;
     const server = this.#setting.servers[step.server];
     if (step.do === "jitter") Object.assign(network.weather, { slow: step.share, slowMs: step.upToMs });
+    else if (step.do === "latency") network.distanceMs = step.oneWayMs;
+    else if (step.processes > 0) this.#startProcesses(step);
     else if (client === undefined) this.#setting.apply(step);
     else if (process.dead) return;
     else if (step.do === "kill") this.#kill(process);
@@ -181,6 +183,13 @@ class Stage {
     else if (step.do === "deafen") network.linksOf(process).forEach((link) => link.isSubscriber && link.drop());
     else if (step.visitor) this.#visit(step, client);
     else client.start(step.do, () => WORK[step.do](client, step));
+  }
+
+  #startProcesses(step: LockStep): void {
+    for (let index = 0; index < step.processes; index++) {
+      const client = this.#addClient(`standby-${this.#fleet.clients.length}`, index % CLIENTS);
+      client.start("lock", () => client.sleep(index * step.everyProcessMs).then(() => lock(client, step)));
+    }
   }
 
   #visit(step: LockStep, next: SimulatedClient): void {

@@ -25,6 +25,9 @@ export interface LockStep {
   readonly transferTo?: number;
   /** A new process connects, performs the step and exits. `client` then tries to acquire the lock. */
   readonly visitor?: boolean;
+  /** This many new processes perform the step instead of `client`, one every `everyProcessMs`. */
+  readonly processes?: number;
+  readonly everyProcessMs?: number;
 }
 
 export type Work =
@@ -46,6 +49,8 @@ export type Fault =
   | { do: "busy"; client: number; everyMs: number }
   /** From now on, this share of messages takes up to `upToMs`. */
   | { do: "jitter"; share: number; upToMs: number }
+  /** From now on, every message takes this much longer. */
+  | { do: "latency"; oneWayMs: number }
   /** Closes the client's connections. */
   | { do: "reset"; client: number }
   /** The client's subscriber connections die without notice. */
@@ -82,6 +87,8 @@ export interface Setup {
   /** Record engine: which watchers the store notifies, and the resolution of its clock. */
   readonly watch?: "all" | "addressed" | "none";
   readonly clockStepMs?: number;
+  /** Record engine: half of the clients use a second server, whose clock is this far ahead. */
+  readonly serverSkewMs?: number;
 }
 
 export interface Program {

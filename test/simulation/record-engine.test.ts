@@ -25,6 +25,7 @@ const BUGS: readonly [what: string, bug: BackendBug, check: RegExp, focus: Focus
   ["deletes records early", deletesEarly, /^S1/, SHORT],
   ["overstates the resolution of its clock", () => ({ clockStepMs: 1 }), /^S1/, SHORT],
   ["trusts clients with skewed clocks", () => ({ clockStepMs: undefined, skewMs: 0 }), /^S1/, SHORT],
+  ["hides the skew between its servers", () => ({ skewMs: 0 }), /^S1/, SHORT],
   ["has a watch that reports nothing", () => ({ watch: () => () => {} }), /^prompt-grant/, RACE],
 ];
 

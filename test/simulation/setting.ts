@@ -9,7 +9,7 @@ export interface Shape {
   /** The lease of a request that names none, or the session timeout. */
   readonly ttlMs: number;
   readonly maxTtlMs: number;
-  /** Which of "shared", "minHold", "transfer", "renew" and "order" the engine offers. */
+  /** Which of "shared", "minHold", "transfer", "renew", "order" and "standbys" the engine offers. */
   readonly features: readonly string[];
   /** The faults that the world implements, besides pauses, kills, freezes and jitter. */
   readonly faults: readonly (Fault["do"] | "sessionLimit")[];

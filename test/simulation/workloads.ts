@@ -7,6 +7,8 @@ import type { LockStep, Step } from "./program.ts";
 export interface Workload {
   /** The feature of `Shape` that it requires. */
   readonly needs?: string;
+  /** Instead of being drawn with the others, it is added to this share of the programs with default leases. */
+  readonly share?: number;
   steps(draw: Draw): Step[];
 }
 
@@ -130,6 +132,19 @@ export const WORKLOADS: Record<string, Workload> = {
         ...draw.times(1, 2, () =>
           lock(draw, { ...fields, atMs: atMs + 20, holdMs: holdMs(), count: draw.int(16, 40) }),
         ),
+      ];
+    },
+  },
+
+  /** A hundred idle processes wait behind one holder, with the lease that the election guide recommends. */
+  standbys: {
+    needs: "standbys",
+    share: 0.02,
+    steps: (draw) => {
+      const fields = { name: draw.newName(), kind: "mutex", waitMs: null, ttlMs: 10_000 } as const;
+      return [
+        lock(draw, { ...fields, atMs: 100, holdMs: 120_000 }),
+        lock(draw, { ...fields, atMs: 2_000, holdMs: 10, processes: 100, everyProcessMs: draw.scale(10, 500) }),
       ];
     },
   },

@@ -12,8 +12,11 @@ export interface BackendOptions {
   /** Who is notified of a write: all watchers, as on Kubernetes, or those in `wake`, as on MongoDB. Default: "all". */
   readonly watch?: "all" | "addressed" | "none";
   readonly maxBytes?: number;
+  readonly skewMs?: number;
+  /** How far the clock that this backend reports is ahead of the server's. */
+  readonly clockOffsetMs?: number;
   readonly call?: <T>(operation: () => T) => Promise<T>;
-  readonly notify?: (deliver: () => void) => void;
+  readonly notify?: (deliver: () => void, record?: StoredRecord) => void;
 }
 
 type Watcher = (record: StoredRecord, wake: readonly string[]) => void;
@@ -30,14 +33,19 @@ export class RecordServer {
     this.#stepMs = stepMs;
   }
 
-  read(key: string): StoredRecord {
+  read(key: string, offsetMs: number = 0): StoredRecord {
     if (this.records.get(key)?.expiresAtMs < this.#clock.wallMs()) this.records.delete(key);
     const { version = null, body = null, foreign } = this.records.get(key) ?? {};
-    return { version, body, foreign, nowMs: Math.floor(this.#clock.wallMs() / this.#stepMs) * this.#stepMs };
+    return {
+      version,
+      body,
+      foreign,
+      nowMs: Math.floor((this.#clock.wallMs() + offsetMs) / this.#stepMs) * this.#stepMs,
+    };
   }
 
-  swap(key: string, expected: string | null, { holder, ...change }: RecordChange): SwapResult {
-    const current = this.read(key);
+  swap(key: string, expected: string | null, { holder, ...change }: RecordChange, offsetMs = 0): SwapResult {
+    const current = this.read(key, offsetMs);
     if (current.version !== expected) return { ok: false, current, nowMs: current.nowMs };
     this.write(key, holder === undefined ? change : { ...change, holder, foreign: undefined });
     return { ok: true, version: String(this.#versions), nowMs: current.nowMs };
@@ -52,14 +60,16 @@ export class RecordServer {
   backend({
     watch = "all",
     maxBytes = 256 * 1024,
+    skewMs,
+    clockOffsetMs,
     call = async (run) => run(),
     notify = queueMicrotask,
   }: BackendOptions = {}): RecordBackend {
     const { records } = this;
     let id = "";
-    const subscribe: RecordBackend["watch"] = (key, changed) => {
+    const subscribe = (reports: (wake: readonly string[]) => boolean) => (key, changed) => {
       const watcher: Watcher = (record, wake) => {
-        if (watch === "all" || wake.includes(id)) notify(() => changed(record));
+        if (reports(wake)) notify(() => changed(record), record);
       };
       this.#watchers.set(watcher, key);
       notify(() => changed());
@@ -68,12 +78,13 @@ export class RecordServer {
     return {
       traits: { engine: "record", survivesRestart: false, survivesFailover: false },
       maxBytes,
+      skewMs,
       clockStepMs: this.#stepMs,
       open: async (connectionId) => void (id = connectionId),
-      read: (key) => call(() => this.read(key)),
+      read: (key) => call(() => this.read(key, clockOffsetMs)),
       swap: async (key, expected, change) => {
         if (Buffer.byteLength(change.body) > maxBytes) throw new Error("the record is too large");
-        const result = await call(() => this.swap(key, expected, change));
+        const result = await call(() => this.swap(key, expected, change, clockOffsetMs));
         return result.ok || watch === "addressed" ? result : { ok: false };
       },
       async *list(prefix) {
@@ -81,7 +92,8 @@ export class RecordServer {
           [...records.keys()].filter((key) => key.startsWith(prefix) && !records.get(key).isFree),
         );
       },
-      watch: watch === "none" ? undefined : subscribe,
+      watch: watch === "none" ? undefined : subscribe((wake) => watch === "all" || wake.includes(id)),
+      watchWakeups: watch === "all" ? subscribe((wake) => wake.length > 0) : undefined,
     };
   }
 }

@@ -13,7 +13,7 @@ const WITNESSED = ["election", nameOf(0), nameOf(1)];
 
 /** The shape of the engines that are built on `LeaseEngine`. It lacks "order", because this world reorders messages. */
 export function leaseShape({ leases }: Setup): Shape {
-  const common = { servers: 1, features: ["shared", "minHold", "transfer", "renew"], faults: [] };
+  const common = { servers: 1, features: ["shared", "minHold", "transfer", "renew", "standbys"], faults: [] };
   if (leases === "short") return { ...common, ttlMs: 300, maxTtlMs: 600, recoveryMs: 0, passesOnMs: 600 };
   return { ...common, ttlMs: 30_000, maxTtlMs: 60_000, recoveryMs: 8_000, waiterLeaseMs: 10_000, expiryLagMs: 300 };
 }

@@ -20,6 +20,7 @@ export function recordWorld(bug?: BackendBug): SettingKind {
     drawDeployment: (world) => ({
       watch: (["all", "addressed", "none"] as const)[Math.floor(3 * world.random())],
       clockStepMs: world.chance(0.5) ? 1 : 1_000,
+      serverSkewMs: world.chance(0.3) ? 500 : 0,
     }),
     shapeOf,
     create: (network, setup) => createSetting(network, setup, bug),
@@ -29,26 +30,38 @@ export function recordWorld(bug?: BackendBug): SettingKind {
 function shapeOf(setup: Setup): Shape {
   const shape = leaseShape(setup);
   const pollMs = setup.watch === "none" ? POLL_MS : 0;
-  // The writer and the reader of a deadline may each be one step wrong.
-  const minHoldLagMs = 2 * setup.clockStepMs;
+  // The writer and the reader of a deadline may each be one step wrong. The reader allows for the skew, and may be
+  // behind the writer by as much again.
+  const minHoldLagMs = 2 * (setup.clockStepMs + setup.serverSkewMs);
   const expiryLagMs = (shape.expiryLagMs ?? 0) + minHoldLagMs;
   // After a pause, `withTimeout` waits up to a second longer for a reply that was lost.
   const recoveryMs = Math.max(shape.recoveryMs, 1_000);
-  return { ...shape, expiryLagMs, minHoldLagMs, minGraceMs: 3 * pollMs, recoveryMs, timersMs: TURN_MS + pollMs };
+  return {
+    ...shape,
+    faults: ["latency"],
+    expiryLagMs,
+    minHoldLagMs,
+    minGraceMs: 3 * pollMs,
+    recoveryMs,
+    timersMs: TURN_MS + pollMs,
+  };
 }
 
-function createSetting(network: Network, { leases, watch, clockStepMs }: Setup, bug: BackendBug | undefined): Setting {
+function createSetting(network: Network, setup: Setup, bug: BackendBug | undefined): Setting {
+  const { leases, watch, clockStepMs, serverSkewMs } = setup;
   const { world, weather } = network;
   const host = new SimulatedProcess(world, "server", world.between(-DRIFT, DRIFT));
   const server = new RecordServer(host, clockStepMs);
   // Unused records are deleted soon, so that many are created again.
-  const retainMs = 3 * clockStepMs + (world.chance(0.5) ? 100 : leases === "short" ? 700 : 62_000);
+  const retainMs = 3 * (clockStepMs + serverSkewMs) + (world.chance(0.5) ? 100 : leases === "short" ? 700 : 62_000);
   const send = (to: SimulatedProcess, lost: number, receive: () => void): void => {
     if (!world.chance(lost)) world.after(network.latencyMs(), () => to.deliver(receive));
   };
-  const backendFor = (client: SimulatedProcess): RecordBackend =>
+  const backendFor = (client: SimulatedProcess, index: number): RecordBackend =>
     server.backend({
       watch,
+      skewMs: serverSkewMs,
+      clockOffsetMs: (index % 2) * serverSkewMs,
       notify: (deliver) => send(client, weather.lostWakeups, deliver),
       call: (operation) =>
         new Promise((resolve) => {
@@ -64,8 +77,8 @@ function createSetting(network: Network, { leases, watch, clockStepMs }: Setup, 
     });
   return {
     servers: [host],
-    engineFor: (clock) => {
-      const backend = backendFor(clock);
+    engineFor: (clock, index) => {
+      const backend = backendFor(clock, index);
       const options = { clock, timeoutMs: leases === "short" ? 80 : undefined, retainMs };
       return recordEngine({ ...backend, ...bug?.(backend, server) }, { ...options, checkConditions: false });
     },
