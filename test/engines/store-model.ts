@@ -157,7 +157,8 @@ export async function repeatTakeOver(store: LeaseStore): Promise<void> {
     const first = await store.takeOver(request, former.token);
     await sleep(300);
     const sentMs = performance.now();
-    assert.deepEqual(await store.takeOver(request, former.token), first);
+    // The repetition starts a new lease, which a store may report.
+    assert.deepEqual({ ...(await store.takeOver(request, former.token)), from: null }, { ...first, from: null });
     const leaseMs = (await leftMs()) + performance.now() - sentMs;
     assert.ok(
       leaseMs >= request.ttlMs - 1,

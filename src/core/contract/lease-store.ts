@@ -52,8 +52,15 @@ export type Answer =
   /**
    * Queued. The waiter checks again after `recheckMs`, when the earliest lease or minimum hold ahead of it expires;
    * null if there is none. Too small a value costs a command, too large a value delays the grant.
+   * A store that keeps the request alive in another way answers with a `ttlMs` of 0, and with `keepAliveMs`, the time
+   * until the next keep-alive.
    */
-  | ({ readonly state: "pending"; readonly recheckMs: number | null } & AnsweredLease & Held)
+  | ({
+      readonly state: "pending";
+      readonly recheckMs: number | null;
+      readonly keepAliveMs?: number | undefined;
+    } & AnsweredLease &
+      Held)
   /**
    * From `request`: not granted and not queued. From `renew`: not renewed this time. If the store is still renewing the request,
    * `outcome` settles with that result, and the caller waits for it instead of retrying.

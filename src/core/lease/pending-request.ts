@@ -205,21 +205,22 @@ export class PendingRequest {
     }
     const now = this.#now();
     this.#heardAtMs = now.monoMs;
-    // A store that says when the lease began runs in this process, so no copy of a command is on its way to it.
+    // A store that says when the lease began applies commands in this process, so no late copy can reach it.
     if (answer.from === undefined && remainingMs(this.#lease, now) <= 0) this.#trustsWakeups = false;
     this.#lease = laterLease(this.#lease, { from: answer.from ?? sentAt, ttlMs: answer.ttlMs });
     if (answer.state === "held") this.#confirm(answer.token, now, isOutdated);
     else {
       const roundTripMs = now.monoMs - (answer.from ?? sentAt).monoMs;
-      this.#keepWaiting(answer.recheckMs === null ? null : waitAfterReplyMs(answer.recheckMs, roundTripMs), isOutdated);
+      const recheckMs = answer.recheckMs === null ? Infinity : waitAfterReplyMs(answer.recheckMs, roundTripMs) + 1;
+      const keepAliveMs = answer.keepAliveMs ?? keepAliveDueMs(this.#lease) - now.monoMs;
+      this.#keepWaiting(now.monoMs + Math.min(recheckMs, keepAliveMs), isOutdated);
     }
   }
 
-  #keepWaiting(recheckMs: number | null, isOutdated: boolean): void {
+  #keepWaiting(checkAtMs: number, isOutdated: boolean): void {
     this.#enter("waiting");
     this.#wasQueued = true;
-    const keepAliveMs = keepAliveDueMs(this.#lease) - this.#connection.clock.monotonicMs();
-    this.#after(recheckMs === null ? keepAliveMs : Math.min(keepAliveMs, recheckMs + 1), () => this.check());
+    this.#after(checkAtMs - this.#connection.clock.monotonicMs(), () => this.check());
     const grant = this.#earlyGrant;
     this.#earlyGrant = undefined;
     if (isOutdated) this.check();

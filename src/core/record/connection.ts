@@ -5,31 +5,54 @@ import { parseJson } from "../../runtime/json.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { StoreEvents } from "../contract/lease-store.ts";
 import type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "./backend.ts";
-import { Slots } from "./slots.ts";
+import { Lanes } from "./lanes.ts";
 import { StoreClock } from "./store-clock.ts";
+import { MAX_POLL_MS, VersionPoller } from "./version-poller.ts";
 
 const PROBE_KEY = "probe";
 const PROBE_ATTEMPTS = 5;
 const PROBE_RETAIN_MS = 365 * 86_400_000;
+const DEFAULT_RETAIN_MS = 3_600_000;
+const DEFAULT_CONCURRENCY = 16;
+const PATIENCE_TIMEOUTS = 12;
+/** With a watch, polling only has to find deletions and restores. */
+const ROLLBACK_POLL_MS = 2_000;
 
 export class RecordConnection {
   readonly id: string;
   readonly backend: RecordBackend;
   readonly clock: Clock;
   readonly storeClock: StoreClock;
-  readonly slots: Slots = new Slots();
+  readonly lanes: Lanes;
+  readonly versions: VersionPoller;
   readonly timeoutMs: number;
+  /** The timeout of a call that waits behind others while the store is responding. */
+  readonly patienceMs: number;
+  readonly retainMs: number;
   /** Undefined unless the store is open. */
   events: StoreEvents | undefined;
   #stamps = 0;
   #repliedAtMs = -Infinity;
 
-  constructor(backend: RecordBackend, clock: Clock, timeoutMs: number) {
+  constructor(backend: RecordBackend, clock: Clock, timeoutMs: number, retainMs: number = DEFAULT_RETAIN_MS) {
     this.id = Buffer.from(clock.randomBytes(9)).toString("base64url");
     this.backend = backend;
     this.clock = clock;
     this.storeClock = new StoreClock(clock, backend);
     this.timeoutMs = timeoutMs;
+    this.patienceMs = PATIENCE_TIMEOUTS * timeoutMs;
+    this.retainMs = retainMs;
+    this.lanes = new Lanes(clock, backend.concurrency ?? DEFAULT_CONCURRENCY, this.patienceMs);
+    this.versions = new VersionPoller(
+      clock,
+      () => (backend.watch === undefined ? MAX_POLL_MS : ROLLBACK_POLL_MS),
+      (keys) => this.opened().call(async (signal) => (await backend.peekVersions?.(keys, signal)) ?? []),
+    );
+  }
+
+  /** Whether the engine has released, withdrawn or lost a request of this connection. */
+  hasEnded(requestId: string): boolean {
+    return this.events?.requests?.has(requestId) === false;
   }
 
   /** Throws unless the store is open. Some drivers would reconnect after `close`. */
@@ -53,7 +76,7 @@ export class RecordConnection {
         controller.abort(new EngineUnavailableError(`${engine} did not respond within ${timeoutMs} ms`));
         // Otherwise a backlog would take one timeout after another to fail.
         if (this.clock.monotonicMs() - this.#repliedAtMs > timeoutMs / 2)
-          this.slots.rejectWaiting(controller.signal.reason);
+          this.lanes.rejectWaiting(controller.signal.reason);
         return controller.signal.reason as Error;
       });
       this.#repliedAtMs = this.clock.monotonicMs();

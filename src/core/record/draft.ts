@@ -1,60 +1,85 @@
 /** The transitions of one queue, applied to a copy of its record. They perform no I/O and read no clock. */
-import { EngineUnavailableError } from "../../runtime/errors.ts";
+import type { Instant } from "../../runtime/clock.ts";
 import type { Queue } from "../contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
 import { heldPrefix, minHoldWatchers } from "../contract/queue.ts";
 import type { RecordChange, StoredRecord } from "./backend.ts";
-import { type Deadline, encode, type Ending, type Entry, grownBytes, type LockRecord } from "./format.ts";
+import { Capacity } from "./capacity.ts";
+import type { Deadlines } from "./deadlines.ts";
+import {
+  type ActiveEntry,
+  encode,
+  type Ending,
+  type Entry,
+  FOREIGN_ID,
+  isActive,
+  isForeign,
+  isHeld,
+  isReserved,
+  isWaiting,
+  type LockRecord,
+} from "./format.ts";
+import { KeepAlives } from "./keep-alives.ts";
+import { type Rollback, rollbackGraceMs } from "./rollback.ts";
 import type { StoreTime } from "./store-clock.ts";
 
 export interface DraftContext {
-  readonly time: StoreTime;
+  /** The instant for which `deadlines` holds. The leases of this draft count from it. */
+  readonly now: Instant;
+  readonly deadlines: Deadlines;
+  readonly foreign: StoredRecord["foreign"];
+  readonly rollback: Rollback | undefined;
   readonly connection: string;
-  /** Unique to this write. */
-  readonly stamp: string;
   readonly maxBytes: number;
-  /** How long ago this client first saw the write with `stamp`. */
-  ageMs(stamp: string): number;
+  /** Whether this connection has given up one of its requests. */
+  hasEnded(requestId: string): boolean;
 }
 
-const FOREIGN_ID = "foreign";
-/** Shares of `maxBytes`. A steal or takeover still fits into a record that refuses other requests. */
-const REQUESTS_SHARE = 0.8;
-const REPLACEMENTS_SHARE = 0.85;
-const ENDINGS_SHARE = 0.1;
-const ENDING_BYTES = 140;
 /** Long enough for an eviction to recognize its own write after a driver has sent it twice. */
 const MIN_ENDING_MS = 15_000;
 
 export class Draft {
-  readonly #time: StoreTime;
+  readonly deadlines: Deadlines;
   /** The results of the transitions are valid only once the draft has been written. */
   isChanged: boolean = false;
+  readonly #time: StoreTime;
   readonly #record: LockRecord;
-  readonly #foreign: StoredRecord["foreign"];
   readonly #context: DraftContext;
+  readonly #capacity: Capacity;
   readonly #entries: Entry[] = [];
   readonly #endings: Ending[];
   readonly #wake = new Set<string>();
   #lastToken: number;
-  /** An upper bound, which saves measuring the record for each request of a batch. */
-  #bytes = Infinity;
-  /** The smallest request that did not fit. Measuring a full record for each request of a burst would block the event loop. */
-  #refusedBytes = Infinity;
+  #keepAlives: KeepAlives | undefined;
   /** The lock may become free earlier than its waiters expect. */
   #alertsWaiters = false;
+  /** A holder has released, which shows that it was alive. */
+  #hasReleased = false;
 
   /** Drops what has expired. The caller then calls `grant`, unless it only reads. */
-  constructor(record: LockRecord, foreign: StoredRecord["foreign"], context: DraftContext) {
-    this.#time = context.time;
+  constructor(record: LockRecord, context: DraftContext) {
+    this.deadlines = context.deadlines;
+    this.#time = context.deadlines.time;
     this.#record = record;
-    this.#foreign = foreign;
     this.#context = context;
+    this.#capacity = new Capacity(context.maxBytes);
     this.#lastToken = record.lastToken;
-    this.#endings = record.endings.filter(({ until }) => this.#leftMs(until) > 0);
+    this.#endings = record.endings.filter(({ until }) => this.deadlines.leftMs(until) > 0);
     for (const entry of record.entries) if (!isForeign(entry)) this.#entries.push({ ...entry });
+    if (context.rollback !== undefined) this.#recoverFrom(context.rollback);
     this.#expire();
-    if (foreign !== undefined) this.#yieldTo(foreign);
+    if (context.foreign !== undefined) this.#yieldTo(context.foreign);
+  }
+
+  /** Whether a foreign holder has renewed since a Holdfast client last stored its deadline. */
+  get hasUnstoredForeignLease(): boolean {
+    const [first] = this.#entries;
+    return isForeign(first) && first?.lease !== this.#record.entries[0]?.lease;
+  }
+
+  /** Unless one of them stores its deadline, short-lived clients never see a foreign holder expire. */
+  storeForeignLease(): void {
+    if (this.hasUnstoredForeignLease) this.isChanged = true;
   }
 
   grant(): void {
@@ -68,15 +93,14 @@ export class Draft {
     const entry = this.#entryFor(request);
     const holders = this.#holders();
     if (request.steal) {
-      this.#checkRoom(request.name, entry, holders);
+      this.#capacity.admit(request.name, this.#entries, entry, holders);
       for (const victim of holders) this.#revoke(victim, "stolen");
       this.#entries.unshift(entry);
     } else if (request.wait || heldPrefix([...this.#entries, entry], holders.length) > this.#entries.length) {
-      this.#checkRoom(request.name, entry, []);
+      this.#capacity.admit(request.name, this.#entries, entry);
       this.#entries.push(entry);
     } else {
-      // Unless one of them stores its deadline, short-lived clients never see a foreign holder expire.
-      if (isForeign(holders[0]) && holders[0]?.lease !== this.#record.entries[0]?.lease) this.isChanged = true;
+      this.storeForeignLease();
       return { state: "busy", holder: holders[0]?.owner.client };
     }
     this.grant();
@@ -87,16 +111,41 @@ export class Draft {
     const entry = this.#active(requestId);
     if (entry === undefined)
       return { state: "gone", reason: this.#endings.find(({ id }) => id === requestId)?.reason ?? "expired" };
-    entry.lease = this.#extended(entry.lease, entry.token === undefined ? pendingTtlMs : ttlMs);
+    if (entry.token === undefined) {
+      this.#renewWaiter(entry, pendingTtlMs);
+      return this.#pending(pendingTtlMs);
+    }
+    entry.lease = this.deadlines.lease(entry.lease, ttlMs);
+    entry.roundTripMs = Math.ceil(this.#time.roundTripMs);
+    entry.coverMs = undefined;
     this.isChanged = true;
-    if (entry.token !== undefined) return { state: "held", token: BigInt(entry.token), ttlMs };
-    // A waiter's own check would be a write. Its connection reads the record instead when a lease ahead of it expires.
-    return { state: "pending", ttlMs: pendingTtlMs, recheckMs: null, holder: this.#entries[0]?.owner.client };
+    return { state: "held", token: BigInt(entry.token), ttlMs, from: this.#context.now };
+  }
+
+  /**
+   * Like `renew`, but changes nothing if the waiter's lease was extended recently. Otherwise it renews all waiters of
+   * this connection and covers those behind them.
+   */
+  keepAlive(renewal: Renewal): Answer {
+    const entry = this.#active(renewal.requestId);
+    if (entry === undefined || !isWaiting(entry) || entry.lease.stamp === this.deadlines.stamp)
+      return this.renew(renewal);
+    const keepAliveMs = this.#policy().postponementMs(entry, this.deadlines);
+    if (keepAliveMs > 0) return { ...this.#pending(0), keepAliveMs };
+    let isBehindOwn = false;
+    for (const waiter of this.#entries.filter(isWaiting)) {
+      if (waiter.owner.connection === this.#context.connection && !this.#context.hasEnded(waiter.id)) {
+        this.#renewWaiter(waiter, waiter.lease.durationMs);
+        isBehindOwn = true;
+      } else if (isBehindOwn) this.#cover(waiter);
+    }
+    return this.renew(renewal);
   }
 
   release(requestId: string, keepsHold: boolean): void {
     const entry = this.#active(requestId);
     if (entry !== undefined) this.#end(entry, keepsHold);
+    this.#hasReleased ||= entry?.token !== undefined;
     this.grant();
   }
 
@@ -111,10 +160,10 @@ export class Draft {
   }
 
   takeOver(request: LeaseRequest, token: bigint): Answer {
-    const reserved = this.#entries.find((entry) => entry.token === Number(token) && entry.lease === undefined);
+    const reserved = this.#entries.find((entry) => entry.token === Number(token) && isReserved(entry));
     if (reserved !== undefined && !this.#knows(request.requestId)) {
       const entry = this.#entryFor({ ...request, mode: reserved.mode, limit: reserved.limit, weight: reserved.weight });
-      this.#checkRoom(request.name, entry, [reserved]);
+      this.#capacity.admit(request.name, this.#entries, entry, [reserved]);
       this.#entries[this.#entries.indexOf(reserved)] = entry;
       this.#hold(entry);
       this.#alertsWaiters = true;
@@ -130,7 +179,7 @@ export class Draft {
       token: token === undefined ? null : BigInt(token),
       client: owner.client,
       sinceMs,
-      remainingMs: this.#leftMs(lease ?? hold),
+      remainingMs: this.deadlines.leftMs(lease ?? hold),
       isReleased: lease === undefined,
       value,
     }));
@@ -143,20 +192,25 @@ export class Draft {
   }
 
   toChange(fields: Partial<LockRecord>, retainMs: number): RecordChange {
-    const { stamp, connection, maxBytes } = this.#context;
+    const { connection } = this.#context;
     const entries = this.#entries;
+    // In a moving queue, the first waiters are granted before their keep-alives are due, so releases provide the cover.
+    if (this.#hasReleased) for (const waiter of entries.filter(isWaiting)) this.#cover(waiter);
     const waiters = this.#alertsWaiters ? entries.slice(this.#holders().length) : [];
     for (const { owner } of minHoldWatchers(waiters, (each) => each.owner.connection)) this.#wake.add(owner.connection);
     const body = encode({
       ...this.#record,
       ...fields,
-      created: this.#record.created || stamp,
+      created: this.#record.created || this.deadlines.stamp,
       writes: this.#record.writes + 1,
       lastToken: this.#lastToken,
       entries,
-      endings: this.#endings.slice(-Math.floor((ENDINGS_SHARE * maxBytes) / ENDING_BYTES)),
+      endings: this.#endings.slice(-this.#capacity.maxEndings),
     });
-    const usedMs = Math.max(this.#longestMs(entries), ...this.#endings.map(({ until }) => this.#leftMs(until)));
+    const usedMs = Math.max(
+      this.#longestMs(entries),
+      ...this.#endings.map(({ until }) => this.deadlines.leftMs(until)),
+    );
     return {
       body,
       isFree: entries.length === 0,
@@ -173,7 +227,7 @@ export class Draft {
       before.length === holders.length &&
       holders.every(({ lease, hold }, at) => lease === before[at]?.lease && hold === before[at]?.hold);
     const [first] = holders;
-    if (isForeign(first) || (isSame && this.#foreign === undefined)) return undefined;
+    if (isForeign(first) || (isSame && this.#context.foreign === undefined)) return undefined;
     if (first === undefined) return null;
     return {
       client: first.owner.client,
@@ -183,20 +237,58 @@ export class Draft {
     };
   }
 
+  /** A waiter's own check for an expiry ahead of it would be a write, so its connection reads the record instead. */
+  #pending(ttlMs: number): Answer & { state: "pending" } {
+    return { state: "pending", ttlMs, recheckMs: null, holder: this.#entries[0]?.owner.client };
+  }
+
+  #renewWaiter(waiter: ActiveEntry, pendingTtlMs: number): void {
+    waiter.lease = this.deadlines.lease(waiter.lease, pendingTtlMs);
+    waiter.coverMs = this.#policy().coverMsFor(waiter);
+    this.isChanged = true;
+  }
+
+  #cover(waiter: ActiveEntry): void {
+    if (this.#policy().isCovered(waiter)) waiter.lease = this.deadlines.lease(waiter.lease, waiter.lease.durationMs);
+  }
+
+  /** Kept until the next grant, because a batch can contain thousands of operations. */
+  #policy(): KeepAlives {
+    return (this.#keepAlives ??= new KeepAlives(this.#entries, this.#time));
+  }
+
+  /**
+   * Ends the holds that the record had before it went back. Even if the older copy contains one of them, it has an
+   * earlier deadline than its holder relies on. If any request was waiting for them, their places are reserved, so that
+   * the holders have time to stop. A deleted record is not created again just for this; a waiter's next request does that.
+   */
+  #recoverFrom({ lost, noticedAtMs }: Rollback): void {
+    const hasWaiters = lost.entries.some(isWaiting) || this.#entries.some(isWaiting);
+    this.#lastToken = Math.max(this.#lastToken, lost.lastToken);
+    for (const holder of lost.entries.filter(isHeld).toReversed()) {
+      const restored = this.#active(holder.id);
+      if (restored !== undefined) this.#end(restored, false);
+      const graceMs = rollbackGraceMs(holder.lease) - (this.#context.now.monoMs - noticedAtMs);
+      // Another waiter may have made the reservation already.
+      if (hasWaiters && graceMs > 0 && !this.#knows(holder.id))
+        this.#entries.unshift({ ...holder, lease: undefined, hold: this.deadlines.reservation(undefined, graceMs) });
+      this.#wake.add(holder.owner.connection);
+    }
+  }
+
   #yieldTo({ id, stamp, ttlMs }: NonNullable<StoredRecord["foreign"]>): void {
     for (const victim of this.#holders()) this.#revoke(victim, "stolen");
     if (id === "") return;
     const known = this.#record.entries.find((entry) => isForeign(entry) && entry.owner.client.clientId === id);
     const owner = { connection: FOREIGN_ID, client: { clientId: id, host: id, pid: 0 } };
-    const lease: Deadline =
-      known?.lease?.[2] === stamp ? known.lease : [Math.ceil(this.#time.latestMs + ttlMs), Math.ceil(ttlMs), stamp];
+    const lease = known?.lease?.stamp === stamp ? known.lease : { ...this.deadlines.lease(undefined, ttlMs), stamp };
     const { sinceMs, token } = known ?? { sinceMs: this.#time.nowMs, token: ++this.#lastToken };
     this.#entries.unshift({ id: FOREIGN_ID, mode: "exclusive", limit: 1, owner, sinceMs, token, lease });
     this.#expire();
   }
 
   #expire(): void {
-    for (const entry of this.#entries.filter(({ lease, hold }) => this.#leftMs(lease ?? hold) <= 0))
+    for (const entry of this.#entries.filter(({ lease, hold }) => this.deadlines.leftMs(lease ?? hold) <= 0))
       this.#end(entry, true);
   }
 
@@ -208,7 +300,7 @@ export class Draft {
         other === connection && known.clientId === clientId && known.host === host && known.pid === pid,
     );
     const owner = sibling?.owner ?? { connection, client };
-    const lease = this.#extended(undefined, pendingTtlMs);
+    const lease = this.deadlines.lease(undefined, pendingTtlMs);
     return {
       id,
       owner,
@@ -219,52 +311,38 @@ export class Draft {
       value,
       sinceMs: this.#time.nowMs,
       lease,
+      coverMs: lease.durationMs,
     };
-  }
-
-  #checkRoom(name: string, entry: Entry, replaced: readonly Entry[]): void {
-    const { maxBytes } = this.#context;
-    const roomBytes = maxBytes * (replaced.length > 0 ? REPLACEMENTS_SHARE : REQUESTS_SHARE);
-    const entryBytes = grownBytes([entry]);
-    const mayFit = entryBytes < this.#refusedBytes || replaced.length > 0;
-    let bytes = this.#bytes + entryBytes;
-    if (bytes > roomBytes && mayFit)
-      bytes = grownBytes([...this.#entries.filter((each) => !replaced.includes(each)), entry]);
-    if (bytes > roomBytes) {
-      this.#refusedBytes = Math.min(this.#refusedBytes, entryBytes);
-      throw new EngineUnavailableError(
-        `the queue of lock ${JSON.stringify(name)} is full: it has ${this.#entries.length} requests, and the store limits ` +
-          `its record to ${maxBytes} bytes. Reduce the number of waiters or the size of their values.`,
-      );
-    }
-    this.#bytes = bytes;
   }
 
   #hold(entry: Entry): void {
     const { earliestMs, stepMs, skewMs, nowMs } = this.#time;
-    // Later tokens trail the clock by its uncertainty, so that a record that is deleted and created again starts above them.
+    // Tokens follow the store's clock, so that they increase even if the record is deleted. The client that creates it
+    // again may see a clock that is a step and the skew behind. All tokens but the first trail by that much, so that
+    // client's first token is still above them.
     const floorMs = this.#record.lastToken === 0 ? earliestMs : earliestMs - stepMs - skewMs;
     entry.token = this.#lastToken = Math.max(this.#lastToken + 1, Math.floor(floorMs * 1_000));
     entry.sinceMs = nowMs;
-    if (entry.minHoldMs !== undefined) entry.hold = this.#extended(undefined, entry.minHoldMs, this.#time.roundTripMs);
+    if (entry.minHoldMs !== undefined) entry.hold = this.deadlines.reservation(undefined, entry.minHoldMs);
     this.#wake.add(entry.owner.connection);
+    this.#keepAlives = undefined;
     this.isChanged = true;
   }
 
   #revoke(victim: Entry, reason: Ending["reason"], graceMs = 0, call?: string): void {
-    const isActive = victim.lease !== undefined;
-    const until = this.#extended(victim.lease, MIN_ENDING_MS);
-    this.#endings.push({ id: isActive ? victim.id : undefined, call, reason, until });
-    victim.hold = this.#extended(victim.hold, graceMs, this.#time.roundTripMs);
-    this.#end(victim, isActive && graceMs > 0);
+    const wasActive = isActive(victim);
+    const until = this.deadlines.lease(victim.lease, MIN_ENDING_MS);
+    this.#endings.push({ id: wasActive ? victim.id : undefined, call, reason, until });
+    victim.hold = this.deadlines.reservation(victim.hold, graceMs);
+    this.#end(victim, wasActive && graceMs > 0);
     this.#wake.add(victim.owner.connection);
     this.#alertsWaiters = true;
   }
 
   #end(entry: Entry, keepsHold: boolean): void {
-    if (keepsHold && this.#leftMs(entry.hold) > 0) entry.lease = undefined;
+    if (keepsHold && this.deadlines.leftMs(entry.hold) > 0) entry.lease = undefined;
     else this.#entries.splice(this.#entries.indexOf(entry), 1);
-    this.#alertsWaiters ||= this.#entries.some(({ lease }) => lease === undefined);
+    this.#alertsWaiters ||= this.#entries.some(isReserved);
     this.isChanged = true;
   }
 
@@ -272,36 +350,19 @@ export class Draft {
     return this.#entries.filter(({ token }) => token !== undefined);
   }
 
-  #active(requestId: string): Entry | undefined {
-    return this.#entries.find(({ id, lease }) => id === requestId && lease !== undefined);
+  #active(requestId: string): ActiveEntry | undefined {
+    return this.#entries.find((entry): entry is ActiveEntry => entry.id === requestId && isActive(entry));
   }
 
   #knows(requestId: string): boolean {
     return this.#entries.some(({ id }) => id === requestId) || this.#endings.some(({ id }) => id === requestId);
   }
 
-  /** Never earlier than `old`. A reservation starts when it is written, so it allows `transitMs` for the write to arrive. */
-  #extended(old: Deadline | undefined, durationMs: number, transitMs = 0): Deadline {
-    const endMs = Math.max(old?.[0] ?? 0, this.#time.latestMs + transitMs + durationMs);
-    return [Math.ceil(endMs), Math.ceil(Math.max(durationMs, this.#leftMs(old))), this.#context.stamp];
-  }
-
-  /** An upper bound of the time until `deadline`. */
-  #leftMs(deadline: Deadline | undefined): number {
-    if (deadline === undefined) return 0;
-    const [endMs, durationMs, stamp] = deadline;
-    return Math.min(endMs + this.#time.skewMs - this.#time.earliestMs, durationMs - this.#context.ageMs(stamp));
-  }
-
   #occupiesMs({ lease, hold }: Entry): number {
-    return Math.max(this.#leftMs(lease), this.#leftMs(hold));
+    return Math.max(this.deadlines.leftMs(lease), this.deadlines.leftMs(hold));
   }
 
   #longestMs(entries: readonly Entry[]): number {
     return entries.reduce((longestMs, entry) => Math.max(longestMs, this.#occupiesMs(entry)), 0);
   }
-}
-
-function isForeign(entry: Entry | undefined): boolean {
-  return entry?.id === FOREIGN_ID && entry.lease !== undefined;
 }

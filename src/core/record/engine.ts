@@ -1,4 +1,5 @@
 /** The record engine: a `LeaseStore` over any store that can compare and swap. */
+import { channel } from "node:diagnostics_channel";
 import { booleanOption, numberOption, readOptions } from "../../config/option-table.ts";
 import { type Clock, sleep, systemClock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
@@ -7,7 +8,9 @@ import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../
 import { LeaseEngine } from "../lease/lease-engine.ts";
 import type { RecordBackend } from "./backend.ts";
 import { RecordConnection } from "./connection.ts";
-import { LOCK_PREFIX, MAX_POLL_MS, RecordQueue } from "./queue.ts";
+import { LOCK_PREFIX } from "./format.ts";
+import { RecordQueue } from "./queue.ts";
+import { MAX_POLL_MS } from "./version-poller.ts";
 
 export interface RecordOptions {
   /** Default: the system clock. */
@@ -21,6 +24,9 @@ export interface RecordOptions {
   /** Verifies when connecting that the store rejects stale writes, which requires write permission. Default: true. */
   checkConditions?: boolean | undefined;
 }
+
+/** Not public. The conformance kit has only a lock manager, and finds its backend here. */
+const openedBackends = channel("holdfast:internal:record-backend");
 
 const MIN_RECORD_BYTES = 8_192;
 const PROBE_RETRIES = 2;
@@ -45,6 +51,7 @@ function backendProblem(backend: RecordBackend): string | undefined {
   if (missing !== undefined) return `a ${missing} method`;
   if (typeof backend.traits?.engine !== "string") return "traits with the name of the engine";
   if (!(backend.maxBytes >= MIN_RECORD_BYTES)) return `a maxBytes of at least ${MIN_RECORD_BYTES}`;
+  if (!((backend.concurrency ?? 1) >= 1)) return "a concurrency of at least 1";
   const bounds = [backend.clockStepMs, backend.skewMs].filter((ms) => ms !== undefined);
   if (bounds.length > 0 && bounds.every((ms) => Number.isFinite(ms) && ms >= 0)) return undefined;
   return "a non-negative clockStepMs (for the store's clock) or skewMs (for the clients' clocks)";
@@ -58,7 +65,8 @@ export class RecordStore implements LeaseStore {
 
   constructor(backend: RecordBackend, options: RecordOptions = {}) {
     this.diagnose = backend.diagnose?.bind(backend);
-    this.#connection = new RecordConnection(backend, options.clock ?? systemClock, options.timeoutMs ?? 5_000);
+    const { clock = systemClock, timeoutMs = 5_000, retainMs } = options;
+    this.#connection = new RecordConnection(backend, clock, timeoutMs, retainMs);
     this.#options = options;
   }
 
@@ -90,18 +98,16 @@ export class RecordStore implements LeaseStore {
       });
     if (checkConditions) await probe(PROBE_RETRIES);
     connection.events = events;
+    openedBackends.publish(connection.backend);
   }
 
   async request(request: LeaseRequest): Promise<Answer> {
-    const { name, requestId } = request;
-    // A request that is canceled between attempts must not be granted, let alone steal.
-    const isCanceled = (): boolean => this.#connection.events?.requests?.has(requestId) === false;
-    return await this.#queue(name).run<Answer>((draft) => (isCanceled() ? { state: "busy" } : draft.request(request)));
+    return await this.#queue(request.name).request(request);
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
     const outcomes = renewals.map((each) =>
-      this.#queue(each.name).run((draft) => draft.renew(each), each.isWaiting !== true),
+      each.isWaiting === true ? this.#queue(each.name).keepAlive(each) : this.#queue(each.name).renew(each),
     );
     if (renewals.every(({ name }) => name === renewals[0]?.name)) return await Promise.all(outcomes);
     // A contended or corrupt record must not cost the holders of other names their locks.
@@ -112,27 +118,25 @@ export class RecordStore implements LeaseStore {
   }
 
   async release(name: string, requestId: string): Promise<void> {
-    await this.#queue(name).run((draft) => draft.release(requestId, true));
+    await this.#queue(name).release(requestId);
   }
 
   async withdraw(name: string, requestId: string): Promise<void> {
-    await this.#queue(name).run((draft) => draft.release(requestId, false));
+    await this.#queue(name).withdraw(requestId);
   }
 
   async handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
-    const call = this.#connection.newStamp();
-    return await this.#queue(name).run((draft) => draft.evict(token, ttlMs, call, requestId));
+    return await this.#queue(name).evict(token, ttlMs, requestId);
   }
 
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
-    return await this.#queue(request.name).run((draft) => draft.takeOver(request, token));
+    return await this.#queue(request.name).takeOver(request, token);
   }
 
   async evict(name: string, token: bigint, graceMs: number = 0): Promise<boolean> {
-    const call = this.#connection.newStamp();
     // A holder that polls needs time to notice the eviction.
     const minGraceMs = graceMs > 0 && this.#connection.backend.watch === undefined ? 3 * MAX_POLL_MS : 0;
-    return await this.#queue(name).run((draft) => draft.evict(token, Math.max(graceMs, minGraceMs), call));
+    return await this.#queue(name).evict(token, Math.max(graceMs, minGraceMs));
   }
 
   async inspect(name: string): Promise<Queue> {
@@ -159,10 +163,8 @@ export class RecordStore implements LeaseStore {
   }
 
   #queue(name: string): RecordQueue {
-    const { retainMs = 3_600_000 } = this.#options;
     const queue =
-      this.#queues.get(name) ??
-      new RecordQueue(this.#connection.opened(), name, retainMs, () => this.#queues.delete(name));
+      this.#queues.get(name) ?? new RecordQueue(this.#connection.opened(), name, () => this.#queues.delete(name));
     this.#queues.set(name, queue);
     return queue;
   }

@@ -6,8 +6,17 @@ import type { QueueRequest } from "../contract/queue.ts";
 
 const FORMAT = 1;
 
-/** It has passed once the store's clock shows `endMs`, or `durationMs` after a client first saw the write with `stamp`. */
-export type Deadline = readonly [endMs: number, durationMs: number, stamp: string];
+export const LOCK_PREFIX = "lock/";
+/** The request id and the connection id of a holder that belongs to other software. */
+export const FOREIGN_ID = "foreign";
+
+/** It has passed once the store's clock shows `endMs`, or `durationMs` after a client first saw `stamp`. */
+export interface Deadline {
+  readonly endMs: number;
+  readonly durationMs: number;
+  /** Identifies the write that set it, and starts with the id of the writer's connection. */
+  readonly stamp: string;
+}
 
 export interface Owner {
   readonly connection: string;
@@ -25,6 +34,38 @@ export interface Entry extends QueueRequest {
   /** Absent once the request has ended and only `hold` reserves the lock. */
   lease?: Deadline | undefined;
   hold?: Deadline | undefined;
+  /** Of a waiter: for how long after `sinceMs` other connections may extend its lease. See `keep-alives.ts`. */
+  coverMs?: number | undefined;
+  /** Of a holder: its distance from the store. See `contention.ts`. */
+  roundTripMs?: number | undefined;
+}
+
+/** A request that is waiting or held. */
+export type ActiveEntry = Entry & { lease: Deadline };
+
+export function isActive(entry: Entry): entry is ActiveEntry {
+  return entry.lease !== undefined;
+}
+
+export function isWaiting(entry: Entry): entry is ActiveEntry & { token?: undefined } {
+  return isActive(entry) && entry.token === undefined;
+}
+
+export function isHeld(entry: Entry): entry is ActiveEntry & { token: number } {
+  return isActive(entry) && entry.token !== undefined;
+}
+
+/** The request has ended, but a minimum hold, a grace period or a transfer keeps its place. */
+export function isReserved(entry: Entry): boolean {
+  return !isActive(entry);
+}
+
+export function isForeign(entry: Entry | undefined): boolean {
+  return entry?.id === FOREIGN_ID && isActive(entry);
+}
+
+export function isWrittenBy({ stamp }: Deadline, { connection }: Owner): boolean {
+  return stamp.startsWith(connection);
 }
 
 /** Why a hold was revoked. `id` identifies its request, unless that had already ended, and `call` identifies the eviction. */
@@ -49,9 +90,23 @@ export interface LockRecord {
   readonly served: readonly string[];
 }
 
-/** `owner` is an index into `owners`. `limit` is absent for an exclusive request, and null for a reader. */
-type Row = Omit<Entry, "owner" | "mode" | "limit"> & { owner: number; limit?: number | null };
-type Body = Omit<LockRecord, "entries"> & { format: number; owners: Owner[]; entries: Row[] };
+type StoredDeadline = readonly [endMs: number, durationMs: number, stamp: string];
+
+interface Row extends Omit<Entry, "owner" | "mode" | "limit" | "lease" | "hold"> {
+  /** An index into `owners`. */
+  readonly owner: number;
+  /** Absent for an exclusive request, and null for a reader. */
+  readonly limit?: number | null;
+  readonly lease?: StoredDeadline;
+  readonly hold?: StoredDeadline;
+}
+
+interface Body extends Omit<LockRecord, "entries" | "endings"> {
+  readonly format: number;
+  readonly owners: readonly Owner[];
+  readonly entries: readonly Row[];
+  readonly endings: readonly (Omit<Ending, "until"> & { readonly until: StoredDeadline })[];
+}
 
 export const EMPTY: LockRecord = {
   created: "",
@@ -95,6 +150,8 @@ const isRow = object({
   token: optional(count),
   lease: optional(deadline),
   hold: optional(deadline),
+  coverMs: optional(count),
+  roundTripMs: optional(count),
 });
 
 const isBody = object({
@@ -136,27 +193,45 @@ export function decode(name: string, text: string | null): LockRecord {
     owner: body.owners[row.owner] as Owner,
     mode: row.limit === undefined ? "exclusive" : "shared",
     limit: row.limit === null ? Infinity : (row.limit ?? 1),
+    lease: row.lease && decodeDeadline(row.lease),
+    hold: row.hold && decodeDeadline(row.hold),
   }));
-  return { ...body, entries };
+  const endings = body.endings.map((ending): Ending => ({ ...ending, until: decodeDeadline(ending.until) }));
+  return { ...body, entries, endings };
 }
 
 export function encode(record: LockRecord): string {
   const owners = new Map<Owner, number>();
-  const entries = record.entries.map(({ owner, mode, limit, ...rest }) => {
+  const entries = record.entries.map(({ owner, mode, limit, lease, hold, ...rest }) => {
     if (!owners.has(owner)) owners.set(owner, owners.size);
-    return { ...rest, owner: owners.get(owner), limit: mode === "shared" ? limit : undefined };
+    return {
+      ...rest,
+      owner: owners.get(owner),
+      limit: mode === "shared" ? limit : undefined,
+      lease: lease && encodeDeadline(lease),
+      hold: hold && encodeDeadline(hold),
+    };
   });
-  return JSON.stringify({ format: FORMAT, ...record, owners: [...owners.keys()], entries });
+  const endings = record.endings.map((ending) => ({ ...ending, until: encodeDeadline(ending.until) }));
+  return JSON.stringify({ format: FORMAT, ...record, owners: [...owners.keys()], entries, endings });
 }
 
-/** What a token and a minimum hold add to a waiter. */
-const TOKEN_BYTES = 26;
+function decodeDeadline([endMs, durationMs, stamp]: StoredDeadline): Deadline {
+  return { endMs, durationMs, stamp };
+}
+
+function encodeDeadline({ endMs, durationMs, stamp }: Deadline): StoredDeadline {
+  return [endMs, durationMs, stamp];
+}
+
+/** What a grant and a minimum hold add to a waiter. */
+const GRANT_BYTES = 32;
 const HOLD_BYTES = 56;
 
 /** The size of a record with these entries once they have all been granted. */
 export function grownBytes(entries: readonly Entry[]): number {
   let bytes = Buffer.byteLength(encode({ ...EMPTY, entries }));
   for (const { token, minHoldMs } of entries)
-    if (token === undefined) bytes += TOKEN_BYTES + (minHoldMs ? HOLD_BYTES : 0);
+    if (token === undefined) bytes += GRANT_BYTES + (minHoldMs ? HOLD_BYTES : 0);
   return bytes;
 }

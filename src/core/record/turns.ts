@@ -27,6 +27,8 @@ export class Turns {
   #checkedAtMs = -Infinity;
   /** This connection's claim. It outlives a failed operation, because the others pause until a write serves it. */
   #ownId: string | undefined;
+  #turnEndsAtMs = -Infinity;
+  /** The latest claim that this connection has read. */
   #claim: (Claim & { readonly seenAtMs: number }) | undefined;
 
   constructor(connection: RecordConnection, name: string) {
@@ -38,14 +40,15 @@ export class Turns {
     return this.#ownId !== undefined;
   }
 
-  async claim(): Promise<void> {
-    const id = (this.#ownId ??= this.#connection.newStamp());
-    const { version } = await this.#connection.opened().read(this.#key);
-    if (this.#ownId !== id) return;
-    const { latestMs, roundTripMs } = this.#connection.storeClock.read();
-    const durationMs = Math.ceil(Math.min(MAX_TURN_MS, 4 * roundTripMs + 2 * TURN_CHECK_MS));
-    const claim: Claim = { id, durationMs, endMs: Math.ceil(latestMs + roundTripMs + durationMs) };
-    await this.#connection.opened().swapAuxiliary(this.#key, version, claim, RETAIN_MS);
+  /** Whether this connection's claim is stored and has not expired. */
+  get hasTurn(): boolean {
+    return this.isClaiming && this.#connection.clock.monotonicMs() < this.#turnEndsAtMs;
+  }
+
+  /** Resolves to whether the claim was stored. Never rejects, because an account may have access to the lock's record only. */
+  claim(): Promise<boolean> {
+    this.#ownId ??= this.#connection.newStamp();
+    return this.#write(this.#ownId).catch(() => false);
   }
 
   /** Reads the claim if that is due. A frequent writer does not wait for the reply, which applies to its next write. */
@@ -77,10 +80,23 @@ export class Turns {
   /** A write with `fields` has succeeded. */
   written(): void {
     this.#ownId = undefined;
+    this.#turnEndsAtMs = -Infinity;
   }
 
   #rate({ writesPerSecond, writtenAtMs }: LockRecord): number {
     return writesPerSecond * Math.exp(-Math.abs(this.#connection.storeClock.read().nowMs - writtenAtMs) / 1_000);
+  }
+
+  async #write(id: string): Promise<boolean> {
+    const { clock, storeClock } = this.#connection;
+    const { version } = await this.#connection.opened().read(this.#key);
+    if (this.#ownId !== id) return false;
+    const { latestMs, roundTripMs } = storeClock.read();
+    const durationMs = Math.ceil(Math.min(MAX_TURN_MS, 4 * roundTripMs + 2 * TURN_CHECK_MS));
+    const claim: Claim = { id, durationMs, endMs: Math.ceil(latestMs + roundTripMs + durationMs) };
+    const { ok } = await this.#connection.opened().swapAuxiliary(this.#key, version, claim, RETAIN_MS);
+    if (ok) this.#turnEndsAtMs = clock.monotonicMs() + durationMs;
+    return ok;
   }
 
   async #read(): Promise<void> {

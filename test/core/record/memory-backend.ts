@@ -12,6 +12,8 @@ export interface BackendOptions {
   /** Who is notified of a write: all watchers, as on Kubernetes, or those in `wake`, as on MongoDB. Default: "all". */
   readonly watch?: "all" | "addressed" | "none";
   readonly maxBytes?: number;
+  /** Whether the backend has `peekVersions`. */
+  readonly peeks?: boolean;
   readonly skewMs?: number;
   /** How far the clock that this backend reports is ahead of the server's. */
   readonly clockOffsetMs?: number;
@@ -57,9 +59,16 @@ export class RecordServer {
     for (const [watcher, watched] of this.#watchers) if (watched === key) watcher(this.read(key), fields.wake ?? []);
   }
 
+  /** Only a backend that watches all writes reports it. */
+  delete(key: string): void {
+    this.records.delete(key);
+    for (const [watcher, watched] of this.#watchers) if (watched === key) watcher(undefined, []);
+  }
+
   backend({
     watch = "all",
     maxBytes = 256 * 1024,
+    peeks,
     skewMs,
     clockOffsetMs,
     call = async (run) => run(),
@@ -93,7 +102,8 @@ export class RecordServer {
         );
       },
       watch: watch === "none" ? undefined : subscribe((wake) => watch === "all" || wake.includes(id)),
-      watchWakeups: watch === "all" ? subscribe((wake) => wake.length > 0) : undefined,
+      peekVersions: peeks ? (keys) => call(() => keys.map((key) => this.read(key).version)) : undefined,
+      watchWakeups: watch === "all" ? subscribe((wake) => wake.length > 1 || wake.includes(id)) : undefined,
     };
   }
 }

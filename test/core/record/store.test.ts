@@ -192,7 +192,7 @@ test("a renewal overtakes a burst, which fails within one timeout on a silent st
     (n % 2 ? store.inspect(`${n}`) : store.request(leaseRequest(`${n}`))).catch(() => failures++);
   const waiter = store.request(leaseRequest("a"));
   await nextTurn();
-  assert.equal(reads, 16);
+  assert.equal(reads, 32, "16 requests and 16 reads");
   assert.equal((await store.renew([holder]))[0].state, "held");
   await waiter;
   await clock.advance(5_001);
@@ -291,4 +291,57 @@ test("one slow reply does not prolong the next minimum hold", async () => {
   assert.equal(await tryOnce(), "busy");
   await clock.advance(100);
   assert.equal(await tryOnce(), "held");
+});
+
+test("a lease does not expire early on a clock that is ahead by less than skewMs", async () => {
+  for (const clocks of ["servers", "clients"]) {
+    const { clock, server } = setUp();
+    const open = async (aheadMs) => {
+      const backend = server.backend({ skewMs: 500, clockOffsetMs: aheadMs });
+      const own = new Proxy(clock, {
+        get: (_, method) => (method === "wallMs" ? () => clock.wallMs() + aheadMs : clock[method].bind(clock)),
+      });
+      const store = new RecordStore({ ...backend, clockStepMs: clocks === "servers" ? 1 : undefined }, { clock: own });
+      await store.open({ granted: () => {}, check: () => {} });
+      return store;
+    };
+    const tryAhead = async () => (await (await open(400)).request(leaseRequest("a", { wait: false }))).state;
+    await (await open(0)).request(leaseRequest("a", { ttlMs: 1_000, pendingTtlMs: 1_000 }));
+    await clock.advance(999);
+    assert.equal(await tryAhead(), "busy", clocks);
+    await clock.advance(110);
+    assert.equal(await tryAhead(), "held", clocks);
+  }
+});
+
+for (const [what, ageMs] of [
+  ["long ago", 86_400_000],
+  ["in the future", -86_400_000],
+  ["at an unknown time", undefined],
+]) {
+  test(`a foreign lease that was renewed ${what} expires for short-lived readers, but only after its duration`, async () => {
+    const { clock, server, open } = setUp();
+    const readOnce = async () => (await (await open()).inspect("a")).length;
+    server.write(KEY, {
+      foreign: { id: "other", stamp: "1", ttlMs: 15_000, renewedAtMs: ageMs && clock.wallMs() - ageMs },
+    });
+    assert.equal(await readOnce(), 1);
+    await clock.advance(14_900);
+    assert.equal(await readOnce(), 1);
+    await clock.advance(200);
+    assert.equal(await readOnce(), 0);
+  });
+}
+
+test("a read leaves a renewing foreign holder's record alone, and needs no write permission", async () => {
+  const { clock, server, backend, open } = setUp();
+  const store = await open(backend);
+  server.write(KEY, { foreign: { id: "other", stamp: "1", ttlMs: 15_000, renewedAtMs: clock.wallMs() } });
+  assert.equal((await store.inspect("a")).length, 1);
+  assert.equal(server.read(KEY).body, null);
+  backend.swap = () => Promise.reject(temporaryError("credentials", "denied"));
+  await clock.advance(60_000);
+  assert.equal((await store.inspect("a")).length, 1);
+  await clock.advance(3_600_000);
+  assert.equal((await store.inspect("a")).length, 0);
 });

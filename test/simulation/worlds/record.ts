@@ -52,14 +52,16 @@ function createSetting(network: Network, setup: Setup, bug: BackendBug | undefin
   const { world, weather } = network;
   const host = new SimulatedProcess(world, "server", world.between(-DRIFT, DRIFT));
   const server = new RecordServer(host, clockStepMs);
-  // Unused records are deleted soon, so that many are created again.
-  const retainMs = 3 * (clockStepMs + serverSkewMs) + (world.chance(0.5) ? 100 : leases === "short" ? 700 : 62_000);
+  // Unused records are deleted soon, so that many are created again. They must outlast a round trip.
+  const [soonMs, laterMs] = leases === "short" ? [100, 700] : [1_000, 62_000];
+  const retainMs = 3 * (clockStepMs + serverSkewMs) + (world.chance(0.5) ? soonMs : laterMs);
   const send = (to: SimulatedProcess, lost: number, receive: () => void): void => {
     if (!world.chance(lost)) world.after(network.latencyMs(), () => to.deliver(receive));
   };
   const backendFor = (client: SimulatedProcess, index: number): RecordBackend =>
     server.backend({
       watch,
+      peeks: watch !== "all" && index < 2,
       skewMs: serverSkewMs,
       clockOffsetMs: (index % 2) * serverSkewMs,
       notify: (deliver) => send(client, weather.lostWakeups, deliver),

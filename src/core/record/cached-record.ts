@@ -1,0 +1,176 @@
+/** The latest committed state of one record that a connection has seen, and what that means for its requests. */
+import { instant } from "../../runtime/clock.ts";
+import type { StoredRecord } from "./backend.ts";
+import type { RecordConnection } from "./connection.ts";
+import { Deadlines } from "./deadlines.ts";
+import { Draft } from "./draft.ts";
+import { type ActiveEntry, decode, EMPTY, isActive, isHeld, LOCK_PREFIX, type LockRecord } from "./format.ts";
+import { hasGoneBack, type Rollback } from "./rollback.ts";
+
+export interface Snapshot {
+  /** Undefined before the first read. */
+  readonly version: string | null | undefined;
+  readonly record: LockRecord;
+  readonly foreign?: StoredRecord["foreign"];
+}
+
+export class CachedRecord {
+  readonly name: string;
+  readonly key: string;
+  readonly #connection: RecordConnection;
+  #snapshot: Snapshot = { version: undefined, record: EMPTY };
+  /** When this client first saw the current version. Monotonic. */
+  #changedAtMs = 0;
+  /** When it first saw each write that set a deadline, by stamp. Monotonic. */
+  #seenAtMs = new Map<string, number>();
+  #own = new Map<string, ActiveEntry>();
+  /** A newer state from a notification. It waits for `catchUp`, because the reply to a call in flight may be older. */
+  #notified: Snapshot | undefined;
+  /** The write count of the previous notification. */
+  #notifiedWrites = Infinity;
+  /** Applies to every draft until one has been written. */
+  #rollback: Rollback | undefined;
+
+  constructor(connection: RecordConnection, name: string) {
+    this.name = name;
+    this.key = LOCK_PREFIX + name;
+    this.#connection = connection;
+  }
+
+  get snapshot(): Snapshot {
+    return this.#snapshot;
+  }
+
+  /** This connection's holders and waiters, by request id. */
+  get own(): ReadonlyMap<string, ActiveEntry> {
+    return this.#own;
+  }
+
+  /** How long the record has had the cached version, if it still has it. */
+  unchangedForMs(): number {
+    const { earliestMs, stepMs, skewMs, roundTripMs } = this.#connection.storeClock.read();
+    const byStoreMs = earliestMs - (this.#snapshot.record.writtenAtMs + stepMs + skewMs + roundTripMs);
+    return Math.max(byStoreMs, this.#connection.clock.monotonicMs() - this.#changedAtMs);
+  }
+
+  draft(): Draft {
+    return this.#draftOf(this.#snapshot, this.#rollback);
+  }
+
+  /** A draft of a read that ran concurrently with other calls. It may be older than the cache, so it is not cached. */
+  view(stored: StoredRecord): Draft {
+    const snapshot = this.#decode(stored);
+    this.#noteDeadlines(snapshot);
+    return this.#draftOf(snapshot, undefined);
+  }
+
+  /** The read must have begun after the cache last changed. An older state then proves that the store has lost data. */
+  acceptRead(stored: StoredRecord): void {
+    const snapshot = this.#decode(stored);
+    const nowMs = this.#connection.clock.monotonicMs();
+    // Once all its leases have expired, a record may be deleted in the normal way.
+    const isLive = ({ lease }: ActiveEntry): boolean => this.#seenForMs(lease.stamp, nowMs) < lease.durationMs;
+    if (hasGoneBack(this.#snapshot.record, snapshot.record)) {
+      if ([...this.#own.values()].some(isLive)) this.#rollback = { lost: this.#snapshot.record, noticedAtMs: nowMs };
+      this.#notified = undefined;
+    }
+    this.#accept(snapshot);
+    this.catchUp();
+  }
+
+  acceptWrite(snapshot: Snapshot): void {
+    this.#rollback = undefined;
+    this.#accept(snapshot);
+  }
+
+  /** Returns false if the notification does not show whether the cache is current, so that a read must follow. */
+  acceptNotification(stored: StoredRecord): boolean {
+    let snapshot: Snapshot;
+    try {
+      snapshot = this.#decode(stored);
+    } catch {
+      // The next operation reports the error.
+      return false;
+    }
+    const latest = this.#notified ?? this.#snapshot;
+    const { created, writes } = snapshot.record;
+    const followsPrevious = writes > this.#notifiedWrites;
+    this.#notifiedWrites = writes;
+    if (snapshot.version === latest.version) return true;
+    // Other software does not count its writes, so an equal count says nothing about the order.
+    if (created !== latest.record.created || writes === latest.record.writes) return false;
+    // Notifications often trail the replies. If they go back themselves, an older copy may have been restored.
+    if (writes < latest.record.writes) return followsPrevious;
+    this.#notified = snapshot;
+    return true;
+  }
+
+  /** Applies the latest notification. No read or swap may be in flight. */
+  catchUp(): void {
+    const notified = this.#notified;
+    const { created, writes } = this.#snapshot.record;
+    this.#notified = undefined;
+    if (notified?.record.created === created && notified.record.writes > writes) this.#accept(notified);
+  }
+
+  /** A request whose release failed stays in the record, but no longer needs notifications. */
+  forgetEndedRequests(): void {
+    for (const id of this.#own.keys()) if (this.#connection.hasEnded(id)) this.#own.delete(id);
+  }
+
+  /** Also notifies this connection's requests of what has changed for them. */
+  #accept(snapshot: Snapshot): void {
+    const { id: connection, clock, events } = this.#connection;
+    const before = this.#own;
+    const lostIds = new Set(this.#rollback?.lost.entries.filter(isHeld).map(({ id }) => id));
+    if (snapshot.version !== this.#snapshot.version) this.#changedAtMs = clock.monotonicMs();
+    this.#snapshot = snapshot;
+    this.#noteDeadlines(snapshot);
+    this.#own = new Map();
+    for (const entry of snapshot.record.entries.filter(isActive)) {
+      const { id, owner, token } = entry;
+      const isDisplaced = token !== undefined && snapshot.foreign !== undefined;
+      if (owner.connection !== connection || isDisplaced || lostIds.has(id)) continue;
+      this.#own.set(id, entry);
+      if (token !== undefined && token !== before.get(id)?.token) events?.granted(id, BigInt(token));
+    }
+    for (const id of before.keys()) if (!this.#own.has(id)) events?.check(id);
+  }
+
+  #decode({ version, body, foreign }: StoredRecord): Snapshot {
+    return { version, record: decode(this.name, body), foreign };
+  }
+
+  #draftOf({ record, foreign }: Snapshot, rollback: Rollback | undefined): Draft {
+    const connection = this.#connection;
+    const now = instant(connection.clock);
+    const seenForMs = (stamp: string): number => this.#seenForMs(stamp, now.monoMs);
+    return new Draft(record, {
+      now,
+      foreign,
+      rollback,
+      deadlines: new Deadlines(connection.storeClock.read(now), connection.newStamp(), seenForMs),
+      connection: connection.id,
+      maxBytes: connection.backend.maxBytes,
+      hasEnded: (requestId) => connection.hasEnded(requestId),
+    });
+  }
+
+  #seenForMs(stamp: string, nowMs: number): number {
+    return nowMs - (this.#seenAtMs.get(stamp) ?? nowMs);
+  }
+
+  #noteDeadlines({ record, foreign }: Snapshot): void {
+    const nowMs = this.#connection.clock.monotonicMs();
+    const seenAtMs = new Map<string, number>();
+    const note = (stamp: string | undefined): void => {
+      if (stamp !== undefined) seenAtMs.set(stamp, this.#seenAtMs.get(stamp) ?? nowMs);
+    };
+    note(foreign?.stamp);
+    for (const { lease, hold } of record.entries) {
+      note(lease?.stamp);
+      note(hold?.stamp);
+    }
+    this.#seenAtMs = seenAtMs;
+  }
+}

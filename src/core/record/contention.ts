@@ -1,0 +1,75 @@
+/**
+ * Decides who waits when several clients want to write one record. A swap succeeds only if no other write falls between
+ * it and its read, so the store has no priorities of its own. Safety does not depend on this file.
+ */
+import type { Deadlines } from "./deadlines.ts";
+import { type ActiveEntry, isHeld, isWaiting, type LockRecord } from "./format.ts";
+import type { Lane } from "./lanes.ts";
+
+/** Leases are renewed after a third. One that is older than this belongs to a client that is losing its swaps, or dead. */
+const OVERDUE_SHARE = 0.4;
+/** A holder whose lease is older than this precedes even the renewals of other holders. */
+const ENDANGERED_SHARE = 0.5;
+/** A client needs three round trips to learn of a conflict, read and swap. The fourth allows for a wrong estimate. */
+const GAP_ROUND_TRIPS = 4;
+/** With fewer writes than this per gap, gaps occur anyway. */
+const BUSY_WRITES_PER_GAP = 0.4;
+/** A few conflicts are normal, and are retried at once. */
+export const CONFLICTS_BEFORE_BACKOFF = 3;
+const MAX_BACKOFF_ROUND_TRIPS = 4;
+/** Hundreds of clients may join a queue at the same time, and only one succeeds per round trip. */
+const MAX_JOIN_BACKOFF_ROUND_TRIPS = 40;
+const MAX_BACKOFF_MS = 8_000;
+
+/** Holders neither back off nor wait for another client's turn. */
+export function isHolderLane(lane: Lane): boolean {
+  return lane === "renewal" || lane === "release";
+}
+
+/**
+ * How long `record` must have been unchanged before `connection` may write it. While a lease is overdue, less urgent
+ * writers leave a gap after every write, in which its owner has no competition. A dead client therefore slows the others
+ * down, but does not stop them.
+ */
+export function gapMs(record: LockRecord, connection: string, lane: Lane, deadlines: Deadlines): number {
+  const isOwn = ({ owner }: ActiveEntry): boolean => owner.connection === connection;
+  const olderThan = (share: number, entries: readonly ActiveEntry[]): ActiveEntry[] =>
+    entries.filter(({ lease }) => deadlines.ageMs(lease) > share * lease.durationMs && deadlines.leftMs(lease) > 0);
+  const gapFor = (overdue: readonly ActiveEntry[]): number => {
+    const others = overdue.filter((entry) => !isOwn(entry));
+    if (others.length === 0) return 0;
+    const neededMs = GAP_ROUND_TRIPS * Math.max(longestRoundTripMs(others), deadlines.time.roundTripMs);
+    return (record.writesPerSecond * neededMs) / 1_000 < BUSY_WRITES_PER_GAP ? 0 : neededMs;
+  };
+  if (lane === "release") return 0;
+  const holders = record.entries.filter(isHeld);
+  if (lane === "renewal") {
+    const endangered = olderThan(ENDANGERED_SHARE, holders);
+    return endangered.some(isOwn) ? 0 : gapFor(endangered);
+  }
+  const forHoldersMs = gapFor(olderThan(OVERDUE_SHARE, holders));
+  if (lane === "keep-alive") return forHoldersMs;
+  return forHoldersMs + gapFor(olderThan(OVERDUE_SHARE, record.entries.filter(isWaiting)));
+}
+
+/** The longest pause after consecutive `conflicts`. `isJoining` means that every operation is a request that will wait. */
+export function maxBackoffMs(conflicts: number, isJoining: boolean, roundTripMs: number): number {
+  const roundTrips = 2 ** (conflicts - CONFLICTS_BEFORE_BACKOFF + 1);
+  const maxRoundTrips = isJoining ? MAX_JOIN_BACKOFF_ROUND_TRIPS : MAX_BACKOFF_ROUND_TRIPS;
+  return Math.min(Math.min(roundTrips, maxRoundTrips) * roundTripMs, MAX_BACKOFF_MS);
+}
+
+/**
+ * How many renewals reach the record during one round trip of its most distant holder. Near 1, that holder finds no
+ * gap. Holders of one connection never conflict, and those that were renewed by one write count once.
+ */
+export function renewalLoad({ entries }: LockRecord): number {
+  const holders = entries.filter(isHeld);
+  if (new Set(holders.map(({ owner }) => owner.connection)).size < 2) return 0;
+  const renewalsPerMs = new Map(holders.map(({ lease }) => [lease.stamp, 3 / lease.durationMs]));
+  return [...renewalsPerMs.values()].reduce((sum, rate) => sum + rate, 0) * longestRoundTripMs(holders);
+}
+
+function longestRoundTripMs(entries: readonly ActiveEntry[]): number {
+  return entries.reduce((longestMs, { roundTripMs = 0 }) => Math.max(longestMs, roundTripMs), 0);
+}
