@@ -84,7 +84,7 @@ export interface CaseDefinition {
   /** The numbers of the failure modes in internals/incidents.md that this case covers. */
   readonly incidents?: readonly number[];
   readonly needs: Needs;
-  /** Why the case depends on real time. It is then repeated with longer leases after a `TimingError`, and after no other error. */
+  /** Why the case depends on real time. It is then repeated after a `TimingError` that a stall explains. */
   readonly timingSensitive?: string;
   readonly body: (stage: Stage) => Promise<void>;
   /** The case for engines without a needed trait: they refuse with the right error. */
@@ -92,7 +92,7 @@ export interface CaseDefinition {
 }
 
 export interface RunOptions {
-  /** Whether a timing-sensitive case is repeated when one of its timing assumptions is not met. Default: true. */
+  /** Whether a timing-sensitive case is repeated when the machine or the server has stalled. Default: true. */
   readonly retry?: boolean;
   /** Called for each retry. Default: `console.warn`. */
   readonly onRetry?: (message: string) => void;

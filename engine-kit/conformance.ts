@@ -4,6 +4,7 @@ import { disturbs, lacking, missing, type Case, type CaseDefinition, type Covere
 import { CASES } from "./cases/index.ts";
 import { within } from "./expect.ts";
 import { Stage } from "./stage.ts";
+import type { StallWatch } from "./stalls.ts";
 import type { Subject } from "./subject.ts";
 import { retryOnTimingError } from "./timing.ts";
 
@@ -40,8 +41,8 @@ async function run(
   options: RunOptions = {},
 ): Promise<void> {
   const { retry = true, onRetry = console.warn } = options;
-  async function attempt(scale: number): Promise<void> {
-    const stage = new Stage(subject, id, scale);
+  async function attempt(scale: number, evidence?: StallWatch): Promise<void> {
+    const stage = new Stage(subject, id, scale, evidence);
     const alive = systemClock.stayAlive();
     try {
       await within(scale * CASE_TIMEOUT_FACTOR * stage.hangMs, "the case", body(stage));

@@ -5,6 +5,8 @@ import { nowMs } from "./expect.ts";
 import { assumeTiming } from "./timing.ts";
 
 const SAMPLE_INTERVAL_MS = 20;
+/** A renewal has at least a third of the lease to spare, and may meet several stalls on its way. */
+export const MIN_STALL_SHARE = 1 / 6;
 
 export class LeaseWatch {
   /** The least time that was left until the deadline, up to the moment of a loss. */
@@ -12,9 +14,11 @@ export class LeaseWatch {
   #deadlineMs: number;
   #timer: Timer | undefined;
   readonly #lock: HeldLock;
+  readonly #minStallMs: number;
 
-  constructor(lock: HeldLock) {
+  constructor(lock: HeldLock, ttlMs: number) {
     this.#lock = lock;
+    this.#minStallMs = ttlMs * MIN_STALL_SHARE;
     this.#deadlineMs = nowMs() + lock.remainingMs();
     this.#sample();
   }
@@ -22,7 +26,7 @@ export class LeaseWatch {
   /** Throws `TimingError` if the lease came within `marginMs` of its deadline. A loss before that is left to the assertions. */
   assumeRenewed(marginMs: number = SAMPLE_INTERVAL_MS): void {
     if (this.#timer !== undefined) this.#sample();
-    assumeTiming(this.#minRemainingMs > marginMs, "the lease was renewed in time");
+    assumeTiming(this.#minRemainingMs > marginMs, "the lease was renewed in time", this.#minStallMs);
   }
 
   end(): void {

@@ -17,6 +17,7 @@ import { LatencyProxy } from "./latency-proxy.ts";
 import { LeaseWatch } from "./lease-watch.ts";
 import { simulatedPeer, startPeer, type Peer, type ProcessPeer } from "./peer.ts";
 import { preload } from "./preload.ts";
+import { ServerWatch } from "./server-watch.ts";
 import { StallWatch } from "./stalls.ts";
 import type { FaultHooks, HookName, Restore, Subject } from "./subject.ts";
 import { assumeTiming } from "./timing.ts";
@@ -34,7 +35,7 @@ export class Stage {
   readonly subject: Subject;
   /** A lock name that no other case uses. */
   readonly name: string;
-  /** 1, doubled with each retry of a timing-sensitive case. */
+  /** 1, or more in the later retries of a timing-sensitive case. */
   readonly scale: number;
   /** The lease for a client whose expiry the case waits for. */
   readonly ttlMs: number;
@@ -44,11 +45,13 @@ export class Stage {
   readonly lateMs: number;
   readonly hangMs: number;
   readonly #stalls = new StallWatch();
+  readonly #server: ServerWatch | undefined;
   readonly #endings: (() => Promise<unknown>)[] = [];
   /** Maps each wrapped manager to the one that the subject returned. */
   readonly #managers = new WeakMap<LockManager, LockManager>();
 
-  constructor(subject: Subject, id: string, scale: number) {
+  /** With `evidence`, the server is probed until the case ends. */
+  constructor(subject: Subject, id: string, scale: number, evidence?: StallWatch) {
     this.subject = subject;
     this.scale = scale;
     this.name = `${id} ${Buffer.from(systemClock.randomBytes(6)).toString("base64url")}`;
@@ -56,6 +59,10 @@ export class Stage {
     this.steadyTtlMs = Math.max(this.ttlMs, scale * STEADY_TTL_MS);
     this.hangMs = subject.patienceMs ?? DEFAULT_PATIENCE_MS;
     this.lateMs = Math.min(LATE_MS, this.hangMs);
+    if (evidence !== undefined && subject.probe !== undefined) {
+      this.#server = new ServerWatch(async () => await subject.probe?.(), evidence);
+      this.#server.start();
+    }
   }
 
   get shortLease(): LeaseOptions {
@@ -100,14 +107,14 @@ export class Stage {
 
   /** Starts recording whether the lease of `lock` is renewed in time. */
   watchLease(lock: HeldLock): LeaseWatch {
-    const watch = new LeaseWatch(lock);
+    const watch = new LeaseWatch(lock, this.steadyTtlMs);
     this.after(async () => watch.end());
     return watch;
   }
 
   /** Throws `TimingError` if the event loop has stalled for `ms` during this attempt. */
   assumeNoStall(ms: number = STALL_MS): void {
-    assumeTiming(this.#stalls.longestMs < ms, `the event loop never stalled for ${ms} ms`);
+    assumeTiming(this.#stalls.longestMs < ms, `the event loop never stalled for ${ms} ms`, 0);
   }
 
   /** Starts another client of the same locks: a child process, or a simulated peer for an in-process engine. */
@@ -148,13 +155,15 @@ export class Stage {
 
   /** Freezes the engine until the returned function is called, or the case ends. */
   async freeze(): Promise<Restore> {
-    await this.hook("freezeServer")();
-    return this.#once(this.hook("thawServer"));
+    return await this.#outage(async () => {
+      await this.hook("freezeServer")();
+      return this.hook("thawServer");
+    });
   }
 
   /** Kills the server until the returned function is called, or the case ends. */
   async kill(): Promise<Restore> {
-    return this.#once(await this.hook("killServer")());
+    return await this.#outage(this.hook("killServer"));
   }
 
   async dropWakeups(): Promise<Restore> {
@@ -206,8 +215,10 @@ export class Stage {
 
   async end(): Promise<void> {
     this.#stalls.end();
-    for (const ending of this.#endings.splice(0)) {
-      await within(this.hangMs, "tidying up after the case", ending());
+    try {
+      for (const ending of this.#endings.splice(0)) await within(this.hangMs, "tidying up after the case", ending());
+    } finally {
+      this.#server?.stop();
     }
   }
 
@@ -216,6 +227,16 @@ export class Stage {
     const quiet = withoutStrays(locks);
     this.#managers.set(quiet, locks);
     return quiet;
+  }
+
+  /** An outage that the case injects must not count as a stall. */
+  async #outage(begin: () => Promise<Restore>): Promise<Restore> {
+    this.#server?.stop();
+    const restore = await begin();
+    return this.#once(async () => {
+      await restore();
+      this.#server?.start();
+    });
   }
 
   #once(restore: Restore): Restore {

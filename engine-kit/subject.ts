@@ -73,6 +73,11 @@ export interface Subject {
    * delaying TCP proxy for each `host:port` in `url`.
    */
   connectWithLatency?(roundTripMs: number, defaults?: LeaseOptions): Promise<LockManager>;
+  /**
+   * Makes one request to the server without Holdfast, preferably a durable write to an unrelated key. A case that misses
+   * a deadline is repeated only if this request or the machine stalled. Calls can overlap.
+   */
+  probe?(): Promise<unknown>;
   readonly hooks?: Partial<FaultHooks>;
   /** The reason why a hook is missing, shown with the skipped cases. */
   readonly whyNot?: Partial<Record<HookName, string>>;

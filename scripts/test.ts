@@ -8,6 +8,8 @@
  *   npm test -- --since main        only files that the changes since that commit are likely to affect
  *   npm test -- --shard 2/3         the second of three parts of similar duration
  *   npm test -- --jobs 1            one file at a time
+ *   npm test -- --repeat 30 lease   each selected file 30 times
+ *   npm test -- --stall lease       pause each test process at random, for up to half a second
  *   npm test -- --list              print the files without running them
  *   npm test -- --runtime 22.13.0   with another Node version, installed into .runtimes on first use
  *
@@ -20,12 +22,15 @@ import { parseArgs } from "node:util";
 import { installPackage } from "../servers/npm.ts";
 import { fillCompileCache } from "./compile-cache.ts";
 import { affectedWords, changedSince } from "./test-runner/affected.ts";
+import { describeLoad } from "./test-runner/machine-load.ts";
+import { INJECT_STALLS, LOW_PRIORITY } from "./test-runner/node-flags.ts";
+import { failRecurringRetries } from "./test-runner/recurring-retries.ts";
 import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { summary } from "./test-runner/summary.ts";
 
 const SLOW_FILES =
-  /conformance|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
+  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
 const FAST_FILES =
   /^test\/(core(?!\/jobs\/engines)|engine-kit|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
 /** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
@@ -43,6 +48,8 @@ const { values, positionals } = parseArgs({
     since: { type: "string" },
     shard: { type: "string", default: "1/1" },
     jobs: { type: "string" },
+    repeat: { type: "string", default: "1" },
+    stall: { type: "boolean", default: false },
     runtime: { type: "string" },
   },
 });
@@ -93,18 +100,35 @@ async function runWithNode(version: string): Promise<boolean> {
   return spawnSync(node, [import.meta.filename, ...flags, ...positionals], { stdio: "inherit", env }).status === 0;
 }
 
-async function runTests(files: readonly string[]): Promise<boolean> {
+/** Zero outside a git repository. */
+function countCommits(): string {
+  const { status, stdout } = spawnSync("git", ["rev-list", "--count", "HEAD"], { encoding: "utf8" });
+  return status === 0 ? stdout.trim() : "0";
+}
+
+async function runTests(files: readonly string[], omitted: readonly string[]): Promise<boolean> {
   if (values.all) process.env["HOLDFAST_ALL"] = "1";
   const seed = (process.env["HOLDFAST_SEED"] ??= String(values.all ? Date.now() % 2 ** 31 : DEFAULT_SEED));
+  const rotation = (process.env["HOLDFAST_ROTATION"] ??= countCommits());
+  if (!/^\d{1,9}$/.test(rotation)) usage(`HOLDFAST_ROTATION must be from 0 to 999999999; received ${rotation}.`);
+  const settings = `HOLDFAST_SEED=${seed} HOLDFAST_ROTATION=${rotation}`;
   process.env["NODE_COMPILE_CACHE"] ??= resolve("node_modules/.cache/compile");
-  console.log(`Node ${process.version}, ${files.length} test files, HOLDFAST_SEED=${seed}`);
-  if (!values.all) console.log("Matrices are sampled and long files are left out. Add --all to run them in full.");
+  console.log(`Node ${process.version}, ${files.length} test files, ${settings}`);
+  if (!values.all)
+    console.log(
+      "Matrices and ranges of seeds are sampled, and long files are left out. Add --all to run them in full.",
+    );
   fillCompileCache(files);
 
   const isCi = !["", "0", "false"].includes(process.env["CI"] ?? "");
   const outcomes: Outcome[] = [];
+  const running: string[] = [];
+  const describeMachine = (): string => `${describeLoad()}; running ${running.join(", ")}`;
   async function runAndReport(file: string, isBackground: boolean): Promise<void> {
-    const outcome = await runFile(file, isCi, isBackground);
+    const flags = [...(isBackground ? [LOW_PRIORITY] : []), ...(values.stall ? [INJECT_STALLS] : [])];
+    running.push(file);
+    const outcome = await runFile(file, { requireAll: isCi, flags, describeMachine });
+    running.splice(running.indexOf(file), 1);
     outcomes.push(outcome);
     console.log(`${outcome.report}[${outcomes.length} of ${files.length}] ${file}: ${outcome.seconds} s\n`);
   }
@@ -115,19 +139,29 @@ async function runTests(files: readonly string[]): Promise<boolean> {
     isUntimed: UNTIMED_FILES.test(path) && !isLong(path),
   }));
   await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
-  console.log(summary(outcomes));
-  return outcomes.every(({ failures }) => failures.length === 0) && outcomes.some(({ passed }) => passed > 0);
+  // Injected stalls recur by design.
+  const judged = values.stall ? outcomes : failRecurringRetries(outcomes);
+  console.log(`To run the same samples again, set ${settings}\n${summary(judged, omitted)}`);
+  return judged.every(({ failures }) => failures.length === 0) && outcomes.some(({ passes }) => passes.length > 0);
 }
 
-if (!/^[1-9]\d*$/.test(values.jobs ?? "1")) usage(`--jobs must be a positive integer; received ${values.jobs}.`);
+for (const flag of ["jobs", "repeat"] as const) {
+  if (!/^[1-9]\d{0,3}$/.test(values[flag] ?? "1"))
+    usage(`--${flag} must be an integer from 1 to 9999; received ${values[flag]}.`);
+}
 const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
 if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
 const matching = matchingFiles();
 const selected = matching.filter((file) => values.all || !isLong(file));
-if ((positionals.length > 0 || values.since !== undefined) && selected.length < matching.length)
-  console.error(`Long test files not selected: ${matching.length - selected.length}. Add --all to run them.`);
+const omitted = matching.filter((file) => !selected.includes(file));
+if ((positionals.length > 0 || values.since !== undefined) && omitted.length > 0)
+  console.error(`Long test files not selected: ${omitted.length}. Add --all to run them.`);
 // The slow files come first, so each shard gets an equal number of them.
 const files = selected.filter((_, index) => index % shards === shard - 1);
 if (files.length === 0) usage(`No test file matches ${process.argv.slice(2).join(" ")}.`);
+const runs = Array.from({ length: Number(values.repeat) }, () => files).flat();
 if (values.list) console.log(files.join("\n"));
-else process.exitCode = (await (values.runtime === undefined ? runTests(files) : runWithNode(values.runtime))) ? 0 : 1;
+else
+  process.exitCode = (await (values.runtime === undefined ? runTests(runs, omitted) : runWithNode(values.runtime)))
+    ? 0
+    : 1;

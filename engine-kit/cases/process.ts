@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import type { CaseDefinition } from "../case.ts";
 import { pause, stillPending, within } from "../expect.ts";
+import { MIN_STALL_SHARE } from "../lease-watch.ts";
 import { assumeTiming } from "../timing.ts";
 
 export const PROCESS: readonly CaseDefinition[] = [
@@ -73,7 +74,11 @@ export const PROCESS: readonly CaseDefinition[] = [
       await peer.acquire("probe", `${stage.name} probe`);
       assert.deepEqual(await peer.forget("lock", 1.5 * stage.steadyTtlMs, true), []);
       const rival = await peer.tryAcquire("next", stage.name);
-      assumeTiming((await peer.look("probe")).held, "a lock that kept its handle was renewed in time");
+      assumeTiming(
+        (await peer.look("probe")).held,
+        "a lock that kept its handle was renewed in time",
+        stage.steadyTtlMs * MIN_STALL_SHARE,
+      );
       assert.equal(rival, null);
     },
   },

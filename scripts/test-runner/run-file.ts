@@ -6,7 +6,8 @@ import { run, type EventData } from "node:test";
 import { spec, type TestEvent } from "node:test/reporters";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
-import { LOW_PRIORITY, NODE_FLAGS } from "./node-flags.ts";
+import { NODE_FLAGS } from "./node-flags.ts";
+import { parseOmissions } from "./omissions.ts";
 
 const FILE_TIMEOUT_MS = 900_000;
 const LONG_FILE_TIMEOUT_MS = 1_800_000;
@@ -14,14 +15,33 @@ const ABANDONED_AFTER_MS = 10_000;
 const MAX_ERROR_LENGTH = 300;
 const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
 
+export interface RunOptions {
+  /** A missing prerequisite is a failure instead of a skip. */
+  readonly requireAll: boolean;
+  /** Further flags for Node. */
+  readonly flags: readonly string[];
+  /** Called at the moment of each failure. */
+  readonly describeMachine: () => string;
+}
+
+interface Retry {
+  readonly test: string;
+  readonly reason: string;
+}
+
 export interface Outcome {
   readonly file: string;
-  readonly passed: number;
+  /** The name of each passed test. */
+  readonly passes: readonly string[];
   /** The name of each failed test, and the start of its error. */
   readonly failures: readonly string[];
   /** The reason for each skipped test. */
   readonly skips: readonly string[];
-  readonly retries: readonly string[];
+  readonly retries: readonly Retry[];
+  /** The tests and rows that only a full run includes. */
+  readonly omissions: readonly string[];
+  /** The state of the machine at each failure. */
+  readonly circumstances: readonly string[];
   readonly report: string;
   readonly seconds: number;
 }
@@ -30,38 +50,45 @@ export function isLong(file: string): boolean {
   return file.endsWith("-long.test.ts");
 }
 
-/** With `requireAll`, a missing prerequisite is a failure instead of a skip. With `isBackground`, the file has the lowest priority. */
-export async function runFile(file: string, requireAll: boolean, isBackground: boolean): Promise<Outcome> {
+export async function runFile(file: string, { requireAll, flags, describeMachine }: RunOptions): Promise<Outcome> {
   const startMs = performance.now();
-  const all = (await collectEvents(file, isBackground ? [...NODE_FLAGS, LOW_PRIORITY] : NODE_FLAGS)).filter(
+  const circumstances = new Set<string>();
+  const all = (await collectEvents(file, [...NODE_FLAGS, ...flags], () => circumstances.add(describeMachine()))).filter(
     ({ type, data }) => type !== "test:diagnostic" || !FILE_COUNTS.test(data.message),
   );
   const events = requireAll ? all : skipUnavailable(file, all);
-  let passed = 0;
+  const passes: string[] = [];
   const failures: string[] = [];
   const skips: string[] = [];
-  const retries: string[] = [];
+  const retries: Retry[] = [];
+  // A diagnostic follows the result of its test.
+  let test = "";
   for (const { type, data } of events) {
+    if (type === "test:pass" || type === "test:fail") test = data.name;
     if (type === "test:diagnostic" && data.message.startsWith(RETRY_PREFIX)) {
-      retries.push(data.message.slice(RETRY_PREFIX.length));
+      retries.push({ test, reason: data.message.slice(RETRY_PREFIX.length) });
     } else if (type === "test:fail") {
       if (failureType(data) !== "subtestsFailed" || failures.length === 0) failures.push(describeFailure(data));
     } else if (type === "test:pass") {
       const reason = data.skip ?? data.todo;
       if (typeof reason === "string") skips.push(reason);
       else if (reason === true) failures.push(`${data.name} (skipped without a reason)`);
-      else if (data.details.type !== "suite") passed++;
+      else if (data.details.type !== "suite") passes.push(data.name);
     }
   }
   const report = await text(Readable.from(events).pipe(new spec()));
-  return { file, passed, failures, skips, retries, report, seconds: Math.ceil((performance.now() - startMs) / 1_000) };
+  const omissions = parseOmissions(
+    events.map(({ type, data }) => (type === "test:stdout" ? data.message : "")).join(""),
+  );
+  const seconds = Math.ceil((performance.now() - startMs) / 1_000);
+  return { file, passes, failures, skips, retries, omissions, circumstances: [...circumstances], report, seconds };
 }
 
 /**
  * If one of several servers is missing, the file's cleanup may never stop the others, and they keep its process alive. Such a process is
  * ended once it has had no running test for a while.
  */
-async function collectEvents(file: string, execArgv: readonly string[]): Promise<TestEvent[]> {
+async function collectEvents(file: string, execArgv: readonly string[], onFailure: () => void): Promise<TestEvent[]> {
   const abandoned = new AbortController();
   // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
   const timeout = AbortSignal.timeout(isLong(file) ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
@@ -77,6 +104,8 @@ async function collectEvents(file: string, execArgv: readonly string[]): Promise
     if (type === "test:dequeue" && resolve(data.name) !== resolve(file)) running.add(`${data.nesting} ${data.name}`);
     if (type === "test:pass" || type === "test:fail") running.delete(`${data.nesting} ${data.name}`);
     if (type === "test:fail" && missingPrerequisite(data) !== undefined) lacksPrerequisite = true;
+    // Unlike "test:fail", this event does not wait for the results of earlier tests.
+    if (type === "test:complete" && !data.details.passed) onFailure();
     clearTimeout(timer);
     if (lacksPrerequisite && running.size === 0) timer = setTimeout(() => abandoned.abort(), ABANDONED_AFTER_MS);
   }

@@ -2,8 +2,9 @@
  * Runs test files concurrently. Most files mainly wait for servers and leases, so another one starts whenever the CPUs
  * have idle time.
  */
-import { availableParallelism, cpus, getPriority } from "node:os";
+import { availableParallelism } from "node:os";
 import { setTimeout } from "node:timers/promises";
+import { hostTimes, quotaTimes } from "./machine-load.ts";
 
 const MIN_IDLE_SHARE = 0.3;
 const POLL_INTERVAL_MS = 250;
@@ -19,21 +20,13 @@ export interface TestFile {
   readonly isUntimed: boolean;
 }
 
-function processorTimes(): { idle: number; total: number } {
-  const sum = { idle: 0, total: 0 };
-  for (const { times } of cpus()) {
-    // Low-priority work yields to the tests, unless they have a low priority themselves.
-    sum.idle += times.idle + (getPriority() > 0 ? 0 : times.nice);
-    sum.total += times.idle + times.user + times.sys + times.nice + times.irq;
-  }
-  return sum;
-}
-
 async function hasIdleTime(): Promise<boolean> {
-  const before = processorTimes();
+  const limits = [hostTimes, quotaTimes].map((read) => ({ read, before: read() }));
   await setTimeout(POLL_INTERVAL_MS);
-  const after = processorTimes();
-  return after.idle - before.idle > MIN_IDLE_SHARE * (after.total - before.total);
+  return limits.every(({ read, before }) => {
+    const after = read();
+    return after.idleMs - before.idleMs > MIN_IDLE_SHARE * (after.totalMs - before.totalMs);
+  });
 }
 
 /**

@@ -144,13 +144,13 @@ test(
   timingSensitive("the shell must start within --max-hold", async (_t, scale) => {
     const started = performance.now();
     const line = "trap '' TERM; echo $$; sleep 60; echo survived";
-    const { code, stdout } = await holdfast(["run", "x", "--max-hold", `${500 * scale}ms`, "-k", "2s", "-c", line])
+    const { code, stdout } = await holdfast(["run", "x", "--max-hold", `${2_000 * scale}ms`, "-k", "2s", "-c", line])
       .finished;
     assumeTiming(stdout !== "", "the trap was set before SIGTERM");
     assert.equal(code, 124);
     assert.match(stdout, /^\d+\n$/);
     assert(!lives(Number(stdout)));
-    assert(performance.now() - started >= 2_500, "SIGKILL came early");
+    assert(performance.now() - started >= 4_000, "SIGKILL came early");
   }),
 );
 

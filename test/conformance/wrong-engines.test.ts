@@ -21,7 +21,7 @@ const EXPECTED_ERRORS: Readonly<Record<string, RegExp>> = {
   "a grant is delivered late": /^EngineUnavailableError: the store responds too slowly/,
   "a client's wall clock is compared with the server's": /^EngineUnavailableError: the store responds too slowly/,
   "releasing what is lost is an error": /^Error: not yours/,
-  // The kit cannot tell this from a stall, and fails the case when every retry ends the same way.
+  // Without retries, the kit reports the unmet assumption itself.
   "one renewal that fails is the last": /Timing assumption not met: the lease was renewed in time/,
 };
 
@@ -48,7 +48,7 @@ void describe("engines with injected bugs are caught", { concurrency: 12 }, () =
         const stalls = new StallWatch();
         const verdicts = await Promise.all(wrong.caughtBy.map((id) => catches(wrong, id, scale)));
         const missed = wrong.caughtBy.filter((_, index) => !verdicts[index]);
-        assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall");
+        assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall", 0);
         assert.deepEqual(missed, [], "not caught");
       }),
     );

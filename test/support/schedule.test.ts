@@ -1,10 +1,13 @@
 /** Which test files run at once, on a machine that always reports idle time. */
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { mock, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
+import { quotaTimes } from "../../scripts/test-runner/machine-load.ts";
 import { schedule } from "../../scripts/test-runner/schedule.ts";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 
 let idle = 0;
 mock.method(os, "cpus", () => [{ times: { idle: idle++, user: 0, sys: 0, nice: 0, irq: 0 } }]);
@@ -46,4 +49,12 @@ test("idle time does not start more long files than the CPUs can serve later", {
   mayEnd.resolve();
   await done;
   assert.equal(started, files.length);
+});
+
+test("the idle time of a container is what remains of its quota", async (t) => {
+  const { path } = await temporaryDirectory("cgroup");
+  writeFileSync(`${path}/cpu.max`, "150000 100000\n");
+  writeFileSync(`${path}/cpu.stat`, "usage_usec 1400000\nuser_usec 1\n");
+  t.mock.method(performance, "now", () => 1_000);
+  assert.deepEqual(quotaTimes(path), { idleMs: 100, totalMs: 1_500 });
 });

@@ -13,11 +13,15 @@ import fs from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { requireProgram } from "${import.meta.resolve("../../servers/programs.ts")}";
 import { assumeTiming, timingSensitive } from "${import.meta.resolve("./timing.ts")}";
+import { sample } from "${import.meta.resolve("./extent.ts")}";
 const start = () => requireProgram("holdfast-absent", { what: "AbsentDB", brew: "absent" });
+const stall = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
+let attempts = 0;
+const stallsOnce = timingSensitive("why", () => { stall(); assumeTiming(attempts++ > 0, "fast"); });
 let server;
 `;
 
-async function runProject(files: Record<string, string>, CI = "", flags = []) {
+async function runProject(files: Record<string, string>, CI = "", flags = [], env = {}) {
   const { path } = await temporaryDirectory("runner");
   mkdirSync(join(path, "test/simulation"), { recursive: true });
   writeFileSync(join(path, "package.json"), '{ "type": "module" }');
@@ -28,7 +32,7 @@ async function runProject(files: Record<string, string>, CI = "", flags = []) {
     [join(import.meta.dirname, "../../scripts/test.ts"), ...flags],
     {
       cwd: path,
-      env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined },
+      env: { ...process.env, CI, NODE_TEST_CONTEXT: undefined, HOLDFAST_ALL: undefined, ...env },
       encoding: "utf8",
     },
   );
@@ -36,19 +40,20 @@ async function runProject(files: Record<string, string>, CI = "", flags = []) {
   return { status, stdout, retries, counts };
 }
 
-test("only an unmet timing assumption in an opted-in test is retried", async () => {
+test("only an unmet timing assumption that a stall explains is retried", async () => {
   const { status, stdout, retries, counts } = await runProject({
     retries: `
       test("fails once", () => { const seen = fs.existsSync("seen"); fs.writeFileSync("seen", ""); assert.ok(seen); });
-      test("assertion", timingSensitive("why", (t, scale) => assert.ok(scale > 1)));
-      test("slow once", timingSensitive("why", (t, scale) => assumeTiming(scale > 1, "fast")));
-      test("always slow", timingSensitive("why", () => assumeTiming(false, "fast")));
+      test("assertion", timingSensitive("why", (t, scale) => { stall(); assert.ok(scale > 1); }));
+      test("slow once", stallsOnce);
+      test("always slow", timingSensitive("why", () => { stall(); assumeTiming(false, "fast"); }));
+      test("late without a stall", timingSensitive("why", (t, scale) => assumeTiming(scale > 1, "fast", 60_000)));
       test("no reason", { skip: true });
       describe("mixed", () => { test("missing", start); test("broken", () => assert.fail()); });`,
   });
   assert.deepEqual(
     [status, retries, counts],
-    [1, "4 retries of timing-sensitive tests", "1 passed, 5 failed, 1 skipped"],
+    [1, "4 retries of timing-sensitive tests", "1 passed, 6 failed, 1 skipped"],
     stdout,
   );
 });
@@ -58,6 +63,37 @@ test("the closing lines give the start of each error on one line", async () => {
     a: `test("broken", () => { throw new Error("one\\n\\n" + "x".repeat(999)); });`,
   });
   assert.equal(stdout.trimEnd().split("\n").at(-3), `failed: test/a.test.ts: broken (one ${"x".repeat(296)})`);
+  assert.match(stdout, /^when test\/a.test.ts failed: load average .*; running test\/a.test.ts$/m);
+});
+
+test("a retry on every engine, or in consecutive runs, is a failure", async () => {
+  const a = `test("case", stallsOnce);`;
+  const everywhere = await runProject({ a, b: a, c: a });
+  const twice = await runProject({ a }, "", ["--repeat", "2"]);
+  const once = await runProject({ a, b: a, c: `test("case", () => {});` });
+  assert.match(everywhere.stdout, /case \(retried on every engine\)/);
+  assert.match(twice.stdout, /case \(retried in consecutive runs\)/);
+  assert.deepEqual([everywhere.status, twice.status, once.status], [1, 1, 0]);
+});
+
+test("--repeat runs a file several times, and --stall pauses it", async () => {
+  const a = `test("is paused", async (t) => {
+    const wait = t.mock.method(Atomics, "wait");
+    await new Promise((resolve) => setTimeout(resolve, 1600));
+    assert.ok(wait.mock.callCount() > 0);
+  });`;
+  assert.equal((await runProject({ a }, "", ["--repeat", "2", "--stall"])).counts, "2 passed, 0 failed, 0 skipped");
+  assert.equal((await runProject({ a }, "", ["--repeat", "0"])).status, 2);
+});
+
+test("samples rotate, and the closing lines count what was left out", async () => {
+  const files = { a: `for (const row of sample(["x", "y", "z"], 2)) test("row " + row, () => {});`, "b-long": "" };
+  for (const [HOLDFAST_ROTATION, rows] of Object.entries({ 0: "row x,row y", 1: "row z,row x" })) {
+    const { stdout } = await runProject(files, "", [], { HOLDFAST_ROTATION });
+    assert.equal(stdout.match(/row \w/g).join(), rows);
+    assert.ok(stdout.includes(`HOLDFAST_ROTATION=${HOLDFAST_ROTATION}\nomitted (1): long files`), stdout);
+    assert.match(stdout, /^omitted \(1\): tests.*\n {2}in test\/a.test.ts \(1\)$/m);
+  }
 });
 
 test("a missing server is a listed skip, wherever the test starts it", async () => {
