@@ -4,6 +4,7 @@ import { mkdir, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { cachedDirectory } from "../servers/cache.ts";
+import { UnavailableError } from "../servers/unavailable.ts";
 
 /** The release that must be able to share a store with this one. */
 export const PREVIOUS_RELEASE = "4426d4f";
@@ -14,6 +15,9 @@ const run = promisify(execFile);
 /** Returns a checkout of `commit` with its `dist`. It uses this checkout's compiler and drivers. */
 export function buildRelease(commit: string): Promise<string> {
   return cachedDirectory(`release-${commit}`, async (cwd) => {
+    await run("git", ["cat-file", "-e", commit], { cwd: ROOT }).catch(() => {
+      throw new UnavailableError(`commit ${commit}`, 'Use a full clone, or run "git fetch --unshallow".');
+    });
     await mkdir(cwd);
     await run("git", ["archive", "--output", join(cwd, "source.tar"), commit], { cwd: ROOT });
     await run("tar", ["-xf", "source.tar"], { cwd });

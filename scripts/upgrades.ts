@@ -11,7 +11,7 @@ const SUITES = [
   "mongodb",
   "kubernetes",
   "fence",
-  "mixed-fleet-long",
+  "mixed-fleet",
 ];
 const COLUMNS = [
   "opens",
@@ -23,6 +23,7 @@ const COLUMNS = [
   "rollback",
 ];
 
+process.env["HOLDFAST_ALL"] = "1";
 const rows = new Map<string, Map<string, string>>();
 for await (const event of run({ files: SUITES.map((name) => `test/upgrade/${name}.test.ts`) })) {
   const { type, data } = event as { type: string; data: { name: string; skip?: unknown; details: { error?: Error } } };
@@ -35,6 +36,7 @@ for await (const event of run({ files: SUITES.map((name) => `test/upgrade/${name
   if (!COLUMNS.includes(column)) continue;
   const key = `${engine?.toLowerCase()} | ${commit}`;
   const result = type === "test:fail" ? "FAILED" : data.skip ? "skipped" : "yes";
+  if (rows.get(key)?.get(column) === "FAILED") continue;
   rows.set(key, (rows.get(key) ?? new Map<string, string>()).set(column, result));
 }
 

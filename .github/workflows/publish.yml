@@ -11,9 +11,32 @@ jobs:
   gate:
     uses: ./.github/workflows/gate.yml
 
+  long-tests:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    container:
+      image: node:24-bookworm
+      options: --privileged --init
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # MySQL, Valkey, MongoDB and Kubernetes come from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: npm ci
+      - run: npm run test:all -- --shard ${{ matrix.shard }}/2
+
   # Authenticates as the packages' trusted publisher, so the repository stores no token.
   publish:
-    needs: gate
+    needs: [gate, long-tests]
     runs-on: ubuntu-latest
     timeout-minutes: 15
     environment: npm

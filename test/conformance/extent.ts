@@ -1,7 +1,7 @@
 /** Which engines and deployments a run covers. */
 import { SCHEMES } from "../../src/engines/registry.ts";
 import type { Subject } from "../../engine-kit/subject.ts";
-import { IS_FULL_RUN } from "../support/extent.ts";
+import { longRows } from "../support/extent.ts";
 
 /** Two schemes of one engine. */
 const ENGINE_OF: Record<string, string> = { rediss: "redis", mariadb: "mysql", postgresql: "postgres" };
@@ -22,18 +22,5 @@ export async function subjectsOf(engine: string): Promise<readonly Subject[]> {
  * by name.
  */
 export function covered(subjects: readonly Subject[]): readonly Subject[] {
-  if (IS_FULL_RUN) return subjects;
-  for (const subject of subjects.slice(1)) console.log(`only in npm run test:all: ${subject.name}`);
-  return subjects.slice(0, 1);
+  return [...subjects.slice(0, 1), ...longRows(subjects.slice(1))];
 }
-
-/** These cases reject their arguments before they reach a store, so `npm test` runs them on the memory engine only. */
-export const STORE_INDEPENDENT: readonly string[] = IS_FULL_RUN
-  ? []
-  : [
-      ...["ttlMs", "graceMs", "minHoldMs", "maxHoldMs", "waitMs", "evict"].map((area) => `${area}/checked`),
-      ...["no-callback", "flags", "combinations", "checks-first"].map((name) => `request/${name}`),
-      "connect/wrong",
-      "mode/wrong",
-      "names/hyphen",
-    ];

@@ -1,20 +1,52 @@
 /**
- * Checks that the conformance matrix is complete: every registered engine is tested, and each either passes or rejects
- * every guarantee, option and API area. `subjects/NAME.ts` defines an engine's subject, and `NAME.test.ts` runs the kit
- * on it.
+ * Checks which cases `NAME.test.ts` runs for each registered engine. The gate must cover every guarantee, and a full run
+ * also every option and API area. `subjects/NAME.ts` defines an engine's subjects.
  */
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { OPTIONS, PROMISES, SURFACE } from "../../engine-kit/case.ts";
 import { CASES } from "../../engine-kit/cases/index.ts";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
 import { HOOKS } from "../../engine-kit/subject.ts";
+import { IS_FULL_RUN } from "../support/extent.ts";
 import { ENGINES, subjectsOf } from "./extent.ts";
 
 const HERE = import.meta.dirname;
 const FOLDERS = join(HERE, "../../src/engines");
+const AREAS = [...PROMISES, ...OPTIONS, ...SURFACE];
+const REQUIRED = [
+  "S1/connections",
+  "S1/processes",
+  "S2/grant-order",
+  "S2/after-a-crash",
+  "L1/killed-holder",
+  "S1/stopped-holder",
+  "ttlMs/renewed",
+];
+
+/** Loads a test file with a substitute for node:test, and returns its suites and the cases that it does not skip. */
+async function registeredBy(t, file) {
+  const [suites, ids] = [[], []];
+  const runner = {
+    before() {},
+    after() {},
+    describe(name, _, body) {
+      suites.push(name);
+      body();
+    },
+    test(name, { skip }) {
+      if (!skip) ids.push(name.split(":")[0]);
+    },
+  };
+  const load = process.getBuiltinModule.bind(process);
+  t.mock.method(process, "getBuiltinModule", (id) => (id === "node:test" ? runner : load(id)));
+  // The file reports its omissions when it runs.
+  t.mock.method(console, "log", () => {});
+  await import(file);
+  return { suites, ids };
+}
 
 const folders = readdirSync(FOLDERS, { withFileTypes: true }).filter((each) => each.isDirectory());
 const inRegistry = folders.map((each) => each.name).filter((name) => ENGINES.includes(name));
@@ -24,20 +56,27 @@ test("every registered engine has a directory", () => {
 });
 
 for (const engine of ENGINES) {
-  test(`${engine}: has a conformance test`, async () => {
-    const subjects = await subjectsOf(engine);
-    assert.ok(subjects.length > 0);
-    assert.ok(subjects.every((each) => each.traits.engine === engine));
-    const program = readFileSync(join(HERE, `${engine}.test.ts`), "utf8");
-    assert.match(program, /\bregisterConformance\(/, `${engine}.test.ts does not run the kit`);
-    assert.ok(program.includes(`"./subjects/${engine}.ts"`), `${engine}.test.ts does not run its subjects`);
+  const scope = IS_FULL_RUN ? "guarantee, option and API area" : "guarantee";
+  test(`${engine}: this run tests every ${scope}, with killed and paused holders`, async (t) => {
+    const { suites, ids } = await registeredBy(t, `./${engine}.test.ts`);
+    const [subject] = await subjectsOf(engine);
+    assert.equal(subject.traits.engine, engine);
+    assert.ok(suites[0]?.startsWith(`conformance of ${subject.name} (`), `it runs ${suites[0]}`);
+    const isUntested = (area) => !ids.some((id) => id.startsWith(`${area}/`));
+    assert.deepEqual((IS_FULL_RUN ? AREAS : PROMISES).filter(isUntested), []);
+    const untested = AREAS.filter(isUntested).join(", ") || "none";
+    t.diagnostic(`${new Set(ids).size} of ${CASES.length} cases run on ${engine}; areas without a case: ${untested}`);
+    assert.deepEqual(
+      REQUIRED.filter((id) => !ids.includes(id)),
+      [],
+    );
   });
 
-  test(`${engine}: every guarantee, option and API area is tested or rejected`, async () => {
+  test(`${engine}: each subject has an applicable case for every guarantee, option and API area`, async () => {
     for (const subject of await subjectsOf(engine)) {
       const cases = conformanceCases(subject);
       const asked = new Set(cases.filter((each) => !each.status.startsWith("not")).map((each) => each.promise));
-      const holes = [...PROMISES, ...OPTIONS, ...SURFACE].filter((each) => !asked.has(each));
+      const holes = AREAS.filter((each) => !asked.has(each));
       assert.deepEqual(holes, [], `${subject.name} is never asked for ${holes.join(", ")}`);
     }
   });

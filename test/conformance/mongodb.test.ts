@@ -1,5 +1,5 @@
 import { registerConformance } from "../../engine-kit/node-test.ts";
+import { omitInessential } from "./gate-cases.ts";
 import { STANDALONE } from "./subjects/mongodb.ts";
 
-// mongodb-long.test.ts runs all cases.
-registerConformance(STANDALONE, { concurrency: 6, only: ["mode", "ifAvailable", "label", "S3"] });
+registerConformance(STANDALONE, { concurrency: 3, except: omitInessential() });

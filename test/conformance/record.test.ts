@@ -1,5 +1,5 @@
 import { registerConformance } from "../../engine-kit/node-test.ts";
-import { STORE_INDEPENDENT } from "./extent.ts";
+import { omitStoreIndependent } from "./gate-cases.ts";
 import { recordSubject } from "./subjects/record.ts";
 
-registerConformance(recordSubject("addressed", 1), { except: STORE_INDEPENDENT });
+registerConformance(recordSubject("addressed", 1), { except: omitStoreIndependent() });

@@ -1,5 +1,6 @@
 import { registerConformance } from "../../engine-kit/node-test.ts";
-import { covered, STORE_INDEPENDENT } from "./extent.ts";
+import { covered } from "./extent.ts";
+import { omitLowRisk } from "./gate-cases.ts";
 import { subjects } from "./subjects/redlock.ts";
 
-for (const subject of covered(subjects)) registerConformance(subject, { concurrency: 6, except: STORE_INDEPENDENT });
+for (const subject of covered(subjects)) registerConformance(subject, { concurrency: 6, except: omitLowRisk() });

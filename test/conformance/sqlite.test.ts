@@ -1,5 +1,5 @@
 import { registerConformance } from "../../engine-kit/node-test.ts";
-import { STORE_INDEPENDENT } from "./extent.ts";
+import { omitLowRisk } from "./gate-cases.ts";
 import { subjects } from "./subjects/sqlite.ts";
 
-for (const subject of subjects) registerConformance(subject, { except: STORE_INDEPENDENT });
+for (const subject of subjects) registerConformance(subject, { except: omitLowRisk() });

@@ -14,6 +14,7 @@ import { createClient as createClient4 } from "redis4";
 import { startPgbouncer } from "../../servers/pgbouncer.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
+import { longRows, sample } from "../support/extent.ts";
 import { NETWORK_ENGINES, RECORD_ENGINES, startStore, urlWithSecret } from "../support/stores.ts";
 import { startRelay } from "./relay.ts";
 
@@ -183,13 +184,18 @@ function networkTests(engine, store) {
   });
 }
 
-for (const engine of NETWORK_ENGINES) {
+const QUICK_ENGINES = NETWORK_ENGINES.filter((engine) => !RECORD_ENGINES.includes(engine));
+const CONFIGURED_ENGINES = [...sample(QUICK_ENGINES), ...RECORD_ENGINES];
+
+for (const engine of [...QUICK_ENGINES, ...longRows(RECORD_ENGINES)]) {
   describe(engine, () => {
     let store;
     before(async () => (store = await startStore(engine)));
     after(() => store?.stop());
-    configurationTests(engine, () => store);
-    test(OVERLAPPING_READS, () => assertReadsSurviveClose(store));
+    if (CONFIGURED_ENGINES.includes(engine)) {
+      configurationTests(engine, () => store);
+      test(OVERLAPPING_READS, () => assertReadsSurviveClose(store));
+    }
     describe("network faults", { concurrency: true }, () => networkTests(engine, () => store));
   });
 }

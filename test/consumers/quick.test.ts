@@ -37,7 +37,13 @@ after(async () => {
 });
 
 describe("consumers", { concurrency: 2 }, () => {
-  for (const consumer of QUICK) {
+  for (const consumer of [
+    EVERY_ENGINE,
+    ...sample(
+      QUICK.filter((each) => each !== EVERY_ENGINE),
+      3,
+    ),
+  ]) {
     let installed: Promise<InstalledConsumer> | undefined;
     // One test for each engine, so that a missing server skips only its own.
     describe(consumer.name, { concurrency: 1 }, () => {

@@ -8,12 +8,11 @@ import { startMongodb } from "../../servers/mongodb.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { startZooKeeper } from "../../servers/zookeeper.ts";
-import { IS_FULL_RUN } from "./extent.ts";
 
-/** The engines that earlier releases also have, and that processes can share. */
+/** The engines that the releases before 0.5.0 also have, and that processes can share. */
 export const RELEASED_ENGINES = ["sqlite", "redis", "redlock", "postgres", "mysql", "zookeeper"];
-/** Their servers start slowly, so only `npm run test:all` includes them. */
-export const RECORD_ENGINES = IS_FULL_RUN ? ["mongodb", "kubernetes"] : [];
+/** Their servers start slowly, so they are usually `longRows`. */
+export const RECORD_ENGINES = ["mongodb", "kubernetes"];
 export const SHARED_ENGINES = [...RELEASED_ENGINES, ...RECORD_ENGINES];
 export const NETWORK_ENGINES = SHARED_ENGINES.filter((engine) => engine !== "sqlite");
 export const ENGINES = ["memory", ...SHARED_ENGINES];

@@ -14,11 +14,11 @@ import { connect, type LockManager } from "../../src/index.ts";
 import { ENGINES, subjectsOf } from "../conformance/extent.ts";
 import { threaded } from "../../src/thread/index.ts";
 import { requireFacility } from "../../servers/facilities.ts";
-import { IS_FULL_RUN } from "../support/extent.ts";
+import { longRows } from "../support/extent.ts";
 
 const PATIENCE_MS = 60_000;
 
-const engines = IS_FULL_RUN ? ENGINES.filter((engine) => engine !== "memory") : ["sqlite"];
+const engines = ["sqlite", ...longRows(ENGINES.filter((engine) => !["memory", "sqlite"].includes(engine)))];
 
 function testBlocked(engine: string, subject: Subject): void {
   const { ttlMs = 1_000 } = subject;

@@ -5,8 +5,10 @@ import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, join } from "node:path";
 import { before, test } from "node:test";
+import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { installHoldfast, ROOT } from "../consumers/packed.ts";
+import { sample } from "../support/extent.ts";
 import { typeBreaks } from "./type-compatibility.ts";
 import { AMENDMENTS, KNOWN_DIFFERENCES } from "./type-differences.ts";
 
@@ -75,8 +77,11 @@ test("the gate reports a new required member and a new variant of a union", (t) 
   );
 });
 
-for (const fixture of fixtures) {
-  const release = basename(fixture, ".txt").slice(4);
+const older = fixtures
+  .map((fixture) => basename(fixture, ".txt").slice(4))
+  .filter((release) => release !== PREVIOUS_RELEASE);
+
+for (const release of [PREVIOUS_RELEASE, ...sample(older.sort())]) {
   const released = exportsOf(release);
 
   test(`the types of ${release} and their members are still declared`, () => {

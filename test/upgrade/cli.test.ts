@@ -63,21 +63,23 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
   });
 }
 
-for (const commit of ["a60aa81", "4426d4f"]) {
+// The port is that of the fixture's Redis URL, which later releases store only as a hash.
+for (const [commit, port] of Object.entries({ a60aa81: 31_749, "4426d4f": 31_759 })) {
   test(`cli ${commit}: last-run records are read and appended to`, () => {
     const runs = join(path, "holdfast/runs.jsonl");
     cpSync(fixture(`cli-${commit}-runs.jsonl`), runs);
     cli("run", "other", "--url", "memory:", "-c", "exit 0");
     assert.match(cli("show", "nightly", "--url", "memory:"), /with exit code 3,/);
-    const [old, onRedis, appended] = readFileSync(runs, "utf8")
+    const [old, , appended] = readFileSync(runs, "utf8")
       .trim()
       .split("\n")
       .map((line) => JSON.parse(line));
     assert.deepEqual([Object.keys(appended), appended.store], [Object.keys(old), old.store]);
     process.env.XDG_STATE_HOME = path;
-    for (const query of ["", "?prefix=a@b:"]) {
+    // Later releases hash a URL only if it has a query like this one.
+    for (const query of commit === "a60aa81" ? ["", "?prefix=a@b:"] : ["?prefix=a@b:"]) {
       const store = chooseStore(parseCommandLine(["ls"]), {
-        HOLDFAST_URL: onRedis.store.replace("***", "app:secret") + query,
+        HOLDFAST_URL: `redis://app:secret@127.0.0.1:${port}${query}`,
       });
       assert.match(describeLastRun(store, "nightly"), /with exit code 4,/);
     }

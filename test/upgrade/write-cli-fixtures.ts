@@ -31,5 +31,6 @@ if (existsSync(runs)) {
   cli("run", "nightly", "--url", "memory:", "-c", "exit 3");
   cli("run", "nightly", "--url", `${redis.adminUrl}?prefix=a@b:`, "-c", "exit 4");
   copyFileSync(runs, `${fixture}-runs.jsonl`);
+  console.log(`Add the port ${redis.port} to cli.test.ts.`);
   await redis.stop();
 }

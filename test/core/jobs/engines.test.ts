@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { connect, describeJob, forgetJob, listJobs } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
-import { IS_FULL_RUN } from "../../support/extent.ts";
+import { longRows } from "../../support/extent.ts";
 import { ENGINES, NETWORK_ENGINES, startStore } from "../../support/stores.ts";
 
 /** Jobs use only what the conformance kit checks on every engine. ZooKeeper has sessions instead of leases. */
-const SAMPLED_ENGINES = ["memory", "sqlite", "redis", "zookeeper"];
+const GATE_ENGINES = ["memory", "sqlite", "redis", "zookeeper"];
 const at = Date.now();
 const minute = (n, options = {}) => ({ period: "1m", at: at + n * 60_000, onWarning() {}, ...options });
 
-for (const engine of IS_FULL_RUN ? ENGINES : SAMPLED_ENGINES) {
+for (const engine of [...GATE_ENGINES, ...longRows(ENGINES.filter((each) => !GATE_ENGINES.includes(each)))]) {
   describe(engine, () => {
     let store;
     let hosts = [];

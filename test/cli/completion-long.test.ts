@@ -8,7 +8,6 @@ import { requireFacility } from "../../servers/facilities.ts";
 import { requireProgram } from "../../servers/programs.ts";
 import type { TemporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { connect, type LockManager } from "../../src/index.ts";
-import { sample } from "../support/extent.ts";
 import { longTest } from "../support/long-test.ts";
 import { cleanEnvironment, folder, holdfast, MAIN, Running, start } from "./command-line.ts";
 import { requireScript } from "./terminal.ts";
@@ -136,10 +135,10 @@ longTest("zsh", async () => {
   await terminal.finished;
 });
 
-for (const [shell, setup] of sample([
+for (const [shell, setup] of [
   ["bash --norc -i", ":"],
   ["zsh -f -i", "autoload -Uz compinit; compinit -u -D"],
-] as const)) {
+] as const) {
   test(`${shell} completes the names of locks and jobs`, async () => {
     const [name = ""] = shell.split(" ");
     requireScript();

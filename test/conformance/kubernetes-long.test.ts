@@ -1,4 +1,0 @@
-import { registerConformance } from "../../engine-kit/node-test.ts";
-import { subjects } from "./subjects/kubernetes.ts";
-
-for (const subject of subjects) registerConformance(subject, { concurrency: 4 });

@@ -1,0 +1,95 @@
+/** Processes of the previous release and of this one share a store, under the history checker; then a rollback. */
+import assert from "node:assert/strict";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { checkHistory, readHistory } from "../../engine-kit/history/index.ts";
+import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { IS_FULL_RUN, sample, scaled } from "../support/extent.ts";
+import { SHARED_ENGINES, startStore } from "../support/stores.ts";
+import { assumeTiming, timingSensitive } from "../support/timing.ts";
+
+const ROUNDS = scaled(150);
+/** Either release may create the store, and either may connect after the other. */
+const FLEETS = sample([
+  ["old1", "new1", "old2", "new2"],
+  ["new1", "old1", "new2", "old2"],
+]).map((ids) => (IS_FULL_RUN ? ids : ids.slice(0, 2)));
+/** Less than a waiter's keep-alive interval, so a wake-up that is lost between the releases is a violation. */
+const HANDOFF_MS = 2_500;
+const MIN_STALL_MS = 500;
+const MODULES = {
+  old: pathToFileURL(join(await buildRelease(PREVIOUS_RELEASE), "dist/index.js")).href,
+  new: import.meta.resolve("../../src/index.ts"),
+};
+
+async function runFleet(t, store, ids) {
+  const cwd = (await temporaryDirectory("fleet")).path;
+  writeFileSync(join(cwd, "counter"), "0");
+  const clients = [];
+  for (const id of ids) {
+    const child = fork(
+      join(import.meta.dirname, "fleet-program.ts"),
+      [MODULES[id.slice(0, 3)], store.url, id, String(ROUNDS), String(ids.length)],
+      { cwd },
+    );
+    t.after(() => child.kill("SIGKILL"));
+    const exit = once(child, "exit");
+    assert.equal((await Promise.race([once(child, "message"), exit]))[0], "connected", id);
+    clients.push({ child, exit });
+  }
+  for (const { child } of clients) child.send("start");
+  await Promise.all(clients.map(async ({ exit }) => assert.deepEqual(await exit, [0, null])));
+  const events = readHistory(ids.map((id) => join(cwd, id)));
+  const report = checkHistory(events, { passesOnWithinMs: HANDOFF_MS, complete: true });
+  const { late = [], unsafe = [] } = Object.groupBy(report.violations, ({ promise }) =>
+    promise === "L1" ? "late" : "unsafe",
+  );
+  assert.deepEqual(unsafe.map(report.draw), []);
+  assert.equal(Number(readFileSync(join(cwd, "counter"), "utf8")), ids.length * ROUNDS);
+  const order = events
+    .filter(({ kind }) => kind === "granted")
+    .map((event) => event.process[0])
+    .join("");
+  assert.match(order, /(o+n+){5}/, "the releases took turns");
+  assumeTiming(late.length === 0, `each handoff was prompt\n${late.map(report.draw).join("\n")}`, MIN_STALL_MS);
+}
+
+async function rollBack(t, store) {
+  const managers = [];
+  t.after(() => Promise.all(managers.map((locks) => locks.close())));
+  const open = async (release) =>
+    managers[managers.push(await (await import(MODULES[release])).connect(store.url)) - 1];
+  const job = { period: "1d", runKey: "before the rollback" };
+  const current = await open("new");
+  const released = await current.request("released", ({ token }) => token);
+  const held = await current.acquire("held");
+  assert.equal((await current.oncePer("job", job, () => {})).status, "ran");
+  if (current.traits.minHold) await current.request("kept", { minHoldMs: 3_600_000 }, () => {});
+
+  const previous = await open("old");
+  assert.equal(await previous.tryAcquire("held"), null);
+  await held.release();
+  await current.close();
+  assert.ok((await previous.acquire("held")).token > held.token);
+  assert.ok((await previous.acquire("released")).token > released);
+  assert.equal((await previous.oncePer("job", job, () => {})).status, "done");
+  if (current.traits.minHold) assert.equal(await previous.tryAcquire("kept"), null);
+}
+
+for (const engine of SHARED_ENGINES) {
+  for (const ids of FLEETS) {
+    describe(`${engine}: ${ids.join(", ")}`, () => {
+      let store;
+      before(async () => (store = await startStore(engine)));
+      after(() => store?.stop());
+      const fleet = timingSensitive("a handoff must precede the next keep-alive", (t) => runFleet(t, store, ids));
+      test(`${engine} ${PREVIOUS_RELEASE}: mixed fleet`, { timeout: 240_000 }, fleet);
+      test(`${engine} ${PREVIOUS_RELEASE}: rollback`, { timeout: 120_000 }, (t) => rollBack(t, store));
+    });
+  }
+}
