@@ -20,10 +20,13 @@ import {
   temporaryDirectory,
 } from "./server-process.ts";
 
-const ROLE_FILE = new URL("../examples/kubernetes-role.yaml", import.meta.url);
 const SOURCE = { conda: "kubernetes-server" };
 /** Keeps the programs away from a cluster in which the tests themselves may be running. */
 const NO_CLUSTER = { KUBERNETES_SERVICE_HOST: "", KUBERNETES_SERVICE_PORT: "", KUBERNETES_MASTER: "", KUBECONFIG: "" };
+
+interface Role {
+  readonly rules: readonly { verbs: string[]; resourceNames?: string[] }[];
+}
 
 /** A namespace with one service account. */
 export interface KubernetesAccount {
@@ -118,13 +121,16 @@ export class KubernetesCluster {
     return JSON.parse(await this.#send(this.port, method, path, body)) as T;
   }
 
-  /** The account has exactly the Role that the package ships, apart from `withoutVerbs`. */
-  async createAccount(withoutVerbs: readonly string[] = []): Promise<KubernetesAccount> {
+  /** The account has exactly the Role in `roleFile` of the examples, apart from `withoutVerbs`. */
+  async createAccount(
+    withoutVerbs: readonly string[] = [],
+    roleFile = "kubernetes-role.yaml",
+  ): Promise<KubernetesAccount> {
     const namespace = `test-${randomUUID().slice(0, 8)}`;
     const core = `/api/v1/namespaces/${namespace}`;
     await this.admin("POST", "/api/v1/namespaces", { metadata: { name: namespace } });
     await this.admin("POST", `${core}/serviceaccounts`, { metadata: { name: "app" } });
-    await this.#bindRole(namespace, withoutVerbs);
+    await this.#bindRole(namespace, withoutVerbs, roleFile);
     const directory = join(this.#directory.path, namespace);
     const [ca, tokenFile] = [join(directory, "ca.crt"), join(directory, "token")];
     await mkdir(directory);
@@ -153,10 +159,11 @@ export class KubernetesCluster {
   }
 
   /** The text of a kubeconfig file for the first API server. */
-  kubeconfig(user: object, namespace?: string): string {
+  kubeconfig(user: object, namespace?: string, clusterFields: object = {}): string {
     const cluster = {
       server: `https://127.0.0.1:${this.port}`,
       "certificate-authority": this.certificate.authorityFile,
+      ...clusterFields,
     };
     return JSON.stringify({
       apiVersion: "v1",
@@ -207,12 +214,14 @@ export class KubernetesCluster {
     await this.#directory.remove();
   }
 
-  async #bindRole(namespace: string, withoutVerbs: readonly string[]): Promise<void> {
+  async #bindRole(namespace: string, withoutVerbs: readonly string[], roleFile: string): Promise<void> {
     const rbac = `/apis/rbac.authorization.k8s.io/v1/namespaces/${namespace}`;
-    const role = await readFile(ROLE_FILE, "utf8");
-    const list = /verbs: \[(.*)\]/.exec(role)?.[1] ?? "";
-    const verbs = list.split(", ").filter((verb) => !withoutVerbs.includes(verb));
-    await this.admin("POST", `${rbac}/roles`, role.replace(list, verbs.join(", ")));
+    const yaml = await readFile(new URL(`../examples/${roleFile}`, import.meta.url), "utf8");
+    const role = await this.admin<Role>("POST", `${rbac}/roles?dryRun=All`, yaml);
+    const rules = role.rules
+      .map((rule) => ({ ...rule, verbs: rule.verbs.filter((verb) => !withoutVerbs.includes(verb)) }))
+      .filter(({ verbs }) => verbs.length > 0);
+    await this.admin("POST", `${rbac}/roles`, { metadata: { name: "holdfast" }, rules });
     await this.admin("POST", `${rbac}/rolebindings`, {
       metadata: { name: "holdfast" },
       roleRef: { kind: "Role", name: "holdfast" },
@@ -223,7 +232,8 @@ export class KubernetesCluster {
       ],
     });
     // Each API server learns of the binding asynchronously.
-    const resourceAttributes = { group: "coordination.k8s.io", resource: "leases", namespace, verb: verbs[0] };
+    const [verb, name] = [rules[0]?.verbs[0], rules[0]?.resourceNames?.[0]];
+    const resourceAttributes = { group: "coordination.k8s.io", resource: "leases", namespace, verb, name };
     const review = { spec: { user: "localhost", resourceAttributes } };
     const path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
     for (const { port } of this.apiServers) {

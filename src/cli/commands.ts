@@ -77,6 +77,8 @@ const STORE: OptionGroup = {
   options: [
     { long: "url", argument: "URL", help: "URL of the store" },
     { long: "url-file", argument: "FILE", help: "read the URL from FILE, which hides it from ps" },
+    { long: "kubeconfig", argument: "FILE", help: "use the Kubernetes cluster that this kubeconfig selects" },
+    { long: "context", argument: "NAME", help: "use this context of --kubeconfig, KUBECONFIG or ~/.kube/config" },
     { long: "import", argument: "MODULE", help: "load a module that registers a third-party engine" },
   ],
 };

@@ -9,6 +9,7 @@ import { EngineUnavailableError } from "../runtime/errors.ts";
 import { connect, type Engine, type LockManager } from "../index.ts";
 import { type Arguments, quoted } from "./arguments.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
+import { kubeconfigEngine } from "./kubeconfig.ts";
 import { importModule, useProjectDrivers } from "./modules.ts";
 import { hideUrl, redactUrl } from "./secrets.ts";
 
@@ -24,6 +25,8 @@ export interface Store {
   readonly isEmbedded: boolean;
   /** Modules to load before connecting. */
   readonly imports: readonly string[];
+  /** Replaces the URL's usual engine, for `--kubeconfig` and `--context`. */
+  readonly createEngine?: ((url: string) => Promise<Engine>) | undefined;
 }
 
 const ELSEWHERE = "Set XDG_STATE_HOME, or select a store with --url.";
@@ -32,7 +35,9 @@ const MAX_URL_FILE_BYTES = 65_536;
 /** `--url` or `--url-file`, otherwise HOLDFAST_URL, otherwise SQLite in the state directory. Throws `Failure` or `ConfigError`. */
 export function chooseStore(given: Arguments, environment: NodeJS.ProcessEnv): Store {
   const file = given.text("url-file");
-  const text = given.text("url") ?? (file === undefined ? environment["HOLDFAST_URL"] : readUrlFile(file));
+  const createEngine = kubeconfigEngine(given);
+  const selected = given.text("url") ?? (file === undefined ? environment["HOLDFAST_URL"] : readUrlFile(file));
+  const text = selected ?? (createEngine && "kubernetes:");
   const imports = [environment["HOLDFAST_IMPORT"] || [], given.texts("import")].flat();
   if (text === undefined) {
     const path = defaultPath(environment);
@@ -47,13 +52,19 @@ export function chooseStore(given: Arguments, environment: NodeJS.ProcessEnv): S
       `${given.has("url") ? "--url" : "HOLDFAST_URL"} is empty. Set it to a URL or remove it.`,
     );
   }
+  if (createEngine !== undefined && !/^kubernetes:/i.test(url)) {
+    throw new Failure(
+      EXIT.config,
+      "--kubeconfig and --context require a Kubernetes URL. Use --url kubernetes:NAMESPACE.",
+    );
+  }
   hideUrl(url);
   const shown = redactUrl(url);
   // Other users can read a process's arguments with ps.
   if (given.has("url") && shown !== url) process.title = `holdfast ${given.command.name}`;
   // A pipe can be read only once.
   const isRegularFile = file !== undefined && statSync(file, { throwIfNoEntry: false })?.isFile() === true;
-  const store = { url, shown, isDefault: false, isEmbedded: /^sqlite:/i.test(url), imports };
+  const store = { url, shown, isDefault: false, isEmbedded: /^sqlite:/i.test(url), imports, createEngine };
   return isRegularFile ? { ...store, file } : store;
 }
 
@@ -137,6 +148,7 @@ export async function withLocks<T>(
 export async function engineOf(store: Store, embedded: Omit<SqliteOptions, "path"> = {}): Promise<string | Engine> {
   useProjectDrivers();
   for (const specifier of store.imports) await importModule(specifier);
+  if (store.createEngine !== undefined) return await store.createEngine(currentUrl(store));
   if (!store.isEmbedded) return currentUrl(store);
   if (store.isDefault) createStateDirectory(dirname(store.shown));
   const { fromUrl } = await withoutExperimentWarning(() => import("../engines/sqlite/index.ts"));

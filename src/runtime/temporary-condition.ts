@@ -1,5 +1,5 @@
 /**
- * Server conditions that are either a mistake or a step of maintenance. They keep the code `CONFIG`, so that a plain
+ * Server conditions that are either a mistake or a step of maintenance. They keep their error code, so that a plain
  * `connect` fails at once. Engines mark them, and callers that were told to wait retry them.
  */
 import type { Clock } from "./clock.ts";
@@ -7,15 +7,22 @@ import { ConfigError, EngineUnavailableError } from "./errors.ts";
 import { warn } from "./warning.ts";
 
 /**
- * `read-only`: a replica, or a primary during a switchover. `credentials`: the server rejected the login. `membership`: the
- * servers of a connected client no longer form the deployment that it is configured for.
+ * - `read-only`: a replica, or a primary during a switchover.
+ * - `credentials`: the server rejected the login.
+ * - `membership`: the servers of a connected client no longer form the deployment that it is configured for.
+ * - `not-ready`: the server or its gateway responds, but is not in service.
+ * - `throttled`: the server asks the client to retry later.
+ * - `quota`: the store has no room for another record.
  */
-export type TemporaryCondition = "read-only" | "credentials" | "membership";
+export type TemporaryCondition = "read-only" | "credentials" | "membership" | "not-ready" | "throttled" | "quota";
 
 const STATES: Record<TemporaryCondition, string> = {
   "read-only": "is read-only",
   credentials: "rejects the credentials",
   membership: "does not match this client's configuration",
+  "not-ready": "is not ready",
+  throttled: "is rate limiting",
+  quota: "has no quota left",
 };
 
 /** A process can contain several copies of the library. */
@@ -39,6 +46,12 @@ export function temporaryConditionOf(error: unknown): TemporaryCondition | undef
 /** Whether the same call may succeed later: the store is unavailable, or is in a temporary condition. */
 export function isRetryable(error: unknown): error is EngineUnavailableError | ConfigError {
   return error instanceof EngineUnavailableError || temporaryConditionOf(error) !== undefined;
+}
+
+/** Whether the store works but lacks capacity. As with a busy lock, even a request without `waitMs` waits for that. */
+export function isBackpressure(error: unknown): boolean {
+  const condition = temporaryConditionOf(error);
+  return condition === "throttled" || condition === "quota";
 }
 
 /** Longer than any backoff. It ends an episode whose callers have all given up. */

@@ -17,7 +17,7 @@ export interface Wait {
   readonly isStillQueued?: boolean;
   /** Too few attempts have failed to tell an outage from a lost connection. */
   readonly hasAttemptsLeft?: boolean;
-  /** The caller asked to wait, with `waitMs` or by campaigning. */
+  /** The caller asked to wait, with `waitMs` or by campaigning. Under backpressure, any wait counts. */
   readonly isPatient?: boolean;
   /** For a request of several steps that held locks when it failed: how often it has restarted. */
   readonly restarts?: number | undefined;

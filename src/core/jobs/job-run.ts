@@ -2,7 +2,7 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
-import { isRetryable } from "../../runtime/temporary-condition.ts";
+import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Client } from "../contract/engine.ts";
 import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import { isStoreFailure } from "../contract/wait-policy.ts";
@@ -65,6 +65,8 @@ export class JobRun {
   #requestedAtMs = 0;
   /** From "committed" on, the record may exist or the callback may have run, so the run must not start again. */
   #phase: "unlocked" | "locked" | "committed" = "unlocked";
+  /** Whether the caller is still willing to wait. */
+  #mayWait: () => boolean = () => false;
 
   constructor(requests: Requests, name: string, occurrence: Occurrence) {
     this.period = occurrence.period;
@@ -129,6 +131,7 @@ export class JobRun {
     const untilMs = clock.monotonicMs() + resolved.waitMs;
     const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
     const restarts = new Restarts(this.#requests, resolved);
+    this.#mayWait = () => leftMs() > 0 && !resolved.signal?.aborted && !this.#requests.lifecycle.closing.aborted;
     for (let { waitMs } = resolved; ; waitMs = leftMs()) {
       try {
         return await this.#lockAndRun({ ...resolved, waitMs }, attempt);
@@ -323,7 +326,8 @@ export class JobRun {
       try {
         return await operation();
       } catch (error) {
-        if (!isRetryable(error) || attempts === MAX_ATTEMPTS) throw error;
+        if (isBackpressure(error) && this.#mayWait()) this.#requests.engine.warnOfRetry(error);
+        else if (!isRetryable(error) || attempts >= MAX_ATTEMPTS) throw error;
       }
       await sleep(this.#requests.clock, backoff.next(), lock.signal);
     }

@@ -9,8 +9,9 @@ import { parseJson } from "../../runtime/json.ts";
 import { startTimeout, withTimeout } from "../../runtime/timeouts.ts";
 import { VERSION } from "../../runtime/version.ts";
 import type { Credentials } from "./credentials.ts";
-import { type Status, statusError } from "./errors.ts";
+import { refusalError, type Status, statusError } from "./errors.ts";
 import type { Settings } from "./options.ts";
+import { asksToRetry, Throttle } from "./throttle.ts";
 
 export interface Reply<T> {
   /** Undefined if the Lease does not exist or a write condition failed. */
@@ -19,11 +20,18 @@ export interface Reply<T> {
   readonly nowMs: number;
 }
 
+export interface CallOptions {
+  readonly signal: AbortSignal;
+  /** A lock or a place in a queue may depend on the request, so it does not wait for `Retry-After`. */
+  readonly isUrgent?: boolean;
+}
+
 /** With `includeObject=None`, a Table has the object's resourceVersion but not its content. */
 const ACCEPT_TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1,application/json";
 /** The kubelet replaces a token at least two minutes before it expires. */
 const CREDENTIALS_TTL_MS = 60_000;
-const MAX_RETRY_AFTER_MS = 60_000;
+/** A refused request gives up before its timeout, which the caller would take for an outage. */
+const RETRY_SHARE_OF_TIMEOUT = 0.9;
 /** A NAT may have dropped an idle connection. If one stays silent this long, the request is also sent on a new one. */
 const SUSPECT_AFTER_MS = 2_000;
 
@@ -34,19 +42,22 @@ export class Api {
   // Idle connections close before the API server or a typical load balancer would drop them. The record engine
   // limits concurrency by priority, whereas a limit on sockets would make renewals wait behind other calls.
   readonly #agent = new Agent({ keepAlive: true, timeout: 50_000 });
+  readonly #throttle: Throttle;
   #credentials: { readonly value: Promise<Credentials>; readonly untilMs: number } | undefined;
-  #throttledUntilMs = -Infinity;
   #isClosed = false;
 
   constructor(settings: Settings) {
     this.#settings = settings;
+    this.#throttle = new Throttle(settings.clock, settings.commandTimeoutMs);
     this.leases = `/apis/coordination.k8s.io/v1/namespaces/${settings.namespace}/leases`;
   }
 
-  /** Without `signal`, the command timeout applies. */
-  async call<T>(method: string, path: string, body?: object, signal?: AbortSignal): Promise<Reply<T>> {
-    if (!signal) return await this.within((own) => this.call(method, path, body, own), this.#settings.commandTimeoutMs);
-    const response = await this.#send(method, path, body, signal);
+  /** Without `options`, the command timeout applies. */
+  async call<T>(method: string, path: string, body?: object, options?: CallOptions): Promise<Reply<T>> {
+    if (options === undefined) {
+      return await this.within((signal) => this.call(method, path, body, { signal }), this.#settings.commandTimeoutMs);
+    }
+    const response = await this.#send(method, path, body, options);
     const { statusCode = 0, headers } = response;
     const content = parseJson(await text(response)) as (T & Status) | undefined;
     const nowMs = Date.parse(headers.date ?? "");
@@ -60,9 +71,9 @@ export class Api {
   /** Starts a watch. The command timeout applies until the headers arrive. */
   stream(path: string): Promise<IncomingMessage> {
     return this.within(async (signal) => {
-      const response = await this.#send("GET", path, undefined, signal);
+      const response = await this.#send("GET", path, undefined, { signal });
       if (response.statusCode === 200) return response;
-      throw statusError(response.statusCode ?? 0, parseJson(await text(response)) as Status | undefined);
+      throw statusError(response.statusCode ?? 0, await statusOf(response));
     }, this.#settings.commandTimeoutMs);
   }
 
@@ -76,14 +87,33 @@ export class Api {
   }
 
   /** Resolves when the headers have arrived. Repeating a request is safe, because every write is conditional. */
-  async #send(method: string, path: string, body: object | undefined, signal: AbortSignal): Promise<IncomingMessage> {
+  async #send(method: string, path: string, body: object | undefined, options: CallOptions): Promise<IncomingMessage> {
     const { clock, commandTimeoutMs, server } = this.#settings;
-    const deadlineMs = clock.monotonicMs() + commandTimeoutMs;
+    const { signal, isUrgent = false } = options;
+    const deadlineMs = clock.monotonicMs() + RETRY_SHARE_OF_TIMEOUT * commandTimeoutMs;
+    let pauseMs = this.#throttle.pauseMs(isUrgent, 0);
+    for (let attempts = 1; ; attempts++) {
+      if (pauseMs > 0) await sleep(clock, pauseMs, signal);
+      const sentMs = clock.monotonicMs();
+      const response = await this.#sendWithCredentials(method, path, body, signal);
+      if (!asksToRetry(response)) return response;
+      this.#throttle.noteRefusal(response);
+      const status = await statusOf(response);
+      pauseMs = this.#throttle.pauseMs(isUrgent, attempts);
+      const roundTripMs = clock.monotonicMs() - sentMs;
+      if (clock.monotonicMs() + pauseMs + roundTripMs > deadlineMs) throw refusalError(server, response, status);
+    }
+  }
+
+  /** Retries once if the credentials or the connection may have been stale. */
+  async #sendWithCredentials(
+    method: string,
+    path: string,
+    body: object | undefined,
+    signal: AbortSignal,
+  ): Promise<IncomingMessage> {
+    const { server } = this.#settings;
     for (let isRetry = false; ; isRetry = true) {
-      while (this.#throttledUntilMs > clock.monotonicMs()) {
-        if (this.#throttledUntilMs > deadlineMs) throw new EngineUnavailableError(`${server} is rate limiting (429)`);
-        await sleep(clock, this.#throttledUntilMs - clock.monotonicMs(), signal);
-      }
       const credentials = await this.#currentCredentials();
       let response: IncomingMessage;
       try {
@@ -97,13 +127,8 @@ export class Api {
         if (!isRetry && ["ECONNRESET", "EPIPE"].includes(code)) continue;
         throw new EngineUnavailableError(`${server}: ${withCertificateAdvice(message || code)}`, { cause });
       }
-      const { statusCode = 0, headers } = response;
-      if (statusCode === 429 || (statusCode >= 500 && headers["retry-after"] !== undefined)) {
-        const delayMs = Math.min(Math.max(Number(headers["retry-after"]) || 0, 1) * 1_000, MAX_RETRY_AFTER_MS);
-        const untilMs = clock.monotonicMs() + delayMs * (1 + clock.random() / 10);
-        this.#throttledUntilMs = Math.max(this.#throttledUntilMs, untilMs);
-      } else if (statusCode === 401 && !isRetry) this.#credentials = undefined;
-      else return response;
+      if (response.statusCode !== 401 || isRetry) return response;
+      this.#credentials = undefined;
       response.resume();
     }
   }
@@ -156,4 +181,9 @@ export class Api {
     }
     return this.#credentials.value;
   }
+}
+
+/** The body only adds detail to an error, and a server that is shutting down may cut it off. */
+async function statusOf(response: IncomingMessage): Promise<Status | undefined> {
+  return parseJson(await text(response).catch(() => "")) as Status | undefined;
 }

@@ -1,12 +1,19 @@
 /** Records as Lease objects. */
 import { Sweeper } from "../../core/lease/sweeper.ts";
 import type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "../../core/record/backend.ts";
+import { sleep } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
+import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { warnOnce } from "../../runtime/warning.ts";
-import { Api } from "./api.ts";
+import { Api, type Reply } from "./api.ts";
+import { isDenied } from "./errors.ts";
 import type { Settings } from "./options.ts";
+import { isAllowed, namedLeases } from "./permissions.ts";
 import * as schema from "./schema.ts";
 import { Wakeups } from "./wakeups.ts";
+
+const MAX_KEYS_IN_USE = 10_000;
+const QUOTA_PAUSE_MS = 300;
 
 export class KubernetesBackend implements RecordBackend {
   readonly traits = { engine: "kubernetes", survivesRestart: true, survivesFailover: true } as const;
@@ -23,6 +30,10 @@ export class KubernetesBackend implements RecordBackend {
   readonly #allWrites: Wakeups;
   /** Undefined until `open` supplies the id of the connection. */
   #wakingWrites: Wakeups | undefined;
+  /** The records that had holders or waiters when this connection last wrote them, with the latest last. */
+  readonly #keysInUse = new Set<string>();
+  /** The account's Role lists the Leases that it may use, so requests that concern any others would be futile. */
+  #isLimitedByName = false;
   #firstSweep: Promise<void> | undefined;
   #serverMs = 0;
 
@@ -37,12 +48,21 @@ export class KubernetesBackend implements RecordBackend {
 
   async open(connectionId: string): Promise<void> {
     this.#wakingWrites ??= new Wakeups(this.#listApi, this.#settings, schema.wakeSelector(connectionId));
-    await this.#api.within((signal) => this.read("unused", signal), this.#settings.connectTimeoutMs);
+    try {
+      await this.#api.within(
+        (signal) => this.#api.call("GET", this.#pathOf("unused"), undefined, { signal }),
+        this.#settings.connectTimeoutMs,
+      );
+    } catch (error) {
+      if (!isDenied(error) || !(await this.#limitToNamedLeases())) throw error;
+      this.#allWrites.watchByName(Infinity);
+      this.#wakingWrites.watchByName(Infinity);
+    }
   }
 
   /** A GET without a resourceVersion is a quorum read in etcd. */
   async read(key: string, signal: AbortSignal): Promise<StoredRecord> {
-    const { object, nowMs } = await this.#api.call<schema.Lease>("GET", this.#pathOf(key), undefined, signal);
+    const { object, nowMs } = await this.#call(key, "GET", this.#pathOf(key), undefined, signal);
     this.#serverMs = nowMs;
     return { ...(object === undefined ? { version: null, body: null } : schema.recordOf(object)), nowMs };
   }
@@ -51,15 +71,26 @@ export class KubernetesBackend implements RecordBackend {
     // Unlike PUT, a merge patch keeps the fields of other software and never recreates a deleted Lease.
     const [method, path] =
       expected === null ? ["POST", this.#api.leases] : ["PATCH", `${this.#pathOf(key)}?includeObject=None`];
-    const lease = schema.leaseOf(key, expected, change);
+    const lease = schema.leaseOf(key, expected, change, this.#settings.labels);
     const written = this.#allWrites.expectEcho(schema.leaseName(key));
-    const { object, nowMs } = await this.#api.call<schema.Lease>(method, path, lease, signal).catch((error: Error) => {
+    let reply: Reply<schema.Lease>;
+    try {
+      reply = await this.#call(key, method, path, lease, signal);
+    } catch (error) {
+      if (temporaryConditionOf(error) !== "quota") throw error;
       // If old Leases have used up the quota, no creation succeeds until they are deleted.
-      if (error.message.includes("exceeded quota")) this.#sweepIfDue(true);
-      throw error;
-    });
+      this.#sweepIfDue(true);
+      // The server checks the quota first, so it also refuses a Lease that a rival has just created with the last of
+      // the quota. The pause lets that creation finish, and slows down the caller's retries.
+      await sleep(this.#settings.clock, Math.min(QUOTA_PAUSE_MS, this.#settings.commandTimeoutMs / 10), signal);
+      const current = await this.read(key, signal);
+      if (current.version === expected) throw error;
+      return { ok: false, current, nowMs: current.nowMs };
+    }
+    const { object, nowMs } = reply;
     if (object === undefined) return { ok: false, nowMs };
     written?.();
+    this.#noteUse(key, change);
     this.#serverMs = nowMs;
     this.#sweepIfDue(expected === null);
     return { ok: true, version: schema.versionAfter(expected, object), nowMs };
@@ -97,6 +128,40 @@ export class KubernetesBackend implements RecordBackend {
     this.#listApi.close();
   }
 
+  /** Called after a denial. Resolves to whether a Role with `resourceNames` explains it. */
+  async #limitToNamedLeases(): Promise<boolean> {
+    const { namespace } = this.#settings;
+    try {
+      const hasNames = (await namedLeases(this.#listApi, namespace)).length > 0;
+      // Another Role may cover every Lease, and the denial may come from an API server that had not loaded it yet.
+      this.#isLimitedByName = hasNames && !(await isAllowed(this.#listApi, namespace, "patch"));
+    } catch (error) {
+      // The first denial is the more useful one to report.
+      if (!isDenied(error)) throw error;
+    }
+    return this.#isLimitedByName;
+  }
+
+  async #call(
+    key: string,
+    method: string,
+    path: string,
+    body: object | undefined,
+    signal: AbortSignal,
+  ): Promise<Reply<schema.Lease>> {
+    // The engine works without its auxiliary records.
+    if (this.#isLimitedByName && !key.startsWith("lock/")) throw new ConfigError("the Role covers only named Leases");
+    return await this.#api.call(method, path, body, { signal, isUrgent: this.#keysInUse.has(key) });
+  }
+
+  /** Calls on one record run in order, so a pause in any of them would also delay a renewal. */
+  #noteUse(key: string, { isFree }: RecordChange): void {
+    this.#keysInUse.delete(key);
+    if (!isFree) this.#keysInUse.add(key);
+    const [oldest = ""] = this.#keysInUse;
+    if (this.#keysInUse.size > MAX_KEYS_IN_USE) this.#keysInUse.delete(oldest);
+  }
+
   #pathOf(key: string): string {
     return `${this.#api.leases}/${schema.leaseName(key)}`;
   }
@@ -108,6 +173,7 @@ export class KubernetesBackend implements RecordBackend {
   }
 
   #sweepIfDue(isCreation: boolean): void {
+    if (this.#isLimitedByName) return;
     if (isCreation) this.#firstSweep ??= this.#startSweeping();
     this.#sweeper.touch();
   }
@@ -115,8 +181,11 @@ export class KubernetesBackend implements RecordBackend {
   /** Kubernetes has no expiry, so a client that creates Leases also deletes old ones, even if it is about to exit. */
   #startSweeping(): Promise<void> {
     const alive = this.#settings.clock.stayAlive();
-    const report = (error: unknown): unknown =>
-      error instanceof ConfigError && warnOnce("HOLDFAST_LEASE_CLEANUP", `cannot delete old Leases: ${error.message}`);
+    const report = async (error: unknown): Promise<void> => {
+      if (!(error instanceof ConfigError)) return;
+      if (isDenied(error) && (await this.#limitToNamedLeases())) return;
+      warnOnce("HOLDFAST_LEASE_CLEANUP", `cannot delete old Leases: ${error.message}`);
+    };
     void this.#sweeper.start(() => this.#sweepPage("").catch(report));
     return this.#sweeper.finishStart().then(() => alive.cancel());
   }

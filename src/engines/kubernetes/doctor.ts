@@ -3,10 +3,11 @@ import { checkClock, checkRoundTrips, configured, examine, judgeWakeups } from "
 import { broken, type Finding, good } from "../../core/diagnostics/finding.ts";
 import { Api, type Reply } from "./api.ts";
 import type { Settings } from "./options.ts";
-import { leaseOf, UNUSED_NAME } from "./schema.ts";
+import { isAllowed, namedLeases } from "./permissions.ts";
+import { DNS_SUBDOMAIN, leaseOf, UNUSED_NAME } from "./schema.ts";
 
 const ADVICE = "bind the Role in examples/kubernetes-role.yaml to this account";
-const REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
+const NAMED_ADVICE = "grant the verbs in examples/kubernetes-election-role.yaml";
 const REQUIRED_VERBS = ["get", "create", "patch"];
 
 export function diagnose(settings: Settings): Promise<readonly Finding[]> {
@@ -14,15 +15,19 @@ export function diagnose(settings: Settings): Promise<readonly Finding[]> {
   return examine(settings.clock, findings(api, settings)).finally(() => api.close());
 }
 
-async function* findings(api: Api, { clock, namespace, server }: Settings): AsyncIterable<Finding> {
+async function* findings(api: Api, settings: Settings): AsyncIterable<Finding> {
+  const { namespace, server } = settings;
   const denied: string[] = [];
   for (const verb of [...REQUIRED_VERBS, "list", "watch", "delete"]) {
-    const spec = { resourceAttributes: { group: "coordination.k8s.io", resource: "leases", namespace, verb } };
-    const { object } = await api.call<{ status?: { allowed: boolean } }>("POST", REVIEWS, { spec });
-    if (!object?.status?.allowed) denied.push(verb);
+    if (!(await isAllowed(api, namespace, verb))) denied.push(verb);
   }
   yield good("connection", server);
   const lacks = (...verbs: string[]): boolean => verbs.some((verb) => denied.includes(verb));
+  const names = lacks("patch") ? await namedLeases(api, namespace) : [];
+  if (names.length > 0) {
+    yield* checkNamedLeases(api, settings, names, !lacks("create"));
+    return;
+  }
   const problem = `the account cannot ${denied.join(", ")} Leases in the namespace ${namespace}`;
   if (lacks(...REQUIRED_VERBS)) {
     yield broken("permissions", problem, ADVICE);
@@ -30,16 +35,58 @@ async function* findings(api: Api, { clock, namespace, server }: Settings): Asyn
   }
   if (lacks("list", "delete")) yield good("permissions", `${problem}, so old Leases accumulate`, ADVICE);
   else yield good("permissions", "the account can read, write and delete Leases");
+  yield await checkCreation(api, settings, "unused");
+  yield judgeWakeups(!lacks("watch"), ADVICE);
+  yield* checkTiming(api, settings, UNUSED_NAME);
+}
 
-  // A dry run also reveals a missing namespace, an exhausted quota and admission policies.
+/** For a Role with `resourceNames`. It may also list Leases that only other software uses. */
+async function* checkNamedLeases(
+  api: Api,
+  settings: Settings,
+  names: readonly string[],
+  mayCreate: boolean,
+): AsyncIterable<Finding> {
+  const usable: { name: string; exists: boolean; mayWatch: boolean }[] = [];
+  const problems: string[] = [];
+  for (const name of names) {
+    const may = (verb: string): Promise<boolean> => isAllowed(api, settings.namespace, verb, name);
+    if (!DNS_SUBDOMAIN.test(name)) problems.push(`${JSON.stringify(name)} is not a valid Lease name`);
+    else if (!(await may("get"))) problems.push(`the account cannot get ${name}`);
+    else if (!(await may("patch"))) problems.push(`the account cannot patch ${name}`);
+    else {
+      const exists = (await api.call("GET", `${api.leases}/${name}`)).object !== undefined;
+      if (exists || mayCreate) usable.push({ name, exists, mayWatch: await may("watch") });
+      else problems.push(`the account cannot create ${name}`);
+    }
+  }
+  const [first] = usable;
+  if (first === undefined) {
+    yield broken("permissions", problems.join("; "), NAMED_ADVICE);
+    return;
+  }
+  const list = usable.map(({ name }) => name).join(", ");
+  const scope = `the account can use only these Leases, and cannot run scheduled jobs: ${list}`;
+  yield good("permissions", [scope, ...problems].join("; "), problems.length === 0 ? "" : NAMED_ADVICE);
+  const missing = usable.find(({ exists }) => !exists);
+  if (missing !== undefined) yield await checkCreation(api, settings, `lock/${missing.name}`);
+  const mayWatchAll = usable.every(({ mayWatch }) => mayWatch);
+  yield judgeWakeups(mayWatchAll, NAMED_ADVICE);
+  yield* checkTiming(api, settings, first.name);
+}
+
+/** A dry run also reveals a missing namespace, an exhausted quota and admission policies. */
+function checkCreation(api: Api, { namespace, labels }: Settings, key: string): Promise<Finding> {
   const dryRun = async (): Promise<Finding> => {
-    const lease = leaseOf("unused", null, { body: "{}", isFree: true, expiresAtMs: 0, wake: [] });
+    const lease = leaseOf(key, null, { body: "{}", isFree: true, expiresAtMs: 0, wake: [] }, labels);
     await api.call("POST", `${api.leases}?dryRun=All`, lease);
     return good("namespace", `${namespace} accepts new Leases`);
   };
-  yield await configured("namespace", dryRun, (error) => error);
-  yield judgeWakeups(!lacks("list", "watch"), ADVICE);
-  const read = (): Promise<Reply<unknown>> => api.call("GET", `${api.leases}/${UNUSED_NAME}`);
+  return configured("namespace", dryRun, (error) => error);
+}
+
+async function* checkTiming(api: Api, { clock }: Settings, name: string): AsyncIterable<Finding> {
+  const read = (): Promise<Reply<unknown>> => api.call("GET", `${api.leases}/${name}`);
   yield await checkRoundTrips(clock, read);
   // The middle of the second that the Date header names.
   yield await checkClock(clock, async () => (await read()).nowMs + 500);

@@ -12,6 +12,7 @@ import { parseUrl, type ServerUrl, urlText } from "../../config/url.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type Cluster, fromFiles, fromKubeConfig, type KubeConfigLike, readWord } from "./credentials.ts";
+import { checkLabels, type Labels, labelsOption } from "./labels.ts";
 
 export interface KubernetesOptions {
   /** See `fromUrl`. The other options override its parameters. Default: "kubernetes:". */
@@ -20,6 +21,8 @@ export interface KubernetesOptions {
   kubeConfig?: KubeConfigLike | undefined;
   /** The namespace of the Leases, which must exist. Default: that of the pod or of the current context. */
   namespace?: string | undefined;
+  /** Added to every Lease that this client writes. In a URL: `labels=team=billing,app=poller`. Default: none. */
+  labels?: Readonly<Record<string, string>> | undefined;
   /** A file that contains a bearer token. It is read again every minute and after a failed request. */
   tokenFile?: string | undefined;
   /** Contains the pod's `token`, `ca.crt` and `namespace`. Default: "/var/run/secrets/kubernetes.io/serviceaccount". */
@@ -35,14 +38,16 @@ export interface KubernetesOptions {
 }
 
 type Durations = Record<"maxClockSkewMs" | "commandTimeoutMs" | "connectTimeoutMs", number>;
-export type Settings = Readonly<Required<Cluster> & Durations & { clock: Clock }>;
+export type Settings = Readonly<Required<Cluster> & Durations & { clock: Clock; labels: Labels }>;
 
 const EXAMPLE = "kubernetes://host:6443/namespace?ca=FILE&tokenFile=FILE";
+const KUBECONFIG_ADVICE = "the kubeConfig option, or the CLI's --kubeconfig or --context";
 const SERVICE_ACCOUNT_DIR = "/var/run/secrets/kubernetes.io/serviceaccount";
 const OPTIONS = {
   url: factoryOption<string | URL>(),
   kubeConfig: factoryOption<KubeConfigLike>(),
   namespace: stringOption("1 to 63 lower-case letters, digits and inner hyphens", /^(?!-)[-a-z0-9]{1,63}(?<!-)$/),
+  labels: labelsOption,
   tokenFile: stringOption("the path of a file", /./),
   serviceAccountDir: stringOption("the path of a directory", /./),
   maxClockSkewMs: numberOption(0, 60_000),
@@ -56,10 +61,25 @@ export function readSettings(options: KubernetesOptions): Settings {
   const values = readOptions(OPTIONS, options, url.parameters);
   checkUnknownParameters(url.parameters, [OPTIONS, TLS_OPTIONS]);
   const { maxClockSkewMs = 500, commandTimeoutMs = 5_000, connectTimeoutMs = 10_000, clock = systemClock } = values;
+  const labels = { ...values.labels };
+  checkLabels(labels);
   const cluster = findCluster(url, values);
   const { namespace } = readOptions(OPTIONS, { namespace: values.namespace ?? cluster.namespace });
   if (namespace === undefined) throw new ConfigError(`the URL must name a namespace, as in ${EXAMPLE}`);
-  return { ...cluster, namespace, maxClockSkewMs, commandTimeoutMs, connectTimeoutMs, clock };
+  return { ...cluster, namespace, labels, maxClockSkewMs, commandTimeoutMs, connectTimeoutMs, clock };
+}
+
+/** The options of a URL that is used with a kubeconfig, which supplies the server and the credentials. */
+export function readKubeConfigUrl(text: string): KubernetesOptions {
+  const { hosts, parameters } = parseKubernetesUrl(text);
+  const others = ["tokenFile", "serviceAccountDir", ...Object.keys(TLS_OPTIONS)];
+  const conflict = hosts.length > 0 ? "a host" : others.find((name) => parameters.has(name));
+  if (conflict !== undefined) {
+    throw new ConfigError(`a URL that is used with a kubeconfig must not have ${conflict}. Use kubernetes:NAMESPACE.`);
+  }
+  const options = readOptions(OPTIONS, {}, parameters);
+  checkUnknownParameters(parameters, [OPTIONS]);
+  return options;
 }
 
 /** The path becomes the parameter `namespace`. The in-cluster forms have no hosts. */
@@ -95,7 +115,9 @@ function findCluster({ hosts: [address], parameters }: ServerUrl, options: Kuber
   }
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port } = process.env;
   if (!host || !port) {
-    throw new ConfigError(`KUBERNETES_SERVICE_HOST or _PORT is not set. Outside a pod, use ${EXAMPLE}`);
+    throw new ConfigError(
+      `KUBERNETES_SERVICE_HOST or _PORT is not set. Outside a pod, use ${EXAMPLE}, ${KUBECONFIG_ADVICE}`,
+    );
   }
   const file = (name: string): string => resolve(serviceAccountDir ?? SERVICE_ACCOUNT_DIR, name);
   const advice = "Check automountServiceAccountToken and serviceAccountDir.";

@@ -28,7 +28,7 @@ export interface LeaseList {
   readonly items: Lease[];
 }
 
-const DNS_SUBDOMAIN = /^(?=.{1,253}$)[a-z0-9]+(?:(?:-+|\.)[a-z0-9]+)*$/;
+export const DNS_SUBDOMAIN: RegExp = /^(?=.{1,253}$)[a-z0-9]+(?:(?:-+|\.)[a-z0-9]+)*$/;
 const HASHED_NAME = /^holdfast-.*[0-9a-f]{32}$/;
 /** The usual lease of client-go, for a foreign holder that states none. */
 const DEFAULT_DURATION_SECONDS = 15;
@@ -82,11 +82,12 @@ function wakeValue([first, ...others]: readonly string[]): string | undefined {
 }
 
 /** A new Lease if `expected` is null, and otherwise a merge patch that applies only to that version. */
-export function leaseOf(key: string, expected: string | null, change: RecordChange): object {
+export function leaseOf(key: string, expected: string | null, change: RecordChange, extraLabels: object): object {
   const { body, isFree, expiresAtMs, holder, wake } = change;
   const [uid, resourceVersion] = expected?.split(" ") ?? [];
   const spec = holder === undefined ? undefined : specOf(holder);
   const labels = {
+    ...extraLabels,
     [STATE_LABEL]: isFree ? "free" : "used",
     [EXPIRES_LABEL]: String(Math.ceil(expiresAtMs / 1_000)),
     [MANAGER_LABEL]: expected === null ? "holdfast" : undefined,

@@ -7,20 +7,16 @@ import { recordEngine } from "../../../src/core/record/engine.ts";
 import { KubernetesBackend } from "../../../src/engines/kubernetes/backend.ts";
 import { kubernetes } from "../../../src/engines/kubernetes/index.ts";
 import { readSettings } from "../../../src/engines/kubernetes/options.ts";
-import type { Lease } from "../../../src/engines/kubernetes/schema.ts";
+import type { Lease, LeaseList } from "../../../src/engines/kubernetes/schema.ts";
 import { diagnose } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { threaded } from "../../../src/thread/index.ts";
 import { MAIN } from "../../built.ts";
-import { stage, until } from "./stage.ts";
+import { ELECTION_ROLE, problems, stage, until } from "./stage.ts";
 
 const source = (path: string) => JSON.stringify(new URL(`../../../src/${path}`, import.meta.url).href);
 const signal = new AbortController().signal;
 const change = (body: string) => ({ body, isFree: true, expiresAtMs: Date.now() + 3_600_000, wake: [] });
-const problems = async (url: string) =>
-  (await diagnose(url))
-    .filter(({ verdict, advice }) => verdict !== "good" || advice !== "")
-    .map(({ verdict, subject }) => `${verdict} ${subject}`);
 
 void describe("Kubernetes", { concurrency: 4 }, () => {
   test("a script with holdfast/slim uses its pod's account, publishes telemetry and exits without close()", async (t) => {
@@ -129,20 +125,25 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     }
   });
 
-  test("Retry-After delays every operation, and a long one is reported", async (t) => {
+  test("Retry-After delays the retry, and a long one does not fail the operation", async (t) => {
     const { gateway, url } = await stage(t);
-    const backend = new KubernetesBackend(readSettings({ url }));
+    const backend = new KubernetesBackend(readSettings({ url: `${url}&commandTimeoutMs=6000` }));
     t.after(() => backend.close());
-    const times: number[] = [];
-    gateway.intercept = (_, response) => {
-      const count = times.push(performance.now());
-      return count !== 2 && !!response.writeHead(429, { "retry-after": count === 1 ? 2 : 50 }).end("Too many requests");
-    };
-    await backend.read("lock/a", signal);
-    assert.ok(times[1] - times[0] >= 2_000);
-    for (const key of ["lock/a", "lock/b"])
-      await assert.rejects(backend.read(key, signal), { code: "ENGINE_UNAVAILABLE", message: /rate limiting/ });
-    assert.equal(times.length, 3);
+    await backend.swap("lock/held", null, { ...change("1"), isFree: false }, signal);
+    const arrivals: { name: string; atMs: number }[] = [];
+    gateway.intercept = (request, response) =>
+      !request.url.includes("?") &&
+      arrivals.push({ name: request.url.split("/").at(-1), atMs: performance.now() }) === 1 &&
+      !!response.writeHead(429, { "retry-after": 3_600 }).end("Too many requests");
+    const refused = backend.read("lock/new", signal);
+    await until("the request is refused", async () => arrivals.length === 1);
+    for (let count = 0; count < 3; count++) await backend.read("lock/held", signal);
+    await refused;
+    assert.deepEqual(
+      arrivals.map(({ name }) => name),
+      ["new", "held", "held", "held", "new"],
+    );
+    assert.ok(arrivals[4].atMs - arrivals[0].atMs >= 4_000);
   });
 
   for (const [cause, answered] of [
@@ -177,20 +178,50 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     await lock.renew();
   });
 
-  test("old Leases are deleted when they have used up the quota", async (t) => {
-    const { account, cluster, names, open, url } = await stage(t);
+  test("old Leases are deleted when they have used up the quota, and a request waits for that", async (t) => {
+    const { account, cluster, fillQuota, names, open, url } = await stage(t);
     const first = await open();
     await first.request("old", () => {});
     await first.close();
     await cluster.admin("PATCH", `${account.leases}/old`, { metadata: { labels: { "holdfast/expires": "1" } } });
-    const quotas = `/api/v1/namespaces/${account.namespace}/resourcequotas`;
-    const hard = { "count/leases.coordination.k8s.io": "1" };
-    await cluster.admin("POST", quotas, { metadata: { name: "leases" }, spec: { hard } });
-    // This cluster has no controller that counts the objects.
-    await cluster.admin("PATCH", `${quotas}/leases/status`, { status: { hard, used: hard } });
-    await until("the quota applies", async () => /exceeded quota/.test(inspect(await diagnose(url))));
-    await assert.rejects((await open()).acquire("new"), /exceeded quota/);
+    const freeQuota = await fillQuota();
+    assert.deepEqual(await problems(url), ["broken namespace"]);
+    const waiting = (await open()).request("waiting", () => {});
+    await assert.rejects((await open()).tryAcquire("new"), { code: "CONFIG", message: /exceeded quota/ });
     await until("the old Lease is deleted", async () => (await names()).length === 0);
+    await freeQuota();
+    await waiting;
+  });
+
+  test("a Role with resourceNames suffices for an election, with a watch and no denied requests", async (t) => {
+    const { gateway, names, open, requestsWithStatus, url } = await stage(t, [], ELECTION_ROLE);
+    assert.deepEqual(await problems(url), []);
+    const managers = await Promise.all([open(), open()]);
+    const denied = requestsWithStatus(403);
+    const [first, second] = managers.map((locks) => locks.election("feed-poller", { ttlMs: 600_000 }));
+    const term = await first.campaign({ value: "first" });
+    const next = second.campaign({ value: "second" });
+    await until("both candidates watch", async () => gateway.watches.size >= 2);
+    assert.equal((await second.leader()).value, "first");
+    // Only its watch can tell the leader of this before its next renewal.
+    await managers[1].evict("feed-poller", term.token);
+    await until("the term ends", async () => term.signal.aborted);
+    await (await next).release();
+    // A busy name makes the engine look for its auxiliary record.
+    for (let count = 0; count < 10; count++) await managers[0].request("feed-poller", () => {});
+    assert.deepEqual(denied, []);
+    assert.deepEqual(await names(), ["feed-poller"]);
+    await assert.rejects(managers[0].acquire("other"), { code: "CONFIG", message: /"other" is forbidden/ });
+  });
+
+  test("labels are added to new and existing Leases", async (t) => {
+    const { account, cluster, open, url } = await stage(t);
+    await cluster.admin("POST", account.leases, { metadata: { name: "existing", labels: { kept: "yes" } } });
+    const locks = await open(`${url}&labels=example.com/team=billing,empty=`);
+    for (const name of ["existing", "new"]) await locks.acquire(name);
+    const count = async (selector: string) =>
+      (await cluster.admin<LeaseList>("GET", `${account.leases}?labelSelector=${selector}`)).items.length;
+    assert.deepEqual([await count("example.com/team=billing,empty"), await count("kept=yes")], [2, 1]);
   });
 
   test("the watch resumes after it ends, expires, breaks or goes silent, and closes when unused", async (t) => {

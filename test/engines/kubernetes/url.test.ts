@@ -56,6 +56,15 @@ test("an invalid URL is a ConfigError that contains no secret", () => {
     ["127.0.0.1:1/a?tls=false", /contradicts/],
     ["127.0.0.1:1/a?cert=x", /both cert and key/],
     ["127.0.0.1:1/a?maxClockSkewMs=-1", /between 0 and/],
+    ["127.0.0.1:1/a?labels=", /labels must be/],
+    ["127.0.0.1:1/a?labels=team", /labels must be/],
+    ["127.0.0.1:1/a?labels=a=1,a=2", /distinct keys/],
+    ["127.0.0.1:1/a?labels=a/b/c=1", /a key in labels/],
+    ["127.0.0.1:1/a?labels=__proto__=1", /a key in labels/],
+    ["127.0.0.1:1/a?labels=a=s3cret!", /the value of "a"/],
+    [`127.0.0.1:1/a?labels=a=${"x".repeat(64)}`, /at most 63/],
+    ["127.0.0.1:1/a?labels=holdfast/state=free", /reserved/],
+    ["127.0.0.1:1/a?labels=app.kubernetes.io/managed-by=Helm", /reserved/],
   ] as const) {
     assert.throws(
       () => readSettings({ url: `kubernetes://${rest}` }),
@@ -63,6 +72,8 @@ test("an invalid URL is a ConfigError that contains no secret", () => {
       rest,
     );
   }
+  for (const labels of [["a"], new Map(), { a: 1 }, "a=b"])
+    assert.throws(() => readSettings({ labels } as never), /labels must be/);
   assert.throws(() => readSettings({ kubeConfig: {} as never }), /must be a loaded KubeConfig/);
 });
 

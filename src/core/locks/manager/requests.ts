@@ -4,7 +4,7 @@ import { isCausedBy } from "../../../runtime/abort.ts";
 import type { Clock } from "../../../runtime/clock.ts";
 import type { Client, Grant, Obstacle, RequestSpec } from "../../contract/engine.ts";
 import { LockLostError, LockTimeoutError, NOT_ANSWERED } from "../../../runtime/errors.ts";
-import { isRetryable } from "../../../runtime/temporary-condition.ts";
+import { isBackpressure, isRetryable } from "../../../runtime/temporary-condition.ts";
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
 import { newRequestId } from "../../contract/name.ts";
@@ -224,11 +224,12 @@ export class Requests {
       resolved.signal?.throwIfAborted();
       this.lifecycle.checkOpen();
       const spec = this.#specOf(resolved);
-      const grant = await (spec.wait && resolved.isPatient
-        ? this.inTime(resolved, (signal) =>
-            this.engine.request(spec, signal).catch((error: unknown) => this.#retry(spec, resolved, signal, error)),
-          )
-        : this.engine.request(spec, resolved.signal));
+      const request = (signal: AbortSignal | undefined): Promise<Grant | null> =>
+        this.engine.request(spec, signal).catch((error: unknown) => {
+          if (!spec.wait || !(resolved.isPatient || isBackpressure(error))) throw error;
+          return this.#retry(spec, resolved, signal, error);
+        });
+      const grant = await (spec.wait && resolved.isPatient ? this.inTime(resolved, request) : request(resolved.signal));
       return grant && this.#holdOf(grant, resolved, this.lifecycle.admitsCaller);
     } finally {
       leaveBacklog?.();

@@ -1,6 +1,7 @@
 /** Applies the wait policy to a call of the lock manager that can start again after the store has failed. */
 import { Backoff } from "../../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../../runtime/clock.ts";
+import { isBackpressure } from "../../../runtime/temporary-condition.ts";
 import { afterFailure } from "../../contract/wait-policy.ts";
 import type { HoldKeeper } from "../holds/hold-keeper.ts";
 import type { Lifecycle } from "./lifecycle.ts";
@@ -48,7 +49,7 @@ export class Restarts {
       isEstablished: this.wasInterrupted,
       failingForMs: nowMs - (this.#interruptedAtMs ?? nowMs),
       outageMs: this.#waitMs === Infinity ? MAX_OUTAGE_MS : Infinity,
-      isPatient: this.#isPatient,
+      isPatient: this.#isPatient || isBackpressure(error),
       restarts: heldLocks ? this.#count : undefined,
     });
     if (decision === "fail") return false;

@@ -4,7 +4,7 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { ClosedError, LockTimeoutError } from "../../../runtime/errors.ts";
-import { temporaryConditionOf } from "../../../runtime/temporary-condition.ts";
+import { isBackpressure, temporaryConditionOf } from "../../../runtime/temporary-condition.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import { disableStorage } from "../holds/nesting.ts";
 import type { LeaseOptions, RequestOptions } from "../options.ts";
@@ -19,6 +19,8 @@ export interface Caller {
   readonly lease: LeaseOptions;
   /** The `waitMs` of its requests. With one, it waits while the store is read-only or rejects the credentials. */
   readonly patience: { readonly waitMs?: number };
+  /** False if its `waitMs` is 0. */
+  readonly mayWait: boolean;
   /** Called when it has to wait for another caller's load. */
   onBusy(): unknown;
 }
@@ -109,12 +111,13 @@ export class Flight {
   }
 
   async #obtain(): Promise<Outcome> {
-    const { locks, name, lease, patience } = this.owner;
+    const { locks, name, lease, patience, mayWait } = this.owner;
     const passing = { ttlMs: lease.ttlMs, label: lease.label, mode: waiterMode(locks), minHoldMs: 0 };
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
       this.#enter("trying");
       const outcome = await this.#lockAndLoad({ ifAvailable: true }).catch((error: unknown) => {
-        if (this.state !== "trying" || !patience.waitMs || temporaryConditionOf(error) === undefined) throw error;
+        const isPatient = patience.waitMs !== undefined || (mayWait && isBackpressure(error));
+        if (this.state !== "trying" || !isPatient || temporaryConditionOf(error) === undefined) throw error;
       });
       if (outcome !== undefined || !this.#callers.has(this.owner)) return outcome ?? "read";
       await locks.request(name, { ...passing, ...this.#beginWait() }, () => {});

@@ -87,6 +87,7 @@ async function call(locks: LockRequester, name: string, options: SingleFlightOpt
     load: (lock) => (timer?.cancel(), internals.get(locks)?.nesting.awaitedUntil(lock, signal), options.load(lock)),
     lease: { ttlMs, minHoldMs, maxHoldMs, graceMs, label },
     patience: options.waitMs ? { waitMs: Math.max(waitMs, MAX_OUTAGE_MS) } : {},
+    mayWait: waitMs !== 0,
     onBusy: () => waitMs === 0 && timeOut(),
   };
   const timeOut = (): void => {
