@@ -12,6 +12,8 @@ export class Network {
   delayMs: number;
   /** A logical clock: a request belongs to the round trip after the latest reply delivered before it. Concurrent ones count once. */
   roundTrips = 0;
+  /** In both directions. */
+  bytes = 0;
   readonly #queue: { readonly dueMs: number; readonly arrive: () => void }[] = [];
   #isDelivering = false;
 
@@ -40,6 +42,7 @@ export class Network {
     this.#send(() => this.#send(open));
 
     client.on("data", (bytes: Buffer) => {
+      this.bytes += bytes.length;
       const request = Math.max(this.roundTrips, handshake) + 1;
       toServer(() => {
         trip = request;
@@ -47,6 +50,7 @@ export class Network {
       });
     });
     server.on("data", (bytes: Buffer) => {
+      this.bytes += bytes.length;
       const reply = trip;
       this.#send(() => {
         this.roundTrips = Math.max(this.roundTrips, reply);
