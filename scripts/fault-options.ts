@@ -1,10 +1,12 @@
 /** The command-line options that `npm run faults` and `npm run soak` share. */
 import { SCENARIOS, type Scenario } from "../test/faults/suite/deployment.ts";
 import { DEPLOYMENTS } from "../test/faults/suite/deployments/index.ts";
+import { type Load, LOADS } from "../test/faults/suite/load.ts";
 
 export const COMMON_OPTIONS = {
   engine: { type: "string", multiple: true },
   scenario: { type: "string", multiple: true },
+  load: { type: "string", default: "calibrated" },
   minutes: { type: "string", default: "1" },
   release: { type: "string" },
   keep: { type: "string" },
@@ -12,13 +14,14 @@ export const COMMON_OPTIONS = {
 } as const;
 
 export const COMMON_HELP: string = `  --engine NAME     repeatable: ${Object.keys(DEPLOYMENTS).join(", ")} (default: all)
-  --scenario NAME   repeatable: ${SCENARIOS.join(", ")} (default: the first three)
+  --scenario NAME   repeatable: ${SCENARIOS.join(", ")} (default: the first four)
+  --load NAME       ${LOADS.join(" or ")} (default: calibrated; saturation always has the full load)
   --minutes N       how long each run starts new faults (default: 1)
   --release COMMIT  test that release instead of this checkout
-  --keep DIRECTORY  keep the histories of failed runs`;
+  --keep DIRECTORY  keep the histories of runs that do not pass`;
 
 export interface Plan {
-  readonly runs: readonly { readonly engine: string; readonly scenario: Scenario }[];
+  readonly runs: readonly { readonly engine: string; readonly scenario: Scenario; readonly load: Load }[];
   readonly minutes: number;
 }
 
@@ -45,27 +48,37 @@ export function oneOf<T extends string>(flag: string, given: readonly string[], 
   return given as readonly T[];
 }
 
-export function plan(values: { engine?: string[]; scenario?: string[]; minutes: string; release?: string }): Plan {
+export function plan(values: {
+  engine?: string[];
+  scenario?: string[];
+  load: string;
+  minutes: string;
+  release?: string;
+}): Plan {
   const all = Object.keys(DEPLOYMENTS);
   const isAll = values.engine?.includes("all") ?? true;
   const engines = isAll ? all : oneOf("engine", values.engine ?? [], all);
-  const scenarios = oneOf("scenario", values.scenario ?? ["crashes", "maintenance", "long-leases"], SCENARIOS);
+  const scenarios = oneOf(
+    "scenario",
+    values.scenario ?? ["crashes", "maintenance", "long-leases", "saturation"],
+    SCENARIOS,
+  );
+  const [load] = oneOf("load", [values.load], LOADS);
   const minutes = Number(values.minutes);
   if (!(minutes > 0 && minutes <= 600)) usage(`--minutes must be above 0 and at most 600; received ${values.minutes}`);
   const runs = engines
-    .flatMap((engine) => scenarios.map((scenario) => ({ engine, scenario })))
+    .flatMap((engine) =>
+      scenarios.map((scenario) => ({ engine, scenario, load: scenario === "saturation" ? "full" : load })),
+    )
     // The memory deployment is built from this checkout's internals, in one thread.
     .filter(
       ({ engine, scenario }) => engine !== "memory" || (values.release === undefined && scenario !== "blocked-loops"),
     )
-    // No release has these engines.
-    .filter(({ engine }) => values.release === undefined || !/^(mongodb|kubernetes)/.test(engine))
+    // Releases before 0.5.0 lack these engines, so they must be named.
+    .filter(({ engine }) => values.release === undefined || !isAll || !/^(mongodb|kubernetes)/.test(engine))
     // Their handoffs do not depend on the length of the lease.
     .filter(({ engine, scenario }) => scenario !== "long-leases" || !/^(redlock|zookeeper)/.test(engine));
   if (runs.length === 0)
-    usage(
-      "memory supports neither --release nor blocked-loops, MongoDB and Kubernetes do not support --release, " +
-        "and Redlock and ZooKeeper do not support long-leases",
-    );
+    usage("memory supports neither --release nor blocked-loops, and Redlock and ZooKeeper do not support long-leases");
   return { runs, minutes };
 }

@@ -4,8 +4,9 @@ import { parseArgs } from "node:util";
 import { REDIS_CLIENT_VARIABLE } from "../test/faults/suite/deployment.ts";
 import { RELEASE_VARIABLE } from "../test/faults/suite/product.ts";
 import { details, table } from "../test/faults/suite/report.ts";
-import { isClean, type RunResult } from "../test/faults/suite/result.ts";
+import { exitCodeOf, type RunResult } from "../test/faults/suite/result.ts";
 import { runFaults } from "../test/faults/suite/run.ts";
+import { runAndSave, testedCommit } from "../test/faults/suite/saved-runs.ts";
 import { WORKLOAD_NAMES } from "../test/faults/suite/workloads/index.ts";
 import { COMMON_HELP, COMMON_OPTIONS, oneOf, plan, readOptions, usage } from "./fault-options.ts";
 import { buildRelease } from "./releases.ts";
@@ -16,7 +17,8 @@ ${COMMON_HELP}
   --workload NAME   repeatable: ${WORKLOAD_NAMES.join(", ")} (default: all)
   --fault TEXT      repeatable: only the server faults or procedures whose name contains TEXT
   --client NAME     the connection for Redis and Redlock: builtin, ioredis, redis (default: builtin)
-  --json            print results as JSON on stdout, and progress on stderr`;
+  --json            print results as JSON on stdout, and progress on stderr
+The exit code is 0 if every run passed, 1 if one failed, and otherwise 3 if one was inconclusive.`;
 
 const options = {
   ...COMMON_OPTIONS,
@@ -36,17 +38,24 @@ if (values.client !== undefined)
   [process.env[REDIS_CLIENT_VARIABLE]] = oneOf("client", [values.client], ["builtin", "ioredis", "redis"]);
 
 const say = values.json ? console.error : console.log;
+const flags = (["release", "client", "workload", "fault"] as const)
+  .flatMap((flag) => [values[flag] ?? []].flat().map((value) => `--${flag} ${value}`))
+  .join(" ");
 const results: RunResult[] = [];
-for (const { engine, scenario } of runs) {
+for (const { engine, scenario, load } of runs) {
   for (const seed of seeds) {
     say(`${engine}, ${scenario}, seed ${seed}: ${minutes} minutes of faults`);
     const progress = (line: string): void => say(`  ${line}`);
     const { fault: only, keep } = values;
-    const result = await runFaults({ engine, scenario, seed, minutes, workloads, only, keep, progress });
+    const commit = testedCommit();
+    if (commit === undefined) progress("the code is not committed, so this run cannot be published");
+    const identity = { engine, scenario, load, seed, minutes };
+    const run = (): Promise<RunResult> => runFaults({ ...identity, workloads, only, keep, progress });
+    const result = await runAndSave({ ...identity, flags }, { commit }, run);
     results.push(result);
     say(details(result));
   }
 }
 say(`\n${table(results)}`);
 if (values.json) console.log(JSON.stringify(results, null, 2));
-process.exitCode = results.every(isClean) ? 0 : 1;
+process.exitCode = exitCodeOf(results);

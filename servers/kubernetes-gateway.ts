@@ -20,8 +20,6 @@ export interface Gateway {
   readonly watches: Set<ServerResponse>;
   readonly connections: Set<Socket>;
   requests: number;
-  /** The sum of the API servers' response times. */
-  responseMs: number;
   /** Called before a request is forwarded. Returns true if it has handled the request. */
   intercept?: ((request: IncomingMessage, response: ServerResponse) => Promise<boolean> | boolean) | undefined;
   /** Responses for which this returns true stay open, but their content is discarded. */
@@ -44,7 +42,6 @@ export async function startGateway({ certificate, apiServers }: KubernetesCluste
     watches: new Set(),
     connections: new Set(),
     requests: 0,
-    responseMs: 0,
     async close() {
       for (const socket of gateway.connections) socket.destroy();
       agent.destroy();
@@ -64,9 +61,7 @@ export async function startGateway({ certificate, apiServers }: KubernetesCluste
       return;
     }
     routes.set(socket, port);
-    const sentMs = performance.now();
     const upstream = request({ host: "127.0.0.1", port, method, path, headers, agent }, (reply) => {
-      gateway.responseMs += performance.now() - sentMs;
       const date = new Date(Date.parse(reply.headers.date ?? "") + (gateway.clockOffsetsMs.get(port) ?? 0));
       response.writeHead(reply.statusCode ?? 502, { ...reply.headers, date: date.toUTCString() });
       const passes = (): boolean => !response.writableEnded && gateway.drops?.(response) !== true;

@@ -32,7 +32,7 @@ export interface MongodbServerOptions {
   readonly tls?: boolean;
 }
 
-export interface MongodbServer extends Pick<ServerProcess, "output" | "kill" | "freeze" | "thaw" | "restart"> {
+export interface MongodbServer extends Pick<ServerProcess, "pid" | "output" | "kill" | "freeze" | "thaw" | "restart"> {
   readonly port: number;
   /** For the test account, which has only the permissions that Holdfast requires. */
   readonly url: string;
@@ -131,6 +131,9 @@ async function startMongod(options: MongodbServerOptions, isMember: boolean): Pr
   const admin = await directClient({ port }, { auth: ADMIN });
   return {
     port,
+    get pid() {
+      return mongod.pid;
+    },
     url: mongodbUrl([{ port }]),
     adminUrl: `mongodb://${ADMIN.username}:${ADMIN.password}@127.0.0.1:${port}/${DATABASE}?authSource=admin`,
     certificate,

@@ -80,18 +80,19 @@ function* judge(
 ): Generator<Violation> {
   const disturbed = new Timeline(history.disturbances.filter(({ impact }) => impact !== "none"));
   const broken = new Timeline(history.disturbances.filter(({ breaksExclusion }) => breaksExclusion));
+  const stalls = new Timeline(history.stalls.filter(({ isLocal }) => !isLocal));
   for (const operations of groupBy(history.operations, ({ name }) => name).values()) {
     yield* exclusion(operations, broken);
     yield* tokens(operations, broken);
     yield* ownership(operations, disturbed, recordsRevocations);
     yield* order(operations);
     if (passesOnWithinMs === undefined) continue;
-    yield* progress(operations, history, disturbed, passesOnWithinMs);
+    yield* progress(operations, history, disturbed, passesOnWithinMs, stalls);
     for (const period of fifoPeriods) yield* starvation(operations, history, period, passesOnWithinMs);
   }
   if (passesOnWithinMs !== undefined)
     for (const group of groupsAsMutexes(history.operations))
-      yield* progress(group, history, disturbed, passesOnWithinMs);
+      yield* progress(group, history, disturbed, passesOnWithinMs, stalls);
   countSweeps(history, { disturbed, broken }, { progress: passesOnWithinMs !== undefined, settled: complete }, tally);
   yield* writes(history);
   if (complete) yield* settled(history);

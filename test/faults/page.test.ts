@@ -5,10 +5,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { formatted } from "../../scripts/format.ts";
 import { page } from "./suite/report.ts";
-import type { SavedResults } from "./suite/result.ts";
+import type { PublishedRuns } from "./suite/saved-runs.ts";
 
 const INTERNALS = join(import.meta.dirname, "../../internals");
-const results = JSON.parse(readFileSync(join(INTERNALS, "faults.json"), "utf8")) as SavedResults;
+const results = JSON.parse(readFileSync(join(INTERNALS, "faults.json"), "utf8")) as PublishedRuns;
 
 void test("the page of the fault suite is rendered from its runs", async () => {
   const path = join(INTERNALS, "faults.md");

@@ -5,6 +5,7 @@ import { SEED } from "../seed.ts";
 import { IS_FULL_RUN } from "../support/extent.ts";
 import { DEPLOYMENTS } from "./suite/deployments/index.ts";
 import { details } from "./suite/report.ts";
+import { verdictOf } from "./suite/result.ts";
 import { runFaults } from "./suite/run.ts";
 
 /**
@@ -30,7 +31,9 @@ for (const engine of SHORT) if (!ENGINES.includes(engine)) console.log(`only in 
 void describe("faults", { concurrency: 1 }, () => {
   for (const engine of ENGINES) {
     void test(`${engine}: no guarantee is violated and nothing leaks`, async (context) => {
-      const result = await runFaults({ engine, seed: SEED, minutes: FAULT_SECONDS / 60, pace: 2.5 });
+      // The full load saturates MongoDB. On the other engines, these few seconds do not justify a calibration.
+      const load = engine === "mongodb" ? "calibrated" : "full";
+      const result = await runFaults({ engine, load, seed: SEED, minutes: FAULT_SECONDS / 60, pace: 2.5 });
       const text = details(result);
       assert.deepEqual(
         { violations: result.violations, complaints: result.complaints },
@@ -42,7 +45,10 @@ void describe("faults", { concurrency: 1 }, () => {
       if (!["memory", "sqlite"].includes(engine)) {
         for (const kind of [/frozen/, /restart|killed and/]) assert.match(Object.keys(result.faults).join(), kind);
       }
+      assert.deepEqual(result.probe?.problems ?? [], [], text);
       context.diagnostic(text);
+      if (verdictOf(result) === "inconclusive")
+        context.skip(`no violation, but the time bounds are inconclusive: ${result.doubts.join("; ")}`);
     });
   }
 });

@@ -1,6 +1,14 @@
 /** L1: a free lock is granted in time, and no permit is lost. L5: every request settles. */
-import { groupBy, holdEndMs, pendingEndMs, type Absence, type History, type Operation } from "../operation.ts";
-import type { Timeline } from "../timeline.ts";
+import {
+  groupBy,
+  holdEndMs,
+  pendingEndMs,
+  type Absence,
+  type History,
+  type Operation,
+  type Span,
+} from "../operation.ts";
+import { Timeline } from "../timeline.ts";
 import { duration, type Violation } from "../violation.ts";
 import { type Judge, Room } from "./room.ts";
 
@@ -11,19 +19,20 @@ export interface Step {
 }
 
 /**
- * Reports a request that waits for an available lock for longer than `withinMs` of fault-free time. The queue order is not
- * observable, so a lock counts as available only if it would be in every order. O(n log n).
+ * Reports a request that waits for an available lock for longer than `withinMs` without faults or `stalls`. The queue
+ * order is not observable, so a lock counts as available only if it would be in every order. O(n log n).
  */
 export function* progress(
   operations: readonly Operation[],
   { absences, endMs }: Pick<History, "absences" | "endMs">,
   disturbed: Timeline,
   withinMs: number,
+  stalls: Timeline<Span> = new Timeline<Span>([]),
 ): Generator<Violation> {
   const late: Violation[] = [];
   const judge = (waiter: Operation, sinceMs: number, toMs: number, why: string): void => {
     const calm = toMs - sinceMs > withinMs ? disturbed.longestCalm(sinceMs, toMs) : undefined;
-    if (calm === undefined || calm.toMs - calm.fromMs <= withinMs) return;
+    if (calm === undefined || calm.toMs - calm.fromMs - stalls.coveredMs(calm.fromMs, calm.toMs) <= withinMs) return;
     const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} although it was available: ${why}`;
     late.push({ promise: "L1", text, operations: [waiter], ...calm });
   };

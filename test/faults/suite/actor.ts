@@ -6,6 +6,7 @@ import type { HistoryRecorder, RecordedRequest, RecordedWish } from "../../../en
 import type { Engine, HeldLock, LockManager, Traits } from "../../../src/index.ts";
 import { sleep, type Clock } from "../../../src/runtime/clock.ts";
 import type { CompatSpec } from "./deployment.ts";
+import type { RoundIntervals } from "./load.ts";
 import { errorCode } from "./product.ts";
 
 /** The fenced resource. Resolves to whether it accepted the write. */
@@ -25,8 +26,8 @@ export interface WorkerSetting {
    * of a name in the store, so long leases need new names.
    */
   readonly renameEveryMs: number | undefined;
-  /** See `Deployment.capacity`. */
-  readonly restMs?: number | undefined;
+  /** The calibrated load, if it is known when the client starts. */
+  readonly intervals: RoundIntervals;
   readonly traits: Traits;
   readonly compat: CompatSpec | undefined;
 }

@@ -7,8 +7,10 @@ import type { LockManager } from "../../../src/index.ts";
 import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import type { Register } from "./actor.ts";
 import { engineFor } from "./deployment.ts";
+import type { RoundIntervals } from "./load.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { errorCode, product } from "./product.ts";
+import { countSocketWrites } from "./socket-writes.ts";
 import { recordCpuWaits } from "./stalls.ts";
 import { Worker } from "./worker.ts";
 
@@ -39,7 +41,8 @@ const register: Register = (resource, token, write) =>
 // A clock creates one permanent, unreferenced timer at its first wait. A release has a clock of its own.
 for (const clock of [systemClock, product("core").systemClock]) clock.stayAlive().cancel();
 let started: Worker | undefined;
-setInterval(() => send(["waiting", started?.waitingSinceMs ?? Infinity]), 200).unref();
+const takeRequestCount = countSocketWrites();
+setInterval(() => send(["status", started?.waitingSinceMs ?? Infinity, takeRequestCount()]), 200).unref();
 // A SQLite client that waits for a CPU may hold the write lock meanwhile.
 recordCpuWaits(recorder, config.setting.traits.engine !== "sqlite");
 census.reset();
@@ -82,6 +85,10 @@ async function perform(method: string, parameters: readonly unknown[]): Promise<
   switch (method) {
     case "ready":
       return undefined;
+    case "takeRoundCounts":
+      return worker.takeRoundCounts();
+    case "setIntervals":
+      return worker.setIntervals(parameters[0] as RoundIntervals);
     case "finish":
       return await worker.finish();
     case "queueUp":

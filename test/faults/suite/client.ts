@@ -8,6 +8,7 @@ import { historyFile, HistoryRecorder } from "../../../engine-kit/history/index.
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
 import type { Register, WorkerSetting } from "./actor.ts";
 import type { Deployment, EngineSpec, LoginChange } from "./deployment.ts";
+import type { RoundCounts, RoundIntervals } from "./load.ts";
 import type { ClientConfig, FromClient, ToClient } from "./messages.ts";
 import { product } from "./product.ts";
 import { Worker } from "./worker.ts";
@@ -21,6 +22,9 @@ export interface Client {
   readonly waitingSinceMs: number;
   /** Resolves when it has connected. */
   ready(): Promise<void>;
+  /** The rounds that it has completed since the previous call. */
+  takeRoundCounts(): Promise<RoundCounts>;
+  setIntervals(intervals: RoundIntervals): Promise<void>;
   /** Ends each of its lanes after the current round. */
   finish(): Promise<void>;
   queueUp(name: string, ahead: number): Promise<void>;
@@ -54,6 +58,8 @@ export interface ClientContext {
   readonly deployment: Deployment;
   readonly directory: string;
   readonly register: Register;
+  /** Called with the number of requests that a client has sent to the servers since its previous report. */
+  readonly onRequests: (requests: number) => void;
   /** The wall clock that all client processes share. */
   readonly clock: ClockShim;
   readonly login?: LoginChange | undefined;
@@ -142,8 +148,10 @@ class ClientProcess implements Client {
     this.#child.on("error", () => {}); // a command to a dead client is rejected by the "exit" listener
     this.#child.on("message", (message: FromClient) => {
       if (message[0] === "answer") this.#calls.get(message[1])?.(message);
-      else if (message[0] === "waiting") this.waitingSinceMs = message[1];
-      else {
+      else if (message[0] === "status") {
+        this.waitingSinceMs = message[1];
+        context.onRequests(message[2]);
+      } else {
         const [, id, resource, token, write] = message;
         void register(resource, token, write).then((taken) => this.#send(["wrote", id, taken]));
       }
@@ -154,6 +162,14 @@ class ClientProcess implements Client {
 
   async ready(): Promise<void> {
     await this.#call("ready");
+  }
+
+  async takeRoundCounts(): Promise<RoundCounts> {
+    return (await this.#call("takeRoundCounts")) as RoundCounts;
+  }
+
+  async setIntervals(intervals: RoundIntervals): Promise<void> {
+    await this.#call("setIntervals", intervals);
   }
 
   async finish(): Promise<void> {
@@ -266,6 +282,8 @@ async function simulatedPeer(
       return worker.waitingSinceMs;
     },
     ready: async () => {},
+    takeRoundCounts: async () => worker.takeRoundCounts(),
+    setIntervals: async (intervals) => worker.setIntervals(intervals),
     finish: () => worker.finish(),
     queueUp: (lock, ahead) => worker.queueUp(lock, ahead),
     leave: (lock) => worker.leave(lock),

@@ -1,6 +1,8 @@
-/** Fails a run whose checks judged too little, because it would also have passed with a faulty engine. */
+/** A run whose checks judged too little is inconclusive, because it would also have passed with a faulty engine. */
 import type { Check, Coverage } from "../../../engine-kit/history/index.ts";
 import type { Traits } from "../../../src/index.ts";
+import type { Scenario } from "./deployment.ts";
+import { isChecked } from "./findings.ts";
 
 /** The fewest cases that a check must judge per minute. Healthy runs on a busy machine judge several times as many. */
 const PER_MINUTE: Readonly<Record<Exclude<Check, "campaign">, number>> = {
@@ -24,12 +26,13 @@ const PER_MINUTE: Readonly<Record<Exclude<Check, "campaign">, number>> = {
 
 export const COUNTED_CHECKS = Object.keys(PER_MINUTE) as (keyof typeof PER_MINUTE)[];
 
-/** One complaint for each check that applies to the engine and judged too few cases. */
+/** One sentence for each check that applies to the engine and judged too few cases. */
 export function shortfalls(
   coverage: Coverage,
   minutes: number,
   traits: Traits,
   workloads: readonly string[],
+  scenario: Scenario,
 ): string[] {
   const applies: Partial<Record<Check, boolean>> = {
     order: traits.fair,
@@ -37,7 +40,7 @@ export function shortfalls(
     "min-hold": traits.minHold,
     "job-once": workloads.includes("jobs"),
   };
-  return COUNTED_CHECKS.filter((check) => applies[check] ?? true).flatMap((check) => {
+  return COUNTED_CHECKS.filter((check) => isChecked(check, scenario) && (applies[check] ?? true)).flatMap((check) => {
     const { judged = 0, waived = 0 } = coverage[check] ?? {};
     const minimum = Math.ceil(PER_MINUTE[check] * minutes);
     return judged >= minimum

@@ -21,7 +21,7 @@ const RECONNECT_MS = 500;
 const BURST = 300;
 /** The number of names that a client requests at once and holds until it is killed. */
 const MAX_HELD = 7 * BURST;
-const MANY_REQUESTS = "bursts of requests";
+export const MANY_REQUESTS = "bursts of requests";
 const MANY_LOCKS = "clients killed with thousands of locks";
 
 interface ClientFault {
@@ -187,7 +187,7 @@ export class Crashes implements Injector {
 
   /** A burst saturates its client and the servers, so other requests may wait. Holders must keep their locks. */
   async #burst(client: Client, size: number, keeps: boolean): Promise<void> {
-    const names = Math.min(size, this.#deployment.capacity?.burst ?? size);
+    const names = Math.min(size, this.#deployment.maxBurst ?? size);
     this.burstNames = Math.max(this.burstNames, names);
     await client.burst(0, names, keeps).finally(this.#begin(MANY_REQUESTS, "delay"));
   }

@@ -9,6 +9,7 @@ import type { RedlockOptions } from "../../../src/engines/redlock/index.ts";
 import type { SqliteOptions } from "../../../src/engines/sqlite/index.ts";
 import type { ZooKeeperOptions } from "../../../src/engines/zookeeper/index.ts";
 import type { Clock, Engine, Traits } from "../../../src/index.ts";
+import type { ProbeTarget } from "./probe/target.ts";
 import type { SeededRandom } from "./random.ts";
 import { product } from "./product.ts";
 
@@ -57,9 +58,9 @@ export interface CompatSpec {
 
 /**
  * "crashes" and "blocked-loops" use short leases and timeouts. "maintenance" uses the defaults. "long-leases" runs the
- * deployment of "crashes" with a longer lease.
+ * deployment of "crashes" with a longer lease. "saturation" is "crashes" at the full load, and checks only safety.
  */
-export const SCENARIOS = ["crashes", "maintenance", "long-leases", "blocked-loops"] as const;
+export const SCENARIOS = ["crashes", "maintenance", "long-leases", "saturation", "blocked-loops"] as const;
 export type Scenario = (typeof SCENARIOS)[number];
 
 export const DEFAULT_TTL_MS = 30_000;
@@ -136,8 +137,10 @@ export interface Deployment {
   readonly ttlMs: number;
   /** The longest lease that the engine accepts, if it has a limit. */
   readonly maxTtlMs?: number;
-  /** For a store that the full load would saturate: the longest pause between a workload's rounds, and the largest burst. */
-  readonly capacity?: { readonly restMs: number; readonly burst: number };
+  /** The most names in a burst, for a store that renews each name with a write of its own. */
+  readonly maxBurst?: number;
+  /** To how many servers a client sends each request. Default: 1. */
+  readonly fanOut?: number;
   /** Workloads whose guarantees the faults of this run void. */
   readonly withoutWorkloads?: readonly string[];
   /** How long after its lease a crashed holder's lock may remain. */
@@ -149,6 +152,8 @@ export interface Deployment {
   readonly complaints?: readonly string[];
   /** Whether a paused client keeps the others from using the store, where that is a documented limit. */
   isBlocked?(): Promise<boolean>;
+  /** The current servers, for the probe. */
+  servers(): readonly ProbeTarget[];
   /** Resolves when the servers have recovered. */
   serving(): Promise<void>;
   /** What remains in the store when no client holds or waits. It must be empty. */

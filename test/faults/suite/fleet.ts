@@ -6,6 +6,7 @@ import type { WorkerSetting } from "./actor.ts";
 import { runVisitor, startClient, type Client, type ClientContext } from "./client.ts";
 import { Commands } from "./commands.ts";
 import type { EngineSpec, LoginChange } from "./deployment.ts";
+import type { RoundCounts, RoundIntervals } from "./load.ts";
 import { CLI_WORKLOAD, READ_ONLY_WORKLOADS } from "./workloads/index.ts";
 
 export interface FleetOptions {
@@ -28,6 +29,7 @@ export class Fleet {
   readonly #options: FleetOptions;
   #clients: Client[] = [];
   readonly #dead: Client[] = [];
+  #intervals: RoundIntervals = {};
   #started = 0;
   #visits = 0;
 
@@ -43,6 +45,10 @@ export class Fleet {
     return this.#clients.filter(({ name }) => name !== READER);
   }
 
+  get hasLongLeases(): boolean {
+    return this.#options.hasLongLeases;
+  }
+
   get waitingSinceMs(): number {
     return Math.min(...this.#clients.map((client) => client.waitingSinceMs));
   }
@@ -53,6 +59,17 @@ export class Fleet {
     this.#clients = await Promise.all(names.map((name) => this.#startClient(name)));
     await Promise.all(this.#clients.map((client) => client.ready()));
     this.#startCommands();
+  }
+
+  /** The rounds that each writer has completed since the previous call. */
+  takeRoundCounts(): Promise<RoundCounts[]> {
+    return Promise.all(this.writers.map((client) => client.takeRoundCounts()));
+  }
+
+  /** Limits the load of the current clients and of their successors. */
+  async setIntervals(intervals: RoundIntervals): Promise<void> {
+    this.#intervals = intervals;
+    await Promise.all(this.#clients.map((client) => client.setIntervals(intervals)));
   }
 
   async pause(client: Client, forMs: number): Promise<void> {
@@ -173,10 +190,10 @@ export class Fleet {
   }
 
   #setting(seed: number, workloads: readonly string[]): WorkerSetting {
-    const { ttlMs, maxTtlMs = 2 * ttlMs, traits, compat, capacity } = this.#context.deployment;
+    const { ttlMs, maxTtlMs = 2 * ttlMs, traits, compat } = this.#context.deployment;
     const { hasLongLeases } = this.#options;
     const stepMs = hasLongLeases ? LONG_LEASE_STEP_MS : ttlMs;
     const renameEveryMs = hasLongLeases ? RENAME_EVERY_MS : undefined;
-    return { seed, workloads, ttlMs, maxTtlMs, stepMs, renameEveryMs, restMs: capacity?.restMs, traits, compat };
+    return { seed, workloads, ttlMs, maxTtlMs, stepMs, renameEveryMs, intervals: this.#intervals, traits, compat };
   }
 }

@@ -16,8 +16,8 @@ export type ToClient =
   | readonly [kind: "call", id: number, method: string, ...parameters: unknown[]]
   | readonly [kind: "wrote", id: number, taken: boolean];
 
-/** An answer, or a write for the register. */
+/** A regular report, an answer, or a write for the register. */
 export type FromClient =
-  | readonly ["waiting", sinceMs: number]
+  | readonly [kind: "status", waitingSinceMs: number, newRequests: number]
   | readonly [kind: "answer", id: number, result: unknown, error?: string]
   | readonly [kind: "write", id: number, resource: string, token: bigint, write: string];

@@ -19,7 +19,8 @@ export const settleMs = ({ ttlMs, roundingMs }: Deployment): number =>
   Math.min(ttlMs, MAX_RECOVERY_MS) + roundingMs + 500;
 
 /** How long a free lock may go ungranted, in undisturbed time. */
-export const livenessBoundMs = ({ ttlMs, roundingMs }: Deployment): number => 3 * ttlMs + roundingMs + 4_000;
+export const livenessBoundMs = ({ ttlMs, roundingMs }: Pick<Deployment, "ttlMs" | "roundingMs">): number =>
+  3 * ttlMs + roundingMs + 4_000;
 
 export class QuietPeriods {
   /** No client fault overlaps these either, not even a burst, which legitimately delays one client. */

@@ -1,13 +1,21 @@
 /** What a run found. */
 import type { Check, Coverage } from "../../../engine-kit/history/index.ts";
 import type { Scenario } from "./deployment.ts";
+import type { Load } from "./load.ts";
+import type { ProbeReport } from "./probe/probe.ts";
 
-export interface RunResult {
+export type Verdict = "passed" | "failed" | "inconclusive";
+
+export interface RunIdentity {
   readonly engine: string;
   readonly scenario: Scenario;
-  readonly deployment: string;
+  readonly load: Load;
   readonly seed: number;
   readonly minutes: number;
+}
+
+export interface RunResult extends RunIdentity {
+  readonly deployment: string;
   /** How many of each kind. */
   readonly faults: Readonly<Record<string, number>>;
   /** How often fault injection paused for the liveness check. */
@@ -16,27 +24,57 @@ export interface RunResult {
   readonly grants: number;
   readonly writes: number;
   readonly violations: Partial<Readonly<Record<Check, number>>>;
-  /** Absent from a run that ended without a verdict. */
+  /** The violations that would be reported as well if the probe's lateness were not discounted. */
+  readonly explainedByProbe: RunResult["violations"];
+  /** The share of the time without faults in which a server or the machine stalled. */
+  readonly discountedPercent?: number | undefined;
+  /** Absent if the engine has no server. */
+  readonly probe?: ProbeReport | undefined;
+  /** In the worst ten seconds. Absent if the engine has no server. */
+  readonly requestsPerGrant?: number | undefined;
+  /** Absent from a run whose history was not checked. */
   readonly coverage?: Coverage | undefined;
   /** S1 violations that a fault excuses, by fault. */
   readonly excused: Readonly<Record<string, number>>;
   /** Leftovers, leaks and other problems that no guarantee covers. */
   readonly complaints: readonly string[];
+  /** Why the run could have missed a violation. */
+  readonly doubts: readonly string[];
   /** The first examples of each kind of violation, as timelines. */
   readonly pictures: readonly string[];
-}
-
-/** The contents of internals/faults.json. */
-export interface SavedResults {
-  readonly machine: string;
-  /** `commit` is the code that ran, and `jobs` the number of concurrent runs. */
-  readonly runs: readonly (RunResult & { readonly commit: string; readonly jobs: number })[];
 }
 
 export const sum = (counts: Readonly<Record<string, number>>): number =>
   Object.values(counts).reduce((all, each) => all + each, 0);
 
-/** Whether a run had no unexcused violation. */
-export function isClean({ violations, complaints }: RunResult): boolean {
-  return sum(violations) === 0 && complaints.length === 0;
+/** A violation that no measured stall explains fails a run, however doubtful the rest of it is. */
+export function verdictOf({ violations, complaints, doubts }: RunResult): Verdict {
+  if (sum(violations) > 0 || complaints.length > 0) return "failed";
+  return doubts.length > 0 ? "inconclusive" : "passed";
+}
+
+/** 1 if a run failed, otherwise 3 if one was inconclusive, otherwise 0. A usage error has the code 2. */
+export function exitCodeOf(results: readonly RunResult[]): number {
+  const verdicts = new Set(results.map(verdictOf));
+  if (verdicts.has("failed")) return 1;
+  return verdicts.has("inconclusive") ? 3 : 0;
+}
+
+/** For a run whose history was not checked. The caller adds a complaint or a doubt. */
+export function emptyResult(identity: RunIdentity): RunResult {
+  return {
+    ...identity,
+    deployment: "unknown",
+    faults: {},
+    quietPeriods: 0,
+    requests: 0,
+    grants: 0,
+    writes: 0,
+    violations: {},
+    explainedByProbe: {},
+    excused: {},
+    complaints: [],
+    doubts: [],
+    pictures: [],
+  };
 }

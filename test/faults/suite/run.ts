@@ -6,17 +6,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createClockShim, type ClockShim } from "../../../servers/clock-shim.ts";
 import { temporaryDirectory } from "../../../servers/exit-cleanup.ts";
 import { memoryFence, StaleTokenError, type MemoryFence } from "../../../src/fence/index.ts";
-import {
-  checkHistory,
-  countByPromise,
-  historyFile,
-  HistoryRecorder,
-  readHistory,
-} from "../../../engine-kit/history/index.ts";
-import { groupBy } from "../../../engine-kit/history/operation.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import { assemble } from "../../../engine-kit/history/assemble.ts";
+import { type Coverage, historyFile, HistoryRecorder, readHistory } from "../../../engine-kit/history/index.ts";
+import type { Span } from "../../../engine-kit/history/operation.ts";
 import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
 import { buildCheckout } from "./build.ts";
 import { shortfalls } from "./coverage.ts";
+import { discountedPercent, findingsOf, MAX_WAITER_LEASE_MS } from "./findings.ts";
 import { Fleet } from "./fleet.ts";
 import type { Deployment, Scenario, StartDeployment } from "./deployment.ts";
 import { DEPLOYMENTS } from "./deployments/index.ts";
@@ -24,11 +21,13 @@ import { SeededRandom } from "./random.ts";
 import { Crashes } from "./crashes.ts";
 import { COMPILE_CACHE, historyPath, troubleFile } from "./client.ts";
 import type { Injector } from "./injector.ts";
+import { calibrate, type Load } from "./load.ts";
 import { Maintenance } from "./maintenance.ts";
 import { BUILD_VARIABLE, RELEASE_VARIABLE } from "./product.ts";
-import { livenessBoundMs } from "./quiet-periods.ts";
-import { isClean, type RunResult } from "./result.ts";
+import { Probe, PROBE } from "./probe/probe.ts";
+import { type RunResult, verdictOf } from "./result.ts";
 import { recordCpuWaits, recordDiskStalls, recordLateTimers } from "./stalls.ts";
+import { excessRequests, peakRequestsPerGrant, type TrafficSample } from "./traffic.ts";
 import { NAMES } from "./workloads/contention.ts";
 import { CLI_WORKLOAD, WORKLOAD_NAMES } from "./workloads/index.ts";
 
@@ -38,6 +37,8 @@ export interface RunOptions {
   readonly start?: StartDeployment | undefined;
   /** Default: "crashes". */
   readonly scenario?: Scenario | undefined;
+  /** Default: "full", because a calibration takes longer than the runs of most tests. */
+  readonly load?: Load | undefined;
   readonly seed: number;
   /** How long faults are started. */
   readonly minutes: number;
@@ -49,20 +50,17 @@ export interface RunOptions {
   readonly pace?: number | undefined;
   /** The timeout of each step after the last fault. Default: 90,000. */
   readonly calmMs?: number | undefined;
-  /** A directory for the histories of a failed run. Default: they are deleted. */
+  /** A directory for the histories of a run that does not pass. Default: they are deleted. */
   readonly keep?: string | undefined;
   /** Called every few seconds. */
   readonly progress?: ((line: string) => void) | undefined;
 }
 
 const PROGRESS_EVERY_MS = 5_000;
-const EXAMPLES_PER_KIND = 2;
 const CALM_MS = 90_000;
-const MAX_WAITER_LEASE_MS = 10_000;
-/** Less than half of the 3.3 s between a waiter's keep-alives, and three times the longest polling interval. */
-const PROMPT_MS = 1_500;
-/** A holder that cannot be notified polls twice a second. */
-const EVICTION_NOTICE_MS = 2_500;
+/** With more discounted time than this, the time bounds could hide a slow lock. */
+const MAX_DISCOUNTED_PERCENT = 10;
+const CRASH_SCENARIOS: ReadonlySet<Scenario> = new Set(["crashes", "long-leases", "saturation"]);
 /** The shortest lease at which every handoff needs a renewal: a waiter's lease is then less than two thirds of it. */
 const LONG_TTL_MS = 1.5 * MAX_WAITER_LEASE_MS;
 /** For the final check of the names of bursts. On a busy machine, hundreds of requests would outlast Redlock's short lease. */
@@ -79,7 +77,7 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
   const alive = setInterval(() => {}, 60_000); // Holdfast's timers do not keep a process alive.
   try {
     const clock = await createClockShim(directory.path);
-    const deployment = await start(new SeededRandom(seed), scenario === "long-leases" ? "crashes" : scenario);
+    const deployment = await start(new SeededRandom(seed), CRASH_SCENARIOS.has(scenario) ? "crashes" : scenario);
     let result: RunResult | undefined;
     try {
       const selected = select(deployment, scenario, options.only);
@@ -90,7 +88,7 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
       const logs = deployment.logs?.() ?? [];
       await deployment.stop();
       // A run without a result is kept too: a server may have crashed.
-      if (keep !== undefined && (result === undefined || !isClean(result)))
+      if (keep !== undefined && (result === undefined || verdictOf(result) !== "passed"))
         await keepRun(directory.path, logs, join(keep, `${engine}-${scenario}-${seed}`));
     }
   } finally {
@@ -136,6 +134,8 @@ class Run {
   readonly #complaints: string[] = [];
   readonly #fences = new Map<string, MemoryFence>();
   readonly #applied: { readonly resource: string; readonly write: string }[] = [];
+  readonly #traffic: TrafficSample[] = [];
+  #probe: Probe | undefined;
 
   constructor(deployment: Deployment, directory: string, clock: ClockShim, options: RunOptions) {
     const { seed, scenario = "crashes", pace = 1 } = options;
@@ -143,40 +143,51 @@ class Run {
     this.#directory = directory;
     this.#options = options;
     this.#recorder = new HistoryRecorder("controller", historyFile(historyPath(directory, "controller")));
-    const context = { deployment, directory, register: this.#register, clock };
+    const onRequests = (requests: number): void =>
+      void this.#traffic.push({ atMs: systemClock.monotonicMs(), requests });
+    const context = { deployment, directory, register: this.#register, onRequests, clock };
     // A paused `holdfast run` loses its lock, which "blocked-loops" allows no client.
     const omitted = [...(deployment.withoutWorkloads ?? []), ...(scenario === "blocked-loops" ? [CLI_WORKLOAD] : [])];
     this.#workloads = (options.workloads ?? WORKLOAD_NAMES).filter((name) => !omitted.includes(name));
     const hasLongLeases = scenario === "maintenance" || deployment.ttlMs >= LONG_TTL_MS;
     this.#fleet = new Fleet(context, this.#recorder, { seed, workloads: this.#workloads, hasLongLeases });
-    if (scenario === "crashes" || scenario === "long-leases")
-      this.#injector = new Crashes(context, this.#fleet, this.#recorder, seed, pace);
+    if (CRASH_SCENARIOS.has(scenario)) this.#injector = new Crashes(context, this.#fleet, this.#recorder, seed, pace);
     else if (scenario === "maintenance")
       this.#injector = new Maintenance(deployment, this.#fleet, this.#recorder, seed);
     else this.#injector = new BlockedLoops(this.#fleet, seed, deployment.ttlMs);
   }
 
   async go(): Promise<RunResult> {
-    const { minutes, progress = () => {} } = this.#options;
+    const { minutes, load, progress = () => {} } = this.#options;
     const over = new AbortController();
     const hasClientsInside = this.#deployment.open !== undefined;
     const stopStalls = hasClientsInside ? recordCpuWaits(this.#recorder, false) : recordLateTimers(this.#recorder);
     const diskStalls = recordDiskStalls(this.#recorder, join(this.#directory, "disk-probe"), over.signal);
     let reporting: NodeJS.Timeout | undefined;
+    let period: Span;
     try {
+      if (this.#deployment.servers().length > 0)
+        this.#probe = new Probe(() => this.#deployment.servers(), historyFile(historyPath(this.#directory, PROBE)));
+      const startedAtMs = systemClock.monotonicMs();
       await this.#fleet.start();
+      if (load === "calibrated") {
+        progress("calibrating the load");
+        await calibrate(this.#fleet, this.#recorder, startedAtMs);
+      }
+      const fromMs = systemClock.monotonicMs();
       const endMs = performance.now() + minutes * 60_000;
       reporting = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
       await this.#injector.until(endMs);
       progress("faults are over; running the final checks");
       await this.#calm();
+      period = { fromMs, toMs: systemClock.monotonicMs() };
     } finally {
       clearInterval(reporting);
       stopStalls();
       over.abort();
-      await Promise.all([this.#fleet.end(), diskStalls]);
+      await Promise.all([this.#fleet.end(), this.#probe?.stop(), diskStalls]);
     }
-    return await this.#verdict();
+    return await this.#result(period);
   }
 
   /** The fenced resource. It outlives all clients and servers. */
@@ -201,16 +212,20 @@ class Run {
       well = await this.#step(`every waiter of ${name} to be served`, this.#fleet.lineUp(name));
     }
     if (!well) return;
-    await this.#step("the names of bursts to be free", this.#freeAfterBursts());
+    await this.#freeAfterBursts();
+    // Its connections would count as leftovers.
+    await this.#probe?.stop();
     await this.#gone("left in the engine", () => this.#deployment.leftovers());
     await this.#step("the clients to close", this.#fleet.close(this.#complaints));
     await this.#gone("left at the servers", () => this.#deployment.remains());
   }
 
-  /** Killed clients may have held them. */
+  /** Killed clients may have held them. Each batch has its own timeout, because the total depends on the machine. */
   async #freeAfterBursts(): Promise<void> {
     for (let first = 0; first < this.#injector.burstNames; first += NAMES_AT_ONCE) {
-      const errors = (await this.#fleet.writers[0]?.burst(first, NAMES_AT_ONCE, false)) ?? [];
+      const burst = this.#fleet.writers[0].burst(first, NAMES_AT_ONCE, false);
+      if (!(await this.#step("the names of bursts to be free", burst))) return;
+      const errors = await burst;
       if (errors.length > 0)
         this.#complaints.push(`${errors.length} of ${NAMES_AT_ONCE} names were not free: ${errors[0]}`);
     }
@@ -245,67 +260,65 @@ class Run {
     this.#complaints.push(...found.map((each) => `${where}: ${each}`));
   }
 
-  async #verdict(): Promise<RunResult> {
+  async #result(period: Span): Promise<RunResult> {
     for (const { resource, write } of this.#applied) this.#recorder.tell({ kind: "applied", resource, write });
     this.#recorder.tell({ kind: "ended" });
     this.#recorder.close();
     const files = (await readdir(this.#directory)).filter((file) => file.endsWith(".jsonl"));
-    const { engine, what, ttlMs, roundingMs, traits } = this.#deployment;
     const events = readHistory(files.map((file) => join(this.#directory, file)));
-    const report = checkHistory(events, {
-      passesOnWithinMs: livenessBoundMs(this.#deployment),
-      fifoPeriods: this.#deployment.traits.fair ? this.#injector.quietPeriods : [],
-      complete: true,
-      recordsRevocations: true,
-      coverage: true,
-      strict: {
-        leaseMs: ttlMs,
-        waiterLeaseMs: traits.lease === "lease" && traits.fair ? Math.min(ttlMs, MAX_WAITER_LEASE_MS) : undefined,
-        faultsRestartLeases: traits.lease === "session",
-        survivesShortOutages: this.#options.scenario === "long-leases",
-        expiryLagMs: roundingMs,
-        promptMs: PROMPT_MS,
-        processOrder: traits.fair,
-        queueOrder: traits.fair,
-        evictionNoticeMs: EVICTION_NOTICE_MS,
-      },
-    });
-    if (this.#options.scenario === "blocked-loops") this.#complaints.push(...needlessLosses(events));
-    const trouble = troubleFile(this.#directory);
-    if (existsSync(trouble)) this.#complaints.push(readFileSync(trouble, "utf8").trim());
-    const excused: Record<string, number> = {};
-    for (const { excuse = "" } of report.excused) excused[excuse] = (excused[excuse] ?? 0) + 1;
-    const { seed, minutes, scenario = "crashes", workloads, only } = this.#options;
-    const { requests, grants, writes, coverage = {} } = report;
-    // Under crashes, much is judged only in the quiet periods, whose length depends on the lease.
-    const minMinutes = scenario !== "maintenance" && ttlMs >= LONG_TTL_MS ? ttlMs / 5_000 : 1;
-    if (minutes >= minMinutes && workloads === undefined && only === undefined)
-      this.#complaints.push(...shortfalls(coverage, minutes, traits, this.#workloads));
-    const { commands } = this.#fleet;
+    const history = assemble(events);
+    const deployment = this.#deployment;
+    const { seed, minutes, scenario = "crashes", load = "full" } = this.#options;
+    const { quietPeriods } = this.#injector;
+    const findings = findingsOf(events, { deployment, scenario, quietPeriods });
+    const probe = await this.#probe?.stop();
+    const requestsPerGrant = probe && peakRequestsPerGrant(this.#traffic, history);
+    const discounted = discountedPercent(history, period);
+    const complaints = this.#allComplaints();
+    const doubts = this.#shortfalls(findings.coverage);
+    if (scenario === "blocked-loops") complaints.push(...needlessLosses(events));
+    if (scenario !== "saturation") {
+      complaints.push(...excessRequests(requestsPerGrant ?? 0, deployment));
+      doubts.push(...(probe?.problems ?? []));
+      if (discounted > MAX_DISCOUNTED_PERCENT)
+        doubts.push(`stalls took ${discounted}% of the time without faults, more than ${MAX_DISCOUNTED_PERCENT}%`);
+    }
     return {
-      engine,
+      engine: deployment.engine,
       scenario,
-      deployment: what,
+      load,
+      deployment: deployment.what,
       seed,
       minutes,
-      faults: { ...this.#injector.counts, ...commands.counts },
-      quietPeriods: this.#injector.quietPeriods.length,
-      requests,
-      grants,
-      writes,
-      violations: countByPromise(report.violations),
-      coverage,
-      excused,
-      complaints: [
-        ...this.#complaints,
-        ...(this.#deployment.complaints ?? []),
-        ...this.#injector.complaints,
-        ...commands.complaints,
-      ],
-      pictures: [...groupBy(report.violations, ({ promise }) => promise).values()].flatMap((kind) =>
-        kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
-      ),
+      faults: { ...this.#injector.counts, ...this.#fleet.commands.counts },
+      quietPeriods: quietPeriods.length,
+      ...findings,
+      discountedPercent: discounted,
+      probe,
+      requestsPerGrant,
+      complaints,
+      doubts,
     };
+  }
+
+  #allComplaints(): string[] {
+    const trouble = troubleFile(this.#directory);
+    return [
+      ...this.#complaints,
+      ...(existsSync(trouble) ? [readFileSync(trouble, "utf8").trim()] : []),
+      ...(this.#deployment.complaints ?? []),
+      ...this.#injector.complaints,
+      ...this.#fleet.commands.complaints,
+    ];
+  }
+
+  #shortfalls(coverage: Coverage = {}): string[] {
+    const { minutes, scenario = "crashes", workloads, only } = this.#options;
+    const { ttlMs, traits } = this.#deployment;
+    // Under crashes, much is judged only in the quiet periods, whose length depends on the lease.
+    const minMinutes = scenario !== "maintenance" && ttlMs >= LONG_TTL_MS ? ttlMs / 5_000 : 1;
+    if (minutes < minMinutes || workloads !== undefined || only !== undefined) return [];
+    return shortfalls(coverage, minutes, traits, this.#workloads, scenario);
   }
 
   #line(endMs: number): string {

@@ -7,7 +7,7 @@ import { systemClock } from "../../../src/runtime/clock.ts";
 
 const INTERVAL_MS = 50;
 /** Shorter delays are ordinary scheduling, for which the bounds leave room. */
-const MIN_STALL_MS = 50;
+export const MIN_STALL_MS = 50;
 /** An event loop that computes or blocks for this long is at fault, however long it also waited for a CPU. */
 const MAX_OWN_MS = 500;
 const DISK_INTERVAL_MS = 250;

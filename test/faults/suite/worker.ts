@@ -2,6 +2,7 @@
 import type { HeldLock } from "../../../src/index.ts";
 import { sleep } from "../../../src/runtime/clock.ts";
 import { Actor, type ActorParts, type Held } from "./actor.ts";
+import type { RoundCounts, RoundIntervals } from "./load.ts";
 import { SeededRandom } from "./random.ts";
 import { errorCode } from "./product.ts";
 import { NAMES } from "./workloads/contention.ts";
@@ -17,9 +18,12 @@ export class Worker {
   readonly #kept: HeldLock[] = [];
   readonly #line = new Map<string, Promise<Held>>();
   #lanes: Promise<unknown> = Promise.resolve();
+  #intervals: RoundIntervals;
+  #rounds: Record<string, number> = {};
 
   constructor(parts: ActorParts) {
     this.#actor = new Actor(parts);
+    this.#intervals = parts.setting.intervals;
   }
 
   /** Errors that no user should ever see. */
@@ -34,13 +38,27 @@ export class Worker {
 
   start(): void {
     const { setting } = this.#actor;
-    const lanes = setting.workloads
-      .flatMap((name) => WORKLOADS[name] ?? [])
-      .filter(({ needs }) => needs?.(setting) ?? true)
-      .flatMap((workload) => Array.from({ length: workload.lanes ?? 1 }, () => workload));
+    const lanes = setting.workloads.flatMap((name) => {
+      const workload = WORKLOADS[name];
+      if (workload === undefined || !(workload.needs?.(setting) ?? true)) return [];
+      return Array.from({ length: workload.lanes ?? 1 }, () => ({ name, workload }));
+    });
     this.#lanes = Promise.all(
-      lanes.map((workload, lane) => this.#repeat(workload, new SeededRandom(setting.seed * 100 + lane))),
+      lanes.map(({ name, workload }, lane) =>
+        this.#repeat(name, workload, new SeededRandom(setting.seed * 100 + lane)),
+      ),
     );
+  }
+
+  /** The rounds that were completed since the previous call. */
+  takeRoundCounts(): RoundCounts {
+    const rounds = this.#rounds;
+    this.#rounds = {};
+    return rounds;
+  }
+
+  setIntervals(intervals: RoundIntervals): void {
+    this.#intervals = intervals;
   }
 
   /** Starts no new work, and resolves when the work in progress has settled. */
@@ -117,13 +135,20 @@ export class Worker {
     return this.#actor.finishing.aborted && traits.engine !== "redlock" ? FINAL_CHECK_MS : ttlMs;
   }
 
-  async #repeat(workload: Workload, random: SeededRandom): Promise<void> {
-    // The contention workload must still form queues.
-    const restMs = (this.#actor.setting.restMs ?? 0) / (workload === WORKLOADS["contention"] ? 10 : 1);
+  /** A lane never catches up on rounds that a fault delayed, because that would saturate the servers again. */
+  async #repeat(name: string, workload: Workload, random: SeededRandom): Promise<void> {
+    const actor = this.#actor;
+    let startedAtMs = actor.clock.monotonicMs();
     for (;;) {
-      if (restMs > 0) await this.#actor.pause(random.between(0, restMs));
-      if (this.#actor.finishing.aborted) return;
-      await workload.round(this.#actor, random);
+      const intervalMs = this.#intervals[name];
+      if (intervalMs !== undefined) {
+        const dueMs = startedAtMs + random.between(0, 2 * intervalMs);
+        await actor.pause(Math.max(0, dueMs - actor.clock.monotonicMs()));
+      }
+      if (actor.finishing.aborted) return;
+      startedAtMs = actor.clock.monotonicMs();
+      await workload.round(actor, random);
+      this.#rounds[name] = (this.#rounds[name] ?? 0) + 1;
     }
   }
 }

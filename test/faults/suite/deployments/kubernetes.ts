@@ -24,18 +24,12 @@ const MAX_JUMP_MS = 5_000;
 export async function kubernetesDeployment(random: SeededRandom, scenario: Scenario): Promise<Deployment> {
   const cluster = await startKubernetes({ apiServers: 2 });
   const account = await cluster.createAccount();
+  const probeAccount = await cluster.createAccount();
   const gateway = await startGateway(cluster);
   const proxy = await startFaultProxy(gateway.port);
   const spec: EngineSpec = { kind: "kubernetes", options: { url: account.url(proxy.port) } };
   const used = async (): Promise<Lease[]> =>
     (await cluster.admin<LeaseList>("GET", `${account.leases}?labelSelector=holdfast/state=used`)).items;
-
-  // Distinguishes saturated servers from a stalled client when a run reports late grants.
-  const load: string[] = [];
-  const sampling = setInterval(() => {
-    load.push(`${gateway.requests} requests in 5 s, mean ${Math.round(gateway.responseMs / gateway.requests)} ms\n`);
-    gateway.requests = gateway.responseMs = 0;
-  }, 5_000);
 
   const serving = async (): Promise<void> => {
     for (const { port } of cluster.apiServers) await until("the API server is ready", () => cluster.isReady(port));
@@ -89,7 +83,7 @@ export async function kubernetesDeployment(random: SeededRandom, scenario: Scena
     traits: engineFor(spec).traits,
     spec,
     ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 3_000,
-    capacity: { restMs: 25_000, burst: 50 },
+    maxBurst: 50,
     roundingMs: ROUNDING_MS + (hasCrashes && !deletes ? MAX_JUMP_MS : 0),
     faults: [
       frozen("API servers frozen", (from) => from.pick(apiServers)),
@@ -112,6 +106,12 @@ export async function kubernetesDeployment(random: SeededRandom, scenario: Scena
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
+    servers: () =>
+      cluster.apiServers.map(({ port, process }) => ({
+        kind: "kubernetes",
+        url: probeAccount.url(port),
+        pids: [process.pid, cluster.etcd.process.pid],
+      })),
     serving,
     // As on the SQL engines, names with a colon belong to workloads whose killed clients leave requests until the cleanup.
     leftovers: async () =>
@@ -119,9 +119,8 @@ export async function kubernetesDeployment(random: SeededRandom, scenario: Scena
         .filter((lease) => !keyOf(lease)?.includes(":"))
         .map((lease) => `${keyOf(lease)}: ${recordOf(lease).body}`),
     remains: async () => (proxy.connections === 0 ? [] : [`${proxy.connections} connections`]),
-    logs: () => [cluster.etcd, ...cluster.apiServers].map(({ process }) => process.output()).concat(load.join("")),
+    logs: () => [cluster.etcd, ...cluster.apiServers].map(({ process }) => process.output()),
     async stop() {
-      clearInterval(sampling);
       await proxy.close();
       await gateway.close();
       await cluster.stop();

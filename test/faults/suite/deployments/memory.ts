@@ -66,6 +66,7 @@ export async function memoryDeployment(
       },
       { name: "connections reset", run: async () => faults.cut() },
     ],
+    servers: () => [],
     serving: async () => {},
     leftovers: async () => {
       const left: string[] = [];

@@ -21,6 +21,7 @@ import {
 } from "../deployment.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, type Login, loginProcedures, oneDown, restart, STEADY_MS } from "../procedures.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
 
@@ -30,7 +31,7 @@ const TTL_MS = 3_000;
 const COMMAND_TIMEOUT_MS = 1_800;
 const MAX_JUMP_MS = 5_000;
 
-interface Servers extends Pick<Deployment, "engine" | "what" | "faults" | "procedures" | "capacity"> {
+interface Servers extends Pick<Deployment, "engine" | "what" | "faults" | "procedures" | "maxBurst"> {
   readonly members: readonly MongodbServer[];
   readonly primary: () => Promise<MongodbServer>;
 }
@@ -42,7 +43,7 @@ export async function mongodbDeployment(random: SeededRandom, scenario: Scenario
   return await deploy(random, scenario, {
     engine: "mongodb",
     what: "a standalone MongoDB",
-    capacity: { restMs: 6_000, burst: 100 },
+    maxBurst: 100,
     members: [server],
     primary: async () => server,
     faults: [frozen("servers frozen", () => server), restarted("servers killed and restarted", () => server)],
@@ -79,7 +80,7 @@ export async function mongodbReplicaSetDeployment(random: SeededRandom, scenario
   return await deploy(random, scenario, {
     engine: "mongodb-replica-set",
     what: "a MongoDB replica set of three",
-    capacity: { restMs: 20_000, burst: 50 },
+    maxBurst: 50,
     members: set.members,
     primary: () => set.primary(),
     faults: [
@@ -127,9 +128,10 @@ async function deploy(random: SeededRandom, scenario: Scenario, servers: Servers
   }));
   const common = {
     engine: servers.engine,
-    capacity: servers.capacity,
+    maxBurst: servers.maxBurst,
     traits: first.traits,
     spec,
+    servers: () => probeTargets("mongodb", members),
     serving: () =>
       until("every member confirms a write", async () => {
         const writeConcern = { w: members.length, wtimeout: 2_000 };

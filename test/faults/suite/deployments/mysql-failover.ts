@@ -18,6 +18,7 @@ import type { HeldLock } from "../../../../src/index.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
 import { networkConditions, networkFaults } from "../network.ts";
 import { product } from "../product.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen, until } from "../server-faults.ts";
 import { killSessions, OURS } from "./mysql.ts";
@@ -114,6 +115,7 @@ export async function mysqlFailoverDeployment(seedRandom: SeededRandom, scenario
     ],
     complaints,
     conditions: networkConditions([proxy]),
+    servers: () => probeTargets("mysql", servers),
     serving: () => until("MariaDB serves", async () => (await primary.query("SELECT 1")).length === 1),
     leftovers: async () => {
       const [row] = await primary.query("SELECT count(*) AS n FROM holdfast_requests WHERE name NOT LIKE '%:%'");

@@ -2,6 +2,7 @@
 import { startFaultProxy } from "../../../../servers/fault-proxy.ts";
 import { startGalera } from "../../../../servers/galera.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { frozen, until } from "../server-faults.ts";
@@ -39,6 +40,7 @@ export async function mysqlGaleraDeployment(random: SeededRandom, scenario: Scen
     ],
     procedures: [...mysqlLoginProcedures(() => nodes), lateDelivery(proxies, 7_000)],
     conditions: networkConditions(proxies),
+    servers: () => probeTargets("mysql", nodes),
     serving: () =>
       until("both nodes serve", async () => {
         const ready = await Promise.all(nodes.map((node) => node.query("SHOW STATUS LIKE 'wsrep_ready'")));

@@ -14,6 +14,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
@@ -80,6 +81,7 @@ export async function mysqlDeployment(random: SeededRandom, scenario: Scenario):
       ...networkFaults([proxy]),
     ],
     procedures: [],
+    servers: () => probeTargets("mysql", [server]),
     serving: () => until("MariaDB serves", async () => (await server.query("SELECT 1")).length === 1),
     leftovers: () => leftovers(server),
     remains: () => sessions(server),
@@ -151,6 +153,7 @@ async function primaryAndStandby(): Promise<Deployment> {
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
+    servers: () => probeTargets("mysql", servers),
     serving: async () => {},
     leftovers: () => leftovers(primary),
     remains: async () => (await Promise.all(servers.map(sessions))).flat(),

@@ -6,6 +6,7 @@ import { startPostgres } from "../../../../servers/postgres.ts";
 import type { HeldLock, LockManager } from "../../../../src/index.ts";
 import { DEFAULT_TTL_MS, type Deployment, engineFor, type EngineSpec, type Scenario } from "../deployment.ts";
 import { product } from "../product.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen, restarted, until } from "../server-faults.ts";
 import { leftovers, sessions } from "./postgres.ts";
@@ -120,6 +121,7 @@ export async function postgresStandbyDeployment(random: SeededRandom, scenario: 
       },
     ],
     complaints,
+    servers: () => probeTargets("postgres", [primary, standby.server]),
     serving: () =>
       until(
         "the standby is synchronous",

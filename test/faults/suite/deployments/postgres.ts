@@ -14,6 +14,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, STEADY_MS, type Login } from "../procedures.ts";
@@ -72,6 +73,7 @@ export async function postgresDeployment(random: SeededRandom, scenario: Scenari
       ...networkFaults([proxy]),
     ],
     procedures: [],
+    servers: () => probeTargets("postgres", [server]),
     serving: () => until("PostgreSQL serves", async () => (await server.query("SELECT 1")).length === 1),
     leftovers: () => leftovers(server),
     remains: () => sessions(server),
@@ -140,6 +142,7 @@ async function primaryWithSuccessors(): Promise<Deployment> {
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
+    servers: () => probeTargets("postgres", [primary]),
     serving: async () => {},
     leftovers: () => leftovers(primary),
     remains: () => sessions(primary),

@@ -11,6 +11,7 @@ import {
   type Scenario,
   type Stage,
 } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen, restarted, until } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
@@ -113,6 +114,7 @@ export async function redisClusterDeployment(seedRandom: SeededRandom, scenario:
       },
       ...redisLoginProcedures(all),
     ],
+    servers: () => probeTargets("redis", all),
     serving: () => group.serving(),
     leftovers: () => immortalKeys(nodes),
     remains: () => connectionsTo(all),

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startSentinelRedis } from "../../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, type RedisServer } from "../../../../servers/redis.ts";
 import { DEFAULT_TTL_MS, engineFor, type Deployment, type EngineSpec, type Scenario } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { oneDown } from "../procedures.ts";
 import { until } from "../server-faults.ts";
@@ -160,6 +161,7 @@ export async function redisFailoverDeployment(
       },
       ...redisLoginProcedures(servers),
     ],
+    servers: () => probeTargets("redis", [...servers, ...group.sentinels]),
     serving: inStep,
     leftovers: async () => immortalKeys([await master()]),
     remains: async () => (await connectionsTo(servers)).filter((line) => !/name=sentinel-|flags=[SM]/.test(line)),

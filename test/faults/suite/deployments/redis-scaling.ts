@@ -5,6 +5,7 @@ import { serveAllSlots, startClusterNode, startScalingCluster } from "../../../.
 import { REDIS_AUTH, type RedisServer, startRedis } from "../../../../servers/redis.ts";
 import { DEFAULT_TTL_MS, type Deployment, engineFor, type EngineSpec, type Scenario } from "../deployment.ts";
 import { refusalMs, STEADY_MS } from "../procedures.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen } from "../server-faults.ts";
 import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys } from "./redis.ts";
@@ -97,6 +98,7 @@ export async function redisScalingDeployment(_: SeededRandom, scenario: Scenario
       },
       { name: "addresses reused", impact: "outage", run: ({ random }) => reuseAddress(refusalMs(random), random) },
     ],
+    servers: () => probeTargets("redis", nodes),
     serving: () => cluster.serving(),
     leftovers: async () => [
       ...(await immortalKeys(nodes)),

@@ -12,6 +12,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, loginProcedures, refusalMs, restart, type Login } from "../procedures.ts";
@@ -77,6 +78,7 @@ export async function redisDeployment(random: SeededRandom, scenario: Scenario):
       ...networkFaults([proxy]),
     ],
     procedures: [],
+    servers: () => probeTargets("redis", [server]),
     serving: () => until("Redis serves", async () => (await server.command("PING")) === "PONG"),
     leftovers: () => immortalKeys([server]),
     remains: () => connectionsTo([server]),
@@ -136,6 +138,7 @@ async function primaryAndReplica(random: SeededRandom): Promise<Deployment> {
       lateDelivery([proxy], 7_000),
     ],
     conditions: networkConditions([proxy]),
+    servers: () => probeTargets("redis", servers),
     serving,
     leftovers: () => immortalKeys([primary]),
     remains: () => connectionsTo(servers),

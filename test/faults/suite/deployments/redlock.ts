@@ -14,6 +14,7 @@ import {
   type Procedure,
   type Scenario,
 } from "../deployment.ts";
+import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { deadSubscribers, lateDelivery, networkConditions, networkFaults } from "../network.ts";
 import { backupAndRestore, STEADY_MS } from "../procedures.ts";
@@ -319,6 +320,7 @@ export async function redlockDeployment(
     maxTtlMs,
     // Nodes that restart empty lose the records of jobs.
     withoutWorkloads: scenario === "crashes" ? ["jobs"] : [],
+    fanOut: size,
     roundingMs: 500,
     faults: [
       nodes.ofOneNode(frozen("nodes frozen", (random) => random.pick(nodes.servers))),
@@ -341,6 +343,7 @@ export async function redlockDeployment(
     ],
     procedures: scenario === "maintenance" ? procedures(nodes) : [],
     conditions: networkConditions(nodes.proxies),
+    servers: () => probeTargets("redis", nodes.servers),
     serving: async () => {
       await until("the nodes serve", async () => {
         const answers = await Promise.all(nodes.servers.map((server) => server.command("PING")));

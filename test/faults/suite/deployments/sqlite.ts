@@ -88,6 +88,7 @@ export async function sqliteDeployment(_: SeededRandom, scenario: Scenario): Pro
         };
       }),
     ],
+    servers: () => [],
     serving: async () => {},
     leftovers: async () => {
       const rows = other.prepare("SELECT count(*) AS n FROM request WHERE name NOT LIKE '%:%'").get();

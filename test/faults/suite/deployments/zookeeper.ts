@@ -110,6 +110,15 @@ export async function zookeeperDeployment(seedRandom: SeededRandom, scenario: Sc
     ],
     conditions: networkConditions(proxies),
     complaints: divergence.complaints,
+    servers: () => {
+      // A write needs the leader and a quorum.
+      const pids = servers.filter(({ running }) => running).map(({ pid }) => pid);
+      return servers.map(({ address }) => ({
+        kind: "zookeeper",
+        url: `zookeeper://${ZOOKEEPER_ADMIN_AUTH[0].secret}@${address}`,
+        pids,
+      }));
+    },
     serving: () =>
       until("the ensemble serves", async () => {
         const modes = await Promise.all(servers.map((server) => server.mode()));

@@ -12,6 +12,7 @@ const OBSERVER_LAG_MS = 2_000;
 
 /** Holds locks for up to several leases while other clients wait for them. */
 export const longHolds: Workload = {
+  isMostlyIdle: true,
   async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;
     const name = random.pick(LONG_HOLDS);
@@ -24,6 +25,7 @@ export const longHolds: Workload = {
 
 /** The end of the run does not withdraw a candidate, so one that has silently stopped campaigning never finishes. */
 export const elections: Workload = {
+  isMostlyIdle: true,
   async round(actor, random) {
     await leadOnce(actor, actor.locks, ELECTION, random.between(0, 4 * actor.setting.stepMs));
     await actor.pause(random.between(0, 50));
@@ -101,6 +103,7 @@ async function queryAll({ locks, recorder }: Actor): Promise<void> {
 
 /** Follows the election, and regularly records which leader it believes in. */
 export const observers: Workload = {
+  isMostlyIdle: true,
   async round(actor) {
     const { locks, recorder, clock, finishing: signal } = actor;
     let sampling: { cancel(): void } | undefined;

@@ -4,6 +4,7 @@ import type { Workload } from "./workload.ts";
 const NAME = "turns:queue";
 
 export const turns: Workload = {
+  isMostlyIdle: true,
   lanes: 2,
   async round(actor, random) {
     const { ttlMs, stepMs } = actor.setting;

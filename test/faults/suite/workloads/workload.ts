@@ -5,6 +5,8 @@ import type { SeededRandom } from "../random.ts";
 export interface Workload {
   /** How many rounds run concurrently in each client. Default: 1. */
   readonly lanes?: number;
+  /** It mostly holds or waits, so the calibrated load does not slow it, which would only empty its queue. */
+  readonly isMostlyIdle?: boolean;
   /** Whether the deployment supports it. Default: always. */
   readonly needs?: (setting: WorkerSetting) => boolean;
   /** Repeated until the run ends. */

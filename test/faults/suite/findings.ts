@@ -1,0 +1,106 @@
+/** Checks the history of a run, and measures how much of it the time bounds had to discount. */
+import {
+  type Check,
+  checkHistory,
+  countByPromise,
+  type HistoryEvent,
+  type HistoryReport,
+} from "../../../engine-kit/history/index.ts";
+import { groupBy, type History, type Span } from "../../../engine-kit/history/operation.ts";
+import { Timeline } from "../../../engine-kit/history/timeline.ts";
+import type { Deployment, Scenario } from "./deployment.ts";
+import { PROBE } from "./probe/probe.ts";
+import { livenessBoundMs } from "./quiet-periods.ts";
+import type { RunResult } from "./result.ts";
+
+export const MAX_WAITER_LEASE_MS = 10_000;
+/** Less than half of the 3.3 s between a waiter's keep-alives, and three times the longest polling interval. */
+const PROMPT_MS = 1_500;
+/** A holder that cannot be notified polls twice a second. */
+const EVICTION_NOTICE_MS = 2_500;
+const EXAMPLES_PER_KIND = 2;
+/** These checks have no time bound and ignore stalls. */
+const SAFETY_CHECKS: readonly string[] = ["S1", "S2", "S3", "S4", "min-hold", "job-once"] satisfies Check[];
+
+export interface CheckedRun {
+  readonly deployment: Pick<Deployment, "ttlMs" | "roundingMs" | "traits">;
+  readonly scenario: Scenario;
+  readonly quietPeriods: readonly Span[];
+}
+
+type Findings = Pick<
+  RunResult,
+  "requests" | "grants" | "writes" | "violations" | "explainedByProbe" | "coverage" | "excused" | "pictures"
+>;
+
+export function isChecked(check: string, scenario: Scenario): boolean {
+  return scenario !== "saturation" || SAFETY_CHECKS.includes(check);
+}
+
+export function findingsOf(events: readonly HistoryEvent[], run: CheckedRun): Findings {
+  const report = reportOn(events, run);
+  const violations = countByPromise(report.violations);
+  const excused: Record<string, number> = {};
+  for (const { excuse = "" } of report.excused) excused[excuse] = (excused[excuse] ?? 0) + 1;
+  const { requests, grants, writes, coverage = {} } = report;
+  return {
+    requests,
+    grants,
+    writes,
+    violations,
+    explainedByProbe: explainedByProbe(events, run, violations),
+    coverage: Object.fromEntries(Object.entries(coverage).filter(([check]) => isChecked(check, run.scenario))),
+    excused,
+    pictures: [...groupBy(report.violations, ({ promise }) => promise).values()].flatMap((kind) =>
+      kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
+    ),
+  };
+}
+
+/** The percentage of `period` in which anything stalled. Time within faults is left out: no time bound counts it. */
+export function discountedPercent(
+  { stalls, disturbances }: Pick<History, "stalls" | "disturbances">,
+  { fromMs, toMs }: Span,
+): number {
+  const faults = disturbances.filter(({ impact }) => impact !== "none");
+  const faultMs = new Timeline(faults).coveredMs(fromMs, toMs);
+  const stalledMs = new Timeline<Span>([...faults, ...stalls]).coveredMs(fromMs, toMs) - faultMs;
+  return Math.abs(Math.round((100 * stalledMs) / Math.max(1, toMs - fromMs - faultMs)));
+}
+
+/** The additional violations that the history would have without the probe's stalls. */
+function explainedByProbe(
+  events: readonly HistoryEvent[],
+  run: CheckedRun,
+  remaining: RunResult["violations"],
+): RunResult["violations"] {
+  const withoutProbe = events.filter(({ process }) => process !== PROBE);
+  if (withoutProbe.length === events.length) return {};
+  const counts = Object.entries(countByPromise(reportOn(withoutProbe, run).violations));
+  const differences = counts.map(([check, count]) => [check, count - (remaining[check as Check] ?? 0)] as const);
+  return Object.fromEntries(differences.filter(([, count]) => count > 0));
+}
+
+function reportOn(events: readonly HistoryEvent[], run: CheckedRun): HistoryReport<Check> {
+  const { deployment, scenario, quietPeriods } = run;
+  const { ttlMs, roundingMs, traits } = deployment;
+  const report = checkHistory(events, {
+    passesOnWithinMs: livenessBoundMs(deployment),
+    fifoPeriods: traits.fair ? quietPeriods : [],
+    complete: true,
+    recordsRevocations: true,
+    coverage: true,
+    strict: {
+      leaseMs: ttlMs,
+      waiterLeaseMs: traits.lease === "lease" && traits.fair ? Math.min(ttlMs, MAX_WAITER_LEASE_MS) : undefined,
+      faultsRestartLeases: traits.lease === "session",
+      survivesShortOutages: scenario === "long-leases",
+      expiryLagMs: roundingMs,
+      promptMs: PROMPT_MS,
+      processOrder: traits.fair,
+      queueOrder: traits.fair,
+      evictionNoticeMs: EVICTION_NOTICE_MS,
+    },
+  });
+  return { ...report, violations: report.violations.filter(({ promise }) => isChecked(promise, scenario)) };
+}

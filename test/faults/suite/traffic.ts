@@ -1,0 +1,46 @@
+/** Bounds the requests per grant. Otherwise a retry storm could slow the server, and the probe would excuse it. */
+import { groupBy, type History } from "../../../engine-kit/history/operation.ts";
+import { Timeline } from "../../../engine-kit/history/timeline.ts";
+import { MANY_REQUESTS } from "./crashes.ts";
+import type { Deployment } from "./deployment.ts";
+
+/** The requests that one client has sent since its previous report. */
+export interface TrafficSample {
+  readonly atMs: number;
+  readonly requests: number;
+}
+
+/** An average over the run would hide a short storm. */
+const WINDOW_MS = 10_000;
+/** Renewals, keep-alives and reads continue while nothing is granted, so a window counts as at least this many grants. */
+const MIN_GRANTS = 200;
+/** The releases and withdrawals of a burst continue after it. */
+const BURST_TAIL_MS = 1_000;
+const MAX_REQUESTS_PER_GRANT = 40;
+
+/** The requests per grant in the worst window. Bursts are omitted, because the history does not record their grants. */
+export function peakRequestsPerGrant(
+  samples: readonly TrafficSample[],
+  { operations, disturbances, startMs }: Pick<History, "operations" | "disturbances" | "startMs">,
+): number {
+  const bursts = new Timeline(disturbances.filter(({ what }) => what === MANY_REQUESTS));
+  const byWindow = <T extends { atMs: number }>(events: readonly T[]): Map<string, T[]> =>
+    groupBy(
+      events.filter(({ atMs }) => bursts.overlapping(atMs - BURST_TAIL_MS, atMs) === undefined),
+      ({ atMs }) => String(Math.floor((atMs - startMs) / WINDOW_MS)),
+    );
+  const grants = byWindow(operations.flatMap(({ grantedAtMs: atMs }) => (atMs === undefined ? [] : { atMs })));
+  let peak = 0;
+  for (const [window, reports] of byWindow(samples)) {
+    const requests = reports.reduce((sum, each) => sum + each.requests, 0);
+    peak = Math.max(peak, requests / Math.max(MIN_GRANTS, grants.get(window)?.length ?? 0));
+  }
+  return Math.ceil(peak);
+}
+
+/** A complaint if `requestsPerGrant` exceeds the deployment's bound. */
+export function excessRequests(requestsPerGrant: number, { fanOut = 1 }: Pick<Deployment, "fanOut">): string[] {
+  const bound = MAX_REQUESTS_PER_GRANT * fanOut;
+  if (requestsPerGrant <= bound) return [];
+  return [`the clients sent ${requestsPerGrant} requests per grant for ${WINDOW_MS / 1_000} s; the bound is ${bound}`];
+}
