@@ -21,8 +21,8 @@ for (const [engine, start] of Object.entries(DEPLOYMENTS).filter(([name]) => !WI
     const probe = new Probe(() => servers, historyArray(stalls));
     context.after(() => probe.stop().finally(() => deployment.stop()));
     const moreWrites = (): Promise<void> => {
-      const writes = probe.writes + 10 * servers.length;
-      return until("the probe writes", async () => probe.writes >= writes).catch(async () =>
+      const writes = probe.counts.writes + 10 * servers.length;
+      return until("the probe writes", async () => probe.counts.writes >= writes).catch(async () =>
         assert.fail(`the probe does not write: ${JSON.stringify(await probe.stop())}`),
       );
     };

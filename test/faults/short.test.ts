@@ -48,7 +48,7 @@ void describe("faults", { concurrency: 1 }, () => {
       assert.deepEqual(result.probe?.problems ?? [], [], text);
       context.diagnostic(text);
       if (verdictOf(result) === "inconclusive")
-        context.skip(`no violation, but the time bounds are inconclusive: ${result.doubts.join("; ")}`);
+        context.skip("no safety violation, but the machine was too busy to judge the time bounds");
     });
   }
 });

@@ -5,6 +5,7 @@ import {
   countByPromise,
   type HistoryEvent,
   type HistoryReport,
+  type Violation,
 } from "../../../engine-kit/history/index.ts";
 import { groupBy, type History, type Span } from "../../../engine-kit/history/operation.ts";
 import { Timeline } from "../../../engine-kit/history/timeline.ts";
@@ -21,6 +22,20 @@ const EVICTION_NOTICE_MS = 2_500;
 const EXAMPLES_PER_KIND = 2;
 /** These checks have no time bound and ignore stalls. */
 const SAFETY_CHECKS: readonly string[] = ["S1", "S2", "S3", "S4", "min-hold", "job-once"] satisfies Check[];
+/** A slow server can violate these. */
+const TIMED_CHECKS: readonly Check[] = [
+  "L1",
+  "order",
+  "process-order",
+  "prompt-grant",
+  "retention",
+  "availability",
+  "eviction",
+];
+/** A server whose probe is late for more than this share of the time is overloaded. */
+const OVERLOADED_SHARE = 1 / 4;
+/** A request can fail because a command that it joined has timed out, which by default takes this long. */
+const MIN_OVERLOAD_WINDOW_MS = 5_000;
 
 export interface CheckedRun {
   readonly deployment: Pick<Deployment, "ttlMs" | "roundingMs" | "traits">;
@@ -30,7 +45,15 @@ export interface CheckedRun {
 
 type Findings = Pick<
   RunResult,
-  "requests" | "grants" | "writes" | "violations" | "explainedByProbe" | "coverage" | "excused" | "pictures"
+  | "requests"
+  | "grants"
+  | "writes"
+  | "violations"
+  | "undecided"
+  | "explainedByProbe"
+  | "coverage"
+  | "excused"
+  | "pictures"
 >;
 
 export function isChecked(check: string, scenario: Scenario): boolean {
@@ -39,7 +62,14 @@ export function isChecked(check: string, scenario: Scenario): boolean {
 
 export function findingsOf(events: readonly HistoryEvent[], run: CheckedRun): Findings {
   const report = reportOn(events, run);
-  const violations = countByPromise(report.violations);
+  const lateWrites = new Timeline<Span>(
+    events.flatMap((event) =>
+      event.kind === "stalled" && event.process === PROBE ? { fromMs: event.fromMs, toMs: event.atMs } : [],
+    ),
+  );
+  const { decided = [], undecided = [] } = Object.groupBy(report.violations, (violation) =>
+    isUndecided(violation, lateWrites) ? "undecided" : "decided",
+  );
   const excused: Record<string, number> = {};
   for (const { excuse = "" } of report.excused) excused[excuse] = (excused[excuse] ?? 0) + 1;
   const { requests, grants, writes, coverage = {} } = report;
@@ -47,14 +77,24 @@ export function findingsOf(events: readonly HistoryEvent[], run: CheckedRun): Fi
     requests,
     grants,
     writes,
-    violations,
-    explainedByProbe: explainedByProbe(events, run, violations),
+    violations: countByPromise(decided),
+    undecided: countByPromise(undecided),
+    explainedByProbe: explainedByProbe(events, run, countByPromise(report.violations)),
     coverage: Object.fromEntries(Object.entries(coverage).filter(([check]) => isChecked(check, run.scenario))),
     excused,
-    pictures: [...groupBy(report.violations, ({ promise }) => promise).values()].flatMap((kind) =>
-      kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
+    pictures: [...groupBy(decided.length > 0 ? decided : undecided, ({ promise }) => promise).values()].flatMap(
+      (kind) => kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
     ),
   };
+}
+
+/**
+ * The probe only samples, and a grant takes several writes, so the discount understates a sustained overload. A delay
+ * that remains during one may be the server's or Holdfast's.
+ */
+function isUndecided({ promise, fromMs, toMs }: Violation<Check>, lateWrites: Timeline<Span>): boolean {
+  const windowMs = Math.max(toMs - fromMs, MIN_OVERLOAD_WINDOW_MS);
+  return TIMED_CHECKS.includes(promise) && lateWrites.coveredMs(toMs - windowMs, toMs) > OVERLOADED_SHARE * windowMs;
 }
 
 /** The percentage of `period` in which anything stalled. Time within faults is left out: no time bound counts it. */

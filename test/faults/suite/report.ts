@@ -10,7 +10,7 @@ const COLUMNS: Readonly<Record<string, (result: RunResult) => string | number>> 
   deployment: ({ engine }) => engine,
   scenario: ({ scenario }) => scenario,
   seed: ({ seed }) => String(seed),
-  load: ({ load }) => load,
+  load: ({ load, slowdown }) => (slowdown === undefined ? load : `1/${slowdown}`),
   minutes: ({ minutes }) => minutes,
   verdict: verdictOf,
   faults: ({ faults }) => sum(faults),
@@ -77,10 +77,11 @@ export function details(result: RunResult): string {
   ].join("\n");
 }
 
-function remarks({ explainedByProbe, complaints, doubts }: RunResult): string[] {
+function remarks({ undecided, explainedByProbe, complaints, doubts }: RunResult): string[] {
   return [
     ...complaints.map((complaint) => `complaint: ${complaint}`),
     ...doubts,
+    ...(sum(undecided) > 0 ? [`undecided, because a server was overloaded: ${counted(undecided)}`] : []),
     ...(sum(explainedByProbe) > 0 ? [`the probe's lateness explains ${counted(explainedByProbe)}`] : []),
   ];
 }

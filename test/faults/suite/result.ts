@@ -16,6 +16,8 @@ export interface RunIdentity {
 
 export interface RunResult extends RunIdentity {
   readonly deployment: string;
+  /** The calibrated load is the full one divided by this. */
+  readonly slowdown?: number | undefined;
   /** How many of each kind. */
   readonly faults: Readonly<Record<string, number>>;
   /** How often fault injection paused for the liveness check. */
@@ -24,6 +26,8 @@ export interface RunResult extends RunIdentity {
   readonly grants: number;
   readonly writes: number;
   readonly violations: Partial<Readonly<Record<Check, number>>>;
+  /** Violations of a time bound, despite the discount, while the probe showed an overloaded server. */
+  readonly undecided: RunResult["violations"];
   /** The violations that would be reported as well if the probe's lateness were not discounted. */
   readonly explainedByProbe: RunResult["violations"];
   /** The share of the time without faults in which a server or the machine stalled. */
@@ -47,10 +51,10 @@ export interface RunResult extends RunIdentity {
 export const sum = (counts: Readonly<Record<string, number>>): number =>
   Object.values(counts).reduce((all, each) => all + each, 0);
 
-/** A violation that no measured stall explains fails a run, however doubtful the rest of it is. */
-export function verdictOf({ violations, complaints, doubts }: RunResult): Verdict {
+/** A violation on a healthy server fails a run, however doubtful the rest of it is. */
+export function verdictOf({ violations, undecided, complaints, doubts }: RunResult): Verdict {
   if (sum(violations) > 0 || complaints.length > 0) return "failed";
-  return doubts.length > 0 ? "inconclusive" : "passed";
+  return sum(undecided) > 0 || doubts.length > 0 ? "inconclusive" : "passed";
 }
 
 /** 1 if a run failed, otherwise 3 if one was inconclusive, otherwise 0. A usage error has the code 2. */
@@ -71,6 +75,7 @@ export function emptyResult(identity: RunIdentity): RunResult {
     grants: 0,
     writes: 0,
     violations: {},
+    undecided: {},
     explainedByProbe: {},
     excused: {},
     complaints: [],

@@ -135,6 +135,7 @@ class Run {
   readonly #fences = new Map<string, MemoryFence>();
   readonly #applied: { readonly resource: string; readonly write: string }[] = [];
   readonly #traffic: TrafficSample[] = [];
+  #slowdown: number | undefined;
   #probe: Probe | undefined;
 
   constructor(deployment: Deployment, directory: string, clock: ClockShim, options: RunOptions) {
@@ -172,7 +173,7 @@ class Run {
       await this.#fleet.start();
       if (load === "calibrated") {
         progress("calibrating the load");
-        await calibrate(this.#fleet, this.#recorder, startedAtMs);
+        this.#slowdown = await calibrate(this.#fleet, this.#probe, this.#recorder, startedAtMs);
       }
       const fromMs = systemClock.monotonicMs();
       const endMs = performance.now() + minutes * 60_000;
@@ -287,6 +288,7 @@ class Run {
       engine: deployment.engine,
       scenario,
       load,
+      slowdown: this.#slowdown,
       deployment: deployment.what,
       seed,
       minutes,

@@ -42,9 +42,9 @@ export class Probe {
     this.#updating = setInterval(() => this.#child.send(targets(), () => {}), UPDATE_INTERVAL_MS);
   }
 
-  /** How many writes have been measured so far. */
-  get writes(): number {
-    return this.#counts.writes;
+  /** The totals so far. */
+  get counts(): Pick<ProbeReport, "writes" | "lateWrites"> {
+    return { ...this.#counts };
   }
 
   /** Resolves when the probe has closed its connections. */

@@ -1,0 +1,103 @@
+/** The rules behind a verdict, on constructed histories, and the completeness of the published runs. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { historyArray, HistoryRecorder } from "../../engine-kit/history/index.ts";
+import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { discountedPercent, findingsOf } from "./suite/findings.ts";
+import { intervalsFor } from "./suite/load.ts";
+import { PROBE } from "./suite/probe/probe.ts";
+import { emptyResult, exitCodeOf, verdictOf } from "./suite/result.ts";
+import { collectRuns, runAndSave } from "./suite/saved-runs.ts";
+import { peakRequestsPerGrant } from "./suite/traffic.ts";
+
+const IDENTITY = { engine: "redis", scenario: "crashes", load: "full", seed: 1, minutes: 1, flags: "" } as const;
+const PASSED = emptyResult(IDENTITY);
+const INCONCLUSIVE = { ...PASSED, doubts: ["stalls"] };
+const FAILED = { ...INCONCLUSIVE, violations: { "prompt-grant": 1 } };
+
+/** `holders` clients wait 10 s for a free lock and then hold it together. The probe is late for the first `lateMs`. */
+function lateGrants({ holders = 1, lateMs = 0, scenario = "crashes" }) {
+  const events = [];
+  let nowMs = 0;
+  const recorder = (name: string) => new HistoryRecorder(name, historyArray(events), { monotonicMs: () => nowMs });
+  const requests = Array.from({ length: holders }, (_, index) => recorder(`client-${index}`).request({ name: "a" }));
+  recorder(PROBE).tell({ kind: "stalled", fromMs: 0 }, lateMs);
+  nowMs = 10_000;
+  for (const [index, request] of requests.entries())
+    request.granted({ token: BigInt(index + 1), remainingMs: () => 900 });
+  nowMs += 100;
+  for (const request of requests) {
+    request.releasing();
+    request.released();
+  }
+  events.sort((left, right) => left.atMs - right.atMs);
+  const deployment = { ttlMs: 1_000, roundingMs: 0, traits: { fair: true, lease: "lease" } };
+  return findingsOf(events, { deployment, scenario, quietPeriods: [] });
+}
+
+void test("the time bounds discount the probe's lateness and no more", () => {
+  assert.deepEqual(lateGrants({}).violations, { L1: 1, "prompt-grant": 1 });
+  assert.deepEqual(lateGrants({ lateMs: 8_400 }).undecided, { "prompt-grant": 1 });
+  const { violations, explainedByProbe } = lateGrants({ lateMs: 8_600 });
+  assert.deepEqual([violations, explainedByProbe], [{}, { L1: 1, "prompt-grant": 1 }]);
+});
+
+void test("a late grant fails unless the probe was late for over a quarter of the wait, and never passes", () => {
+  const verdicts = [2_400, 2_600].map((lateMs) => verdictOf({ ...PASSED, ...lateGrants({ lateMs }) }));
+  assert.deepEqual(verdicts, ["failed", "inconclusive"]);
+});
+
+void test("neither a late probe nor saturation explains two holders", () => {
+  assert.deepEqual(lateGrants({ holders: 2, lateMs: 20_000 }).violations, { S1: 1 });
+  assert.deepEqual(lateGrants({ holders: 2, scenario: "saturation" }).violations, { S1: 1 });
+});
+
+void test("a doubt prevents a pass and does not hide a failure", () => {
+  assert.deepEqual([PASSED, INCONCLUSIVE, FAILED].map(verdictOf), ["passed", "inconclusive", "failed"]);
+  assert.deepEqual([[PASSED], [PASSED, INCONCLUSIVE], [INCONCLUSIVE, FAILED]].map(exitCodeOf), [0, 3, 1]);
+});
+
+void test("the discounted share counts overlapping stalls once, and only outside faults", () => {
+  const stalls = [
+    { fromMs: 400, toMs: 580 },
+    { fromMs: 550, toMs: 600 },
+  ];
+  const disturbances = [
+    { fromMs: 0, toMs: 500, impact: "delay" },
+    { fromMs: 500, toMs: 1_000, impact: "none" },
+  ];
+  assert.equal(discountedPercent({ stalls, disturbances }, { fromMs: 0, toMs: 1_000 }), 20);
+});
+
+void test("the grants of the rest of a run do not dilute a retry storm", () => {
+  const operations = Array.from({ length: 6_000 }, (_, index) => ({ grantedAtMs: 10 * index }));
+  const samples = [
+    { atMs: 5_000, requests: 2_000 },
+    { atMs: 25_000, requests: 90_000 },
+  ];
+  assert.equal(peakRequestsPerGrant(samples, { operations, disturbances: [], startMs: 0 }), 90);
+});
+
+void test("the calibrated load is half of the measured one, and omits no workload", () => {
+  // Eight lanes completed 800 rounds in 10 s, so a round took 100 ms.
+  const { contention, sets, turns } = intervalsFor([{ contention: 300 }, { contention: 500 }], 2);
+  assert.deepEqual({ contention, sets, turns }, { contention: 200, sets: 30_000, turns: undefined });
+});
+
+void test("every run of a commit is published once, whichever way it ended", async (context) => {
+  const [here, there] = [await temporaryDirectory("faults"), await temporaryDirectory("faults")];
+  context.after(() => Promise.all([here.remove(), there.remove()]));
+  context.mock.method(console, "error", () => {});
+  const save = (commit, { path }, run) => runAndSave(IDENTITY, { commit, checkout: path }, run);
+  await save("a", there, async () => FAILED);
+  await save("a", here, async () => PASSED);
+  await save("a", here, () => Promise.reject(new Error("a server crashed")));
+  void save("a", here, () => new Promise(() => {}));
+  await save("b", here, async () => PASSED);
+  await save(undefined, here, async () => PASSED);
+
+  const runs = collectRuns("a", { commit: "a", runs: [] }, [here.path, there.path]);
+  assert.deepEqual(runs.map(verdictOf).toSorted(), ["failed", "failed", "inconclusive", "passed"]);
+  assert.deepEqual(collectRuns("a", { commit: "a", runs }, [here.path]), runs);
+  assert.equal(collectRuns("b", { commit: "a", runs }, [here.path]).length, 1);
+});
