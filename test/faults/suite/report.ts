@@ -88,6 +88,8 @@ function remarks({ undecided, explainedByProbe, complaints, doubts }: RunResult)
 
 /** Replaces the section "Results", which ends internals/faults.md. */
 export function page(current: string, { commit, runs }: PublishedRuns): string {
+  const start = `${current.slice(0, current.indexOf("## Results"))}## Results`;
+  if (runs.length === 0) return `${start}\n\nNo runs are published.`;
   const machines = [...new Set(runs.map(({ machine }) => machine))].join("; ");
   const notes = runs.flatMap((run) => {
     const flags = run.flags === "" ? [] : [`run with \`${run.flags}\``];
@@ -95,7 +97,7 @@ export function page(current: string, { commit, runs }: PublishedRuns): string {
     return lines.length === 0 ? [] : `- \`${run.engine}\`, \`${run.scenario}\`, seed ${run.seed}: ${lines.join("; ")}.`;
   });
   return [
-    `${current.slice(0, current.indexOf("## Results"))}## Results`,
+    start,
     `Every run of commit ${commit.slice(0, 8)}, oldest first, on ${machines}. A deployment or scenario without a row was not run on that commit. \`faults.json\` counts the faults by kind.`,
     table(runs),
     notes.join("\n"),

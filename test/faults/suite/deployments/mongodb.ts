@@ -134,7 +134,8 @@ async function deploy(random: SeededRandom, scenario: Scenario, servers: Servers
     servers: () => probeTargets("mongodb", members),
     serving: () =>
       until("every member confirms a write", async () => {
-        const writeConcern = { w: members.length, wtimeout: 2_000 };
+        // On a busy machine, a secondary stays seconds behind for as long as the workloads run.
+        const writeConcern = { w: members.length, wtimeout: 30_000 };
         return (await command({ insert: "serving", documents: [{}], writeConcern }))["n"] === 1;
       }),
     async leftovers() {
