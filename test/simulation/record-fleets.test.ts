@@ -20,6 +20,7 @@ for (const [kind, store] of Object.entries(STORES)) {
     assert.ok(fleet.traffic.notifications - before.notifications <= 3 * 40, "only the front is notified");
     fleet.release(leader);
     await fleet.until(50 * 800, () => fleet.granted.length === 51);
+    assert.ok(fleet.traffic.notifications - before.notifications <= 500, "a handoff does not notify every standby");
     assert.deepEqual(namesOf(fleet.granted), namesOf([leader, ...standbys]));
     assert.deepEqual(fleet.failures, []);
   });

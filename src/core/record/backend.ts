@@ -103,7 +103,7 @@ export interface RecordBackend {
    */
   readonly watch?: ((key: string, changed: (record?: StoredRecord) => void) => () => void) | undefined;
   /**
-   * Like `watch`, but it may omit every write whose `wake` does not name this connection. Idle waiters in a long queue
+   * Like `watch`, but it may omit every write whose `wake` does not name this connection. Waiters far back in a queue
    * use it instead of `watch`. Provide it if `watch` delivers every write to every subscriber.
    */
   readonly watchWakeups?: ((key: string, changed: (record?: StoredRecord) => void) => () => void) | undefined;

@@ -79,7 +79,8 @@ export class Follower {
     this.#after(Math.max(dueMs, retryMs), () => this.#refresh());
     const mayFilter = backend.watchWakeups !== undefined && !isAlsoHolder;
     const { entries } = this.#cache.snapshot.record;
-    const filters = mayFilter && new KeepAlives(entries, draft.deadlines.time).needsOnlyWakeups(id);
+    const isFiltering = this.#subscription?.method === "watchWakeups";
+    const filters = mayFilter && new KeepAlives(entries, draft.deadlines.time).needsOnlyWakeups(id, isFiltering);
     this.#subscribe(filters ? "watchWakeups" : "watch");
     this.#pollVersion(isAlsoHolder || backend.watch === undefined);
   }

@@ -75,12 +75,16 @@ export class KeepAlives {
     return dueInMs > EARLY_SHARE * lease.durationMs ? dueInMs : 0;
   }
 
-  /** Whether `connection` is so far back in a dormant queue that other clients' renewals are of no interest to it. */
-  needsOnlyWakeups(connection: string): boolean {
+  /**
+   * Whether `connection` is so far back that other clients' writes are of no interest to it. Changing a subscription
+   * costs requests, so one that `isFiltering` already continues until it reaches the front.
+   */
+  needsOnlyWakeups(connection: string, isFiltering: boolean): boolean {
+    const minRank = isFiltering || this.#isDormant ? MIN_FRONT : SHORT_QUEUE;
     // 0.5.0 stores neither field, and its backends do not mark their wake-ups.
     const marksWakeups = (entry: Entry): boolean =>
       isForeign(entry) || (entry.coverMs ?? entry.roundTripMs) !== undefined;
-    return this.#isDormant && this.#rankOf(connection) >= MIN_FRONT && this.#entries.every(marksWakeups);
+    return this.#rankOf(connection) >= minRank && this.#entries.every(marksWakeups);
   }
 
   /** Waiters further back act later, so the first live one usually covers the others before they try to write. */
