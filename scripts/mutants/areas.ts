@@ -1,0 +1,112 @@
+/** The code that safety depends on, and the gate's test files for each part of it. */
+import { globSync } from "node:fs";
+
+export interface Area {
+  /** Globs below `src/`. */
+  readonly sources: readonly string[];
+  /** Globs below `test/`, without `.test.ts`. They run in this order, so fast and broad files come first. */
+  readonly tests: readonly string[];
+}
+
+export const AREAS: Readonly<Record<string, Area>> = {
+  core: {
+    sources: ["core/contract/*.ts", "core/lease/*.ts", "core/locks/holds/*.ts", "engines/memory/*.ts"],
+    tests: [
+      "core/**/*-rules",
+      "engines/sqlite/lease-rules",
+      "core/{loss,queue,waiting,weights,recipes/reentrancy}",
+      "core/*",
+      "core/recipes/*",
+      "engines/memory/*",
+      "testing/*",
+      "conformance/{memory,web-locks}",
+      "simulation/{lease-engine,recipes}",
+      "engines/lease-stores",
+      "thread/thread",
+    ],
+  },
+  record: {
+    // The omitted files only schedule calls.
+    sources: ["core/record/!(contention|keep-alives|lanes|turns|version-poller).ts"],
+    tests: ["core/record/*-rules", "core/record/*", "simulation/record*", "conformance/record"],
+  },
+  mongodb: {
+    sources: ["engines/mongodb/backend.ts"],
+    tests: ["engines/mongodb/*", ...engineTests("mongodb")],
+  },
+  kubernetes: {
+    sources: ["engines/kubernetes/{backend,schema}.ts"],
+    tests: ["engines/kubernetes/{*-rules,date-header}", "engines/kubernetes/*", ...engineTests("kubernetes")],
+  },
+  sqlite: {
+    sources: [
+      "engines/sqlite/{lifetimes,name-queue,observations,queue-front,store,transactions,weights}.ts",
+      "engines/sqlite/statements.sql",
+    ],
+    tests: ["engines/sqlite/{*-rules,leases,queue}", ...engineTests("sqlite"), "engines/lease-stores"],
+  },
+  redis: {
+    sources: [
+      "engines/redis/{arguments,call-order,replies,script-runner,store}.ts",
+      "engines/redis/scripts/{request,renew,release,take-over,queue/*}.lua",
+    ],
+    tests: ["engines/redis/{queue,store}", ...engineTests("redis"), "engines/lease-stores"],
+  },
+  redlock: {
+    sources: [
+      "engines/redlock/{acquire,clock-guard,grant,hand-over,quorum,release,renew,take-over,vote-count}.ts",
+      "engines/redlock/membership/admission-rule.ts",
+      "engines/redlock/scripts/{admit,raise,renew,transfer,undo-take-over,vote}.lua",
+    ],
+    tests: ["engines/redlock/{*-rule,*-rules,arithmetic,clock-guard}", ...engineTests("redlock")],
+  },
+  postgres: {
+    sources: [
+      "core/lease/sql/{requests,store}.ts",
+      "engines/postgres/{replies,store}.ts",
+      "engines/postgres/sql/{*-queue,name-row,release,renew,request,sweep,take-over}.sql",
+    ],
+    tests: [...engineTests("postgres"), "engines/lease-stores", "clients/sql/*"],
+  },
+  mysql: {
+    sources: [
+      "engines/mysql/{queues,renew,replies}.ts",
+      "engines/mysql/sql/{delete-unused,derive-limits,enqueue,grant*,handoff,lock*}.sql",
+      "engines/mysql/sql/{release,renew*,request,state,still-held,take-over}.sql",
+    ],
+    tests: [...engineTests("mysql"), "engines/lease-stores", "clients/sql/*"],
+  },
+  zookeeper: {
+    sources: ["engines/zookeeper/{*request,grant,lock-session,node-name,own-nodes,queue-view,session-queue}.ts"],
+    tests: engineTests("zookeeper"),
+  },
+  fence: {
+    sources: ["fence/**/*.{ts,lua,sql}"],
+    tests: ["fence/*-rules", "fence/{memory,http,redis}", "fence/transaction*", "fence/**/*"],
+  },
+};
+
+function engineTests(engine: string): string[] {
+  return [
+    `engines/${engine}/*-rules`,
+    `simulation/${engine}-*`,
+    `conformance/${engine}`,
+    `engines/${engine}/*`,
+    `upgrade/${engine}`,
+  ];
+}
+
+/** Paths relative to `root`. Throws if a glob matches nothing, so that moved code does not drop out unnoticed. */
+export function sourceFiles(root: string, area: Area): string[] {
+  return area.sources.flatMap((pattern) => {
+    const files = globSync(`src/${pattern}`, { cwd: root });
+    if (files.length === 0) throw new Error(`No file matches src/${pattern}. Update scripts/mutants/areas.ts.`);
+    return files.sort();
+  });
+}
+
+/** Paths relative to `root`, in the order in which they run. */
+export function testFiles(root: string, area: Area): string[] {
+  const files = area.tests.flatMap((pattern) => globSync(`test/${pattern}.test.ts`, { cwd: root }).sort());
+  return [...new Set(files)].filter((file) => !file.endsWith("-long.test.ts"));
+}
