@@ -64,13 +64,13 @@ export async function startMongodb(options: MongodbServerOptions = {}): Promise<
   return server;
 }
 
-/** Three members. `electionTimeoutMs` defaults to the server's 10,000. */
+/** `size` defaults to three members, and `electionTimeoutMs` to the server's 10,000. */
 export async function startMongodbReplicaSet(
-  options: MongodbServerOptions & { readonly electionTimeoutMs?: number } = {},
+  options: MongodbServerOptions & { readonly size?: number; readonly electionTimeoutMs?: number } = {},
 ): Promise<MongodbReplicaSet> {
-  const { electionTimeoutMs = 10_000 } = options;
+  const { size = 3, electionTimeoutMs = 10_000 } = options;
   const first = await startMongod(options, true);
-  const members = [first, ...(await Promise.all([startMongod(options, true), startMongod(options, true)]))];
+  const members = [first, ...(await Promise.all(Array.from({ length: size - 1 }, () => startMongod(options, true))))];
   await anonymously(first, {
     replSetInitiate: {
       _id: "rs",
