@@ -1,0 +1,166 @@
+/** What the store sends, polls for and repeats, with a scripted database. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { SqlRequests } from "../../../src/core/lease/sql/requests.ts";
+import { Sweeper } from "../../../src/core/lease/sweeper.ts";
+import { Database } from "../../../src/engines/postgres/database.ts";
+import { postgresStore } from "../../../src/engines/postgres/index.ts";
+import { ManualClock } from "../../../src/testing/index.ts";
+import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
+import { leaseRequest } from "../store-model.ts";
+
+const REQUEST = leaseRequest("x", { requestId: "id", ttlMs: 2_999.5 });
+const HELD = { state: "held", token: "7" };
+const BUSY = { state: "busy", holder: null };
+const hex = (text) => Buffer.from(text).toString("hex");
+
+async function stage(t, state) {
+  const clock = new ManualClock({ monotonicMs: 90_000 });
+  const calls = new ScriptedCalls();
+  t.mock.method(Database.prototype, "open", async function () {
+    for (const [name, value] of Object.entries({ hasWeights: true, listener: undefined, ...state }))
+      Object.defineProperty(this, name, { value });
+  });
+  t.mock.method(Database.prototype, "send", (operation, ...args) => calls.method(operation)(...args));
+  const store = postgresStore({ url: "postgres://127.0.0.1:1/unused", clock });
+  assert.equal(store.traits.wakeups, "push");
+  const opening = store.open({ granted() {}, check() {}, checkAll() {} });
+  if (!state?.isSubscriber) await calls.answer("sweep", { last: null });
+  await opening;
+  t.after(() => store.close());
+  return { clock, calls, store };
+}
+
+test("the stored limit of a weighted request is 1, which is safe for clients that know no weights", async (t) => {
+  const { calls, store } = await stage(t);
+  for (const [limit, weight, expected] of [
+    [5, undefined, "5"],
+    [5, 2, "1"],
+    [Infinity, undefined, "2147483647"],
+  ]) {
+    const answer = store.request({ ...REQUEST, mode: "shared", limit, weight });
+    const [values] = await calls.answer("request", { ...BUSY, holder: hex('{"client":"rival"}') });
+    assert.deepEqual(values.slice(2, 5), ["true", expected, "3000"]);
+    assert.deepEqual(await answer, { state: "busy", holder: "rival" });
+  }
+});
+
+test("without notifications, waiters are polled", async (t) => {
+  const { clock, calls, store } = await stage(t);
+  assert.equal(store.traits.wakeups, "recheck");
+  void store.request(REQUEST);
+  await calls.answer("request", { state: "pending", recheckMs: null, holder: null });
+  await clock.advance(25);
+  assert.deepEqual((await calls.expect("poll"))[0].args[1], { priority: "release", isReadOnly: true });
+});
+
+test("a holder retries a locked row for a twentieth of its lease, and a waiter does not", async (t) => {
+  const { clock, calls, store } = await stage(t);
+  for (const [isWaiting, priority, delays] of [
+    [true, "keep-alive", [0]],
+    [false, "renewal", [0, 149, 10]],
+  ]) {
+    const outcome = observe(store.renew([{ ...REQUEST, isWaiting }]));
+    for (const delayMs of delays) {
+      await clock.advance(delayMs);
+      assert.deepEqual((await calls.answer("renew", BUSY))[1], { priority });
+    }
+    assert.deepEqual([outcome.value[0].state, clock.keptAliveBy], ["busy", 0]);
+  }
+});
+
+test("a withdrawal is sent only for a request that was sent, and never overtakes it", async (t) => {
+  const { calls, store } = await stage(t);
+  for (const wasSent of [false, true]) {
+    void store.request(REQUEST);
+    const [{ args }] = await calls.expect("request");
+    const [, { isCancelled }, onSent] = args;
+    assert.equal(isCancelled(), false);
+    if (wasSent) onSent();
+    store.cancel("id");
+    assert.equal(isCancelled(), true);
+    void store.withdraw("x", "id", true);
+    await (wasSent ? calls.answer("recordSteal") : calls.expect());
+  }
+  assert.deepEqual((await calls.answer("release"))[1], { name: "x", priority: "release", mayOvertake: false });
+});
+
+test("an eviction is never resent, and its grace period covers the holder's next poll", async (t) => {
+  const { calls, store } = await stage(t);
+  for (const [graceMs, expected] of [
+    [0, "0"],
+    [1, "1500"],
+    [9_000, "9000"],
+  ]) {
+    void store.evict("x", 7n, graceMs);
+    const [values, options] = await calls.answer("evict", { evicted: true });
+    assert.deepEqual([values[2], options], [expected, { name: "x", priority: "release", isIdempotent: false }]);
+  }
+});
+
+test("in format 1, a transfer first checks that the request still holds the lock", async (t) => {
+  const { calls, store } = await stage(t, { schema: "outdated", hasWeights: false });
+  for (const reply of [HELD, { state: "gone", reason: "evicted" }]) {
+    const transfer = store.handOver("x", "id", 7n, 1_000);
+    await calls.answer("renewFormat1", reply);
+    if (reply === HELD) await calls.answer("evictFormat1", { evicted: true });
+    assert.equal(await transfer, reply === HELD);
+  }
+  await assert.rejects(store.request({ ...REQUEST, weight: 2 }), /weight/);
+});
+
+test("each operation counts as use for the sweeper, and a subscriber is not swept", async (t) => {
+  const { calls, store } = await stage(t, { isSubscriber: true });
+  const { mock } = t.mock.method(Sweeper.prototype, "touch");
+  void Promise.all([
+    store.release("x", "a"),
+    store.withdraw("x", "b"),
+    store.request(REQUEST),
+    store.takeOver(REQUEST, 7n),
+    store.renew([REQUEST]),
+  ]);
+  await calls.expect("release", "release", "request", "takeOver", "renew");
+  assert.equal(mock.callCount(), 5);
+});
+
+test("a listing continues after the last name of a full page", async (t) => {
+  const { calls, store } = await stage(t);
+  const names = Array.fromAsync(store.names(""));
+  await calls.answer(
+    "names",
+    Array.from({ length: 5_000 }, (_, index) => hex(`${index}`)),
+  );
+  assert.equal((await calls.answer("names", [hex("z")]))[0][0], `\\x${hex("4999\0")}`);
+  assert.equal((await names).length, 5_001);
+});
+
+test("a poll covers the front of each queue, and reports losses and each new minimum hold once", async () => {
+  const clock = new ManualClock();
+  const calls = new ScriptedCalls();
+  const checked = [];
+  const requests = new SqlRequests(clock, (requestId) => checked.push(requestId));
+  Object.assign(requests, { begin() {}, read: calls.method("read") });
+  const ids = (prefix, length) => Array.from({ length }, (_, index) => prefix + index);
+  for (const requestId of [...ids("w", 101), ...ids("h", 101), "w0"])
+    requests.add(leaseRequest(requestId[0], { requestId }));
+  for (const requestId of ids("w", 101).toReversed()) requests.poller.add(requestId);
+  for (const requestId of ids("h", 101)) requests.watchHolder(requestId, "h", 60_000);
+  for (const [end, hasMoreHolders, expected] of [
+    ["5", true, ["h0", "w1"]],
+    ["5", false, ["h0"]],
+    ["6", false, ["h0", "w1"]],
+  ]) {
+    await clock.advance(500);
+    requests.leave("h100");
+    const result = { granted: new Set(["w0"]), lost: ["h0", "h100", "unknown"], minHoldEnds: new Map([["w", end]]) };
+    const [poll] = await calls.answer("read", result);
+    assert.deepEqual(poll, {
+      waiters: ids("w", 100),
+      awaitedNames: ["w"],
+      holders: ids("h", 100),
+      heldNames: Array(100).fill("h"),
+      hasMoreHolders,
+    });
+    assert.deepEqual(checked.splice(0), expected);
+  }
+});

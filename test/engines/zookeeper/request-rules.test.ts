@@ -1,0 +1,492 @@
+/** Requests and grants on a scripted client: lost replies, recreated nodes and stale listings, in a chosen order. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ConnectionLossError, ZooKeeperError } from "../../../src/clients/zookeeper/errors.ts";
+import { CreationOrder } from "../../../src/engines/zookeeper/creation-order.ts";
+import { FairRequest } from "../../../src/engines/zookeeper/fair-request.ts";
+import { NodeGrant } from "../../../src/engines/zookeeper/grant.ts";
+import { LockSession } from "../../../src/engines/zookeeper/lock-session.ts";
+import { namePrefix, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
+import { QueueView } from "../../../src/engines/zookeeper/queue-view.ts";
+import { AGAIN, clientData, parseClient } from "../../../src/engines/zookeeper/request.ts";
+import { isWaiting, parseHeldData, UnfairRequest } from "../../../src/engines/zookeeper/unfair-request.ts";
+import { Alarms } from "../../../src/runtime/alarms.ts";
+import { instant } from "../../../src/runtime/clock.ts";
+import { ManualClock } from "../../../src/testing/index.ts";
+import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
+
+const CLIENT = { clientId: "c", host: "a host", pid: 1 };
+const SPEC = { name: "x", mode: "exclusive", limit: 1, wait: true, graceMs: 0, client: CLIENT };
+const STAT = { czxid: 7n, ephemeralOwner: 1n };
+const OTHER = "o".repeat(22);
+const OVERFLOW = 2 ** 31 - 2 ** 16;
+const LOST_REPLY = new ConnectionLossError("write", "unknown");
+const UNREACHABLE = new ConnectionLossError("write", "not-applied");
+const failure = (code) => new ZooKeeperError(code, code);
+const other = (sequence, mode = "x") => `${OTHER}-${mode}-lock-${sequence}`;
+const listing = (...children) => ({ children, stat: { czxid: 2n } });
+
+function stage() {
+  const clock = new ManualClock({ monotonicMs: 90_000 });
+  const calls = new ScriptedCalls();
+  const zk = {
+    session: { id: 1n },
+    sessionTimeoutMs: 40_000,
+    syncLimitMs: 10_000,
+    confirmedAt: instant(clock),
+    lastZxid: 8n,
+    onState: (listener) => (zk.enter = (state) => listener((zk.state = state))),
+    onShortened: (listener) => (zk.shorten = listener),
+  };
+  for (const name of "create delete exists getData getChildren multi check sync removeWatches close".split(" "))
+    zk[name] = calls.method(name);
+  const rootState = { isCurrent: true, tokenOffset: 100n, refresh: calls.method("refresh") };
+  const options = {
+    clock,
+    alarms: new Alarms(clock),
+    root: "/r",
+    acl: "acl",
+    rootState,
+    creations: new CreationOrder(),
+  };
+  const session = new LockSession(zk, options);
+  const controller = new AbortController();
+  const start = (Request, changes) => observe(new Request(session, { ...SPEC, ...changes }).grant(controller.signal));
+  /** Answers a creation and the listing that accompanies it. Returns the node's name. */
+  async function created(sequence, ahead = []) {
+    const [create, list] = await calls.expect("create", "getChildren");
+    assert.deepEqual(create.args[2], { mode: "ephemeral-sequential", acl: "acl", more: true });
+    const path = create.args[0] + sequence;
+    await create.answer({ path, stat: STAT });
+    await list.answer(listing(path.split("/").at(-1), ...ahead));
+    return path.split("/").at(-1);
+  }
+  return { clock, calls, zk, rootState, session, controller, start, created };
+}
+
+function notify({ args: [path, { watch }] }, type) {
+  watch({ type, path });
+}
+
+test("a node's name keeps its terms, and any other sequential node counts as exclusive", () => {
+  for (const terms of [
+    { mode: "exclusive", limit: 1 },
+    { mode: "shared", limit: Infinity },
+    { mode: "shared", limit: 3 },
+    { mode: "shared", limit: 250, weight: 125 },
+  ]) {
+    const name = `${namePrefix(OTHER, terms)}0000000012`;
+    assert.deepEqual(parseName(name), { name, requestId: OTHER, sequence: 12, ...terms });
+    assert.deepEqual(parseName(`_${name}`), {
+      name: `_${name}`,
+      requestId: undefined,
+      sequence: 12,
+      mode: "exclusive",
+      limit: 1,
+    });
+    assert.equal(parseName(`${name}_`), undefined);
+  }
+  const queue = queueOf(["sealed", ...[OVERFLOW, OVERFLOW - 1, 10, -1, 9, 0].map((sequence) => other(sequence))]);
+  assert.deepEqual(
+    queue.map(({ sequence }) => sequence),
+    [0, 9, 10, OVERFLOW - 1],
+  );
+  assert.deepEqual([`${OTHER}-waiting`, `_${OTHER}-waiting`, `${OTHER}-waiting_`].map(isWaiting), [true, false, false]);
+});
+
+test("a node's data names its client, unless another library wrote it", () => {
+  assert.deepEqual(parseClient(clientData(SPEC)), CLIENT);
+  assert.deepEqual(parseClient(clientData({ ...SPEC, value: "" })), { ...CLIENT, value: "" });
+  assert.deepEqual(parseClient("other"), { clientId: "", host: "", pid: 0 });
+  assert.deepEqual(parseHeldData(Buffer.from("id a b")), { requestId: "id", client: "a b" });
+  assert.deepEqual(parseHeldData(Buffer.from("other")), { requestId: "", client: "other" });
+});
+
+test("a view gains a request without a listing only if no unknown one can precede it", async () => {
+  for (const [change, expected] of [
+    [(view) => [6, 7].map((sequence) => view.add(parseName(other(sequence)), 1, 2n)), [3, 4, 5, 6, 7]],
+    [(view) => view.add(parseName(other(7)), 1, 2n), [3, 4, 5]],
+    [(view) => view.add(parseName(other(6)), 1, 3n), [3, 4, 5]],
+    [(view) => view.add(parseName(other(6)), 0, 2n), [3, 4, 5]],
+    [(view) => view.addOnlyChild(parseName(other(6)), 0), [3, 4, 5]],
+    [(view) => [view.addOnlyChild(parseName(other(6)), 1), view.add(parseName(other(7)), 1, undefined)], [6]],
+    [(view) => view.remove(parseName(other(4)), false), [3, 5]],
+    [(view) => view.remove(parseName(other(4)), true), [5]],
+    [(view) => view.remove(parseName(other(4, "r")), false), [3, 4, 5]],
+  ]) {
+    const view = new QueueView({ getChildren: async () => listing(other(3), other(4), other(5)) }, "/r/x", () => {});
+    await view.list();
+    change(view);
+    assert.deepEqual(
+      view.requests.map(({ sequence }) => sequence),
+      expected,
+      String(change),
+    );
+  }
+});
+
+test("a listing is sent after its call, and a long queue is listed only if other sessions are joining it", async () => {
+  const { calls, zk } = stage();
+  const view = new QueueView(zk, "/r/x", () => {});
+  const lists = [view.list(), view.list(), view.list()].map(observe);
+  await calls.answer("getChildren", UNREACHABLE);
+  await calls.answer("getChildren", failure("NO_NODE"));
+  assert.deepEqual(
+    lists.map(({ error, value }) => error ?? value),
+    [UNREACHABLE, [], []],
+  );
+  const queue = (length) => listing(...Array.from({ length }, (_, sequence) => other(sequence)));
+  for (const [ownSequence, canDefer, name, result] of [
+    [1, true, "getChildren", queue(16)],
+    [2, true, "getChildren", queue(17)],
+    [3, false, "exists", null],
+    [5, true, "exists", STAT],
+    [7, false, "getChildren", queue(1)],
+  ]) {
+    view.add(parseName(other(ownSequence)), 0, undefined);
+    const probe = view.probe(canDefer);
+    await calls.answer(name, result);
+    assert.equal(await probe, result?.czxid);
+  }
+});
+
+test("a waiter whose predecessor leaves checks the rest, unless an exclusive holder announced its release", async () => {
+  for (const [predecessor, event, isGranted] of [
+    [other(2), "changed", true],
+    [other(2), "deleted", false],
+    [other(2, "r"), "changed", false],
+    ["lock-0000000002", "changed", false],
+  ]) {
+    const { calls, start, created } = stage();
+    const obstacle = { isOutage: true, reason: "down" };
+    const outcome = start(FairRequest, { obstacle });
+    const own = await created(3, [other(1), predecessor]);
+    let [read] = await calls.expect("getData");
+    await read.answer({ data: clientData(SPEC) });
+    assert.deepEqual(obstacle, { isOutage: false, reason: undefined, holder: undefined });
+    notify(read, event);
+    if (!isGranted) {
+      await calls.answer("getChildren", listing(other(1), own));
+      [read] = await calls.expect("getData");
+      await read.answer({ data: clientData(SPEC) });
+      assert.deepEqual([outcome.state, obstacle.holder], ["pending", CLIENT]);
+      notify(read, "deleted");
+    }
+    await calls.expect();
+    assert.equal(outcome.value.token, 107n);
+    void outcome.value.release();
+    const path = `/r/x/${own}`;
+    await calls.answer("multi", LOST_REPLY);
+    assert.deepEqual(await calls.answer("multi", failure("NO_AUTH")), [
+      [
+        { kind: "setData", path, data: "" },
+        { kind: "delete", path },
+      ],
+    ]);
+    await calls.expect("delete");
+  }
+});
+
+test("in a long queue, a waiter near the front reads its predecessors instead of the listing", async () => {
+  for (const stat of [STAT, null]) {
+    const { calls, start, created } = stage();
+    const outcome = start(FairRequest);
+    await created(3, [other(1), other(2), ...Array.from({ length: 14 }, (_, index) => other(4 + index))]);
+    await calls.answer("getData", failure("NO_NODE"));
+    await calls.answer("exists", stat);
+    await calls.expect(...(stat === null ? [] : ["getData"]));
+    assert.equal(outcome.state, stat === null ? "fulfilled" : "pending");
+  }
+});
+
+test("a request that ends without the lock deletes its node and leaves no state", async () => {
+  for (const [changes, script, expected] of [
+    [{ wait: false }, [], null],
+    [{}, [["getData", failure("SESSION_EXPIRED")]], AGAIN],
+    [{}, [["getData", UNREACHABLE]], "ENGINE_UNAVAILABLE"],
+    [
+      {},
+      [
+        ["getData", failure("NO_NODE")],
+        ["getChildren", listing(other(1))],
+      ],
+      AGAIN,
+    ],
+  ]) {
+    const { clock, calls, session, start, created } = stage();
+    const outcome = start(FairRequest, changes);
+    const own = await created(3, [other(1), other(2)]);
+    for (const step of script) await calls.answer(...step);
+    assert.deepEqual(await calls.answer("delete"), [`/r/x/${own}`]);
+    assert.equal(outcome.error?.code ?? outcome.value, expected);
+    await clock.advance(60_000);
+    await calls.expect();
+    assert.deepEqual(session.enterQueue("/r/x").view.requests, []);
+  }
+});
+
+test("an aborted waiter rejects at once, and removes its watch and its node", async () => {
+  const { calls, controller, start, created } = stage();
+  const outcome = start(FairRequest);
+  await created(2, [other(1)]);
+  await calls.expect("getData");
+  controller.abort("reason");
+  await calls.expect("removeWatches", "delete");
+  assert.equal(outcome.error, "reason");
+});
+
+test("after a lost reply, a node is adopted only if it belongs to this request and session", async () => {
+  for (const stat of [STAT, { ...STAT, ephemeralOwner: 2n }, null]) {
+    const { calls, start } = stage();
+    const outcome = start(FairRequest);
+    const sent = await calls.expect("create", "getChildren");
+    for (const call of sent) await call.answer(LOST_REPLY);
+    const path = `${sent[0].args[0]}1`;
+    await calls.answer("check");
+    await calls.answer("getChildren", listing(other(2), path.split("/").at(-1)));
+    assert.deepEqual(await calls.answer("exists", stat), [path]);
+    await calls.expect(...(stat === STAT ? [] : ["create", "getChildren"]));
+    assert.equal(outcome.value?.token, stat === STAT ? 107n : undefined);
+  }
+});
+
+test("the listing is skipped only if the node directly follows this session's only child", async () => {
+  for (const [behind, sequence, czxid, first, second] of [
+    [[], 2, 9n, [], []],
+    [[], 3, 9n, [], ["getChildren"]],
+    [[], 2, 13n, [], ["getChildren"]],
+    [[other(2)], 2, 9n, ["getChildren"], []],
+  ]) {
+    const { calls, start, created } = stage();
+    const earlier = start(FairRequest);
+    await created(1, behind);
+    await Promise.all([earlier.value.release(), calls.answer("delete")]);
+    const outcome = start(FairRequest);
+    const [create] = await calls.expect("create", ...first);
+    await create.answer({ path: create.args[0] + sequence, stat: { czxid } });
+    await calls.expect(...second);
+    assert.equal(outcome.state, first.length + second.length === 0 ? "fulfilled" : "pending");
+  }
+});
+
+test("a request in a new generation waits until the sealed container is empty", async () => {
+  for (const wait of [true, false]) {
+    const { calls, session, start, created } = stage();
+    const outcome = start(FairRequest, { wait });
+    await created(OVERFLOW);
+    await calls.answer("create", LOST_REPLY);
+    assert.deepEqual(await calls.answer("create", failure("NODE_EXISTS")), ["/r/x/sealed", "", { acl: "acl" }]);
+    await calls.answer("delete");
+    await created(0);
+    await calls.answer("getChildren", listing(other(5)));
+    await calls.answer(wait ? "getData" : "delete", failure("NO_NODE"));
+    if (wait) await calls.answer("getChildren", listing("sealed"));
+    assert.deepEqual([outcome.value && outcome.value.token, session.generations.of("x")], wait ? [107n, 1] : [null, 0]);
+  }
+});
+
+test("a lock is delivered only with two thirds of its lease and graceMs, or after its node is confirmed", async () => {
+  for (const [ageMs, graceMs, stats, expected] of [
+    [9_698, 0, [], 107n],
+    [9_699, 0, [STAT], 107n],
+    [5_000, 25_000, [STAT], 107n],
+    [9_699, 0, [null], AGAIN],
+    [9_699, 0, [{ czxid: 8n }], AGAIN],
+    [0, 30_000, Array.from({ length: 10 }, () => STAT), "ENGINE_UNAVAILABLE"],
+  ]) {
+    const { clock, calls, zk, start, created } = stage();
+    const outcome = start(FairRequest, { graceMs });
+    await clock.advance(ageMs);
+    await created(1);
+    zk.confirmedAt = instant(clock);
+    for (const stat of stats) await calls.answer("exists", stat);
+    assert.equal(outcome.error?.code ?? outcome.value.token ?? outcome.value, expected);
+    await calls.expect(...(expected === 107n ? [] : ["delete"]));
+  }
+});
+
+test("an outdated token offset is read again, and a lock that arrives after an abort is released", async () => {
+  const { calls, rootState, controller, start, created } = stage();
+  rootState.isCurrent = false;
+  start(FairRequest);
+  await created(1);
+  rootState.isCurrent = true;
+  await calls.answer("refresh");
+  controller.abort();
+  await calls.answer("exists", STAT);
+  await calls.expect("delete");
+});
+
+test("an unfair request holds the lock only if the node names this request and session", async () => {
+  for (const [reply, holderId, ephemeralOwner, expected] of [
+    [undefined, undefined, 1n, 107n],
+    [LOST_REPLY, undefined, 1n, 107n],
+    [LOST_REPLY, undefined, 2n, null],
+    [failure("NODE_EXISTS"), OTHER, 1n, null],
+  ]) {
+    const { calls, start } = stage();
+    const outcome = start(UnfairRequest, { wait: false });
+    const [missed, vanished] = await calls.expect("multi", "getData");
+    await missed.answer(failure("NODE_EXISTS"));
+    await vanished.answer(failure("NO_NODE"));
+    const [create, read] = await calls.expect("multi", "getData");
+    const [parts] = create.args;
+    assert.deepEqual(
+      parts.map(({ kind, mode }) => `${kind} ${mode}`),
+      ["create ephemeral", "create ephemeral"],
+    );
+    const node = { data: holderId === undefined ? parts[0].data : `${holderId} {}`, stat: { ...STAT, ephemeralOwner } };
+    await create.answer(reply);
+    await (reply === LOST_REPLY ? calls.answer("check").then(() => calls.answer("getData", node)) : read.answer(node));
+    assert.equal(outcome.value && outcome.value.token, expected);
+    if (expected === null) continue;
+    void outcome.value.release();
+    assert.deepEqual(await calls.answer("multi"), [parts.toReversed().map(({ path }) => ({ kind: "delete", path }))]);
+  }
+});
+
+test("an unfair waiter is listed once, and removes its nodes after a failure or an abort", async () => {
+  for (const [listed, isAborted] of [
+    [undefined, true],
+    [LOST_REPLY, false],
+    [failure("NODE_EXISTS"), false],
+  ]) {
+    const { calls, controller, start } = stage();
+    const obstacle = {};
+    const outcome = start(UnfairRequest, { obstacle });
+    async function attempt(code) {
+      const [create, read] = await calls.expect("multi", "getData");
+      await create.answer(failure(code));
+      await read.answer({ data: `${OTHER} ${clientData(SPEC)}`, stat: STAT });
+      return create.args[0];
+    }
+    await attempt("NODE_EXISTS");
+    const [path, , options] = await calls.answer("create", listed);
+    assert.deepEqual([obstacle.holder, options], [CLIENT, { mode: "ephemeral", acl: "acl" }]);
+    await calls.answer("getData", failure("NO_NODE"));
+    assert.deepEqual((await attempt(isAborted ? "NODE_EXISTS" : "QUOTA_EXCEEDED"))[2], { kind: "delete", path });
+    if (isAborted) {
+      await calls.answer("getData", { data: `${OTHER} {"pid":2}` });
+      assert.equal(obstacle.holder.pid, 2);
+      controller.abort();
+    } else await calls.answer("exists", STAT);
+    await calls.expect(...(isAborted ? ["removeWatches"] : []), "multi", "delete");
+    assert.equal(outcome.state, "rejected");
+  }
+});
+
+function granted() {
+  const staged = stage();
+  const node = { lockName: "x", path: "/r/x/n", czxid: 7n, remove: staged.calls.method("remove") };
+  const grant = new NodeGrant(staged.session, node);
+  const losses = [];
+  grant.onLoss((reason) => losses.push(reason));
+  return { ...staged, node, grant, losses };
+}
+
+test("a renewal confirms only the node that was granted", async () => {
+  for (const [result, reason] of [
+    [STAT],
+    [UNREACHABLE],
+    [null, "evicted"],
+    [{ czxid: 8n }, "evicted"],
+    [failure("SESSION_EXPIRED"), "session"],
+  ]) {
+    const { calls, grant, losses } = granted();
+    const renewal = observe(grant.renew());
+    await calls.answer("exists", result);
+    assert.deepEqual([renewal.state, losses[0]], [result === STAT ? "fulfilled" : "rejected", reason]);
+    if (reason !== undefined) await assert.rejects(grant.renew(), { reason });
+    void grant.release();
+    await calls.expect(...(reason === undefined ? ["remove"] : []));
+  }
+});
+
+test("a holder keeps watching its node through failures and writes, until it is deleted or replaced", async () => {
+  for (const end of [
+    async (read) => notify(read, "deleted"),
+    (read) => read.answer(failure("NO_NODE")),
+    (read) => read.answer({ stat: { czxid: 8n } }),
+  ]) {
+    for (const isReleased of [false, true]) {
+      const { clock, calls, grant, losses } = granted();
+      await clock.advance(49);
+      await calls.expect();
+      await clock.advance(1);
+      await calls.answer("getData", UNREACHABLE);
+      await clock.advance(1_000);
+      const [first] = await calls.expect("getData");
+      await first.answer({ stat: STAT });
+      notify(first, "lost");
+      notify(first, "changed");
+      const [second] = await calls.expect("getData");
+      if (isReleased) void grant.release();
+      await end(second);
+      notify(second, "changed");
+      await calls.expect(...(isReleased ? ["remove"] : []));
+      assert.deepEqual(losses, isReleased ? [] : ["evicted"]);
+    }
+  }
+});
+
+test("a grant follows the lease of its session, and is lost with it", async () => {
+  for (const state of ["expired", "closed"]) {
+    const { calls, zk, session, node, grant, losses } = granted();
+    zk.shorten();
+    grant.onShortened(() => losses.push(grant.lease().ttlMs));
+    zk.enter("connected");
+    zk.sessionTimeoutMs = 15_000;
+    zk.shorten();
+    zk.enter(state);
+    new NodeGrant(session, node).onLoss((reason) => losses.push(reason));
+    assert.deepEqual(losses, [5_000, "session", "session"]);
+    session.retire();
+    await calls.expect("close");
+  }
+});
+
+test("a retired session stays open until its last node is deleted, although the release resolves at the deadline", async () => {
+  const { clock, calls, session, grant } = granted();
+  session.retire();
+  const release = observe(grant.release());
+  await clock.advance(29_698);
+  assert.equal(release.state, "fulfilled");
+  await calls.answer("remove");
+  await calls.expect("close");
+});
+
+test("a deletion is retried until the node or the session is gone", async () => {
+  for (const code of ["NO_NODE", "SESSION_EXPIRED", "NO_AUTH"]) {
+    const { clock, calls, zk, session } = stage();
+    void session.deleteWithRetry(calls.method("remove"));
+    await calls.answer("remove", LOST_REPLY);
+    await calls.answer("remove", UNREACHABLE);
+    zk.enter("disconnected");
+    await clock.advance(1_000);
+    await calls.expect();
+    zk.enter("connected");
+    await calls.answer("remove", failure("THROTTLED"));
+    await clock.advance(249);
+    await calls.expect();
+    await clock.advance(1);
+    await calls.answer("remove", failure(code));
+    await clock.advance(1_000);
+    await calls.expect();
+  }
+});
+
+test("catching up requires a commit in an ensemble, and is shared only within one turn", async () => {
+  const { calls, zk, session } = stage();
+  for (const [results, state] of [
+    [[LOST_REPLY, failure("NO_NODE")], "fulfilled"],
+    [[failure("NO_AUTH")], "fulfilled"],
+    [[UNREACHABLE], "rejected"],
+    [Array.from({ length: 4 }, () => LOST_REPLY), "rejected"],
+  ]) {
+    const outcome = observe(Promise.all([session.catchUp(), session.catchUp()]));
+    for (const result of results) assert.deepEqual(await calls.answer("check", result), ["/r", -1]);
+    assert.equal(outcome.state, state);
+  }
+  zk.syncLimitMs = 0;
+  await Promise.all([session.catchUp(), calls.answer("sync")]);
+});

@@ -1,0 +1,162 @@
+/** How fences read and compare marks, at the boundaries of each input. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { ZooKeeperError } from "../../src/clients/zookeeper/errors.ts";
+import { canonicalPaths, storedPaths } from "../../src/fence/http-path.ts";
+import {
+  fencingHeaders,
+  httpFence,
+  lockForTransaction,
+  memoryFence,
+  sqlFence,
+  zookeeperFence,
+} from "../../src/fence/index.ts";
+import { isSame, isStale, markOf } from "../../src/fence/mark.ts";
+import { readMark } from "../../src/fence/sql-result.ts";
+import { stallTimeoutFor } from "../../src/fence/sql-row.ts";
+import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
+
+const MARK = { epoch: 12, token: 34n };
+const ROW = { epoch: 12, token: "34" };
+const CONFIG_ERROR = { name: "ConfigError" };
+
+test("marks are ordered by epoch and then by token", () => {
+  const marks = [0, 2 ** 31 - 1].flatMap((epoch) => [0n, 2n ** 63n - 1n].map((token) => markOf(token, epoch)));
+  for (const [i, a] of marks.entries()) {
+    for (const [j, b] of marks.entries()) assert.deepEqual([isStale(a, b), isSame(a, b)], [i < j, i === j]);
+  }
+  for (const change of [
+    { token: -1n },
+    { token: 2n ** 63n },
+    { epoch: -1 },
+    { epoch: 0.5 },
+    { epoch: 2 ** 31 },
+    { mode: "shared" },
+  ])
+    assert.throws(() => markOf({ ...MARK, ...change }, 0), CONFIG_ERROR);
+  for (const fencing of [null, 1, {}]) assert.throws(() => markOf(fencing, 0), /requires a held lock/);
+});
+
+test("a result is a mark only if it has one row of exact integers", () => {
+  for (const result of [[ROW], { rows: [ROW] }, [[ROW], {}], [[12, 34n]], [{ EPOCH: 12, TOKEN: Buffer.from("34") }]])
+    assert.deepEqual(readMark(result), MARK, inspect(result));
+  const rows = [2 ** 53, "-1", "1x", "1".repeat(20), [1], null].flatMap((value) => [
+    [{ ...ROW, token: value }],
+    [{ ...ROW, epoch: value }],
+  ]);
+  for (const result of [undefined, {}, [], [null], ["12"], [ROW, ROW], [[], {}], ...rows])
+    assert.equal(readMark(result), undefined, inspect(result));
+});
+
+test("a SQL fence admits a holder only if the row has exactly its mark", async () => {
+  for (const dialect of ["postgres", "mysql", "sqlite"]) {
+    for (const [rows, name] of [
+      [[ROW]],
+      [[{ ...ROW, token: 35 }], "StaleTokenError"],
+      [[{ ...ROW, token: 33 }], "ConfigError"],
+      [[], "ConfigError"],
+    ]) {
+      for (const method of ["enter", "enterSync"]) {
+        const enter = async () => await sqlFence(dialect, { epoch: 12 })[method](() => rows, "x", 34n);
+        assert.equal(await enter().catch((error) => error.name), name);
+      }
+    }
+  }
+});
+
+test("the limits of stallTimeoutMs and waitMs", async () => {
+  for (const stallTimeoutMs of [1_000, 86_400_000, Infinity]) sqlFence("sqlite", { stallTimeoutMs });
+  for (const stallTimeoutMs of [999, 86_400_001, "5000"])
+    assert.throws(() => sqlFence("sqlite", { stallTimeoutMs }), CONFIG_ERROR);
+  const timeouts = [100, 5_000, 60_000, undefined].map((ms) =>
+    stallTimeoutFor({ [Symbol.for("holdfast.leaseMs")]: ms }),
+  );
+  assert.deepEqual(timeouts, [1_000, 5_000, 30_000, 30_000]);
+  const lock = (options) => lockForTransaction(sqlFence("sqlite"), () => [ROW], "x", options);
+  for (const waitMs of [0, 86_400_000, Infinity, undefined]) await lock({ waitMs });
+  for (const waitMs of [-1, 86_400_001, "5"]) await assert.rejects(lock({ waitMs }), CONFIG_ERROR);
+  await assert.rejects(lock({ waitms: 1 }), CONFIG_ERROR);
+});
+
+test("each fence warns of a misspelled option, and of no other", (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  for (const [name, create, options] of [
+    ["memoryFence", memoryFence, { name: "x", epoch: 1 }],
+    ["httpFence", httpFence, { key: String, enter() {}, maxKeys: 1, mostKeys: 1 }],
+    ["fencingHeaders", (given) => fencingHeaders(1n, given), { epoch: 1 }],
+    ["zookeeperFence", (given) => zookeeperFence({}, given), { root: "/ab/cd", epoch: 1 }],
+    [
+      "sqlFence",
+      (given) => sqlFence("mysql", given),
+      { table: "t", epoch: 1, placeholders: "?", stallTimeoutMs: 1_000, legacyKeys: false },
+    ],
+  ]) {
+    mock.resetCalls();
+    create(options);
+    assert.equal(mock.callCount(), 0);
+    create({ epoc: 1 });
+    assert.ok(mock.calls[0].arguments[0].includes(name));
+  }
+});
+
+test("the response of an HTTP fence to each header", async () => {
+  const handle = httpFence({ maxKeys: 1 }).fetch(() => Response.json({}));
+  for (const [method, path, header, status, code] of [
+    ...["GET", "HEAD", "OPTIONS"].map((safe) => [safe, "a", undefined, 200]),
+    ["PUT", "a", undefined, 428, "TOKEN_REQUIRED"],
+    ...["", "x1", "1x", "1, 2", "1;epoch=", "1;epoch=1x", "1;xepoch=1", "9".repeat(19)].map((bad) => [
+      "PUT",
+      "a",
+      bad,
+      400,
+      "TOKEN_MALFORMED",
+    ]),
+    ["PUT", "a", "34 ; epoch=12", 200],
+    ["PUT", "a", "34;epoch=12", 200],
+    ["GET", "a", "35", 412, "STALE_TOKEN"],
+    ["PUT", "b", "35", 503, "TOO_MANY_KEYS"],
+  ]) {
+    const headers = header === undefined ? {} : { "fencing-token": header };
+    const response = await handle(new Request(new URL(path, "http://localhost"), { method, headers }));
+    assert.deepEqual([response.status, (await response.json()).code], [status, code]);
+    assert.equal(response.headers.get("content-type"), code ? "application/problem+json" : "application/json");
+  }
+});
+
+test("a path is fenced under every reading that a server may give it", () => {
+  assert.deepEqual(canonicalPaths("/%61//%0a%3a|/?q"), ["/a/%0A:%7C"]);
+  assert.deepEqual(canonicalPaths("//a/b"), ["/a/b", "/b"]);
+  assert.deepEqual(canonicalPaths("/a\\b"), ["/a%5Cb", "/a/b"]);
+  assert.deepEqual(canonicalPaths("/a%2fb"), ["/a%2Fb", "/a/b"]);
+  assert.deepEqual(storedPaths("/a:b/"), ["/a%3Ab", "/a:b", "/a:b/"]);
+  assert.deepEqual(
+    [508, 509].map((length) => storedPaths(`/:${"a".repeat(length)}`).length),
+    [2, 1],
+  );
+});
+
+test("a ZooKeeper fence raises its mark conditionally, and reads again after a lost race", async () => {
+  const failure = (code) => new ZooKeeperError(code, code);
+  const read = (data) => ["getData", { data, stat: { version: 4 } }];
+  for (const [expected, ...script] of [
+    [4, read("12:34")],
+    [5, read("12:33"), ["setData", { version: 5 }]],
+    ["STALE_TOKEN", read("12:33"), ["setData", failure("BAD_VERSION")], read("12:35")],
+    ["STALE_TOKEN", ["getData", failure("NO_NODE")], ["create", failure("NODE_EXISTS")], read("13:1")],
+    ["NO_AUTH", ["getData", failure("NO_AUTH")]],
+    ["NO_AUTH", ["getData", failure("NO_NODE")], ["create", failure("NO_AUTH")]],
+    ["ENGINE_UNAVAILABLE", ...Array.from({ length: 100 }, () => ["getData", failure("BAD_VERSION")])],
+    ...["x1:1", "1:1x"].map((data) => ["CONFIG", read(data)]),
+  ]) {
+    const calls = new ScriptedCalls();
+    const client = Object.fromEntries(["getData", "setData", "create"].map((name) => [name, calls.method(name)]));
+    const outcome = observe(zookeeperFence(client).enter("a/b", MARK));
+    for (const [name, result] of script) {
+      const args = await calls.answer(name, result);
+      if (name === "setData") assert.deepEqual(args, ["/holdfast-fence/-a%2Fb", "12:34", { version: 4 }]);
+    }
+    assert.equal(outcome.error?.code ?? outcome.value.check.version, expected);
+  }
+  for (const root of ["a/b", "/a/"]) assert.throws(() => zookeeperFence({}, { root }), CONFIG_ERROR);
+});
