@@ -28,6 +28,12 @@ jobs:
             command: npm run soak -- --scenario crashes --minutes 5 --keep histories
           - name: Faults (maintenance)
             command: npm run soak -- --scenario maintenance --minutes 5 --keep histories
+          - name: Faults (long-leases)
+            command: npm run soak -- --scenario long-leases --minutes 5 --keep histories
+          - name: Faults (saturation)
+            command: npm run soak -- --scenario saturation --minutes 5 --keep histories
+          - name: Faults (blocked-loops)
+            command: npm run soak -- --scenario blocked-loops --minutes 5 --keep histories
           - name: Oldest Node.js
             command: >-
               npm test -- --runtime 22.13.0 &&

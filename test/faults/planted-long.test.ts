@@ -195,7 +195,7 @@ void describe("injected bugs", { concurrency: 1 }, () => {
         delays.disable();
         const missed = planted.caught.filter((promise) => !(promise in found));
         // Only a measured delay permits another attempt. The steps of a race are at least 100 ms apart.
-        if (missed.length > 0) assumeTiming(delays.max / 1e6 < 20 * scale, "the machine ran the steps on time");
+        if (missed.length > 0) assumeTiming(delays.max / 1e6 < 20 * scale, "the machine ran the steps on time", 0);
         assert.deepEqual(missed, []);
         context.diagnostic(drawn.split("\n")[0] ?? "");
       }),

@@ -11,7 +11,7 @@ import { startZooKeeper, ZOOKEEPER_AUTH as auth, zookeeperUrl } from "../../../s
 import { ZooKeeper } from "../../../src/clients/zookeeper/index.ts";
 import { zookeeperEngine } from "../../../src/engines/zookeeper/index.ts";
 import { connect } from "../../../src/index.ts";
-import { sample } from "../../support/extent.ts";
+import { longRows } from "../../support/extent.ts";
 
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc");
@@ -41,7 +41,7 @@ async function open(t) {
 const hasNodes = (path, count) =>
   eventually(60_000, `${count} nodes`, async () => (await zk.exists(path))?.numChildren === count);
 
-for (const permits of sample([50, 1])) {
+for (const permits of longRows([50, 1])) {
   test(`1,000 waiters for ${permits} permits take under 10 kB each and are served in order`, async (t) => {
     const { locks, client, counts } = await open(t);
     const name = `crowd${permits}`;
