@@ -1,5 +1,6 @@
 -- Ends the hold with this token, including a released minimum hold. release.sql then removes it and grants the next request.
 -- With :grace_us, the name stays held for that long so that the holder can stop, or a successor can take over.
+-- A longer minimum hold then continues.
 -- :name :token :grace_us :request_id (unless null, nothing happens if this request no longer holds the lock)
 -- Result: `evicted`, one row if a hold was ended.
 START TRANSACTION;
@@ -22,11 +23,13 @@ SELECT 'evicted' AS result FROM DUAL WHERE @token IS NOT NULL;
 INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us) SELECT @holder, 'evicted', @expires_us FROM DUAL WHERE @holder IS NOT NULL;
 
 UPDATE holdfast_names
-SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, @now + :grace_us, 0), expires_us = 0, since_us = @now, wakeup_lock = NULL
+SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, GREATEST(kept_until_us, @now + :grace_us), 0),
+  expires_us = 0, since_us = @now, wakeup_lock = NULL
 WHERE name = :name AND has_queue = 0 AND token = @token;
 
 UPDATE holdfast_requests FORCE INDEX (PRIMARY)
-SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, @now + :grace_us, 0), expires_us = 0
+SET kept_until_us = IF(:grace_us > 0 AND expires_us > @now, GREATEST(kept_until_us, @now + :grace_us), 0),
+  expires_us = 0
 WHERE name = :name AND token = @token;
 
 COMMIT;
