@@ -80,7 +80,7 @@ function* judge(
 ): Generator<Violation> {
   const disturbed = new Timeline(history.disturbances.filter(({ impact }) => impact !== "none"));
   const broken = new Timeline(history.disturbances.filter(({ breaksExclusion }) => breaksExclusion));
-  const stalls = new Timeline(history.stalls.filter(({ isLocal }) => !isLocal));
+  const stalls = new Timeline(history.stalls);
   for (const operations of groupBy(history.operations, ({ name }) => name).values()) {
     yield* exclusion(operations, broken);
     yield* tokens(operations, broken);

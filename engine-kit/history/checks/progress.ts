@@ -6,7 +6,7 @@ import {
   type Absence,
   type History,
   type Operation,
-  type Span,
+  type Stall,
 } from "../operation.ts";
 import { Timeline } from "../timeline.ts";
 import { duration, type Violation } from "../violation.ts";
@@ -27,12 +27,14 @@ export function* progress(
   { absences, endMs }: Pick<History, "absences" | "endMs">,
   disturbed: Timeline,
   withinMs: number,
-  stalls: Timeline<Span> = new Timeline<Span>([]),
+  stalls: Timeline<Stall> = new Timeline<Stall>([]),
 ): Generator<Violation> {
   const late: Violation[] = [];
   const judge = (waiter: Operation, sinceMs: number, toMs: number, why: string): void => {
     const calm = toMs - sinceMs > withinMs ? disturbed.longestCalm(sinceMs, toMs) : undefined;
-    if (calm === undefined || calm.toMs - calm.fromMs - stalls.coveredMs(calm.fromMs, calm.toMs) <= withinMs) return;
+    if (calm === undefined) return;
+    const affects = ({ isLocal, process }: Stall): boolean => !isLocal || process === waiter.process;
+    if (calm.toMs - calm.fromMs - stalls.coveredMs(calm.fromMs, calm.toMs, affects) <= withinMs) return;
     const text = `${waiter.process} waited for ${JSON.stringify(waiter.name)} for ${duration(calm.toMs - calm.fromMs)} although it was available: ${why}`;
     late.push({ promise: "L1", text, operations: [waiter], ...calm });
   };

@@ -16,7 +16,8 @@ const WINDOW_MS = 10_000;
 const MIN_GRANTS = 200;
 /** The releases and withdrawals of a burst continue after it. */
 const BURST_TAIL_MS = 1_000;
-const MAX_REQUESTS_PER_GRANT = 40;
+/** Over twice the highest value of a run without an injected bug. */
+const MAX_REQUESTS_PER_GRANT = 25;
 
 /** The requests per grant in the worst window. Bursts are omitted, because the history does not record their grants. */
 export function peakRequestsPerGrant(

@@ -50,6 +50,12 @@ async function redisWriter({ hostname, port, password }: URL): Promise<Writer> {
   };
 }
 
+/**
+ * About as much CPU time as a transaction on a queue. Each connection has its own thread, and the kernel runs one that
+ * needs almost no time promptly even while the others starve.
+ */
+const MYSQL_WORK = "BENCHMARK(10000, MD5('probe'))";
+
 async function mysqlWriter(url: URL): Promise<Writer> {
   const { createConnection } = await import("mysql2/promise");
   // Faults drop the database of the URL.
@@ -63,7 +69,7 @@ async function mysqlWriter(url: URL): Promise<Writer> {
          CREATE DATABASE IF NOT EXISTS probe;
          CREATE TABLE IF NOT EXISTS probe.writes (id INT PRIMARY KEY, n INT) ENGINE = InnoDB`,
       ));
-      await connection.query("INSERT INTO probe.writes VALUES (1, 0) ON DUPLICATE KEY UPDATE n = n + 1");
+      await connection.query(`INSERT INTO probe.writes VALUES (1, ${MYSQL_WORK}) ON DUPLICATE KEY UPDATE n = n + 1`);
     },
     close: () => connection.destroy(),
   };
