@@ -1,8 +1,14 @@
 /** The `transaction` and `query` options of `fencedTransaction` for common libraries. No library is imported. */
+import { warnUnknown } from "../config/known-options.ts";
+import { describe } from "../core/locks/options.ts";
 import { ConfigError } from "../runtime/errors.ts";
+import { isPrisma8, prismaLimits, queryPrisma8 } from "./adapter-prisma.ts";
 import { confinedToSession } from "./postgres-js-session.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
+import { asKyselyQuery, asPositional, asTemplate } from "./sql-forms.ts";
+import { hasAmbientTransaction, warnOfAmbientTransaction } from "./transaction-ambient.ts";
 import { isInTransaction } from "./transaction-nesting.ts";
+import { hookless } from "./transaction-outcome.ts";
 
 type Values = (string | Buffer)[];
 type Body<Tx> = (tx: Tx) => Promise<unknown>;
@@ -15,6 +21,13 @@ export interface SqlAdapter<Tx> {
   readonly transaction: <T>(body: (tx: Tx) => Promise<T>) => Promise<T>;
   /** Runs a statement of the fence in `tx`. */
   readonly query: (tx: Tx, sql: string, values: Values) => unknown;
+}
+
+type IsolationLevel = "read uncommitted" | "read committed" | "repeatable read" | "serializable";
+
+interface DriverOptions {
+  /** Default: that of the session. */
+  readonly isolationLevel?: IsolationLevel | Uppercase<IsolationLevel> | undefined;
 }
 
 interface Queryable {
@@ -31,9 +44,20 @@ interface SqliteDatabase {
   prepare(sql: string): { all(...values: Values): unknown };
 }
 
-/** Prisma's own limits, 2 and 5 seconds, would end a transaction that is waiting for a stalled predecessor. */
-const PRISMA_LIMITS = { maxWait: 60_000, timeout: 120_000 };
-const PLACEHOLDER = /\?|\$(\d+)/g;
+interface PrismaTransaction {
+  $queryRawUnsafe(sql: string, ...values: Values): unknown;
+}
+
+interface PrismaClient<Tx, Options> {
+  $transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>;
+}
+
+interface Prisma8Client<Tx, Options> {
+  readonly contract: { readonly target: string };
+  transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>;
+}
+
+const ISOLATION_LEVELS = ["read uncommitted", "read committed", "repeatable read", "serializable"];
 /** The end of the last transaction that was started on each SQLite connection. */
 const sqliteQueues = new WeakMap<object, Promise<unknown>>();
 
@@ -51,26 +75,36 @@ const sqliteQueues = new WeakMap<object, Promise<unknown>>();
  */
 export const adapters = {
   /** A `Pool` of pg. Adds `error` listeners to it and its clients. */
-  pg<Tx extends Queryable & { release(destroy?: boolean): void }>(pool: {
-    connect(): Promise<Tx>;
-    connect(callback: never): void;
-  }): SqlAdapter<Tx> {
+  pg<Tx extends Queryable & { release(destroy?: boolean): void }>(
+    pool: {
+      connect(): Promise<Tx>;
+      connect(callback: never): void;
+    },
+    options?: DriverOptions,
+  ): SqlAdapter<Tx> {
     check(pool, "totalCount", "a Pool of pg");
     ignoreSessionErrors(pool);
+    const level = isolationLevelOf(options, "adapters.pg");
     return pooled(
       () => pool.connect(),
-      (client, isBroken) => client.release(isBroken),
+      [level === undefined ? "BEGIN" : `BEGIN ISOLATION LEVEL ${level}`],
+      (client, isTransactionOpen) => client.release(isTransactionOpen),
     );
   },
 
   /** A pool of mysql2/promise. */
-  mysql2<Tx extends Queryable & { release(): void; destroy(): void }>(pool: {
-    getConnection(): Promise<Tx>;
-  }): SqlAdapter<Tx> {
+  mysql2<Tx extends Queryable & { release(): void; destroy(): void }>(
+    pool: {
+      getConnection(): Promise<Tx>;
+    },
+    options?: DriverOptions,
+  ): SqlAdapter<Tx> {
     check(pool, "pool", "a pool of mysql2/promise, or pool.promise()");
+    const level = isolationLevelOf(options, "adapters.mysql2");
     return pooled(
       () => pool.getConnection(),
-      (connection, isBroken) => (isBroken ? connection.destroy() : connection.release()),
+      level === undefined ? ["BEGIN"] : [`SET TRANSACTION ISOLATION LEVEL ${level}`, "BEGIN"],
+      (connection, isTransactionOpen) => (isTransactionOpen ? connection.destroy() : connection.release()),
     );
   },
 
@@ -80,7 +114,7 @@ export const adapters = {
     mode = "",
   ): SqlAdapter<Tx> {
     check(sql, "begin", "the sql function of postgres.js");
-    return adapter(
+    return hooklessAdapter(
       (body) => sql.begin(mode, body),
       (tx, text, values) => tx.unsafe(text, values),
     );
@@ -101,7 +135,7 @@ export const adapters = {
       sqliteQueues.set(database, turn);
       return await turn;
     };
-    return adapter(transaction, (tx, text, values) => tx.prepare(text).all(...values));
+    return hooklessAdapter(transaction, (tx, text, values) => tx.prepare(text).all(...values));
   },
 
   /** Kysely hides its pool, so pass the dialect's `pool` too: a `Pool` of pg needs `error` listeners. Otherwise pass undefined. */
@@ -114,12 +148,9 @@ export const adapters = {
       throw new TypeError("the Kysely adapter requires the dialect's pool: kysely(db, { pool })");
     const { pool, isolationLevel: level } = options;
     ignoreSessionErrors(pool);
-    return adapter(
+    return hooklessAdapter(
       (body) => (level === undefined ? db.transaction() : db.transaction().setIsolationLevel(level)).execute(body),
-      (tx, sql, parameters) => {
-        const query = { kind: "RawNode", sqlFragments: [sql], parameters: [] };
-        return tx.executeQuery({ sql, parameters, query, queryId: { queryId: "holdfast" } } as never);
-      },
+      (tx, text, values) => tx.executeQuery(asKyselyQuery(text, values) as never),
     );
   },
 
@@ -132,14 +163,13 @@ export const adapters = {
     check(db, "execute", "a Drizzle database for PostgreSQL or MySQL");
     if (typeof sql !== "function") throw new TypeError("the Drizzle adapter requires the sql tag: drizzle(db, sql)");
     const client = Object(db.$client) as object;
-    if ("processID" in client || "beginTransaction" in client) throw sharedSessionError("Drizzle");
+    const isPgClient = "processID" in client;
+    const isMysqlConnection = "beginTransaction" in client;
+    if (isPgClient || isMysqlConnection) throw sharedSessionError("Drizzle");
     ignoreSessionErrors(client);
-    return adapter(
+    return hooklessAdapter(
       (body) => db.transaction(body, options),
-      (tx, text, values) => {
-        const strings = text.replaceAll(PLACEHOLDER, "?").split("?");
-        return tx.execute(sql(Object.assign(strings, { raw: strings }), ...positional(text, values)));
-      },
+      (tx, text, values) => tx.execute(sql(...asTemplate(text, values))),
     );
   },
 
@@ -149,9 +179,9 @@ export const adapters = {
     options?: Uninferred<Options>,
   ): SqlAdapter<Tx> {
     check(db, "raw", "a Knex instance");
-    return adapter(
+    return hooklessAdapter(
       (body) => db.transaction(body, options),
-      (tx, text, values) => tx.raw(text.replaceAll(PLACEHOLDER, "?"), positional(text, values)),
+      (tx, text, values) => tx.raw(...asPositional(text, values)),
     );
   },
 
@@ -167,7 +197,10 @@ export const adapters = {
     check(db, "manager", "a DataSource of TypeORM");
     if (/sqlite|sqljs/.test(db.options?.type ?? "")) throw sharedSessionError("TypeORM");
     return adapter(
-      (body) => (level === undefined ? db.transaction(body) : db.transaction(level, body)),
+      (body) => {
+        if (hasAmbientTransaction(db)) warnOfAmbientTransaction();
+        return level === undefined ? db.transaction(body) : db.transaction(level, body);
+      },
       (tx, text, values) => tx.query(text, values),
     );
   },
@@ -183,7 +216,10 @@ export const adapters = {
   ): SqlAdapter<Tx> {
     check(db, "getQueryInterface", "a Sequelize instance");
     return adapter(
-      (body) => db.transaction({ ...options } as Options, body),
+      (body) => {
+        if (hasAmbientTransaction(db)) warnOfAmbientTransaction();
+        return db.transaction({ ...options } as Options, body);
+      },
       (transaction, text, bind) => {
         let count = 0;
         return db.query(
@@ -194,23 +230,48 @@ export const adapters = {
     );
   },
 
-  /** A Prisma client. `maxWait` defaults to 60,000 and `timeout` to 120,000 milliseconds. */
-  prisma<Tx extends { $queryRawUnsafe(sql: string, ...values: Values): unknown }, Options>(
-    db: { $transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown> },
-    options?: Uninferred<Options>,
-  ): SqlAdapter<Tx> {
-    check(db, "$disconnect", "a Prisma client");
-    return adapter(
-      (body) => db.$transaction(body, { ...PRISMA_LIMITS, ...options } as Options),
-      (tx, text, values) => tx.$queryRawUnsafe(text, ...values),
-    );
-  },
+  /**
+   * A client of Prisma 6 or 7, or of Prisma 8 for PostgreSQL. Unless a client of version 6 or 7 has its own, `maxWait`
+   * defaults to 60,000 and `timeout` to 120,000 milliseconds.
+   */
+  prisma,
 };
+
+function prisma<Tx, Options>(db: Prisma8Client<Tx, Options>, options?: Uninferred<Options>): SqlAdapter<Tx>;
+function prisma<Tx extends PrismaTransaction, Options>(
+  db: PrismaClient<Tx, Options>,
+  options?: Uninferred<Options>,
+): SqlAdapter<Tx>;
+function prisma(db: object, options?: object): SqlAdapter<PrismaTransaction> {
+  if (isPrisma8(db))
+    return adapter<PrismaTransaction>(
+      (body) => (db as Prisma8Client<never, object>).transaction(body, options),
+      queryPrisma8,
+    );
+  check(db, "$disconnect", "a Prisma client of version 6 or 7, or of version 8 for PostgreSQL");
+  return adapter(
+    (body) => (db as PrismaClient<never, object>).$transaction(body, { ...prismaLimits(db), ...options }),
+    (tx, text, values) => tx.$queryRawUnsafe(text, ...values),
+  );
+}
+
+/** The result becomes part of a statement. */
+function isolationLevelOf(options: DriverOptions | undefined, functionName: string): string | undefined {
+  warnUnknown(options ?? null, ["isolationLevel"], functionName);
+  const level: unknown = options?.isolationLevel;
+  if (level === undefined) return undefined;
+  if (typeof level === "string" && ISOLATION_LEVELS.includes(level.toLowerCase())) return level.toUpperCase();
+  throw new ConfigError(`isolationLevel must be one of ${ISOLATION_LEVELS.join(", ")}; received ${describe(level)}`);
+}
 
 /** On a transaction object, libraries would create a savepoint, and the lock would be released before the real commit. */
 function check(given: unknown, member: string, expected: string): void {
   const db = Object(given) as Record<string, unknown>;
-  const isTransaction = db["isTransaction"] === true || "savepoint" in db || "nestedIndex" in db;
+  const isKnexOrKyselyTransaction = db["isTransaction"] === true;
+  const isPostgresJsTransaction = "savepoint" in db;
+  const isDrizzleTransaction = "nestedIndex" in db;
+  const isTransaction = isKnexOrKyselyTransaction || isPostgresJsTransaction || isDrizzleTransaction;
+  // The transactions of the other libraries lack `member`.
   if (isTransaction || db[member] === undefined)
     throw new TypeError(`the adapter requires ${expected}${isTransaction ? "; received a transaction" : ""}`);
 }
@@ -231,26 +292,37 @@ function adapter<Tx>(run: (body: Body<Tx>) => PromiseLike<unknown>, query: SqlAd
   return { transaction, query };
 }
 
+/** For a library that has no commit hooks. */
+function hooklessAdapter<Tx>(
+  run: (body: Body<Tx>) => PromiseLike<unknown>,
+  query: SqlAdapter<Tx>["query"],
+): SqlAdapter<Tx> {
+  const created = adapter(run, query);
+  hookless.add(created.transaction);
+  return created;
+}
+
 function pooled<Tx extends Queryable>(
   connect: () => Promise<Tx>,
-  release: (tx: Tx, isBroken: boolean) => void,
+  begin: readonly string[],
+  release: (tx: Tx, isTransactionOpen: boolean) => void,
 ): SqlAdapter<Tx> {
   const transaction = async (body: Body<Tx>): Promise<void> => {
     const tx = await connect();
-    let isBroken = true;
-    const execute = async (sql: string): Promise<void> => {
+    let isTransactionOpen = true;
+    const end = async (sql: string): Promise<void> => {
       await tx.query(sql);
-      // Only a connection whose transaction has ended may return to the pool.
-      isBroken = sql === "BEGIN";
+      isTransactionOpen = false;
     };
     try {
-      await execute("BEGIN");
-      await commitOrRollBack(execute, () => body(tx));
+      for (const sql of begin) await tx.query(sql);
+      await commitOrRollBack(end, () => body(tx));
     } finally {
-      release(tx, isBroken);
+      // Only a connection whose transaction has ended may return to the pool.
+      release(tx, isTransactionOpen);
     }
   };
-  return adapter(transaction, (tx, text, values) => tx.query(text, values));
+  return hooklessAdapter(transaction, (tx, text, values) => tx.query(text, values));
 }
 
 async function commitOrRollBack(
@@ -265,11 +337,4 @@ async function commitOrRollBack(
     await execute("ROLLBACK").catch(() => {});
     throw error;
   }
-}
-
-/** One value for each placeholder. `$1` can occur several times. */
-function positional(text: string, values: Values): Values {
-  return [...text.matchAll(PLACEHOLDER)].flatMap(
-    ([, number], index) => values[number ? Number(number) - 1 : index] ?? [],
-  );
 }

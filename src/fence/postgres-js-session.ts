@@ -32,9 +32,18 @@ export async function confinedToSession<Tx, T>(
   }
 }
 
+/** postgres.js runs an array of queries that a callback returns, but not the promise of such an array. */
+export function runReturnedQueries(tx: unknown, result: unknown): unknown {
+  return isTransaction(tx) && Array.isArray(result) ? Promise.all(result) : result;
+}
+
+function isTransaction(tx: unknown): tx is Sql {
+  return typeof tx === "function" && "unsafe" in tx && "savepoint" in tx;
+}
+
 /** A transaction of version 4 has `begin`. */
 function isVersion3(tx: unknown): tx is Sql {
-  return typeof tx === "function" && "unsafe" in tx && "savepoint" in tx && !("begin" in tx);
+  return isTransaction(tx) && !("begin" in tx);
 }
 
 class Session {
@@ -85,7 +94,7 @@ class Session {
       this.run(async () => {
         const confined = this.confine(inner);
         const result = isTemplate ? confined(...parameters) : (parameters.at(-1) as Method)(confined);
-        return await (Array.isArray(result) ? Promise.all(result) : result);
+        return await runReturnedQueries(confined, result);
       });
     const { promise, resolve, reject } = Promise.withResolvers();
     const name = isTemplate ? [] : parameters.slice(0, -1);

@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import { systemClock, type Timer } from "../runtime/clock.ts";
 import { ConfigError } from "../runtime/errors.ts";
 import { type Fencing, isSame, type Mark, NO_MARK } from "./mark.ts";
+import { hookStreams } from "./mysql-streams.ts";
 import { readMark, unreadableRowError } from "./sql-result.ts";
 import type { Arguments, SqlQuery, Statements } from "./sql-statements.ts";
 
@@ -68,6 +69,8 @@ export class FenceRow {
   readonly #name: Buffer;
   readonly #stallMs: number;
   readonly #lockId: number | "NULL";
+  /** The first result of `locked`, which identifies the transaction. */
+  #witness: Mark | undefined;
 
   constructor(statements: Statements, query: SqlQuery, resource: string, stallMs: number, holder?: Fencing) {
     this.#statements = statements;
@@ -75,6 +78,11 @@ export class FenceRow {
     this.#name = Buffer.from(resource);
     this.#stallMs = stallMs;
     this.#lockId = lockIdOf(holder, resource);
+  }
+
+  /** Whether a deadlock ends the transaction. PostgreSQL keeps it open until the client rolls back. */
+  get endsAtConflict(): boolean {
+    return this.#statements.dialect === "mysql";
   }
 
   get #key(): string {
@@ -107,14 +115,14 @@ export class FenceRow {
     // After one entry of this holder, the row's owner is normally another of its transactions, which may be slow.
     const earlier = entryOf(holder, this.#key);
     if (earlier !== undefined && (await earlier)) return await blocking();
-    const entry = bounded(() => this.#withSetting("innodb_lock_wait_timeout", waitMs, blocking));
+    const entry = bounded(() => this.#withTimeout("lock", waitMs, blocking));
     rememberEntry(holder, this.#key, entry);
     return await entry;
   }
 
   /** Locks the row without a token. */
   async lock(waitMs: number = 2 * this.#stallMs): Promise<void> {
-    await this.#withSetting("innodb_lock_wait_timeout", waitMs, () => this.#lock(NO_MARK, waitMs));
+    await this.#withTimeout("lock", waitMs, () => this.#lock(NO_MARK, waitMs));
     await this.assertLocked();
   }
 
@@ -131,45 +139,71 @@ export class FenceRow {
     return stored;
   }
 
-  /** Whether the session is known to be outside a transaction. Rejects with the error of `query`. */
+  /** Whether the transaction that locked the row is known to have ended. Rejects with the error of `query`. */
   async hasEnded(): Promise<boolean> {
     if (this.#statements.dialect === "mysql") {
       // MySQL has no variable for it, but mysql2 passes on the status flags of a response.
       const [header] = [await this.run("heartbeat")].flat() as [{ serverStatus?: unknown } | undefined];
       if (typeof header?.serverStatus === "number") return (header.serverStatus & SERVER_STATUS_IN_TRANS) === 0;
     }
-    return readMark(await this.run("locked")) === undefined;
+    const current = readMark(await this.run("locked"));
+    return current === undefined || (this.#statements.dialect === "postgres" && !isSame(current, this.#witness));
   }
 
   /** Rejects if the transaction that locked the row is not open. MySQL and SQLite cannot tell. */
   async assertLocked(): Promise<void> {
-    if (readMark(await this.run("locked")) === undefined) throw unreadableRowError();
+    const current = readMark(await this.run("locked"));
+    if (current === undefined) throw unreadableRowError();
+    this.#witness ??= current;
+  }
+
+  /** Whether the server confirms that the transaction was rolled back. `query` runs in a later transaction. */
+  async wasRolledBack(query: SqlQuery): Promise<boolean> {
+    if (this.#witness === undefined) return false;
+    const values = { name: this.#name, ...this.#witness };
+    return readMark(await this.#statements.run(query, "rolled-back", values)) !== undefined;
+  }
+
+  /** Saves PostgreSQL's role and `search_path`, and resolves to a function that applies them again. */
+  async saveAccess(owner: "fence" | "callback"): Promise<(() => unknown) | undefined> {
+    if (this.#statements.dialect !== "postgres") return undefined;
+    await this.run("save-access", { owner });
+    return () => this.run("restore-access", { owner });
   }
 
   /**
    * A waiter on MySQL cannot find the session that blocks it. During `work`, the server therefore closes this session when it
-   * is idle, and a heartbeat prevents that while `isHeld` returns true.
+   * is idle, and a heartbeat prevents that while `isHeld` returns true. A stream of `tx` has the session's own timeout.
    */
-  async whileHeld<T>(isHeld: () => boolean, work: () => Promise<T>): Promise<T> {
+  async whileHeld<T>(isHeld: () => boolean, work: () => Promise<T>, tx?: unknown): Promise<T> {
     if (this.#statements.dialect !== "mysql" || this.#stallMs === Infinity) return await work();
-    return await this.#withSetting("wait_timeout", this.#stallMs, async () => {
+    return await this.#withTimeout("idle", this.#stallMs, async () => {
+      const inFlight = new Set<Promise<unknown>>();
+      const send = (statement: string): void => {
+        const run = async (): Promise<unknown> => await this.run(statement, { seconds: toSeconds(this.#stallMs) });
+        const settle = (): void => void inFlight.delete(sent);
+        // A failed connection also fails the application's next statement, which reports it.
+        const sent = run().then(settle, settle);
+        inFlight.add(sent);
+      };
+      const unhook = await hookStreams(tx, {
+        statement: this.#statements.text("restore-idle-timeout"),
+        onStart: () => send("lower-idle-timeout"),
+      });
       let timer: Timer | undefined;
-      let inFlight: Promise<unknown> | undefined;
-      const send = async (): Promise<unknown> => await this.run("heartbeat");
       const schedule = (): void => {
         timer = systemClock.after(this.#stallMs / 3, () => {
-          // A failed connection also fails the application's next statement, which reports it.
-          if (isHeld()) inFlight ??= send().then(sent, sent);
+          if (isHeld() && inFlight.size === 0) send("heartbeat");
           schedule();
         });
       };
-      const sent = (): void => void (inFlight = undefined);
       schedule();
       try {
         return await work();
       } finally {
         timer?.cancel();
-        await inFlight;
+        unhook();
+        await Promise.all(inFlight);
       }
     });
   }
@@ -184,10 +218,10 @@ export class FenceRow {
   }
 
   /** On MySQL, lowers a timeout of the session during `work`. */
-  async #withSetting<T>(setting: string, timeoutMs: number, work: () => Promise<T>): Promise<T> {
+  async #withTimeout<T>(kind: "lock" | "idle", timeoutMs: number, work: () => Promise<T>): Promise<T> {
     if (this.#statements.dialect !== "mysql" || timeoutMs === Infinity) return await work();
-    const restore = async (): Promise<unknown> => await this.run("restore-setting", { setting });
-    await this.run("lower-setting", { setting, seconds: toSeconds(timeoutMs) });
+    const restore = async (): Promise<unknown> => await this.run(`restore-${kind}-timeout`);
+    await this.run(`lower-${kind}-timeout`, { seconds: toSeconds(timeoutMs) });
     const result = await work().catch(async (error: unknown) => {
       // The first error says more than that of a connection or transaction that it has ended.
       await restore().catch(() => {});

@@ -3,30 +3,35 @@
 const NOTICE = "The transaction may have been committed, so check before retrying.";
 /** SQLSTATE class 40 except "completion unknown", and Prisma's code for that class. */
 const CONFLICT = /^(40(?!003)\w{3}|P2034)$/;
-/** SQLSTATE class 23: a deferred constraint. */
-const VIOLATION = /^23\w{3}$/;
+/**
+ * The SQLSTATE classes in which a deferred constraint or trigger fails, and Prisma's codes for constraints. Errors of
+ * the connection, the session and the server itself are absent, because those can follow the commit.
+ */
+const VIOLATION = /^((0[9A]|2[0-37F]|3[89F]|4[245]|5[45]|P0)\w{3}|P200[234])$/;
 const MAX_CAUSES = 4;
 
-type Fields = Partial<Record<"code" | "sqlState" | "message" | "cause" | "original", unknown>> | null | undefined;
+type Field = "code" | "sqlState" | "originalCode" | "message" | "cause" | "original";
+type Fields = Partial<Record<Field, unknown>> | null | undefined;
 
-/** ORMs wrap the driver's error. */
+/** `transaction` functions that run no code of the application after the body, so that a later error is the COMMIT's. */
+export const hookless: WeakSet<object> = new WeakSet();
+
+/** ORMs wrap the driver's error. Prisma's driver adapters keep its code in `originalCode`. */
 function matches(error: unknown, code: RegExp, message: RegExp, depth = 0): boolean {
   const fields = error as Fields;
   if (!fields || depth > MAX_CAUSES) return false;
-  if (code.test(String(fields.sqlState ?? fields.code)) || message.test(String(fields.message))) return true;
-  return matches(fields.cause ?? fields.original, code, message, depth + 1);
+  if (code.test(String(fields.sqlState ?? fields.originalCode ?? fields.code))) return true;
+  return message.test(String(fields.message)) || matches(fields.cause ?? fields.original, code, message, depth + 1);
 }
 
 /** Whether the server has rolled the transaction back after a deadlock or a serialization failure. */
 export function isConflict(error: unknown): boolean {
-  return matches(error, CONFLICT, /Deadlock found/);
+  return matches(error, CONFLICT, /Deadlock found|^TransactionWriteConflict$/);
 }
 
-/** Whether the error of a COMMIT proves that it had no effect. */
-export function isRefusedCommit(error: unknown): boolean {
-  // The error may come from a statement after the commit, as in a Sequelize hook.
-  if (!/^commit/i.test((error as { sql?: string } | undefined)?.sql ?? "commit")) return false;
-  return isConflict(error) || matches(error, VIOLATION, /^database is locked$|constraint failed|expired transaction/);
+/** Whether `error` proves that its statement had no effect. That statement may be the COMMIT, or one of a later hook. */
+export function isRefusal(error: unknown): boolean {
+  return isConflict(error) || matches(error, VIOLATION, /database is locked$|constraint failed|expired transaction/);
 }
 
 /** Whether a library refused a statement because the callback had ended the transaction. These errors have no code. */

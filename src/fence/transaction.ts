@@ -9,13 +9,14 @@ import { checkKnown } from "../config/known-options.ts";
 import { ConfigError, LockLostError } from "../runtime/errors.ts";
 import type { SqlAdapter } from "./adapters.ts";
 import { checkResource } from "./mark.ts";
-import { confinedToSession } from "./postgres-js-session.ts";
+import { confinedToSession, runReturnedQueries } from "./postgres-js-session.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
 import { legacyCheckOf, openRow, type SqlFence } from "./sql.ts";
 import type { FenceRow } from "./sql-row.ts";
 import type { SqlQuery } from "./sql-statements.ts";
+import { isUncommitted, warnOfAmbientTransaction } from "./transaction-ambient.ts";
 import { runInTransaction, warnIfNested } from "./transaction-nesting.ts";
-import { isAfterCommit, isConflict, isRefusedCommit, withCommitNotice } from "./transaction-outcome.ts";
+import { hookless, isAfterCommit, isConflict, isRefusal, withCommitNotice } from "./transaction-outcome.ts";
 import { requestAll } from "./transaction-set.ts";
 
 /** Return it from `transaction` unchanged. It carries the type of your transaction object to `query` and the callback. */
@@ -69,6 +70,17 @@ interface Entry {
   readonly legacyKey: string | undefined;
 }
 
+/** One call of the body. `transaction` may make several, as after a serialization failure. */
+interface BodyCall {
+  readonly tx: unknown;
+  readonly row: FenceRow | undefined;
+  state: "running" | "done" | "failed";
+  /** The result or the error. */
+  outcome?: unknown;
+}
+
+type Work = (tx: unknown, query: SqlQuery, row?: FenceRow) => Promise<unknown>;
+
 /**
  * Like the form with one name, for a transfer: acquires all `names` as `acquireAll` does, and enters their fences in that order
  * in one transaction.
@@ -91,7 +103,8 @@ export function fencedTransaction<Tx, T, Lock extends HeldLock | LockSet>(
  * during the commit, because the fence has kept other holders out.
  * Errors: those of `locks.request`, `fence.enter`, `transaction` and the callback. On PostgreSQL and MariaDB it also rejects if
  * `query` runs outside the transaction, or an error that the callback caught has ended the transaction. The error has
- * `mayHaveCommitted: true` if the outcome of the commit is unknown, or the callback ended the transaction.
+ * `mayHaveCommitted: true` if the outcome of the commit is unknown, a hook failed after it, or the callback ended the
+ * transaction.
  * @example
  * import { DatabaseSync } from "node:sqlite";
  * import { adapters, fencedTransaction, sqlFence } from "holdfast/fence";
@@ -173,20 +186,19 @@ class FencedCall {
   }
 
   async #attempt(held: Held, entries: readonly Entry[]): Promise<unknown> {
-    if (legacyCheckOf(this.#options.fence) && entries.some(({ legacyKey }) => legacyKey !== undefined)) {
-      // A transaction of its own, so that other tenants do not wait for the callback.
-      await this.#transaction(
-        held,
-        entries,
-        (_, query) => this.#passLegacyKeys(query, entries),
-        () => {},
-      );
+    // A transaction of its own, so that other tenants do not wait for the callback.
+    if (this.#hasLegacyKeys(entries))
+      await this.#transaction(held, entries, (_, query) => this.#passLegacyKeys(query, entries), []);
+    const calls: BodyCall[] = [];
+    try {
+      const result = await this.#transaction(held, entries, (...args) => this.#fenced(held, entries, ...args), calls);
+      this.committed = { result };
+      this.mayHaveCommitted = true;
+      return result;
+    } catch (error) {
+      this.mayHaveCommitted ||= !(await this.#isRolledBack(calls, error));
+      throw error;
     }
-    const uncertain = (): void => void (this.mayHaveCommitted = true);
-    const result = await this.#transaction(held, entries, (...args) => this.#fenced(held, entries, ...args), uncertain);
-    this.committed = { result };
-    this.mayHaveCommitted = true;
-    return result;
   }
 
   async #fenced(held: Held, entries: readonly Entry[], tx: unknown, query: SqlQuery, row?: FenceRow): Promise<unknown> {
@@ -196,21 +208,31 @@ class FencedCall {
       if (legacyKey !== undefined) await fence.enter(query, legacyKey, lock);
     for (const { lock, resource } of entries) await fence.enter(query, resource, lock);
     await row?.assertLocked();
+    const restoreAccess = this.#hasLegacyKeys(entries) ? await row?.saveAccess?.("fence") : undefined;
     // The wait for a connection or for the row may have outlasted the lock.
     held.assertHeld();
     try {
-      const result = await runInTransaction(tx, () => this.#callback(tx, held as never));
+      const result = await runInTransaction(tx, () => runReturnedQueries(tx, this.#callback(tx, held as never)));
       held.assertHeld();
       // An error that the callback caught may have ended the transaction, and PostgreSQL answers its COMMIT without an error.
       await row?.assertLocked();
+      // The callback's role and search_path may hide the fence's table, but deferred triggers must run with them.
+      const restoreCallbackAccess = restoreAccess && (await row?.saveAccess("callback"));
+      await restoreAccess?.();
       await this.#passLegacyKeys(query, entries);
+      await restoreCallbackAccess?.();
       return result;
     } catch (error) {
       const { isTransaction, inTransaction = isTransaction } = Object(tx) as Record<string, unknown>;
-      if (!isConflict(error) && (inTransaction === false || (await row?.hasEnded?.().catch(isAfterCommit))))
+      const isEndedByServer = isConflict(error) && row?.endsAtConflict !== false;
+      if (!isEndedByServer && (inTransaction === false || (await row?.hasEnded?.().catch(isAfterCommit))))
         this.mayHaveCommitted = true;
       throw error;
     }
+  }
+
+  #hasLegacyKeys(entries: readonly Entry[]): boolean {
+    return Boolean(legacyCheckOf(this.#options.fence)) && entries.some(({ legacyKey }) => legacyKey !== undefined);
   }
 
   async #passLegacyKeys(query: SqlQuery, entries: readonly Entry[]): Promise<void> {
@@ -221,49 +243,69 @@ class FencedCall {
     }
   }
 
-  /** `transaction` may call the body again, as after a serialization failure. Only the last call counts. */
-  async #transaction(
-    held: Held,
-    entries: readonly Entry[],
-    work: (tx: unknown, query: SqlQuery, row?: FenceRow) => Promise<unknown>,
-    onUncertain: () => void,
-  ): Promise<unknown> {
-    const { fence, transaction, query } = this.#options;
+  /** Appends each call of the body to `calls`, and resolves to the result of the last. */
+  async #transaction(held: Held, entries: readonly Entry[], work: Work, calls: BodyCall[]): Promise<unknown> {
     const [{ lock, resource }] = entries as [Entry];
-    const run = async (tx: unknown): Promise<unknown> => {
+    await this.#begin(async (tx, query) => {
+      const row = openRow(this.#options.fence, query, resource, lock);
+      const call: BodyCall = { tx, row, state: "running" };
+      calls.push(call);
+      try {
+        const start = (): Promise<unknown> => work(tx, query, row);
+        call.outcome = await (row?.whileHeld(() => held.isHeld(), start, tx) ?? start());
+        held.assertHeld();
+        call.state = "done";
+      } catch (error) {
+        call.outcome = error;
+        call.state = "failed";
+        throw error;
+      }
+    });
+    const last = calls.at(-1);
+    // `transaction` has rolled back without rethrowing the error.
+    if (last?.state === "failed") throw last.outcome;
+    if (last?.state !== "done") {
+      this.mayHaveCommitted ||= last !== undefined;
+      throw new ConfigError(
+        "transaction must call its argument and await the result, and the callback must not end the transaction",
+      );
+    }
+    if (isUncommitted(last.tx)) warnOfAmbientTransaction();
+    return last.outcome;
+  }
+
+  async #begin(body: (tx: unknown, query: SqlQuery) => Promise<void>): Promise<void> {
+    const { transaction, query } = this.#options;
+    await confinedToSession(transaction as SqlAdapter<unknown>["transaction"], async (tx) => {
       // The fence may terminate this session. Drizzle keeps its client in `session`.
       ignoreSessionErrors((tx as { session?: { client?: unknown } } | undefined)?.session?.client ?? tx);
-      const inTransaction: SqlQuery = (sql, values) => query(tx, sql, values);
-      const row = openRow(fence, inTransaction, resource, lock);
-      const start = (): Promise<unknown> => work(tx, inTransaction, row);
-      const result = await (row?.whileHeld(() => held.isHeld(), start) ?? start());
-      held.assertHeld();
-      return result;
-    };
-    let last: { readonly result: Promise<unknown>; state: "running" | "done" | "failed"; error?: unknown } | undefined;
-    try {
-      await confinedToSession(transaction as SqlAdapter<unknown>["transaction"], async (tx) => {
-        const attempt: typeof last = (last = { result: run(tx), state: "running" });
-        await attempt.result.catch((error: unknown) => {
-          attempt.state = "failed";
-          attempt.error = error;
-          throw error;
-        });
-        attempt.state = "done";
-        return {};
-      });
-    } catch (error) {
-      // The body's own error may have any message.
-      const isFromLibrary = last !== undefined && error !== last.error;
-      if (last?.state === "done" ? !isRefusedCommit(error) : isFromLibrary && isAfterCommit(error)) onUncertain();
-      throw error;
-    }
-    // Rejects if `transaction` rolled back without rethrowing the error.
-    if (last !== undefined && last.state !== "running") return await last.result;
-    if (last !== undefined) onUncertain();
-    throw new ConfigError(
-      "transaction must call its argument and await the result, and the callback must not end the transaction",
-    );
+      await body(tx, (sql, values) => query(tx, sql, values));
+      return {};
+    });
+  }
+
+  /** Whether none of `calls` can have been committed, given that `transaction` rejected with `error`. */
+  async #isRolledBack(calls: readonly BodyCall[], error: unknown): Promise<boolean> {
+    const last = calls.at(-1);
+    if (last === undefined) return true;
+    if (last.state === "done" && !isRefusal(error)) return false;
+    // The body's own error may have any message.
+    if (last.state !== "done" && error !== last.outcome && isAfterCommit(error)) return false;
+    if (hookless.has(this.#options.transaction)) return true;
+    for (const { state, row } of calls) if (state === "done" && !(await this.#confirmRollback(row))) return false;
+    return true;
+  }
+
+  /** A hook that runs after the commit can fail with the same error as a COMMIT, so only the server can tell. */
+  async #confirmRollback(row: FenceRow | undefined): Promise<boolean> {
+    if (row === undefined) return false;
+    let isConfirmed = false;
+    await this.#begin(async (_, query) => {
+      isConfirmed = await row.wasRolledBack(query);
+      // A commit would run the hooks again.
+      throw new Error("Holdfast rolls back the transaction in which it checks the outcome of a failed commit");
+    }).catch(() => {});
+    return isConfirmed;
   }
 }
 

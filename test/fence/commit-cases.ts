@@ -6,13 +6,14 @@ import { drizzle } from "drizzle-orm/node-postgres";
 import { Pool } from "pg";
 import { startFaultProxy } from "../../servers/fault-proxy.ts";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
+import { isUncommitted } from "../../src/fence/transaction-ambient.ts";
 import { connect } from "../../src/index.ts";
 import { driver, rowsOf } from "./drivers.ts";
 import { LIBRARIES } from "./libraries.ts";
 
 const MAY_HAVE_COMMITTED = { mayHaveCommitted: true, message: /may have been committed/ };
 
-/** `url` is that of a PostgreSQL server. */
+/** `url` is that of a PostgreSQL server that has run `POSTGRES_SETUP`. */
 export function commitCases(url) {
   async function client(t, library, through = url) {
     const [{ db, close, transaction, query }, admin] = [
@@ -22,8 +23,8 @@ export function commitCases(url) {
     const locks = await connect("memory:commits");
     t.after(() => Promise.all([close(), admin.close(), locks.close()]));
     const options = { fence: sqlFence("postgres"), transaction, query };
-    const fenced = (work) =>
-      fencedTransaction(locks, "commits", options, (tx) => work(tx, (text) => query(tx, text, [])));
+    const fenced = (work, changes?) =>
+      fencedTransaction(locks, "commits", { ...options, ...changes }, (tx) => work(tx, (text) => query(tx, text, [])));
     return {
       db,
       transaction,
@@ -99,6 +100,44 @@ export function commitCases(url) {
         assert.equal(level, "serializable");
         assert.throws(() => adapt(tx), TypeError);
       });
+    });
+  }
+
+  test("a hook whose own COMMIT is refused does not hide the commit", async (t) => {
+    const { fenced, db, insert, count } = await client(t, "Sequelize");
+    const hook = t.mock.fn(() =>
+      db.transaction((transaction) => db.query("INSERT INTO refused VALUES ('40001')", { transaction })),
+    );
+    await assert.rejects(
+      fenced((tx, run) => (tx.afterCommit(hook), run(insert))),
+      MAY_HAVE_COMMITTED,
+    );
+    assert.deepEqual([await count(), hook.mock.callCount()], [1, 1]);
+  });
+
+  test("a callback that commits and fails in a new transaction is reported", async (t) => {
+    const { fenced, insert, count } = await client(t, "driver");
+    const callback = (_, run) => run(`${insert}; COMMIT AND CHAIN; SELECT txid_current()`).then(() => assert.fail());
+    await assert.rejects(fenced(callback), MAY_HAVE_COMMITTED);
+    assert.equal(await count(), 1);
+  });
+
+  for (const [library, nest] of Object.entries({
+    Knex: (tx, body) => tx.transaction(body),
+    Drizzle: (tx, body) => tx.transaction(body),
+    TypeORM: (tx, body) => tx.transaction(body),
+    Sequelize: (tx, body) => tx.sequelize.transaction({ transaction: tx }, body),
+  })) {
+    test(`${library}: a savepoint is told apart from a transaction`, async (t) => {
+      const { fenced, transaction } = await client(t, library);
+      const warning = t.mock.method(process, "emitWarning", () => {});
+      assert.equal(isUncommitted(await fenced((tx) => tx)), false);
+      assert.equal(warning.mock.callCount(), 0);
+      await transaction(async (outer) => {
+        assert.ok(isUncommitted(await fenced((tx) => tx, { transaction: (body) => nest(outer, body) })));
+      });
+      // A process warns only once.
+      if (library === "Knex") assert.equal(warning.mock.calls[0].arguments[1].code, "HOLDFAST_AMBIENT_TRANSACTION");
     });
   }
 

@@ -32,8 +32,10 @@ export function libraryCases(title, open, url, dialect, { isLong = false, seesCo
     return {
       fence,
       inTransaction,
-      fenced: (name, work) =>
-        fencedTransaction(locks, name, { fence, transaction, query }, (tx) => work((text) => query(tx, text, []))),
+      fenced: (name, work, wrap = (each) => each) =>
+        fencedTransaction(locks, name, { fence, transaction: wrap(transaction), query }, (tx) =>
+          work((text) => query(tx, text, [])),
+        ),
       locked: (name, work) =>
         inTransaction(async (run) => {
           await lockForTransaction(fence, run, name);
@@ -85,6 +87,15 @@ export function libraryCases(title, open, url, dialect, { isLong = false, seesCo
     assert.deepEqual(await outcome("throws", () => {}), [0, undefined, false]);
     assert.deepEqual(await outcome("fails", (run) => run("SELECT * FROM no_such_table")), [0, undefined, false]);
     if (seesCommit) assert.deepEqual(await outcome("commits", (run) => run("COMMIT")), [1, true, true]);
+  });
+
+  test(`${title}: the server decides whether a conflict came before or after the commit`, async (t) => {
+    const { fenced } = await client(t);
+    const conflict = () => Promise.reject(Object.assign(new Error("conflict"), { code: "40001" }));
+    const outcome = (wrap) =>
+      fenced(title, () => {}, wrap).then(assert.fail, (error) => [error.code, error.mayHaveCommitted]);
+    assert.deepEqual(await outcome((begin) => (body) => begin((tx) => body(tx).then(conflict))), ["40001", undefined]);
+    assert.deepEqual(await outcome((begin) => (body) => begin(body).then(conflict)), ["40001", true]);
   });
 
   test(`${title}: a session that the server ends causes a rejection, and the pool recovers`, async (t) => {

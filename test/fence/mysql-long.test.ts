@@ -4,6 +4,7 @@ import { startMariadb } from "../../servers/mariadb.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables, libraryCases } from "./library-cases.ts";
 import { prisma } from "./prisma.ts";
+import { mysqlSessionCases } from "./session-cases.ts";
 import { stallCases } from "./stall-cases.ts";
 
 const server = await startMariadb({ mysql: true });
@@ -19,3 +20,5 @@ for (const [name, open] of Object.entries({ ...LIBRARIES.mysql, Prisma: prisma }
 
 for (const method of ["query", "execute"])
   describe(method, { concurrency: true }, () => stallCases(`MySQL ${method}`, server.url, "mysql", method));
+
+mysqlSessionCases("MySQL", server.url, ["wait_timeout"]);

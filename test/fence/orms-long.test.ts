@@ -1,10 +1,14 @@
 /** Every library, including Prisma, under contention and with stalled transactions. */
-import { after } from "node:test";
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { startPostgres } from "../../servers/postgres.ts";
+import { sqlFence } from "../../src/fence/index.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables, libraryCases } from "./library-cases.ts";
-import { prisma } from "./prisma.ts";
+import { prisma, prisma8 } from "./prisma.ts";
+import { openClient } from "./stall-cases.ts";
 
 const [postgres, mysql] = await Promise.all([startPostgres(), startMariadb()]);
 after(() => Promise.all([postgres.stop(), mysql.stop()]));
@@ -13,4 +17,29 @@ await Promise.all([createTables(postgres.url, "postgres"), createTables(mysql.ur
 for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
   for (const [name, open] of Object.entries({ ...LIBRARIES[dialect], Prisma: prisma }))
     libraryCases(`${name} on ${dialect}`, open, url, dialect, { isLong: true });
+}
+
+for (const [name, open] of Object.entries({ Prisma: prisma, "Prisma 8": prisma8 })) {
+  test(`${name}: the client's timeout applies, and without one a transaction can outlast five seconds`, async (t) => {
+    const [limited, plain] = await Promise.all(
+      [{ timeout: 1_000 }, {}].map((each) => open(postgres.url, "postgres", each)),
+    );
+    t.after(() => Promise.all([limited.close(), plain.close()]));
+    const slow = ({ transaction }) => transaction(() => sleep(5_500));
+    await Promise.all([assert.rejects(slow(limited), /timeout|timed out/), slow(plain)]);
+  });
+
+  test(`${name}: a frozen holder is terminated under a timeout below the stall timeout`, async (t) => {
+    const holder = await openClient(t, postgres.url, "postgres");
+    const { transaction, query, close } = await open(postgres.url, "postgres", { timeout: 2_000 });
+    t.after(close);
+    const fence = sqlFence("postgres", { stallTimeoutMs: 3_000 });
+    const enter = (token) => transaction((tx) => fence.enter((text, values) => query(tx, text, values), name, token));
+    const idle = await holder.idleAfter((run) => holder.fence.enter(run, name, 1n));
+    await sleep(3_000);
+    await assert.rejects(enter(2n), /timeout|timed out/);
+    await enter(2n);
+    await assert.rejects(idle.commit());
+    await assert.rejects(enter(1n), { code: "STALE_TOKEN", seen: 2n });
+  });
 }

@@ -3,15 +3,27 @@ import { after } from "node:test";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { commitCases } from "./commit-cases.ts";
+import { differentialCases } from "./differential-cases.ts";
+import { POSTGRES_SETUP } from "./differential-corpus.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables, libraryCases } from "./library-cases.ts";
 
 const [postgres, mysql] = await Promise.all([startPostgres(), startMariadb()]);
 after(() => Promise.all([postgres.stop(), mysql.stop()]));
 await Promise.all([createTables(postgres.url, "postgres"), createTables(mysql.url, "mysql")]);
+await postgres.query(POSTGRES_SETUP);
 
 for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
   for (const [name, open] of Object.entries(LIBRARIES[dialect]))
     libraryCases(`${name} on ${dialect}`, open, url, dialect);
 }
 commitCases(postgres.url);
+
+// differential-long.test.ts runs the whole corpus.
+differentialCases("PostgreSQL", postgres.url, "postgres", LIBRARIES.postgres, [
+  "Returns an array of queries",
+  "Sets a local role under a renamed lock",
+  "Runs at serializable",
+  "Adds a commit hook that fails",
+]);
+differentialCases("MariaDB", mysql.url, "mysql", LIBRARIES.mysql, ["Reads a stream slowly"]);

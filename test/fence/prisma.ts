@@ -6,13 +6,14 @@ import { adapters } from "../../src/fence/index.ts";
 
 const VERSION = "7.10.1";
 
-async function requireFrom(name) {
-  return createRequire(join(await installPackage(name, VERSION), "package.json"));
+async function requireFrom(name, version = VERSION) {
+  return createRequire(join(await installPackage(name, version), "package.json"));
 }
 
 const [client, pg, mariadb] = await Promise.all(
-  ["@prisma/client", "@prisma/adapter-pg", "@prisma/adapter-mariadb"].map(requireFrom),
+  ["@prisma/client", "@prisma/adapter-pg", "@prisma/adapter-mariadb"].map((name) => requireFrom(name)),
 );
+const version8 = await requireFrom("@prisma/orm-postgres", "8.0.1");
 
 /** The client for a schema without models. `prisma generate` is not used, because it downloads a migration engine. */
 function clientClass(provider) {
@@ -33,14 +34,22 @@ function clientClass(provider) {
   });
 }
 
-export async function prisma(url, dialect) {
+export async function prisma(url, dialect, transactionOptions?) {
   const adapter =
     dialect === "mysql"
       ? new (mariadb("@prisma/adapter-mariadb").PrismaMariaDb)(`${url}?connectionLimit=1`)
       : new (pg("@prisma/adapter-pg").PrismaPg)({ connectionString: url, max: 1 });
-  const db = new (clientClass(dialect === "mysql" ? "mysql" : "postgresql"))({ adapter });
+  const db = new (clientClass(dialect === "mysql" ? "mysql" : "postgresql"))({ adapter, transactionOptions });
   return {
     ...adapters.prisma(db),
+    db,
     close: () => db.$disconnect(),
   };
+}
+
+export async function prisma8(url, _dialect, transactionOptions?) {
+  const { defineContract, postgres15, postgresDriver } = version8("@prisma/orm-postgres/contract-builder");
+  const contract = defineContract({ requiredCapabilities: [...postgres15, ...postgresDriver] });
+  const db = version8("@prisma/orm-postgres/runtime").default({ contract, url, transactionOptions });
+  return { ...adapters.prisma(db), db, close: () => db.close() };
 }

@@ -9,6 +9,7 @@ import { temporaryDirectory } from "../../servers/server-process.ts";
 import { fencedTransaction, lockForTransaction, sqlFence } from "../../src/fence/index.ts";
 import { isLockTimeout } from "./drivers.ts";
 import { createTables } from "./library-cases.ts";
+import { mysqlSessionCases, postgresSessionCases } from "./session-cases.ts";
 import { openClient, stallCases, timeout } from "./stall-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
 
@@ -171,6 +172,15 @@ describe("stalled transactions", { concurrency: true }, () => {
       await assert.rejects(fence.enter(on(next), "r", 4n), { code: "STALE_TOKEN", seen: 5n });
     }
   });
+});
+
+describe("settings of the session", { concurrency: true }, () => {
+  postgresSessionCases(postgres.url);
+  mysqlSessionCases("MariaDB", mysql.url, [
+    "wait_timeout",
+    "idle_transaction_timeout",
+    "idle_write_transaction_timeout",
+  ]);
 });
 
 describe("renamed locks", { concurrency: true }, () => {

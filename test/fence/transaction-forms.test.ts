@@ -9,7 +9,7 @@ import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
 import knex from "knex";
 import { Connection, createPool } from "mysql2";
-import { Client } from "pg";
+import { Client, Pool } from "pg";
 import { DataSource } from "typeorm";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
 import { connect } from "../../src/index.ts";
@@ -181,6 +181,22 @@ test("a wrapper that retries does not repeat a transaction whose commit is in do
   assert.equal(count(), 1);
 });
 
+test("a transaction function that retries cannot hide the commit of an earlier attempt", async (t) => {
+  const { locks, options, insert, count } = await setUp(t);
+  const refused = (body) => options.transaction((tx) => body(tx).then(() => assert.fail("constraint failed")));
+  const committed = (body) => options.transaction(body).then(() => assert.fail("constraint failed"));
+  for (const [first, expected] of [
+    [refused, [undefined, 0]],
+    [committed, [true, 1]],
+  ]) {
+    let attempts = 0;
+    const transaction = (body) => first(body).catch(() => options.transaction(body));
+    const callback = (tx) => (++attempts === 1 ? insert(tx) : assert.fail("insufficient funds"));
+    const error = await fencedTransaction(locks, "a", { ...options, transaction }, callback).catch((each) => each);
+    assert.deepEqual([error.mayHaveCommitted, count()], expected);
+  }
+});
+
 test("the largest set fits in one transaction", async (t) => {
   const { locks, options } = await setUp(t);
   const names = Array.from({ length: 1_000 }, (_, n) => `account:${n}`);
@@ -205,6 +221,8 @@ test("invalid names and adapter arguments are rejected before any I/O", async (t
   for (const adapter of Object.values(adapters))
     for (const given of [undefined, {}, "postgres://localhost/app"]) assert.throws(() => adapter(given), TypeError);
   assert.throws(() => adapters.pg(new Client()), /Pool of pg/);
+  assert.throws(() => adapters.pg(new Pool(), { isolationLevel: "serializable; SELECT 1" }), { code: "CONFIG" });
+  assert.throws(() => adapters.prisma({ contract: { target: "mongo" } }), /version 6 or 7, or of version 8/);
   assert.throws(() => adapters.mysql2(createPool({})), /promise/);
   assert.throws(() => adapters.kysely(knex({ client: "pg" })), /pool/);
   assert.throws(() => sqlFence("sqlite", { legacyKeys: "no" }), TypeError);

@@ -1,4 +1,4 @@
--- The fence for MySQL and MariaDB, InnoDB. `:name :epoch :token` are arguments, `{name}` is a number or a setting that the
+-- The fence for MySQL and MariaDB, InnoDB. `:name :epoch :token` are arguments, `{name}` is a number that the
 -- client writes into the text, and the table's name is replaced by the configured one.
 
 -- name: schema
@@ -44,13 +44,44 @@ INSERT INTO holdfast_fence (name, epoch, token) VALUES (:name, 0, 0) ON DUPLICAT
 SELECT CAST(epoch AS CHAR) AS epoch, CAST(token AS CHAR) AS token FROM holdfast_fence
 WHERE name = :name /*M! AND @@in_transaction */ FOR UPDATE
 
--- name: lower-setting
--- The original stays in the session, so that a later `restore-setting` finds it if this one's never runs.
-SET @holdfast_{setting} = COALESCE(@holdfast_{setting}, @@SESSION.{setting}),
-    SESSION {setting} = CAST(LEAST(@@SESSION.{setting}, {seconds}) AS UNSIGNED)
+-- name: rolled-back
+-- Returns a row if the mark that a transaction's `locked` returned is not stored, which proves that it was rolled back.
+SELECT '0' AS epoch, '0' AS token FROM DUAL
+WHERE NOT EXISTS (SELECT 1 FROM holdfast_fence WHERE name = :name AND (epoch, token) >= ({epoch}, {token}))
 
--- name: restore-setting
-SET SESSION {setting} = CAST(COALESCE(@holdfast_{setting}, @@SESSION.{setting}) AS UNSIGNED), @holdfast_{setting} = NULL
+-- name: lower-lock-timeout
+-- The original stays in the session, so that a later `restore-lock-timeout` finds it if this one's never runs.
+SET @holdfast_innodb_lock_wait_timeout = COALESCE(@holdfast_innodb_lock_wait_timeout, @@SESSION.innodb_lock_wait_timeout),
+    SESSION innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, {seconds}) AS UNSIGNED)
+
+-- name: restore-lock-timeout
+SET SESSION innodb_lock_wait_timeout =
+      CAST(COALESCE(@holdfast_innodb_lock_wait_timeout, @@SESSION.innodb_lock_wait_timeout) AS UNSIGNED),
+    @holdfast_innodb_lock_wait_timeout = NULL
+
+-- name: lower-idle-timeout
+-- In a transaction, MariaDB's two timeouts replace wait_timeout unless they are 0.
+SET @holdfast_wait_timeout = COALESCE(@holdfast_wait_timeout, @@SESSION.wait_timeout),
+    SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, {seconds}) AS UNSIGNED)
+/*M! ,
+    @holdfast_idle_transaction_timeout = COALESCE(@holdfast_idle_transaction_timeout, @@SESSION.idle_transaction_timeout),
+    SESSION idle_transaction_timeout = CAST(LEAST(@@SESSION.idle_transaction_timeout, {seconds}) AS UNSIGNED),
+    @holdfast_idle_write_transaction_timeout = COALESCE(@holdfast_idle_write_transaction_timeout, @@SESSION.idle_write_transaction_timeout),
+    SESSION idle_write_transaction_timeout = CAST(LEAST(@@SESSION.idle_write_transaction_timeout, {seconds}) AS UNSIGNED)
+*/
+
+-- name: restore-idle-timeout
+SET SESSION wait_timeout =
+      CAST(COALESCE(@holdfast_wait_timeout, @@SESSION.wait_timeout) AS UNSIGNED),
+    @holdfast_wait_timeout = NULL
+/*M! ,
+    SESSION idle_transaction_timeout =
+      CAST(COALESCE(@holdfast_idle_transaction_timeout, @@SESSION.idle_transaction_timeout) AS UNSIGNED),
+    @holdfast_idle_transaction_timeout = NULL,
+    SESSION idle_write_transaction_timeout =
+      CAST(COALESCE(@holdfast_idle_write_transaction_timeout, @@SESSION.idle_write_transaction_timeout) AS UNSIGNED),
+    @holdfast_idle_write_transaction_timeout = NULL
+*/
 
 -- name: heartbeat
 DO 0

@@ -55,12 +55,17 @@ WHERE (holdfast_fence.epoch, holdfast_fence.token) <= (EXCLUDED.epoch, EXCLUDED.
 RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
 
 -- name: try-seen
--- Like `seen`, but returns no row unless this transaction has the gate.
-SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence, LATERAL ({keys}) AS advisory
-WHERE name = :name AND EXISTS (
-  SELECT FROM pg_locks
-  WHERE (locktype, pid, classid::bigint, objid::bigint, objsubid) =
-    ('advisory', pg_backend_pid(), advisory.tag, advisory.id, 2))
+-- Like `seen`, but returns no row unless this transaction has the gate. OFFSET keeps the table unread in that case: at
+-- SERIALIZABLE, a read conflicts with the entries of other resources.
+SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
+FROM (
+  SELECT name FROM (VALUES (CAST(:name AS BYTEA))) AS mark (name), LATERAL ({keys}) AS advisory
+  WHERE EXISTS (
+    SELECT FROM pg_locks
+    WHERE (locktype, pid, classid::bigint, objid::bigint, objsubid) =
+      ('advisory', pg_backend_pid(), advisory.tag, advisory.id, 2))
+  OFFSET 0
+) AS gate, LATERAL (SELECT epoch, token FROM holdfast_fence WHERE name = gate.name OFFSET 0) AS stored
 
 -- name: lock
 -- Waits for the gate and the row without changing the mark, and terminates the gate's holder if it has stalled. Fails with
@@ -71,23 +76,38 @@ DECLARE
   resource bytea := decode('{hexName}', 'hex');
   own_timeout text := current_setting('lock_timeout');
   limit_ms bigint := LEAST(NULLIF({waitMs}, 0), NULLIF(extract(epoch FROM own_timeout::interval) * 1000, 0));
+  -- The session's timeouts end this statement, so the holder must be checked before they do. NULL if none is set.
+  check_by_ms bigint := (
+    SELECT ceil(min(NULLIF(extract(epoch FROM current_setting(timeout, true)::interval), 0)) * 1000 / 2)
+    FROM unnest(ARRAY['statement_timeout', 'transaction_timeout']) AS timeout);
+  -- How long a holder that has released its lock has to commit.
+  grace_ms bigint := LEAST({stallMs}, limit_ms, check_by_ms);
+  -- Extends the limit once, for a terminated session to exit.
+  exit_ms bigint := 500;
   -- The server looks for a deadlock only in a wait that lasts for deadlock_timeout.
   step_ms bigint := GREATEST(LEAST({stallMs}, 30000), extract(epoch FROM current_setting('deadlock_timeout')::interval) * 1100);
+  wait_ms bigint;
   waited_ms bigint := 0;
   gate record;
 BEGIN
   SELECT advisory.* INTO gate FROM (VALUES (resource)) AS mark (name), LATERAL ({keys}) AS advisory;
   PERFORM pg_try_advisory_xact_lock_shared(gate.tag + 4, {stallMs});
   LOOP
-    step_ms := LEAST(step_ms, limit_ms - waited_ms);
+    wait_ms := LEAST(step_ms, limit_ms - waited_ms, CASE WHEN waited_ms < check_by_ms THEN check_by_ms - waited_ms END);
     BEGIN
-      PERFORM set_config('lock_timeout', step_ms::text, true);
+      PERFORM set_config('lock_timeout', wait_ms::text, true);
       PERFORM pg_advisory_xact_lock(gate.tag, gate.id);
       INSERT INTO holdfast_fence AS fence (name, epoch, token) VALUES (resource, 0, 0)
       ON CONFLICT (name) DO UPDATE SET epoch = fence.epoch;
       EXIT;
-    EXCEPTION WHEN lock_not_available THEN
-      waited_ms := waited_ms + step_ms;
+    EXCEPTION WHEN lock_not_available OR query_canceled THEN
+      -- A client's own timeout can cancel every wait before its first check.
+      IF SQLSTATE = '57014' THEN
+        grace_ms := 0;
+        limit_ms := 0;
+        exit_ms := 0;
+      END IF;
+      waited_ms := waited_ms + wait_ms;
       PERFORM pg_stat_clear_snapshot();
       PERFORM pg_terminate_backend(pid)
       FROM (
@@ -111,10 +131,14 @@ BEGIN
       ) AS activity USING (pid)
       WHERE CASE
         WHEN holder.epoch IS NULL THEN idle_ms >= stall_ms
-        ELSE (holder.epoch, holder.token) < ({epoch}, {token}) AND LEAST(idle_ms, waited_ms) >= {stallMs}
+        ELSE (holder.epoch, holder.token) < ({epoch}, {token}) AND idle_ms >= {stallMs} AND waited_ms >= grace_ms
           -- The token of another lock does not prove that the holder has lost its own.
           AND (holder.lock_id = {lockId} OR holder.epoch < {epoch}) IS NOT FALSE
       END;
+      IF FOUND THEN
+        limit_ms := limit_ms + exit_ms;
+        exit_ms := 0;
+      END IF;
       IF waited_ms >= limit_ms THEN RAISE; END IF;
     END;
   END LOOP;
@@ -123,6 +147,25 @@ END
 $$
 
 -- name: locked
--- Like `seen`, but returns no row if `lock` ran outside a transaction.
-SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence
-WHERE name = :name AND txid_current_if_assigned() IS NOT NULL
+-- Returns the transaction's ID as `token`, or no row outside a transaction that has written. It has the arguments and columns
+-- of `seen` for mocks, but must not read the table: the callback may have changed the role or search_path. See also `try-seen`.
+SELECT CAST(0 AS TEXT) AS epoch, CAST(txid_current_if_assigned() AS TEXT) AS token
+WHERE CAST(:name AS BYTEA) IS NOT NULL AND txid_current_if_assigned() IS NOT NULL
+
+-- name: rolled-back
+-- Returns a row if the transaction whose `locked` returned {token} has been rolled back. The server reports an error just
+-- before it records the rollback.
+SELECT CAST(0 AS TEXT) AS epoch, CAST(0 AS TEXT) AS token
+FROM pg_sleep(CASE txid_status({token}) WHEN 'in progress' THEN 0.5 ELSE 0 END)
+WHERE CAST(:name AS BYTEA) IS NOT NULL AND txid_status({token}) = 'aborted'
+
+-- name: save-access
+-- Saves the settings that decide whether the table can be reached, under the label {owner}. Returns no row.
+SELECT setting FROM unnest(ARRAY['role', 'search_path']) AS setting
+WHERE set_config('holdfast.{owner}_' || setting, current_setting(setting), true) IS NULL
+
+-- name: restore-access
+-- Applies them until the transaction ends, unless RESET ALL has cleared them. Returns no row.
+SELECT setting FROM unnest(ARRAY['role', 'search_path']) AS setting
+WHERE current_setting('holdfast.{owner}_role') <> ''
+  AND set_config(setting, current_setting('holdfast.{owner}_' || setting), true) IS NULL

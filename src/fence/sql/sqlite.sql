@@ -26,3 +26,8 @@ RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
 
 -- name: locked
 SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence WHERE name = :name
+
+-- name: rolled-back
+-- Returns a row if the mark that a transaction's `locked` returned is not stored, which proves that it was rolled back.
+SELECT '0' AS epoch, '0' AS token
+WHERE NOT EXISTS (SELECT 1 FROM holdfast_fence WHERE name = :name AND (epoch, token) >= ({epoch}, {token}))
