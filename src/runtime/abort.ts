@@ -11,8 +11,12 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefin
 }
 
 /** Whether `error` is how an aborted call fails: the reason itself (fetch), or an error that wraps it (Node). */
-export function isCausedBy(error: unknown, reason: unknown, depth = 8): boolean {
-  if (error === reason) return true;
+export function isCausedBy(error: unknown, reason: unknown): boolean {
+  return causeChain(error).includes(reason);
+}
+
+/** `error` and its causes. The depth is bounded, because causes can form a cycle. */
+export function causeChain(error: unknown, depth = 8): unknown[] {
   const cause = (error as Partial<Error> | null | undefined)?.cause;
-  return cause !== undefined && depth > 0 && isCausedBy(cause, reason, depth - 1);
+  return cause === undefined || depth === 0 ? [error] : [error, ...causeChain(cause, depth - 1)];
 }

@@ -2,14 +2,14 @@
  * Leader election on one name. The holder is the leader, and its fencing token is the term number. A successor is
  * elected only after the leader resigns or its deadline passes.
  */
-import { isCausedBy } from "../../../runtime/abort.ts";
+import { causeChain, isCausedBy, unlessAborted } from "../../../runtime/abort.ts";
 import { Backoff } from "../../../runtime/backoff.ts";
-import { ConfigError, LockLostError } from "../../../runtime/errors.ts";
+import { ConfigError, LockLostError, StaleTokenError } from "../../../runtime/errors.ts";
 import { isRetryable } from "../../../runtime/temporary-condition.ts";
 import { valueProblem } from "../../contract/name.ts";
 import { backingOff } from "../channels.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
-import type { Hold } from "../holds/hold.ts";
+import { closedInstead, type Hold } from "../holds/hold.ts";
 import { currentLeader, type Leader, observeLeader, type ObserveOptions, pause } from "./leader.ts";
 import { checkName, checkObject, filled, LEASE_OPTIONS, type LeaseOptions, type ResolvedRequest } from "../options.ts";
 import type { Requests } from "../manager/requests.ts";
@@ -30,8 +30,9 @@ export interface Election {
   /**
    * Campaigns and runs `callback` in each term. Resigns and settles when the callback returns or throws, `signal`
    * aborts, or the manager shuts down gracefully. After a lost term it waits for the callback, ignores its error and
-   * campaigns again. Retries while the store is unavailable, is read-only or rejects the credentials. `term.signal` aborts on loss, on shutdown and with
-   * `signal`.
+   * campaigns again. A `StaleTokenError` for the term's token counts as a loss, unless the store confirms two such terms
+   * in a row. Retries while the store is unavailable, is read-only or rejects the credentials. `term.signal` aborts on
+   * loss, on shutdown and with `signal`.
    */
   lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void>;
   /**
@@ -51,6 +52,11 @@ export interface Election {
 
 type TermCallback = (term: HeldLock) => unknown;
 
+/** "refused" means that a fence rejected the token of a term that the store still confirmed. */
+type TermEnd = { readonly kind: "done" | "lost" } | { readonly kind: "refused"; readonly error: unknown };
+
+const DONE: TermEnd = { kind: "done" };
+const LOST: TermEnd = { kind: "lost" };
 const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 10_000;
 
@@ -80,7 +86,13 @@ export class QueueElection implements Election {
     if (!(signal instanceof AbortSignal))
       throw new TypeError("lead requires the signal option, which ends the candidacy");
     const resolved = this.#check({ signal, value });
-    while (!signal.aborted) if (await this.#leadOnce(resolved, callback, signal)) return;
+    let previous: TermEnd | undefined;
+    while (!signal.aborted && previous?.kind !== "done") {
+      const end = await this.#leadOnce(resolved, callback, signal);
+      // A new token has not helped, so the fence is ahead of the store and further terms would fail too.
+      if (end.kind === "refused" && previous?.kind === "refused") throw end.error;
+      previous = end;
+    }
   }
 
   async leader(): Promise<Leader | null> {
@@ -91,22 +103,22 @@ export class QueueElection implements Election {
     return observeLeader(this.#requests, this.#name, options);
   }
 
-  /** Campaigns, also through an outage, and serves one term. Resolves to whether `lead` is done. */
-  async #leadOnce(resolved: ResolvedRequest, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
+  /** Campaigns, also through an outage, and serves one term. */
+  async #leadOnce(resolved: ResolvedRequest, callback: TermCallback, signal: AbortSignal): Promise<TermEnd> {
     const { clock, keeper, lifecycle } = this.#requests;
     const retry = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
     for (;;) {
-      let term: Promise<boolean> | undefined;
+      let term: Promise<TermEnd> | undefined;
       try {
         return (
           (await this.#requests.acquire(
             resolved,
             (lock, hold) => (term = this.#serve(hold, lock, callback, signal)),
-          )) === true
+          )) ?? LOST
         );
       } catch (error) {
         if (term !== undefined) throw error;
-        if (signal.aborted || lifecycle.isShutdown(error)) return true;
+        if (signal.aborted || lifecycle.isShutdown(error)) return DONE;
         // A loss means that the term ended before it was delivered.
         if (!(isRetryable(error) || error instanceof LockLostError)) throw error;
       }
@@ -116,22 +128,30 @@ export class QueueElection implements Election {
     }
   }
 
-  /** Resolves to whether this was the last term. */
-  async #serve(hold: Hold, term: HeldLock, callback: TermCallback, signal: AbortSignal): Promise<boolean> {
+  async #serve(hold: Hold, term: HeldLock, callback: TermCallback, signal: AbortSignal): Promise<TermEnd> {
     const onAbort = (): void => hold.interrupt(signal.reason);
     if (signal.aborted) onAbort();
     signal.addEventListener("abort", onAbort, { once: true });
     try {
       await this.#requests.runInside(hold, term, false, callback);
-      return true;
+      return DONE;
     } catch (error) {
       // While the clocks disagree, a term is reported as lost although a renewal may still confirm it.
       const isReported = error instanceof LockLostError && error.lockName === hold.name && error.reason === "expired";
       const lost = isReported || hold.loss !== undefined || (!hold.released && !hold.isHeld());
-      if (lost) return signal.aborted;
-      if (signal.aborted && isCausedBy(error, signal.reason)) return true;
+      if (lost) return LOST;
+      if (signal.aborted && isCausedBy(error, signal.reason)) return DONE;
       // The manager is closing and has told the leader to end.
-      if (hold.signal.aborted && isCausedBy(error, hold.signal.reason)) return true;
+      if (hold.signal.aborted && isCausedBy(error, hold.signal.reason)) return DONE;
+      const causes = causeChain(error);
+      // The callback's other locks and requests report the same shutdown with errors of their own.
+      const isShutdown = causes.some((cause) => this.#requests.lifecycle.isShutdown(closedInstead(cause)));
+      if (hold.signal.aborted && isShutdown) return DONE;
+      const stale = causes.find((cause) => cause instanceof StaleTokenError);
+      if (stale === undefined || hold.released) throw error;
+      // A fence can see a successor before the next renewal does.
+      if (!(await isConfirmed(term))) return LOST;
+      if (stale.token === term.token) return { kind: "refused", error };
       throw error;
     } finally {
       signal.removeEventListener("abort", onAbort);
@@ -152,4 +172,11 @@ export class QueueElection implements Election {
       value,
     };
   }
+}
+
+function isConfirmed(term: HeldLock): Promise<boolean> {
+  return unlessAborted(term.renew(), term.signal).then(
+    () => true,
+    () => false,
+  );
 }

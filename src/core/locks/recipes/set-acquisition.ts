@@ -41,6 +41,7 @@ export class SetAcquisition {
       await this.#requests.inTime({ ...this.#resolved, name: "" }, (signal) => this.#acquireThroughOutages(signal));
       return this.#holds;
     } catch (error) {
+      if (error === this.#resolved.signal?.reason) throw error;
       if (!(error instanceof LockTimeoutError && error.lockName === "")) throw closedInstead(error);
       const { obstacle } = this.#resolved;
       // A request that was made during an outage does not know how long it has lasted.

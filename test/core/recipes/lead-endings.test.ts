@@ -1,0 +1,67 @@
+/** What `lead` does when its callback fails because of a stale token or a shutdown. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { memory } from "../../../src/engines/memory/index.ts";
+import { ClosedError, connect, StaleTokenError } from "../../../src/index.ts";
+
+async function setUp(t) {
+  const locks = await connect(memory());
+  t.after(() => locks.close());
+  return { locks, lead: (callback) => locks.election("e").lead(callback, { signal: t.signal }) };
+}
+
+test("a stale token starts a new campaign whenever the store does not confirm the term", async (t) => {
+  const { lead } = await setUp(t);
+  let terms = 0;
+  await lead((term) => {
+    if (++terms === 5) return;
+    t.mock.method(term, "renew", () => Promise.reject(new Error("the store has lost the term")));
+    const stale = new StaleTokenError("r", term.token);
+    throw terms % 2 === 0 ? new Error("wrapped", { cause: stale }) : stale;
+  });
+  assert.equal(terms, 5);
+});
+
+test("a fence that stays ahead of the store ends the candidacy after two terms", async (t) => {
+  const { lead } = await setUp(t);
+  const callback = t.mock.fn((term) => Promise.reject(new StaleTokenError("r", term.token, 2n ** 62n)));
+  await assert.rejects(lead(callback), { code: "STALE_TOKEN" });
+  assert.equal(callback.mock.callCount(), 2);
+});
+
+test("another lock's stale token and another manager's ClosedError are ordinary errors", async (t) => {
+  const { lead } = await setUp(t);
+  for (const error of [new StaleTokenError("r", 0n), new ClosedError()]) {
+    const callback = t.mock.fn(() => Promise.reject(error));
+    await assert.rejects(lead(callback), error);
+    assert.equal(callback.mock.callCount(), 1);
+  }
+});
+
+for (const [name, work] of Object.entries({
+  "waits for a set": (locks, { signal }) => locks.acquireAll(["a", "busy"], { signal }),
+  "waits for a set without a signal": (locks) => locks.acquireAll(["a", "busy"]),
+  "stops on the signal of another lock": (locks) =>
+    locks.request("a", { graceMs: 5_000 }, ({ signal }) => sleep(60_000, undefined, { signal })),
+})) {
+  test(`lead resolves at a graceful shutdown while its callback ${name}`, async (t) => {
+    const { locks, lead } = await setUp(t);
+    await locks.acquire("busy");
+    const leading = lead((term) => work(locks, term));
+    while ((await locks.query()).held.length < 3) await nextTurn();
+    await Promise.all([leading, locks.close({ finishMs: 100 })]);
+  });
+}
+
+test("a set rejects with the reason of its signal, even if that is a shutdown", async (t) => {
+  const { locks, lead } = await setUp(t);
+  await locks.acquire("busy");
+  let isReason;
+  const leading = lead(({ signal }) =>
+    locks.acquireAll(["a", "busy"], { signal }).catch((error) => (isReason = error === signal.reason)),
+  );
+  while ((await locks.query()).held.length < 3) await nextTurn();
+  await Promise.all([leading, locks.close({ finishMs: 100 })]);
+  assert.equal(isReason, true);
+});
