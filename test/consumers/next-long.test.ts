@@ -7,10 +7,12 @@ import { stripTypeScriptTypes } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { eventually } from "../../engine-kit/expect.ts";
 import { requireFacility } from "../../servers/facilities.ts";
 import { freePort } from "../../servers/free-port.ts";
+import { connect } from "../../src/index.ts";
 import { examplesOf, ROOT } from "../docs/examples.ts";
 import { NEXT } from "./consumers.ts";
 import { install, pack } from "./packed.ts";
@@ -65,20 +67,40 @@ async function serve(t, parameters, env = {}) {
     );
   await shows("/job", "ran");
   assert.match(await get("/jobs"), /jobs: report/);
-  assert.equal(await (await fetch(`http://127.0.0.1:${PORT}/invoice`, { method: "POST" })).text(), "paid");
-  const terminate = async () => {
+  const pay = async () => await (await fetch(`http://127.0.0.1:${PORT}/invoice`, { method: "POST" })).text();
+  assert.equal(await pay(), "paid");
+  const terminate = async (meanwhile = async () => {}) => {
     assert.equal(await get("/slow"), "started");
     server.kill("SIGTERM");
+    await meanwhile();
     await closed;
     return output;
   };
-  return { shows, terminate };
+  return { shows, pay, terminate };
+}
+
+/** The page's setup: waiting requests and background work finish, and the leader resigns. */
+async function checkDrain(t, parameters) {
+  const url = `sqlite:${join(mkdtempSync(join(folder, "drain-")), "locks.db")}`;
+  const [{ shows, pay, terminate }, locks] = [await serve(t, parameters, { LOCKS_URL: url }), await connect(url)];
+  t.after(() => locks.close());
+  await shows("/leader", "edition");
+  const busy = await locks.acquire("invoice:42");
+  const responses = Promise.all([pay(), pay(), pay()]);
+  await eventually(60_000, "three waiters", async () => (await locks.query()).pending.length === 3);
+  const output = await terminate(() => sleep(300).then(() => busy.release()));
+  assert.deepEqual(await responses, ["paid", "paid", "paid"]);
+  assert.match(output, /the work has finished/);
+  assert.doesNotMatch(output, /HOLDFAST_/);
+  assert.equal(await locks.election("poller").leader(), null);
 }
 
 async function checkShutdown(t, parameters) {
-  const cut = await (await serve(t, parameters)).terminate();
+  await checkDrain(t, parameters);
+  const env = { CLOSE_ON_SIGNAL: "1" };
+  const cut = await (await serve(t, parameters, env)).terminate();
   assert.match(cut, /HOLDFAST_SHUTDOWN_INTERRUPTED.*NEXT_MANUAL_SIG_HANDLE/);
-  const finished = await (await serve(t, parameters, { NEXT_MANUAL_SIG_HANDLE: "true" })).terminate();
+  const finished = await (await serve(t, parameters, { ...env, NEXT_MANUAL_SIG_HANDLE: "true" })).terminate();
   assert.match(finished, /the work has finished/);
   assert.doesNotMatch(finished, /HOLDFAST_/);
 }

@@ -9,7 +9,7 @@ import { type DynamicModule, Injectable, Scope, SetMetadata } from "@nestjs/comm
 import { NestFactory } from "@nestjs/core";
 import { freePort } from "../../servers/free-port.ts";
 import { ClosedError, type LockManager, type RequestOptions } from "../../src/index.ts";
-import { HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
+import { currentLock, HoldfastModule, Lock, LOCKS } from "../../src/integrations/nest/index.ts";
 import { asProgram, examplesOf, ROOT } from "../docs/examples.ts";
 
 /** What compilers make of `@decorators method() {…}`. */
@@ -95,6 +95,49 @@ test("at shutdown a method that holds its lock ends first, and no other begins",
   jobs.end.resolve();
   assert.equal(await run, "a");
   await closed;
+});
+
+test("a method reaches its own lock, and only a transaction decorator above @Lock causes a warning", async (t) => {
+  const warning = t.mock.method(process, "emitWarning", () => {});
+  const library = { transaction: (work) => work(), trace: (work) => work() };
+  const transactional = (_target, _key, descriptor) => {
+    const method = descriptor.value;
+    descriptor.value = function () {
+      return library.transaction(() => method.call(this));
+    };
+  };
+  const traced = (_target, _key, descriptor) => {
+    const method = descriptor.value;
+    descriptor.value = function () {
+      return library.trace(() => method.call(this));
+    };
+  };
+  class Wallet {
+    async outer() {
+      return [await this.job(), currentLock().name];
+    }
+    async job() {
+      return currentLock().isHeld();
+    }
+    async reversed() {}
+  }
+  decorate(Wallet.prototype, "outer", [traced, Lock("outer"), transactional]);
+  decorate(Wallet.prototype, "job", [Lock("job", { oncePer: "1d" })]);
+  decorate(Wallet.prototype, "reversed", [transactional, Lock("reversed")]);
+  const app = await NestFactory.createApplicationContext(
+    {
+      module: class App extends Object {},
+      imports: [HoldfastModule.forRoot({ engine: "memory:" })],
+      providers: [Wallet],
+    },
+    { logger: false },
+  );
+  t.after(() => app.close());
+  assert.deepEqual(await app.get(Wallet).outer(), [true, "outer"]);
+  assert.throws(currentLock, { code: "CONFIG" });
+  assert.equal(warning.mock.callCount(), 0);
+  await app.get(Wallet).reversed();
+  assert.match(warning.mock.calls[0].arguments[0], /Wallet\.reversed runs inside a transaction/);
 });
 
 test("a locked method keeps its name and length", async () => {

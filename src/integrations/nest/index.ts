@@ -6,6 +6,7 @@ import { connect, type DeadlockOptions, type Engine, type LeaseOptions, type Loc
 import { Shutdown, shutdownModules } from "./shutdown.ts";
 import { LOCKS } from "./tokens.ts";
 
+export { currentLock } from "./current-lock.ts";
 export { type CronLockOptions, Lock, type OncePerLockOptions } from "./lock-decorator.ts";
 export { LOCKS } from "./tokens.ts";
 

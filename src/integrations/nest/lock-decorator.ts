@@ -3,12 +3,15 @@ import { Inject } from "@nestjs/common";
 import {
   ConfigError,
   type CronJobOptions,
+  type HeldLock,
   type JobOptions,
   type LockManager,
   type RequestOptions,
 } from "../../index.ts";
+import { methodLocks } from "./current-lock.ts";
 import { declareSchedule } from "./schedules.ts";
 import { LOCKS } from "./tokens.ts";
+import { checkLockOrder } from "./transactions.ts";
 
 /** Makes `@Lock` run the method once per period, as `locks.oncePer` does. */
 export interface OncePerLockOptions extends Omit<JobOptions, "period" | "at" | "runKey"> {
@@ -30,7 +33,8 @@ type LockDecorator<Parameters extends unknown[]> = <Method extends (...parameter
 ) => void;
 
 /**
- * Runs the method under a lock, as `locks.request` does.
+ * Runs the method under a lock, as `locks.request` does. `currentLock()` returns that lock. Put it above a transaction
+ * decorator, so that the transaction commits before the lock is released.
  *
  * @param name The lock name, or a function that derives it from the method's arguments.
  * @param options If `ifAvailable`, `cron` or `oncePer` causes the method to be skipped, the call resolves to undefined.
@@ -54,10 +58,12 @@ export function Lock<Parameters extends unknown[] = never[]>(
       if (locks === undefined)
         throw new ConfigError(`${String(key)} uses @Lock() and must be called on an instance that Nest created`);
       const lockName = typeof name === "string" ? name : name(...parameters);
-      const run = (): Promise<unknown> => method.apply(this, parameters);
+      // An enclosing method that holds the same name keeps it until that method ends.
+      if (methodLocks.getStore()?.name !== lockName) checkLockOrder(locks, target, key);
+      const run = (lock: HeldLock): Promise<unknown> => methodLocks.run(lock, () => method.apply(this, parameters));
       const { oncePer: period, cron, ...others } = (options ?? {}) as Partial<OncePerLockOptions & CronLockOptions>;
       if (period === undefined && cron === undefined) {
-        return await locks.request(lockName, others, (lock) => (lock === null ? undefined : run()));
+        return await locks.request(lockName, others, (lock) => (lock === null ? undefined : run(lock)));
       }
       const { runKey: keyOf, ...rest } = others;
       const runKey = typeof keyOf === "function" ? keyOf(...(parameters as unknown[] as never[])) : keyOf;

@@ -5,6 +5,8 @@ import { internals } from "../../core/locks/manager/internals.ts";
 import type { LockManager } from "../../index.ts";
 import { systemClock } from "../../runtime/clock.ts";
 import { checkSchedules } from "./schedules.ts";
+import { LOCKS } from "./tokens.ts";
+import { findTransactionProviders } from "./transactions.ts";
 
 export class Shutdown {
   readonly #locks: LockManager;
@@ -72,15 +74,18 @@ export function shutdownModules(): Promise<DynamicModule>[] {
   return [-Infinity, Infinity].map(async (distance) => {
     // oxlint-disable-next-line typescript/no-extraneous-class -- Nest identifies modules by their class
     class HoldfastHooksModule {}
-    const useFactory = async (modules: ModulesContainer, shutdown: Shutdown): Promise<object> => {
+    const useFactory = async (modules: ModulesContainer, shutdown: Shutdown, locks: LockManager): Promise<object> => {
       for (const module of modules.values()) if (module.metatype === HoldfastHooksModule) module.distance = distance;
       // Providers are created before any hook can start a scheduler. One of the two modules suffices.
-      if (distance > 0) await checkSchedules(modules);
+      if (distance > 0) {
+        findTransactionProviders(modules, locks);
+        await checkSchedules(modules);
+      }
       return { onApplicationBootstrap: () => shutdown.started(), onModuleDestroy: () => shutdown.drain() };
     };
     const nest = await import("@nestjs/core");
     observeClose(nest.NestApplicationContext.prototype);
-    const inject = [nest.ModulesContainer, Shutdown];
+    const inject = [nest.ModulesContainer, Shutdown, LOCKS];
     return { module: HoldfastHooksModule, providers: [{ provide: "hooks", inject, useFactory }] };
   });
 }

@@ -78,7 +78,8 @@ function onExit(): void {
   warnAtExit(
     "HOLDFAST_SHUTDOWN_INTERRUPTED",
     "the process exited before closeOnSignal had finished, while locks were still held. Another signal listener must " +
-      "await locks.close({ finishMs }) before it exits. In Next.js, set NEXT_MANUAL_SIG_HANDLE=true.",
+      "await locks.close({ finishMs }) before it exits. In Next.js, pass background work to after() instead of " +
+      "calling closeOnSignal, or set NEXT_MANUAL_SIG_HANDLE=true.",
   );
 }
 

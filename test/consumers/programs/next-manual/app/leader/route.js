@@ -1,3 +1,4 @@
+import { after } from "next/server";
 import { lead } from "../../locks.js";
 
 let leading;
@@ -8,6 +9,6 @@ async function serve({ signal }) {
 }
 
 export function GET() {
-  leading ??= lead("poller", serve).catch(console.error);
+  if (leading === undefined) after((leading = lead("poller", serve)));
   return new Response(`leader: ${globalThis.leader}`);
 }

@@ -1,0 +1,42 @@
+/** Warns if `@Lock` runs inside a transaction, which commits after the lock has been released. */
+import type { ModulesContainer } from "@nestjs/core";
+import { hasAmbientTransaction } from "../../fence/transaction-ambient.ts";
+import type { LockManager } from "../../index.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+
+/** The injection tokens of `@nestjs-cls/transactional` and TypeORM. Other providers may be proxies that throw. */
+const TRANSACTION_PROVIDER = /TransactionHost|data_?source/i;
+/** A call such as `db.transaction(` or `runWithNewTransaction(`. */
+const TRANSACTION_CALL = /transaction(al)?\(/i;
+
+/** The providers of each application that know whether a transaction is open. Nest sets `instance` later. */
+const transactionProviders = new WeakMap<LockManager, { readonly instance: unknown }[]>();
+
+export function findTransactionProviders(modules: ModulesContainer, locks: LockManager): void {
+  const all = [...modules.values()].flatMap(({ providers }) => [...providers.values()]);
+  transactionProviders.set(
+    locks,
+    all.filter(({ name }) => TRANSACTION_PROVIDER.test(String(name))),
+  );
+}
+
+/** Also recognizes the application's own decorator by its source, if it is the outermost wrapper of `prototype[key]`. */
+export function checkLockOrder(locks: LockManager, prototype: object, key: string | symbol): void {
+  const outermost: unknown = Object.getOwnPropertyDescriptor(prototype, key)?.value;
+  const isOpen = transactionProviders.get(locks)?.some(({ instance }) => isInTransaction(instance)) === true;
+  if (!isOpen && !TRANSACTION_CALL.test(String(outermost))) return;
+  warnOnce(
+    "HOLDFAST_AMBIENT_TRANSACTION",
+    `@Lock() on ${prototype.constructor.name}.${String(key)} runs inside a transaction. The lock is released before the ` +
+      "commit, so updates can be lost. Put @Lock() above @Transactional() on the method that begins the transaction.",
+  );
+}
+
+function isInTransaction(provider: unknown): boolean {
+  try {
+    return (provider as { isTransactionActive?(): boolean }).isTransactionActive?.() ?? hasAmbientTransaction(provider);
+  } catch {
+    // A request-scoped provider has no usable instance here. A warning must not fail the call.
+    return false;
+  }
+}

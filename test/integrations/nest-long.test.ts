@@ -1,0 +1,105 @@
+/** The Nest page's programs for transactions and shutdown, with the real libraries and the packed package. */
+import assert from "node:assert/strict";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { eventually } from "../../engine-kit/expect.ts";
+import { requireFacility } from "../../servers/facilities.ts";
+import { freePort } from "../../servers/free-port.ts";
+import { startPostgres } from "../../servers/postgres.ts";
+import { sqlFence } from "../../src/fence/index.ts";
+import { connect } from "../../src/index.ts";
+import { install, pack } from "../consumers/packed.ts";
+import { addressed, examplesOf, ROOT } from "../docs/examples.ts";
+import { driver } from "../fence/drivers.ts";
+
+const { devDependencies } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
+const PACKAGES = [
+  ...["@nestjs/common", "@nestjs/core", "@types/node", "pg", "reflect-metadata", "rxjs", "typeorm"].map(
+    (name) => `${name}@${devDependencies[name]}`,
+  ),
+  "@nestjs/platform-express@12.6.3",
+  "@nestjs-cls/transactional@3.3.0",
+  "@nestjs-cls/transactional-adapter-typeorm@1.4.1",
+  "nestjs-cls@6.3.1",
+  "typeorm-transactional@0.5.0",
+];
+
+requireFacility("posix");
+const folder = mkdtempSync(join(tmpdir(), "holdfast-nest-"));
+after(() => rmSync(folder, { recursive: true, force: true }));
+writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
+const packed = await pack();
+await install(folder, [packed.holdfast, ...PACKAGES]).finally(() => packed.remove());
+const server = await startPostgres();
+const { pool } = await driver(server.url, "postgres");
+after(() => pool.end().then(() => server.stop()));
+await pool.query(`${sqlFence("postgres").schema}; CREATE TABLE wallet AS SELECT 7 AS id, 0 AS balance`);
+
+const options = { cwd: folder, env: { ...process.env, NODE_NO_WARNINGS: "0" } };
+const node = (...args) => promisify(execFile)(process.execPath, args, options);
+const exampleWith = (text) => examplesOf("docs/guide/nest.md").find(({ code }) => code.includes(text)).code;
+
+async function compile(code) {
+  writeFileSync(join(folder, "main.ts"), addressed(code, { "postgres://user:secret@localhost/app": server.url }));
+  const flags =
+    "--strict --skipLibCheck --module nodenext --types node --experimentalDecorators --emitDecoratorMetadata";
+  await node(join(ROOT, "node_modules/typescript/bin/tsc"), ...flags.split(" "), "main.ts");
+}
+
+for (const library of ["typeorm-transactional", "@nestjs-cls/transactional"]) {
+  const code = exampleWith(`from "${library}"`);
+
+  test(`${library}: two processes keep 200 of 200 deposits, without a warning`, async () => {
+    await pool.query("UPDATE wallet SET balance = 0");
+    await compile(code);
+    for (const { stderr } of await Promise.all([node("main.js"), node("main.js")]))
+      assert.doesNotMatch(stderr, /HOLDFAST_AMBIENT/);
+    assert.deepEqual((await pool.query("SELECT balance FROM wallet")).rows, [{ balance: 200 }]);
+  });
+
+  for (const [mistake, replacement] of Object.entries({
+    "@Transactional above @Lock": "@Transactional() $1 async deposit",
+    "a transactional caller":
+      "@Transactional() deposit(id: number, amount: number) { return this.inner(id, amount); } $1 async inner",
+  })) {
+    test(`${library}: ${mistake} causes a warning`, async () => {
+      await compile(code.replace(/(@Lock.*)\s+@Transactional\(\)\s+async deposit/, replacement));
+      assert.match((await node("main.js")).stderr, /HOLDFAST_AMBIENT_TRANSACTION.*@Lock\(\) on Wallets\./);
+    });
+  }
+}
+
+test("typeorm-transactional: the adapter warns inside an ambient transaction", async () => {
+  const call = `import { adapters } from "holdfast/fence";
+    import { runInTransaction } from "typeorm-transactional";
+    const { transaction } = adapters.typeorm(db);
+    await runInTransaction(() => transaction(async () => {}));`;
+  await compile(exampleWith("typeorm-transactional").replace(/await Promise.all.*/, call));
+  assert.match((await node("main.js")).stderr, /HOLDFAST_AMBIENT_TRANSACTION.*fencedTransaction was called inside/);
+});
+
+test("requests that are waiting for their lock at SIGTERM finish", async (t) => {
+  const port = await freePort();
+  await compile(exampleWith("getHttpServer").replace("listen(3000)", `listen(${port}, "127.0.0.1")`));
+  const child = spawn(process.execPath, ["main.js"], { ...options, stdio: "inherit" });
+  const closed = once(child, "close");
+  const locks = await connect(server.url);
+  t.after(() => (child.kill("SIGKILL"), locks.close()));
+  const pay = () => fetch(`http://127.0.0.1:${port}/pay`, { method: "POST" }).then((response) => response.text());
+  await eventually(60_000, "the server", async () => (await pay().catch(() => "")) === "paid");
+
+  const busy = await locks.acquire("invoice:42");
+  const responses = Promise.all([pay(), pay(), pay()]);
+  await eventually(60_000, "three waiters", async () => (await locks.query()).pending.length === 3);
+  child.kill("SIGTERM");
+  await sleep(1_000);
+  await busy.release();
+  assert.deepEqual(await responses, ["paid", "paid", "paid"]);
+  assert.deepEqual(await closed, [0, null]);
+});
