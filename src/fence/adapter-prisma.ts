@@ -1,4 +1,5 @@
 /** The two APIs of Prisma: that of versions 6 and 7, and that of version 8. */
+import { warnOnce } from "../runtime/warning.ts";
 import { asTemplate } from "./sql-forms.ts";
 
 /** Prisma's defaults would end a transaction that is waiting for a stalled predecessor. */
@@ -18,12 +19,23 @@ interface Prisma8Transaction {
   query(plan: unknown): PromiseLike<unknown>;
 }
 
-/** The client's `transactionOptions`, with longer limits in place of Prisma's defaults. For versions 6 and 7. */
-export function prismaLimits(client: object): { maxWait: number; timeout: number } {
+/**
+ * The limits for versions 6 and 7. A client's longer limit applies. A shorter one only causes a warning, because programs
+ * rely on the adapter's defaults.
+ */
+export function prismaLimits(client: object, options: object | undefined): { maxWait: number; timeout: number } {
   const limit = (name: keyof typeof LIMITS): number => {
     const { prismaMs, fencedMs } = LIMITS[name];
-    const configuredMs = (client as ConfiguredClient)["_engineConfig"]?.transactionOptions?.[name] ?? prismaMs;
-    return configuredMs === prismaMs ? fencedMs : configuredMs;
+    const configuredMs = (client as ConfiguredClient)["_engineConfig"]?.transactionOptions?.[name];
+    if (typeof configuredMs !== "number" || configuredMs === prismaMs) return fencedMs;
+    if (configuredMs < fencedMs && !(name in Object(options))) {
+      warnOnce(
+        "HOLDFAST_PRISMA_TIMEOUT",
+        `fenced transactions use a ${name} of ${fencedMs} ms instead of the Prisma client's ${configuredMs} ms. ` +
+          `Choose one explicitly: adapters.prisma(db, { ${name}: ${configuredMs} }).`,
+      );
+    }
+    return Math.max(configuredMs, fencedMs);
   };
   return { maxWait: limit("maxWait"), timeout: limit("timeout") };
 }

@@ -231,17 +231,21 @@ export const adapters = {
   },
 
   /**
-   * A client of Prisma 6 or 7, or of Prisma 8 for PostgreSQL. Unless a client of version 6 or 7 has its own, `maxWait`
+   * A client of Prisma 6 or 7, or of Prisma 8 for PostgreSQL. Unless a client of version 6 or 7 has longer limits, `maxWait`
    * defaults to 60,000 and `timeout` to 120,000 milliseconds.
    */
-  prisma,
+  prisma: prisma as {
+    <Tx extends PrismaTransaction, Options>(
+      db: PrismaClient<Tx, Options>,
+      options?: Uninferred<Options>,
+    ): SqlAdapter<Tx>;
+    <Tx, Options>(
+      db: PrismaClient<Tx, Options> | Prisma8Client<Tx, Options>,
+      options?: Uninferred<Options>,
+    ): SqlAdapter<Tx>;
+  },
 };
 
-function prisma<Tx, Options>(db: Prisma8Client<Tx, Options>, options?: Uninferred<Options>): SqlAdapter<Tx>;
-function prisma<Tx extends PrismaTransaction, Options>(
-  db: PrismaClient<Tx, Options>,
-  options?: Uninferred<Options>,
-): SqlAdapter<Tx>;
 function prisma(db: object, options?: object): SqlAdapter<PrismaTransaction> {
   if (isPrisma8(db))
     return adapter<PrismaTransaction>(
@@ -249,8 +253,9 @@ function prisma(db: object, options?: object): SqlAdapter<PrismaTransaction> {
       queryPrisma8,
     );
   check(db, "$disconnect", "a Prisma client of version 6 or 7, or of version 8 for PostgreSQL");
+  const limits = prismaLimits(db, options);
   return adapter(
-    (body) => (db as PrismaClient<never, object>).$transaction(body, { ...prismaLimits(db), ...options }),
+    (body) => (db as PrismaClient<never, object>).$transaction(body, { ...limits, ...options }),
     (tx, text, values) => tx.$queryRawUnsafe(text, ...values),
   );
 }

@@ -60,6 +60,9 @@ const LEGACY_CHECK = Symbol.for("holdfast.legacyKeyCheck");
 /** See `passLegacyKey`. */
 export type LegacyCheck = (query: SqlQuery, key: string, fencing: Fencing) => Promise<boolean>;
 
+/** The row that was last entered with each `query`. It is the only way to reach the row behind a wrapper of the fence. */
+export const enteredRows: WeakMap<SqlQuery, FenceRow> = new WeakMap();
+
 class RowFence implements SqlFence {
   readonly schema: string;
   readonly #statements: Statements;
@@ -79,7 +82,9 @@ class RowFence implements SqlFence {
 
   async enter(query: SqlQuery, resource: string, fencing: Fencing): Promise<void> {
     const mark = markOf(fencing, this.#epoch);
-    decide(resource, mark, await this[OPEN_ROW](query, resource, fencing).enter(mark, fencing));
+    const row = this[OPEN_ROW](query, resource, fencing);
+    decide(resource, mark, await row.enter(mark, fencing));
+    enteredRows.set(query, row);
   }
 
   enterSync(query: SqlQuery, resource: string, fencing: Fencing): void {

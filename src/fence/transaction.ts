@@ -11,7 +11,7 @@ import type { SqlAdapter } from "./adapters.ts";
 import { checkResource } from "./mark.ts";
 import { confinedToSession, runReturnedQueries } from "./postgres-js-session.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
-import { legacyCheckOf, openRow, type SqlFence } from "./sql.ts";
+import { enteredRows, legacyCheckOf, openRow, type SqlFence } from "./sql.ts";
 import type { FenceRow } from "./sql-row.ts";
 import type { SqlQuery } from "./sql-statements.ts";
 import { isUncommitted, warnOfAmbientTransaction } from "./transaction-ambient.ts";
@@ -73,7 +73,8 @@ interface Entry {
 /** One call of the body. `transaction` may make several, as after a serialization failure. */
 interface BodyCall {
   readonly tx: unknown;
-  readonly row: FenceRow | undefined;
+  /** Set when the state is "done". */
+  row?: FenceRow | undefined;
   state: "running" | "done" | "failed";
   /** The result or the error. */
   outcome?: unknown;
@@ -172,6 +173,7 @@ class FencedCall {
   mayHaveCommitted = false;
   readonly #options: Options;
   readonly #callback: Callback;
+  #hasQueried = false;
   #lastAttempt: Promise<unknown> | undefined;
 
   constructor(options: Options, callback: Callback) {
@@ -207,7 +209,7 @@ class FencedCall {
     for (const { lock, legacyKey } of legacyCheckOf(fence) === undefined ? entries : [])
       if (legacyKey !== undefined) await fence.enter(query, legacyKey, lock);
     for (const { lock, resource } of entries) await fence.enter(query, resource, lock);
-    await row?.assertLocked();
+    await (row ?? enteredRows.get(query))?.assertLocked();
     const restoreAccess = this.#hasLegacyKeys(entries) ? await row?.saveAccess?.("fence") : undefined;
     // The wait for a connection or for the row may have outlasted the lock.
     held.assertHeld();
@@ -248,12 +250,13 @@ class FencedCall {
     const [{ lock, resource }] = entries as [Entry];
     await this.#begin(async (tx, query) => {
       const row = openRow(this.#options.fence, query, resource, lock);
-      const call: BodyCall = { tx, row, state: "running" };
+      const call: BodyCall = { tx, state: "running" };
       calls.push(call);
       try {
         const start = (): Promise<unknown> => work(tx, query, row);
         call.outcome = await (row?.whileHeld(() => held.isHeld(), start, tx) ?? start());
         held.assertHeld();
+        call.row = row ?? enteredRows.get(query);
         call.state = "done";
       } catch (error) {
         call.outcome = error;
@@ -279,7 +282,10 @@ class FencedCall {
     await confinedToSession(transaction as SqlAdapter<unknown>["transaction"], async (tx) => {
       // The fence may terminate this session. Drizzle keeps its client in `session`.
       ignoreSessionErrors((tx as { session?: { client?: unknown } } | undefined)?.session?.client ?? tx);
-      await body(tx, (sql, values) => query(tx, sql, values));
+      await body(tx, (sql, values) => {
+        this.#hasQueried = true;
+        return query(tx, sql, values);
+      });
       return {};
     });
   }
@@ -298,7 +304,8 @@ class FencedCall {
 
   /** A hook that runs after the commit can fail with the same error as a COMMIT, so only the server can tell. */
   async #confirmRollback(row: FenceRow | undefined): Promise<boolean> {
-    if (row === undefined) return false;
+    // A fence that has sent no statement is a mock, so there is no server to ask.
+    if (row === undefined) return !this.#hasQueried;
     let isConfirmed = false;
     await this.#begin(async (_, query) => {
       isConfirmed = await row.wasRolledBack(query);

@@ -4,7 +4,7 @@ import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { startPostgres } from "../../servers/postgres.ts";
-import { sqlFence } from "../../src/fence/index.ts";
+import { adapters, sqlFence } from "../../src/fence/index.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables, libraryCases } from "./library-cases.ts";
 import { prisma, prisma8 } from "./prisma.ts";
@@ -20,18 +20,10 @@ for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
 }
 
 for (const [name, open] of Object.entries({ Prisma: prisma, "Prisma 8": prisma8 })) {
-  test(`${name}: the client's timeout applies, and without one a transaction can outlast five seconds`, async (t) => {
-    const [limited, plain] = await Promise.all(
-      [{ timeout: 1_000 }, {}].map((each) => open(postgres.url, "postgres", each)),
-    );
-    t.after(() => Promise.all([limited.close(), plain.close()]));
-    const slow = ({ transaction }) => transaction(() => sleep(5_500));
-    await Promise.all([assert.rejects(slow(limited), /timeout|timed out/), slow(plain)]);
-  });
-
   test(`${name}: a frozen holder is terminated under a timeout below the stall timeout`, async (t) => {
     const holder = await openClient(t, postgres.url, "postgres");
-    const { transaction, query, close } = await open(postgres.url, "postgres", { timeout: 2_000 });
+    const { db, close } = await open(postgres.url, "postgres");
+    const { transaction, query } = adapters.prisma(db, { timeout: 2_000 });
     t.after(close);
     const fence = sqlFence("postgres", { stallTimeoutMs: 3_000 });
     const enter = (token) => transaction((tx) => fence.enter((text, values) => query(tx, text, values), name, token));
@@ -43,3 +35,22 @@ for (const [name, open] of Object.entries({ Prisma: prisma, "Prisma 8": prisma8 
     await assert.rejects(enter(1n), { code: "STALE_TOKEN", seen: 2n });
   });
 }
+
+test("Prisma: a longer limit of the client applies, and a shorter one causes a warning", async (t) => {
+  const warning = t.mock.method(process, "emitWarning", () => {});
+  const { db, transaction, close } = await prisma(postgres.url, "postgres", { timeout: 600_000, maxWait: 1_234 });
+  t.after(close);
+  const begin = (db.$transaction = t.mock.fn());
+  await transaction(async () => {});
+  assert.deepEqual(begin.mock.calls[0].arguments[1], { timeout: 600_000, maxWait: 60_000 });
+  assert.match(warning.mock.calls[0].arguments[0], /maxWait: 1234/);
+});
+
+test("Prisma 8: the client's timeout applies", async (t) => {
+  const { transaction, close } = await prisma8(postgres.url, "postgres", { timeout: 500 });
+  t.after(close);
+  await assert.rejects(
+    transaction(() => sleep(2_000)),
+    /timeout|timed out/,
+  );
+});

@@ -197,6 +197,22 @@ test("a transaction function that retries cannot hide the commit of an earlier a
   }
 });
 
+test("a refused commit is an ordinary error with a wrapper or a mock of the fence", async (t) => {
+  const { locks, options, insert } = await setUp(t);
+  const refused = (body) => options.transaction((tx) => body(tx).then(() => assert.fail("constraint failed")));
+  const committed = (body) => options.transaction(body).then(() => assert.fail("constraint failed"));
+  const doubt = (enter, transaction) =>
+    fencedTransaction(locks, "a", { ...options, fence: { enter }, transaction }, insert).then(
+      assert.fail,
+      (error) => error.mayHaveCommitted,
+    );
+  const wrapper = (...args) => options.fence.enter(...args);
+  assert.equal(await doubt(() => {}, refused), undefined);
+  assert.equal(await doubt(wrapper, refused), undefined);
+  assert.equal(await doubt(wrapper, committed), true);
+  assert.equal(await doubt((query, ...rest) => wrapper((...args) => query(...args), ...rest), committed), true);
+});
+
 test("the largest set fits in one transaction", async (t) => {
   const { locks, options } = await setUp(t);
   const names = Array.from({ length: 1_000 }, (_, n) => `account:${n}`);

@@ -1,8 +1,14 @@
 /** Warns if `@Lock` runs inside a transaction, which commits after the lock has been released. */
 import type { ModulesContainer } from "@nestjs/core";
-import { hasAmbientTransaction } from "../../fence/transaction-ambient.ts";
 import type { LockManager } from "../../index.ts";
 import { warnOnce } from "../../runtime/warning.ts";
+
+interface TransactionProvider {
+  /** The `TransactionHost` of `@nestjs-cls/transactional`. */
+  isTransactionActive?(): boolean;
+  /** A `DataSource` under typeorm-transactional. */
+  readonly manager?: { readonly queryRunner?: { readonly isTransactionActive?: boolean } };
+}
 
 /** The injection tokens of `@nestjs-cls/transactional` and TypeORM. Other providers may be proxies that throw. */
 const TRANSACTION_PROVIDER = /TransactionHost|data_?source/i;
@@ -34,7 +40,8 @@ export function checkLockOrder(locks: LockManager, prototype: object, key: strin
 
 function isInTransaction(provider: unknown): boolean {
   try {
-    return (provider as { isTransactionActive?(): boolean }).isTransactionActive?.() ?? hasAmbientTransaction(provider);
+    const known = provider as TransactionProvider;
+    return known.isTransactionActive?.() ?? known.manager?.queryRunner?.isTransactionActive === true;
   } catch {
     // A request-scoped provider has no usable instance here. A warning must not fail the call.
     return false;
