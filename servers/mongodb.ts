@@ -1,4 +1,4 @@
-/** Private MongoDB servers on 127.0.0.1 that require a login: a standalone server, or a replica set. */
+/** Private MongoDB servers on 127.0.0.1. A standalone server and a replica set require a login. */
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -84,6 +84,35 @@ export async function startMongodbReplicaSet(
     url: mongodbUrl(members),
     primary: (among = members) => findPrimary(among),
     stop: async () => void (await Promise.all(members.map((member) => member.stop()))),
+  };
+}
+
+/** A sharded cluster without accounts: one mongos, and one server that is both its config server and its shard. */
+export async function startMongodbRouter(): Promise<{ readonly url: string; stop(): Promise<void> }> {
+  const directory = await temporaryDirectory("mongodb");
+  const start = async (name: string, port: number, flags: readonly string[]): Promise<ServerProcess> => {
+    const command = await requireProgram(name, { what: "MongoDB", conda: "mongodb" });
+    const args = [`--port=${port}`, "--bind_ip=127.0.0.1", "--nounixsocket", "--quiet", ...flags];
+    return await startProcess({
+      name,
+      command,
+      args,
+      ready: () => anonymously({ port }, { ping: 1 }).then(() => true),
+    });
+  };
+  const [shard, router] = [{ port: await freePort() }, { port: await freePort() }];
+  const storage = [`--dbpath=${directory.path}`, "--wiredTigerCacheSizeGB=0.25", "--oplogSize=50"];
+  const mongod = await start("mongod", shard.port, ["--configsvr", "--replSet=rs", ...storage]);
+  const members = [{ _id: 0, host: addressOf(shard) }];
+  await anonymously(shard, { replSetInitiate: { _id: "rs", configsvr: true, members } });
+  const mongos = await start("mongos", router.port, [`--configdb=rs/${addressOf(shard)}`]);
+  await anonymously(router, { transitionFromDedicatedConfigServer: 1 });
+  return {
+    url: `mongodb://${addressOf(router)}/${DATABASE}`,
+    async stop() {
+      await Promise.all([mongos.kill(), mongod.kill()]);
+      await directory.remove();
+    },
   };
 }
 

@@ -1,33 +1,48 @@
-/** Runs commands with a timeout, on the application's client or on one that this connection owns. */
-import { systemClock } from "../../runtime/clock.ts";
+/** Runs commands with a timeout and retries, on the application's client or on one that this connection owns. */
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
-import { type Client, type Db, type Driver, loadMongodb, unrefClient } from "./driver.ts";
-import { toError } from "./errors.ts";
-import type { ClientArguments, MongodbClientLike, ReplicaSet, ResolvedOptions } from "./options.ts";
+import { checkDriver, type Client, type Db, type Driver, loadMongodb } from "./driver.ts";
+import { classify, isServerReply, NoReply, toError } from "./errors.ts";
+import type { MongodbClientLike, ResolvedOptions } from "./options.ts";
+import { OwnClient } from "./own-client.ts";
+import { type PoolShare, shareOf } from "./pool-share.ts";
 
-/** The driver keeps creating timers and sockets, so a process that has finished exits up to this much later. */
-const UNREF_INTERVAL_MS = 250;
-/** A firewall may have dropped the sockets of a client that was idle this long, so its first attempt gets `DEAD_SOCKET_MS`. */
+/** A firewall may have dropped the sockets of a client that was idle this long. */
 const IDLE_MS = 1_000;
+/** The timeout of an idle client's first attempt. */
 const DEAD_SOCKET_MS = 2_000;
-const DEAD_SOCKET = /Network|PoolCleared|Closed|Unavailable/;
+/** Few, so that a refused connection fails quickly. */
+const MAX_NETWORK_RETRIES = 2;
+/** The server gives up this much before the client, so that a missing majority is a reply and not a dead socket. */
+const REPLY_MARGIN_MS = 500;
+/** A command fails this much before the record engine's equal timeout, whose error would not name the cause. */
+const ERROR_MARGIN_MS = 10;
+/** Shared, because the default reason would capture a stack for every command. */
+const FINISHED = new Error("the attempt has finished");
 
-interface OwnClient {
-  readonly client: Client;
-  readonly connected: Promise<unknown>;
+/** A function is called for each attempt, with the time that the server may take. */
+type Command = Readonly<Record<string, unknown>> | ((maxTimeMs: number) => object);
+
+interface RunOptions {
+  /** For all attempts together. Default: `commandTimeoutMs`. */
+  readonly timeoutMs?: number;
+  /** Prevents further attempts. One in progress continues, because canceling it would close its socket. */
+  readonly signal?: Pick<AbortSignal, "aborted"> | undefined;
 }
 
 export class Connection {
   readonly options: ResolvedOptions;
   /** Set by `checkServer`. */
   isReplicated: boolean = false;
+  /** Called when the client's sockets appear to be dead. */
+  onSilence: (() => void) | undefined;
   #driver: Driver | undefined;
-  #replicaSet: ReplicaSet | undefined;
   #own: OwnClient | undefined;
+  #borrowed: Client | undefined;
   #repliedAtMs: number | undefined;
-  /** An attempt has timed out since the last reply. The server may be slow, so the next ones get their whole timeout. */
+  /** An attempt has timed out since the last success. The server may be slow, so the next ones are not shortened. */
   #hasTimedOut = false;
   #isClosed = false;
 
@@ -35,108 +50,125 @@ export class Connection {
     this.options = options;
   }
 
+  /** That of the latest client. Undefined before the first call to `db`. */
+  get share(): PoolShare | undefined {
+    return this.#client && shareOf(this.#client, this.#own !== undefined);
+  }
+
   /** Connects if necessary. */
   async db(): Promise<Db> {
     const { source, database } = this.options;
-    // Not cached, because Mongoose replaces its client when the application reconnects.
-    if (typeof source !== "function") return await borrow(source, database);
+    if (typeof source !== "function") {
+      // Not cached, because Mongoose replaces its client when the application reconnects.
+      const db = await borrow(source);
+      this.#assertOpen();
+      this.#borrowed = db.client;
+      return database === undefined ? db : db.client.db(database);
+    }
     this.#driver ??= await loadMongodb();
-    if (this.#isClosed) throw new EngineUnavailableError("the connection to MongoDB is closed");
-    const { client, connected } = (this.#own ??= this.#connect(this.#driver, source));
+    this.#assertOpen();
+    if (this.#own === undefined || this.#own.isClosed)
+      this.#own = new OwnClient(this.#driver, source, this.#own?.replicaSet);
+    const { client, connected } = this.#own;
     await connected;
-    return client.db(database);
+    return checkDriver(client.db(database));
   }
 
-  /** The command must be idempotent: it is sent again, once, if a pooled socket turns out to be dead. */
-  async run<Reply>(command: object, timeoutMs: number = this.options.commandTimeoutMs): Promise<Reply> {
-    const startMs = this.options.clock.monotonicMs();
+  /** The command must be idempotent: it is sent again after a dead socket or a change of primary. */
+  async run<Reply>(command: Command, options: RunOptions = {}): Promise<Reply> {
+    const { clock, commandTimeoutMs } = this.options;
+    const { timeoutMs = commandTimeoutMs, signal } = options;
+    const untilMs = clock.monotonicMs() + timeoutMs - ERROR_MARGIN_MS;
     const wasIdle = !this.#hasTimedOut && this.#silenceMs() > IDLE_MS && timeoutMs > 2 * DEAD_SOCKET_MS;
-    const reply = this.#send(command, wasIdle ? DEAD_SOCKET_MS : timeoutMs).catch((error: Error) => {
-      const leftMs = Math.floor(startMs + timeoutMs - this.options.clock.monotonicMs());
-      if (leftMs <= 0 || !DEAD_SOCKET.test(error.name)) throw error;
-      return this.#send(command, leftMs);
-    });
-    return (await reply.catch((error: unknown) => Promise.reject(toError(error)))) as Reply;
+    const backoff = new Backoff(clock, 20, 200);
+    for (let attempt = 0, networkRetries = 0; ; attempt++) {
+      const isShortened = wasIdle && attempt === 0;
+      try {
+        return (await this.#attempt(command, isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs)) as Reply;
+      } catch (error) {
+        const failure = classify(error);
+        const mayRetry =
+          failure === "step-down" ||
+          // Holdfast's own client has already waited for `connectTimeoutMs`.
+          (failure === "no-primary" && this.#own === undefined) ||
+          (failure === "timeout" && isShortened) ||
+          (failure === "network" && networkRetries++ < MAX_NETWORK_RETRIES);
+        const delayMs = attempt === 0 ? 0 : backoff.next();
+        // Another attempt needs time too, or its timeout would hide this error.
+        if (!mayRetry || clock.monotonicMs() + 2 * delayMs >= untilMs) throw toError(error, timeoutMs);
+        if (delayMs > 0) await sleep(clock, delayMs);
+        if (signal?.aborted) throw toError(error, timeoutMs);
+      }
+    }
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#discard(this.#own?.client);
+    await this.#own?.close();
   }
 
-  async #send(command: object, timeoutMs: number): Promise<unknown> {
-    const abort = new AbortController();
-    let db: Db | undefined;
-    const sent = this.db().then((connected) => (db = connected).command(command, { signal: abort.signal }));
+  get #client(): Client | undefined {
+    return this.#own?.client ?? this.#borrowed;
+  }
+
+  async #attempt(command: Command, untilMs: number): Promise<unknown> {
+    const { clock } = this.options;
+    const finished = new AbortController();
+    let usedClient: Client | undefined;
+    const send = async (): Promise<unknown> => {
+      const db = await this.db();
+      await shareOf(db.client, this.#own !== undefined).admit(finished.signal);
+      usedClient = db.client;
+      const leftMs = untilMs - clock.monotonicMs();
+      const maxTimeMS = Math.max(1, Math.ceil(leftMs - Math.min(REPLY_MARGIN_MS, leftMs / 4)));
+      const document = typeof command === "function" ? command(maxTimeMS) : command;
+      return await db.command({ ...document, maxTimeMS }, { signal: finished.signal });
+    };
     try {
-      const reply = await withTimeout(this.options.clock, timeoutMs, sent, () => {
-        abort.abort();
-        this.#hasTimedOut = true;
-        return new EngineUnavailableError(
-          `MongoDB did not respond to ${Object.keys(command)[0]} within ${timeoutMs} ms`,
-        );
-      });
-      this.#repliedAtMs = this.options.clock.monotonicMs();
+      const expire = (): Error => new NoReply(this.#client?.topology?.description);
+      const reply = await withTimeout(clock, Math.max(0, untilMs - clock.monotonicMs()), send(), expire);
+      this.#repliedAtMs = clock.monotonicMs();
       this.#hasTimedOut = false;
       return reply;
     } catch (error) {
-      // After a silent network failure, every pooled socket would cost another timeout. A client cannot change its login.
-      const isSilent = abort.signal.aborted && this.#silenceMs() > DEAD_SOCKET_MS;
-      if (isSilent || temporaryConditionOf(toError(error)) === "credentials") void this.#discard(db?.client);
+      if (isServerReply(error)) this.#repliedAtMs = clock.monotonicMs();
+      if (classify(error) === "timeout") this.#hasTimedOut = true;
+      if (usedClient !== undefined && usedClient === this.#client) this.#checkClient(error);
       throw error;
+    } finally {
+      finished.abort(FINISHED);
     }
+  }
+
+  /** Closes Holdfast's own client if `error` shows that it is useless. The next command creates another one. */
+  #checkClient(error: unknown): void {
+    // After a silent network failure, every pooled socket would cost another timeout.
+    const isSilent = error instanceof NoReply && this.#silenceMs() > DEAD_SOCKET_MS;
+    if (isSilent) this.onSilence?.();
+    // A client cannot change its login.
+    if (isSilent || classify(error) === "login") void this.#own?.close();
   }
 
   #silenceMs(): number {
     return this.#repliedAtMs === undefined ? 0 : this.options.clock.monotonicMs() - this.#repliedAtMs;
   }
 
-  #connect(driver: Driver, clientArguments: ClientArguments): OwnClient {
-    const client = createClient(driver, ...clientArguments(this.#replicaSet));
-    const connected = new Promise((resolve, reject) => {
-      // The driver would keep trying until its timeout, even if every server refuses the connection.
-      client.on("topologyDescriptionChanged", ({ newDescription: { type, setName, servers } }) => {
-        if (type === "ReplicaSetWithPrimary" && setName)
-          this.#replicaSet = { name: setName, members: [...servers.keys()] };
-        const errors = Array.from(servers.values(), ({ error }) => error);
-        if (errors.length > 0 && errors.every(Boolean)) reject(errors[0]);
-      });
-      // A client that is closed during its DNS lookup still connects afterwards.
-      const closeIfDiscarded = (): unknown => this.#own?.client === client || client.close();
-      client.connect().finally(closeIfDiscarded).then(resolve, reject);
-    });
-    connected.catch(() => this.#discard(client));
-    this.#keepUnreferenced(client);
-    return { client, connected };
-  }
-
-  #keepUnreferenced(client: Client): void {
-    unrefClient(client);
-    // All clients use the same ticks. The driver replaces a timer every 100 ms, so otherwise one would always be referenced.
-    const delayMs = Math.ceil(UNREF_INTERVAL_MS - (systemClock.monotonicMs() % UNREF_INTERVAL_MS));
-    systemClock.after(delayMs, () => this.#own?.client === client && this.#keepUnreferenced(client));
-  }
-
-  async #discard(client: Client | undefined): Promise<void> {
-    if (client === undefined || client !== this.#own?.client) return;
-    this.#own = undefined;
-    await client.close().catch(() => {});
+  #assertOpen(): void {
+    if (this.#isClosed) throw new EngineUnavailableError("the connection to MongoDB is closed");
   }
 }
 
-function createClient({ MongoClient }: Driver, url: string, options: object): Client {
-  try {
-    return new MongoClient(url, options);
-  } catch (error) {
-    // Some versions quote the URL with its password, so the error is not kept as the cause.
-    throw new ConfigError(`MongoDB: ${(error as Error).message.replaceAll(url, "the URL")}`);
-  }
-}
+type MongooseConnection = Extract<MongodbClientLike, { asPromise: unknown }> & { _parent?: MongooseConnection };
 
-async function borrow(source: MongodbClientLike, database: string | undefined): Promise<Db> {
-  const found = "asPromise" in source ? (await source.asPromise()).db : "db" in source ? source.db() : source;
+async function borrow(source: MongodbClientLike): Promise<Db> {
+  const found = "asPromise" in source ? await whenOpen(source) : "db" in source ? source.db() : source;
   const db = found as Db | undefined;
   if (db === undefined) throw new ConfigError("the Mongoose connection is not open. Call mongoose.connect() first.");
-  if (db.client === undefined) throw new ConfigError("the client's mongodb package must be version 6.13 or later");
-  return database === undefined ? db : db.client.db(database);
+  return checkDriver(db);
+}
+
+/** The result of `useDb()` opens with its parent, but its own `asPromise()` does not wait for that. */
+async function whenOpen(connection: MongooseConnection): Promise<object | undefined> {
+  if (connection["_parent"] !== undefined) await whenOpen(connection["_parent"]);
+  return (await connection.asPromise()).db;
 }

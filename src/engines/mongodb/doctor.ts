@@ -11,18 +11,20 @@ import { checkServer, type Hello } from "./schema.ts";
 const OTHER_PRODUCTS = /\.(docdb(-elastic)?\.amazonaws|cosmos\.azure)\.com\b/;
 const POLLING_ADVICE = "for faster handoffs, connect with a URL, and allow find and insert on holdfast_wakeups";
 
-export function diagnose(backend: RecordBackend, connection: Connection): Promise<readonly Finding[]> {
+type Backend = RecordBackend & { prepare(connectionId: string): Promise<Finding[]> };
+
+export function diagnose(backend: Backend, connection: Connection): Promise<readonly Finding[]> {
   return examine(connection.options.clock, check(backend, connection));
 }
 
-async function* check(backend: RecordBackend, connection: Connection): AsyncIterable<Finding> {
+async function* check(backend: Backend, connection: Connection): AsyncIterable<Finding> {
   const { clock, commandTimeoutMs } = connection.options;
   const hello = await checkServer(connection);
   yield good("connection", `locks are stored in the database ${JSON.stringify((await connection.db()).databaseName)}`);
   yield assessTopology(hello);
   yield await checkClock(clock, async () => (await checkServer(connection)).localTime.getTime());
   try {
-    await backend.open?.(newRequestId(clock));
+    yield* await backend.prepare(newRequestId(clock));
     // A read is a journaled write, with the permissions and the write concern of a swap.
     yield await checkRoundTrips(clock, () => backend.read("probe", new AbortController().signal));
     await new RecordConnection(backend, clock, commandTimeoutMs).checkConditions();

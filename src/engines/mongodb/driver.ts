@@ -1,10 +1,16 @@
 /** The parts of the `mongodb` package that the engine uses, as structural types, so that the package stays optional. */
+import { type Finding, unsafe } from "../../core/diagnostics/finding.ts";
 import { importFailure, loadDriver } from "../../runtime/driver.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+
+const MIN_VERSION = "6.13";
 
 interface Cursor {
   readonly closed: boolean;
+  /** Private. The options of each `getMore`. */
+  readonly cursorOptions?: { signal?: AbortSignal };
   tryNext(): Promise<unknown>;
-  close(): Promise<void>;
+  close(options: { timeoutMS: number }): Promise<void>;
 }
 
 export interface Db {
@@ -15,11 +21,11 @@ export interface Db {
   collection(name: string): { find(filter: object, options: object): Cursor };
 }
 
-interface Topology {
+export interface Topology {
   readonly type: string;
   readonly setName: string | null;
   readonly maxElectionId: { toString(): string } | null;
-  readonly servers: ReadonlyMap<string, { readonly error: Error | null }>;
+  readonly servers: ReadonlyMap<string, { readonly type: string; readonly error: Error | null }>;
 }
 
 export type TopologyListener = (change: { previousDescription: Topology; newDescription: Topology }) => void;
@@ -31,10 +37,18 @@ export interface Client {
     readonly socketTimeoutMS?: number;
     readonly timeoutMS?: number;
     readonly serverApi?: { readonly strict?: boolean };
+    /** A promise in recent versions, so `driver` is then undefined. */
+    readonly metadata?: { readonly driver?: { readonly version: string } };
   };
+  /** Private. The description only improves error messages. */
+  readonly topology?: { readonly description?: Topology };
   db(name?: string): Db;
   on(event: "topologyDescriptionChanged", listener: TopologyListener): unknown;
-  off(event: "topologyDescriptionChanged", listener: TopologyListener): unknown;
+  on(event: "connectionPoolCreated", listener: (pool: { address: string }) => void): unknown;
+  on(event: "topologyClosed", listener: () => void): unknown;
+  off(event: "topologyDescriptionChanged" | "topologyClosed", listener: TopologyListener): unknown;
+  getMaxListeners(): number;
+  setMaxListeners(count: number): unknown;
   connect(): Promise<unknown>;
   close(): Promise<void>;
 }
@@ -46,7 +60,7 @@ export interface Driver {
 export async function loadMongodb(): Promise<Driver> {
   const module = await loadDriver<Driver & { default?: Driver }>({
     name: "mongodb",
-    minVersion: "6.13",
+    minVersion: MIN_VERSION,
     load: async () => {
       try {
         return await import("mongodb");
@@ -58,34 +72,17 @@ export async function loadMongodb(): Promise<Driver> {
   return module.default ?? module;
 }
 
-/** Private fields that lead from a client to its sockets and timers. `*` stands for the members of a collection. */
-const HANDLES = [
-  "topology.s.srvPoller._timeout",
-  "topology.s.servers.*.monitor.monitorId.timerId",
-  "topology.s.servers.*.monitor.connection.socket",
-  "topology.s.servers.*.monitor.rttPinger.monitorId",
-  "topology.s.servers.*.monitor.rttPinger.connection.socket",
-  "topology.s.servers.*.pool.minPoolSizeTimer",
-  "topology.s.servers.*.pool.connections.*.socket",
-  "topology.s.servers.*.pool.checkedOut.*.socket",
-].map((path) => path.split("."));
-
-/**
- * Stops the client's current sockets and timers from keeping the process alive. The driver has no public way to do that. If a
- * version renames these fields, the only effect is that a process needs `close()` to exit.
- */
-export function unrefClient(client: Client): void {
-  for (const path of HANDLES) {
-    let handles: unknown[] = [client];
-    for (const field of path) handles = handles.flatMap((owner) => follow(owner, field));
-    // On a destroyed socket, each call would add a listener.
-    for (const handle of handles as ({ destroyed?: boolean; unref?(): void } | undefined)[])
-      if (!handle?.destroyed) handle?.unref?.();
-  }
+/** Throws `ConfigError` for a driver that is too old to run any command of the engine. */
+export function checkDriver(db: Db): Db {
+  if (db.client !== undefined) return db;
+  throw new ConfigError(`the mongodb package must be version ${MIN_VERSION} or later. Upgrade it, or Mongoose.`);
 }
 
-function follow(owner: unknown, field: string): unknown[] {
-  if (typeof owner !== "object" || owner === null) return [];
-  if (field !== "*") return [Reflect.get(owner, field)];
-  return Array.from(owner instanceof Map ? owner.values() : (owner as Iterable<unknown>));
+/** Reports a driver that runs commands, but ignores their `signal`. */
+export function assessDriver({ options }: Client): Finding[] {
+  // Mongoose appends its own version.
+  const [version] = options.metadata?.driver?.version.split("|") ?? [];
+  if (version === undefined || version.localeCompare(MIN_VERSION, "en", { numeric: true }) >= 0) return [];
+  const found = `version ${version} of the mongodb package cannot cancel commands, so an outage can exhaust its pool`;
+  return [unsafe("driver", found, `upgrade it to ${MIN_VERSION} or later`)];
 }

@@ -1,4 +1,5 @@
 /** The two collections, and the server that they require. */
+import { type Finding, unsafe } from "../../core/diagnostics/finding.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
 import type { Connection } from "./connection.ts";
@@ -28,14 +29,19 @@ export interface Hello {
   readonly arbiters?: readonly string[];
 }
 
-export interface Batch<Document> {
+interface CollectionOptions {
+  readonly capped?: boolean;
+  readonly collation?: object;
+}
+
+interface Batch<Document> {
   readonly cursor: { readonly firstBatch: readonly Document[] };
 }
 
 /** Connects, and rejects with `ConfigError` if the server or the database cannot store locks. */
 export async function checkServer(connection: Connection): Promise<Hello> {
   // Longer than the driver's timeout, whose error names the cause.
-  const hello = await connection.run<Hello>({ hello: 1 }, connection.options.connectTimeoutMs + 2_000);
+  const hello = await connection.run<Hello>({ hello: 1 }, { timeoutMs: connection.options.connectTimeoutMs + 2_000 });
   if (hello.maxWireVersion < MIN_WIRE_VERSION) throw new ConfigError("the server must be MongoDB 5.0 or later");
   const { client, databaseName } = await connection.db();
   // Otherwise the primary has just stepped down, and the driver will find the next one.
@@ -51,15 +57,14 @@ export async function checkServer(connection: Connection): Promise<Hello> {
 
 /** Creates what is missing. Safety depends on none of it, so it does not wait for other members. */
 export async function createCollections(connection: Connection): Promise<void> {
-  const attempt = (command: object, maxTimeMS: number): Promise<unknown> =>
-    connection.run({ ...command, maxTimeMS, writeConcern: { w: 1 } }, maxTimeMS);
+  const attempt = (command: object, timeoutMs: number): Promise<unknown> =>
+    connection.run({ ...command, writeConcern: { w: 1 } }, { timeoutMs });
   // When clients create an index concurrently, the server can miss the end of the first build and wait for another one.
   const change = (command: object): Promise<unknown> =>
     attempt(command, 1_500).catch(() => attempt(command, Math.ceil(connection.options.connectTimeoutMs)));
   await change({ createIndexes: RECORDS, indexes: INDEXES, ...(connection.isReplicated && { commitQuorum: 1 }) });
-  const listing = { listCollections: 1, filter: { name: WAKEUPS } };
-  const [existing] = (await connection.run<Batch<{ options: { capped?: boolean } }>>(listing)).cursor.firstBatch;
-  if (existing?.options.capped) return;
+  const existing = await optionsOf(connection, WAKEUPS);
+  if (existing?.capped) return;
   if ((await connection.db()).client.options.serverApi?.strict) {
     // The strict Stable API cannot cap a collection. Notifications expire instead, until another client converts it.
     await change({ createIndexes: WAKEUPS, indexes: [{ name: "expiry", key: { sentAt: 1 }, expireAfterSeconds: 60 }] });
@@ -73,4 +78,35 @@ export async function createCollections(connection: Connection): Promise<void> {
     // After a drop, the next notification has created an ordinary collection.
     await change({ convertToCapped: WAKEUPS, size: WAKEUPS_BYTES });
   }
+}
+
+/** A router evaluates `$$NOW` itself, and sends the result to the shard. */
+export function assessRouter({ msg }: Hello): Finding[] {
+  if (msg !== "isdbgrid") return [];
+  const found =
+    "through mongos, leases use each router's clock, so a router that is ahead can grant a lock that is held";
+  return [unsafe("routers", found, "store locks in a replica set, or run NTP on every router and use fencing tokens")];
+}
+
+/** The `_id` index always has the collection's collation, so no command can override it. */
+export async function assessCollation(connection: Connection): Promise<Finding[]> {
+  if ((await optionsOf(connection, RECORDS))?.collation === undefined) return [];
+  const effect = "lock names can be case-insensitive and listings incomplete";
+  const found = `the MongoDB collection ${RECORDS} has a default collation, so ${effect}`;
+  return [unsafe("collation", found, "stop all clients and drop the collection, which Holdfast then creates again")];
+}
+
+/** One query on the primary. Its result may be stale or not yet durable, and ends at 16 MB. */
+export async function findRecords<Document>(
+  connection: Connection,
+  query: { readonly filter: object; readonly projection: object; readonly sort?: object; readonly limit: number },
+  signal?: Pick<AbortSignal, "aborted">,
+): Promise<readonly Document[]> {
+  const find = { find: RECORDS, ...query, batchSize: query.limit, singleBatch: true, readConcern: { level: "local" } };
+  return (await connection.run<Batch<Document>>(find, { signal })).cursor.firstBatch;
+}
+
+async function optionsOf(connection: Connection, name: string): Promise<CollectionOptions | undefined> {
+  const listing = { listCollections: 1, filter: { name } };
+  return (await connection.run<Batch<{ options: CollectionOptions }>>(listing)).cursor.firstBatch[0]?.options;
 }

@@ -19,6 +19,12 @@ export async function backendOf(t, options) {
   return backend;
 }
 
+export function warningsOf(t) {
+  const warnings = [];
+  t.mock.method(process, "emitWarning", (message, options) => warnings.push(`${options?.code}: ${message}`));
+  return warnings;
+}
+
 export function change(body: string) {
   return { body, isFree: false, expiresAtMs: Date.now() + 3_600_000, wake: [] };
 }

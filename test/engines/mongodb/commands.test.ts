@@ -31,7 +31,7 @@ test("a swap, a conflict and a read each wait for the journals of a majority", a
   assert.equal((await backend.swap("concern", null, change("2"))).ok, false);
   assert.equal((await backend.read("concern")).body, "1");
   assert.deepEqual(
-    concerns,
+    concerns.map(({ w, j }) => ({ w, j })),
     Array.from({ length: 3 }, () => ({ w: "majority", j: true })),
   );
   assert.equal(backend.traits.survivesFailover, true);

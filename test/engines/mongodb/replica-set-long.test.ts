@@ -56,6 +56,56 @@ test("a primary without a majority confirms no read, conflict or listing, and do
   await expectFaults(url, { write: ["broken", /did not (confirm|respond)/] });
 });
 
+test("a missing majority is named, and closes no socket", async (t) => {
+  const primary = await set.primary();
+  const relay = await startFaultProxy(primary.port, undefined, undefined, () => {
+    sockets++;
+    return (bytes) => bytes;
+  });
+  let sockets = 0;
+  const url = `${mongodbUrl([relay])}?directConnection=true&serverMonitoringMode=poll`;
+  const client = new MongoClient(url, { timeoutMS: 30_000 });
+  const backends = [await backendOf(t, { url }), await backendOf(t, { client })];
+  t.after(() => client.close().then(() => relay.close()));
+  // The secondaries still send heartbeats, as an arbiter would, so the primary does not step down.
+  const pauseReplication = (mode) =>
+    Promise.all(others(primary).map((each) => each.command({ configureFailPoint: "stopReplProducer", mode }, "admin")));
+  await pauseReplication("alwaysOn");
+  t.after(() => pauseReplication("off"));
+  const socketsBefore = sockets;
+  const unconfirmed = (backend) => assert.rejects(backend.read("unconfirmed"), /majority.*did not confirm/);
+  for (let round = 0; round < 2; round++) {
+    await sleep(2_500);
+    await Promise.all(backends.map(unconfirmed));
+  }
+  assert.equal(sockets, socketsBefore);
+});
+
+test("reads, batches, listings and new connections outlast step-downs", async (t) => {
+  const client = new MongoClient(set.url, { serverSelectionTimeoutMS: 1_000 });
+  const managers = [await manager(t, set.url), await manager(t, mongodb({ client }))];
+  t.after(() => client.close());
+  const calls = managers.flatMap((locks) => [
+    () => locks.query({ prefix: "stepping" }),
+    () => Promise.all(Array.from({ length: 20 }, (_, n) => locks.election(`stepping ${n}`).leader())),
+  ]);
+  calls.push(async () => await (await connect(set.url)).close());
+  const [stop, errors] = [new AbortController(), []];
+  t.after(() => stop.abort());
+  const loops = calls.map(async (call) => {
+    for (; !stop.signal.aborted; await sleep(10)) await call().catch((error) => errors.push(error.message));
+  });
+  for (let round = 0; round < 3; round++) {
+    const former = await set.primary();
+    await former.command({ replSetStepDown: 3, secondaryCatchUpPeriodSecs: 2 }, "admin");
+    await set.primary(others(former));
+    await sleep(3_200);
+  }
+  stop.abort();
+  await Promise.all(loops);
+  assert.deepEqual(errors, []);
+});
+
 test("a client whose standalone server becomes a replica set does not accept an unreplicated write", async (t) => {
   const standalone = await startMongodb();
   const proxy = await startFaultProxy(standalone.port);
@@ -106,3 +156,11 @@ for (const [down, up] of [
     assert.ok((await rival.acquire(down)).token > lock.token);
   });
 }
+
+test("a replica set that cannot elect a primary is named in calls and in connect", async (t) => {
+  const backend = await backendOf(t, { url: set.url });
+  const [survivor] = others(await set.primary());
+  await Promise.all(others(survivor).map((member) => member.kill()));
+  const expected = { code: "ENGINE_UNAVAILABLE", message: /no reachable primary \(1 of 3 members.*majority/ };
+  await Promise.all([backend.read("any"), connect(set.url)].map((call) => assert.rejects(call, expected)));
+});

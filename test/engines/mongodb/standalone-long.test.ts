@@ -1,9 +1,13 @@
 /** Other drivers, crashes, dead connections and the CLI. */
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { writeFileSync } from "node:fs";
+import net from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+import { MongoClient } from "mongodb";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { temporaryDirectory } from "../../../servers/exit-cleanup.ts";
 import { MONGODB_PASSWORD, startMongodb } from "../../../servers/mongodb.ts";
@@ -12,7 +16,7 @@ import { connect } from "../../../src/index.ts";
 import { holdfast } from "../../cli/command-line.ts";
 import { startRelay } from "../../connection/relay.ts";
 import { driverEnvironment, loadDriverVersion } from "../../support/driver-version.ts";
-import { assertExits, assertSameLocks, backendOf, change, manager } from "./clients.ts";
+import { assertExits, assertSameLocks, backendOf, change, manager, warningsOf } from "./clients.ts";
 
 let server;
 before(async () => (server = await startMongodb()));
@@ -25,7 +29,7 @@ for (const version of ["8.19.0", "9.12.1"]) {
     assert.throws(() => mongodb({ client: mongoose }), /mongoose\.connection/);
     await assert.rejects(connect(mongodb({ client: mongoose.connection })), /mongoose\.connect\(\)/);
     void mongoose.connect(server.url);
-    for (const client of [mongoose.connection, mongoose.connection.useDb("app")]) {
+    for (const client of [mongoose.connection.useDb("other").useDb("app"), mongoose.connection]) {
       const locks = await connect(mongodb({ client }));
       await assertSameLocks(await manager(t, server.url), locks);
       await locks.close();
@@ -107,10 +111,76 @@ for (const fate of ["reset", "silence"]) {
 }
 
 test("a client of driver 4, as in Mongoose 6, is refused with the required version", async (t) => {
-  const { MongoClient } = await loadDriverVersion("mongodb", "4.17.2");
-  const client = new MongoClient(server.url);
+  const driver = await loadDriverVersion("mongodb", "4.17.2");
+  const client = new driver.MongoClient(server.url);
   t.after(() => client.close());
   await assert.rejects(connect(mongodb({ client })), { code: "CONFIG", message: /6\.13 or later/ });
+  const env = await driverEnvironment("mongodb", "4.17.2");
+  await assert.rejects(assertExits(server.url, env), /ConfigError: the mongodb package must be version 6\.13/);
+});
+
+for (const version of ["5.9.2", "6.9.0"]) {
+  test(`driver ${version} works, with a warning that names it`, async (t) => {
+    const client = new (await loadDriverVersion("mongodb", version)).MongoClient(server.url);
+    const warnings = warningsOf(t);
+    await assertSameLocks(await manager(t, server.url), await manager(t, mongodb({ client })));
+    t.after(() => client.close());
+    assert.match(warnings.join(), new RegExp(`HOLDFAST_OLD_DRIVER: version ${version} .*6\\.13 or later`));
+  });
+}
+
+for (const version of ["6.13.0", "7.10.1", "8.0.0"]) {
+  test(`driver ${version} leaves no socket or timer after close(), whenever the server fell silent`, async () => {
+    const env = { ...process.env, ...(await driverEnvironment("mongodb", version)) };
+    const args = [join(import.meta.dirname, "close-during-outage.ts"), String(server.port)];
+    await promisify(execFile)(process.execPath, args, { env, timeout: 120_000 });
+  });
+
+  test(`closing the application's client of driver ${version} ends the cursors of its open managers`, async (t) => {
+    const driver = await loadDriverVersion("mongodb", version);
+    const connections = t.mock.method(net, "createConnection").mock;
+    const client = new driver.MongoClient(server.url, { monitorCommands: true });
+    const warnings = warningsOf(t);
+    let cursors = 0;
+    client.on("commandStarted", ({ command }) => command.getMore && cursors++);
+    for (let n = 0; n < 12; n++) (await backendOf(t, { client })).watch("closing", () => {});
+    await eventually(20_000, "the cursors wait", () => cursors === 12);
+    await client.close();
+    assert.ok(connections.callCount() >= 12);
+    await eventually(10_000, "the sockets close", () => connections.calls.every(({ result }) => result.destroyed));
+    assert.deepEqual(warnings, []);
+  });
+}
+
+test("an idle cursor waits 25 s, but resumes sooner after a restart or dead sockets", async (t) => {
+  const relay = await startRelay({ url: server.url, servers: [server] });
+  const client = new MongoClient(relay.url, { monitorCommands: true });
+  const waitsMs = new Set();
+  client.on("commandStarted", ({ command }) => command.getMore && waitsMs.add(command.maxTimeMS));
+  const backends = [await backendOf(t, { client }), await backendOf(t, { url: relay.url })];
+  t.after(() => relay.close());
+  t.after(() => client.close());
+  const subscribed = new Set();
+  for (const backend of backends) backend.watch("idle", () => subscribed.add(backend));
+  const resumed = async (what) => {
+    await eventually(15_000, what, () => subscribed.size === backends.length);
+    await sleep(1_500);
+    subscribed.clear();
+  };
+  await resumed("the first subscriptions");
+  await server.restart();
+  await resumed("subscriptions after the restart");
+  // Each client has one socket so far, which the cursor occupies.
+  relay.forget("silence");
+  await sleep(4_000);
+  for (const backend of backends) backend.watch("new waiter", () => {});
+  await resumed("subscriptions after only the cursor's socket has died");
+  await Promise.all(backends.map((backend) => backend.read("idle")));
+  await sleep(1_500);
+  relay.forget("silence");
+  await Promise.allSettled(backends.map((backend) => backend.read("idle")));
+  await resumed("subscriptions on new sockets");
+  assert.deepEqual([...waitsMs], [25_000]);
 });
 
 test("a retry reaches a slow server that responds within the command timeout", async (t) => {
