@@ -149,9 +149,10 @@ export class KubernetesBackend implements RecordBackend {
     body: object | undefined,
     signal: AbortSignal,
   ): Promise<Reply<schema.Lease>> {
-    // The engine works without its auxiliary records.
-    if (this.#isLimitedByName && !key.startsWith("lock/")) throw new ConfigError("the Role covers only named Leases");
-    return await this.#api.call(method, path, body, { signal, isUrgent: this.#keysInUse.has(key) });
+    // The engine works without its auxiliary records, but a renewal can be queued behind a read of one.
+    const isAuxiliary = !key.startsWith("lock/");
+    if (this.#isLimitedByName && isAuxiliary) throw new ConfigError("the Role covers only named Leases");
+    return await this.#api.call(method, path, body, { signal, isUrgent: isAuxiliary || this.#keysInUse.has(key) });
   }
 
   /** Calls on one record run in order, so a pause in any of them would also delay a renewal. */

@@ -7,7 +7,7 @@ import { recordEngine } from "../../../src/core/record/engine.ts";
 import { KubernetesBackend } from "../../../src/engines/kubernetes/backend.ts";
 import { kubernetes } from "../../../src/engines/kubernetes/index.ts";
 import { readSettings } from "../../../src/engines/kubernetes/options.ts";
-import type { Lease, LeaseList } from "../../../src/engines/kubernetes/schema.ts";
+import { type Lease, type LeaseList, leaseName } from "../../../src/engines/kubernetes/schema.ts";
 import { diagnose } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import { threaded } from "../../../src/thread/index.ts";
@@ -137,11 +137,11 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
       !!response.writeHead(429, { "retry-after": 3_600 }).end("Too many requests");
     const refused = backend.read("lock/new", signal);
     await until("the request is refused", async () => arrivals.length === 1);
-    for (let count = 0; count < 3; count++) await backend.read("lock/held", signal);
+    for (const key of ["lock/held", "turn/held", "lock/held"]) await backend.read(key, signal);
     await refused;
     assert.deepEqual(
       arrivals.map(({ name }) => name),
-      ["new", "held", "held", "held", "new"],
+      ["new", "held", leaseName("turn/held"), "held", "new"],
     );
     assert.ok(arrivals[4].atMs - arrivals[0].atMs >= 4_000);
   });
