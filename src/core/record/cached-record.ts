@@ -71,7 +71,10 @@ export class CachedRecord {
     // Once all its leases have expired, a record may be deleted in the normal way.
     const isLive = ({ lease }: ActiveEntry): boolean => this.#seenForMs(lease.stamp, nowMs) < lease.durationMs;
     if (hasGoneBack(this.#snapshot.record, snapshot.record)) {
-      if ([...this.#own.values()].some(isLive)) this.#rollback = { lost: this.#snapshot.record, noticedAtMs: nowMs };
+      const lost = this.#snapshot.record;
+      // After an outage, a waiter's own lease has often expired while the holder's has not.
+      if (this.#own.size > 0 && lost.entries.filter(isActive).some(isLive))
+        this.#rollback = { lost, noticedAtMs: nowMs };
       this.#notified = undefined;
     }
     this.#accept(snapshot);
@@ -81,6 +84,15 @@ export class CachedRecord {
   acceptWrite(snapshot: Snapshot): void {
     this.#rollback = undefined;
     this.#accept(snapshot);
+  }
+
+  /** Whether the write with `stamp` has evidently succeeded, and none of this connection's requests has ended since. */
+  showsWrite(written: LockRecord, stamp: string): boolean {
+    const requests = written.entries.filter(
+      (entry) => isActive(entry) && entry.owner.connection === this.#connection.id,
+    );
+    const stamps = requests.map(({ id }) => this.#own.get(id)?.lease.stamp);
+    return stamps.includes(stamp) && !stamps.includes(undefined);
   }
 
   /** Returns false if the notification does not show whether the cache is current, so that a read must follow. */

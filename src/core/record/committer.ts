@@ -9,7 +9,7 @@ import { CONFLICTS_BEFORE_BACKOFF, gapMs, isHolderLane, maxBackoffMs } from "./c
 import type { Draft } from "./draft.ts";
 import { decode } from "./format.ts";
 import { type Lane, LANES, type Ticket } from "./lanes.ts";
-import { TURN_CHECK_MS, Turns } from "./turns.ts";
+import { MAX_TURN_MS, TURN_CHECK_MS, Turns } from "./turns.ts";
 
 export interface Urgency {
   readonly lane: Lane;
@@ -135,7 +135,8 @@ export class Committer {
       draft.grant();
       const hasExpired = draft.isChanged;
       const results = [...batch].map((operation) => operation.apply(draft));
-      const turnMs = this.#respectsTurns() ? this.#turns.pauseMs(cache.snapshot.record) : 0;
+      const isRelease = this.#lane() === "release";
+      const turnMs = this.#respectsTurns() ? this.#turns.pauseMs(cache.snapshot.record, isRelease) : 0;
       const pauseMs = Math.max(turnMs, this.#gapLeftMs(draft));
       const step = nextStep({
         isCurrent,
@@ -180,11 +181,15 @@ export class Committer {
     const written = decode(cache.name, change.body);
     this.#swappedFrom = version;
     const result = await this.#connection.opened().swap(cache.key, version, change);
-    if (!result.ok) {
-      if (result.current !== undefined && result.nowMs !== undefined) {
-        cache.acceptRead(result.current);
-        return "current";
-      }
+    if (result.ok) {
+      const keepsForeign = change.holder === undefined;
+      cache.acceptWrite({ version: result.version, record: written, foreign: keepsForeign ? foreign : undefined });
+    } else if (result.current !== undefined && result.nowMs !== undefined) {
+      cache.acceptRead(result.current);
+      // A backend may report a conflict with the write that followed this one. Other clients then see a fresh lease, so
+      // they would leave no gap for another attempt.
+      if (!cache.showsWrite(written, draft.deadlines.stamp)) return "current";
+    } else {
       // The watch has often delivered the winning write already. With a read first, the loser would keep losing.
       cache.catchUp();
       if (cache.snapshot.version === version) this.expectChange();
@@ -192,8 +197,6 @@ export class Committer {
     }
     this.#swappedFrom = undefined;
     if (!createsEmpty) this.#turns.written();
-    const keepsForeign = change.holder === undefined;
-    cache.acceptWrite({ version: result.version, record: written, foreign: keepsForeign ? foreign : undefined });
     // If the reply shows that the store's clock has jumped, the deadlines in the draft were too early.
     return !createsEmpty && storeClock.jumps === jumps ? "committed" : "current";
   }
@@ -272,8 +275,12 @@ export class Committer {
     return Math.min(leftMs, MAX_GAP_PAUSE_MS);
   }
 
+  /** A release keeps the whole queue waiting, so it pauses for no longer than one turn can last. */
   #respectsTurns(): boolean {
-    return !isHolderLane(this.#lane()) && !this.#turns.isClaiming;
+    const nowMs = this.#connection.clock.monotonicMs();
+    const cannotPause = ({ lane, beganAtMs = nowMs }: Operation): boolean =>
+      lane === "renewal" || (lane === "release" && nowMs - beganAtMs >= MAX_TURN_MS);
+    return !this.#turns.isClaiming && ![...this.#operations].some(cannotPause);
   }
 
   /** That of the most urgent operation. */

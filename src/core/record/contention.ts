@@ -8,10 +8,14 @@ import type { Lane } from "./lanes.ts";
 
 /** Leases are renewed after a third. One that is older than this belongs to a client that is losing its swaps, or dead. */
 const OVERDUE_SHARE = 0.4;
-/** A holder whose lease is older than this precedes even the renewals of other holders. */
+/** A holder whose lease is older than this precedes even the renewals and releases of other holders. */
 const ENDANGERED_SHARE = 0.5;
 /** A client needs three round trips to learn of a conflict, read and swap. The fourth allows for a wrong estimate. */
 const GAP_ROUND_TRIPS = 4;
+/** An overdue client may be dead, so it gets gaps only during a window, which recurs after this share of its lease. */
+const WINDOW_PERIOD_SHARE = 0.2;
+const MIN_WINDOW_MS = 2_000;
+const GAPS_PER_WINDOW = 2;
 /** With fewer writes than this per gap, gaps occur anyway. */
 const BUSY_WRITES_PER_GAP = 0.4;
 /** A few conflicts are normal, and are retried at once. */
@@ -21,35 +25,40 @@ const MAX_BACKOFF_ROUND_TRIPS = 4;
 const MAX_JOIN_BACKOFF_ROUND_TRIPS = 40;
 const MAX_BACKOFF_MS = 8_000;
 
-/** Holders neither back off nor wait for another client's turn. */
+/** Holders do not back off, and leave gaps only for an endangered holder. */
 export function isHolderLane(lane: Lane): boolean {
   return lane === "renewal" || lane === "release";
 }
 
 /**
  * How long `record` must have been unchanged before `connection` may write it. While a lease is overdue, less urgent
- * writers leave a gap after every write, in which its owner has no competition. A dead client therefore slows the others
- * down, but does not stop them.
+ * writers leave a gap after every write, in which its owner has no competition.
  */
 export function gapMs(record: LockRecord, connection: string, lane: Lane, deadlines: Deadlines): number {
   const isOwn = ({ owner }: ActiveEntry): boolean => owner.connection === connection;
   const olderThan = (share: number, entries: readonly ActiveEntry[]): ActiveEntry[] =>
     entries.filter(({ lease }) => deadlines.ageMs(lease) > share * lease.durationMs && deadlines.leftMs(lease) > 0);
   const gapFor = (overdue: readonly ActiveEntry[]): number => {
-    const others = overdue.filter((entry) => !isOwn(entry));
+    const others = overdue.filter((entry) => !isOwn(entry) && isInWindow(entry, deadlines));
     if (others.length === 0) return 0;
-    const neededMs = GAP_ROUND_TRIPS * Math.max(longestRoundTripMs(others), deadlines.time.roundTripMs);
+    const neededMs = GAP_ROUND_TRIPS * Math.max(longestRoundTripMs(others.filter(isHeld)), deadlines.time.roundTripMs);
     return (record.writesPerSecond * neededMs) / 1_000 < BUSY_WRITES_PER_GAP ? 0 : neededMs;
   };
-  if (lane === "release") return 0;
   const holders = record.entries.filter(isHeld);
-  if (lane === "renewal") {
+  if (isHolderLane(lane)) {
     const endangered = olderThan(ENDANGERED_SHARE, holders);
     return endangered.some(isOwn) ? 0 : gapFor(endangered);
   }
   const forHoldersMs = gapFor(olderThan(OVERDUE_SHARE, holders));
   if (lane === "keep-alive") return forHoldersMs;
   return forHoldersMs + gapFor(olderThan(OVERDUE_SHARE, record.entries.filter(isWaiting)));
+}
+
+/** Clients can disagree about a lease's age by a step of the clock, so the window is that much longer. */
+function isInWindow({ lease, roundTripMs = 0 }: ActiveEntry, deadlines: Deadlines): boolean {
+  const overdueMs = deadlines.ageMs(lease) - OVERDUE_SHARE * lease.durationMs;
+  const windowMs = Math.max(MIN_WINDOW_MS, GAPS_PER_WINDOW * GAP_ROUND_TRIPS * roundTripMs) + deadlines.time.stepMs;
+  return overdueMs % (WINDOW_PERIOD_SHARE * lease.durationMs) < windowMs;
 }
 
 /** The longest pause after consecutive `conflicts`. `isJoining` means that every operation is a request that will wait. */

@@ -116,7 +116,7 @@ export class Draft {
       return this.#pending(pendingTtlMs);
     }
     entry.lease = this.deadlines.lease(entry.lease, ttlMs);
-    entry.roundTripMs = Math.ceil(this.#time.roundTripMs);
+    this.#storeRoundTrip(entry);
     entry.coverMs = undefined;
     this.isChanged = true;
     return { state: "held", token: BigInt(entry.token), ttlMs, from: this.#context.now };
@@ -245,7 +245,14 @@ export class Draft {
   #renewWaiter(waiter: ActiveEntry, pendingTtlMs: number): void {
     waiter.lease = this.deadlines.lease(waiter.lease, pendingTtlMs);
     waiter.coverMs = this.#policy().coverMsFor(waiter);
+    // A wake-up can make it a holder without another write.
+    if (this.#policy().isNearFront(waiter)) this.#storeRoundTrip(waiter);
     this.isChanged = true;
+  }
+
+  /** A new connection's average is too low to protect its first renewal. */
+  #storeRoundTrip(entry: Entry): void {
+    entry.roundTripMs = Math.ceil(Math.max(this.#time.roundTripMs, this.#time.minRoundTripMs));
   }
 
   #cover(waiter: ActiveEntry): void {

@@ -36,7 +36,7 @@ export interface Entry extends QueueRequest {
   hold?: Deadline | undefined;
   /** Of a waiter: for how long after `sinceMs` other connections may extend its lease. See `keep-alives.ts`. */
   coverMs?: number | undefined;
-  /** Of a holder: its distance from the store. See `contention.ts`. */
+  /** Of a holder or a waiter near the front: its distance from the store. See `contention.ts`. */
   roundTripMs?: number | undefined;
 }
 

@@ -57,6 +57,10 @@ export class KeepAlives {
     return this.#rankOf(owner.connection) >= front;
   }
 
+  isNearFront({ owner }: Entry): boolean {
+    return this.#rankOf(owner.connection) < MAX_FRONT;
+  }
+
   /**
    * The `coverMs` that `waiter` stores when it writes. Cover must end, or dead waiters would fill the record. It grows
    * with the queue, so that all covered waiters together write about as often as one at the front.

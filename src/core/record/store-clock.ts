@@ -10,11 +10,15 @@ export interface StoreTime {
   readonly nowMs: number;
   readonly stepMs: number;
   readonly skewMs: number;
+  /** A moving average. It starts near 0 and rises slowly. */
   readonly roundTripMs: number;
+  /** The fastest reply so far. */
+  readonly minRoundTripMs: number;
 }
 
 /** The same allowance as in a holder's lease. */
 const DRIFT = 0.01;
+const MAX_ROUND_TRIP_MS = 1_000;
 
 export class StoreClock {
   /** How often a reply has shown the clock beyond its upper bound. Deadlines computed before that are too early. */
@@ -25,6 +29,7 @@ export class StoreClock {
   #latestMs = Infinity;
   #at: Instant;
   #roundTripMs = 1;
+  #minRoundTripMs = MAX_ROUND_TRIP_MS;
 
   constructor(clock: Clock, backend: RecordBackend) {
     this.#clock = clock;
@@ -45,14 +50,23 @@ export class StoreClock {
     const earliestMs = isLocal ? now.wallMs : this.#earliestMs + (now.monoMs - this.#at.monoMs) * (1 - DRIFT);
     const latestMs = isLocal ? now.wallMs + 1 : this.#latestMs + mostElapsedMs(this.#at, now);
     const nowMs = Math.floor(Math.min(latestMs, Math.max(earliestMs, now.wallMs)));
-    return { earliestMs, latestMs, nowMs, stepMs: clockStepMs ?? 1, skewMs, roundTripMs: this.#roundTripMs };
+    return {
+      earliestMs,
+      latestMs,
+      nowMs,
+      stepMs: clockStepMs ?? 1,
+      skewMs,
+      roundTripMs: this.#roundTripMs,
+      minRoundTripMs: this.#minRoundTripMs,
+    };
   }
 
   sample(sentAt: Instant, storeMs: number | undefined): void {
     const now = instant(this.#clock);
     // Bounded, because a pause of this process looks like a slow reply, and would prolong minimum holds and turns.
-    const tookMs = Math.min(now.monoMs - sentAt.monoMs, 2 * this.#roundTripMs + 100, 1_000);
+    const tookMs = Math.min(now.monoMs - sentAt.monoMs, 2 * this.#roundTripMs + 100, MAX_ROUND_TRIP_MS);
     this.#roundTripMs += (tookMs - this.#roundTripMs) / 3;
+    this.#minRoundTripMs = Math.min(this.#minRoundTripMs, now.monoMs - sentAt.monoMs);
     if (this.#backend.clockStepMs === undefined) this.#at = now;
     if (this.#backend.clockStepMs === undefined || storeMs === undefined) return;
     const known = this.read(now);

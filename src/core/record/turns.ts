@@ -16,7 +16,9 @@ interface Claim {
 export const TURN_CHECK_MS = 50;
 /** Reached at three writes per second. Below that, a client with a round trip of 300 ms finds a gap. */
 const BUSY_RATE = 2.5;
-const MAX_TURN_MS = 1_000;
+export const MAX_TURN_MS = 1_000;
+/** A client is distant if its round trip is this many times longer. Only then can it lose against every handoff. */
+const DISTANT_RATIO = 2;
 const READS_PER_TURN = 8;
 const MAX_SERVED = 3;
 const RETAIN_MS = 60_000;
@@ -62,9 +64,11 @@ export class Turns {
   }
 
   /** How long to pause before reading the lock's record again, or 0 if no client is waiting for its turn. */
-  pauseMs(record: LockRecord): number {
+  pauseMs(record: LockRecord, onlyIfDistant: boolean): number {
     if (this.#claim === undefined || record.served.includes(this.#claim.id)) return 0;
     const { seenAtMs, durationMs } = this.#claim;
+    const { roundTripMs } = this.#connection.storeClock.read();
+    if (onlyIfDistant && durationMs <= turnMs(DISTANT_RATIO * roundTripMs)) return 0;
     return this.#connection.clock.monotonicMs() < seenAtMs + durationMs ? durationMs / READS_PER_TURN : 0;
   }
 
@@ -92,7 +96,7 @@ export class Turns {
     const { version } = await this.#connection.opened().read(this.#key);
     if (this.#ownId !== id) return false;
     const { latestMs, roundTripMs } = storeClock.read();
-    const durationMs = Math.ceil(Math.min(MAX_TURN_MS, 4 * roundTripMs + 2 * TURN_CHECK_MS));
+    const durationMs = turnMs(roundTripMs);
     const claim: Claim = { id, durationMs, endMs: Math.ceil(latestMs + roundTripMs + durationMs) };
     const { ok } = await this.#connection.opened().swapAuxiliary(this.#key, version, claim, RETAIN_MS);
     if (ok) this.#turnEndsAtMs = clock.monotonicMs() + durationMs;
@@ -106,4 +110,8 @@ export class Turns {
     if (claim.endMs === this.#claim?.endMs || claim.endMs < storeClock.read().earliestMs) return;
     this.#claim = { ...claim, durationMs: Math.min(claim.durationMs, MAX_TURN_MS), seenAtMs: clock.monotonicMs() };
   }
+}
+
+function turnMs(roundTripMs: number): number {
+  return Math.ceil(Math.min(MAX_TURN_MS, 4 * roundTripMs + 2 * TURN_CHECK_MS));
 }
