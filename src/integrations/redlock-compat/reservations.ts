@@ -122,6 +122,8 @@ export class Reservations {
 
   /** One script per name, because a Cluster or a proxy stores the names on different shards. */
   async #run(client: Client, calls: readonly Call[]): Promise<Outcome> {
+    // The Redlock engine refuses a Cluster, so there is no lock to respect, and its keys would not share a slot.
+    if (this.#format === REDLOCK && isCluster(client)) return "ok";
     const replies = calls.map((call) =>
       evaluate(client, ...call, this.#options.usesCallbacks).then(toOutcome, judgeError),
     );
@@ -153,13 +155,18 @@ const CANNOT_RUN_ENGINE =
 function judgeError(error: unknown): Outcome {
   const [code, message] = [replyCode(error), messageOf(error)];
   if (code === "WRONGTYPE" || message.includes("HOLDFAST_UNKNOWN_FORMAT")) return "locked";
-  if (CANNOT_RUN_ENGINE.test(message)) return "ok";
+  // CROSSSLOT reveals a Cluster behind a wrapper or a single endpoint.
+  if (code === "CROSSSLOT" || CANNOT_RUN_ENGINE.test(message)) return "ok";
   if (code !== "NOPERM") return error instanceof Error ? error : new Error(message);
   warnOnce(
     "HOLDFAST_REDLOCK_FALLBACK",
     "holdfast/redlock may not use the holdfast:* keys, so its locks do not exclude processes that use legacyKeys: false with another account. Grant the permissions in docs/engines/redis.md.",
   );
   return "ok";
+}
+
+function isCluster(client: Client): boolean {
+  return ("isCluster" in client && client.isCluster === true) || "nodeClient" in client;
 }
 
 function isConnected(client: Client): boolean {
