@@ -24,6 +24,7 @@ const PRIVILEGES = [
   "+evalsha +eval +time +exists +mget +set +del +pexpire +pttl +hget +hset +hdel +hgetall",
   "+publish +subscribe +unsubscribe +ping +info +scan +wait +select +client|setname +client|info",
   "+restore +asking +cluster|slots +cluster|shards +cluster|info",
+  "+persist +zadd +zrem +zscore +zrangebyscore",
   "+get +@hash",
 ].join(" ");
 

@@ -1,9 +1,13 @@
 /** A fence in Redis: the check and the command or script run as one atomic operation. */
-import { readFileSync } from "node:fs";
-import { createScript, runScript, type Script } from "../clients/redis/script.ts";
+import { messageOf } from "../clients/redis/errors.ts";
+import { runScript, type Script } from "../clients/redis/script.ts";
+import { systemClock } from "../runtime/clock.ts";
+import { warnOnce } from "../runtime/warning.ts";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
 import { warnUnknown } from "../config/known-options.ts";
 import { checkEpoch, type FenceOptions, type Fencing, type Mark, markOf } from "./mark.ts";
+import { findIndex, INDEX_ADVICE, type IndexOf } from "./redis/mark-index.ts";
+import { DETECTING, PLAIN, PROTECTED } from "./redis/templates.ts";
 
 /** The methods that the fence uses on an `ioredis` client or cluster. */
 export interface IoredisScripting {
@@ -25,6 +29,11 @@ export interface RedisFenceOptions extends FenceOptions {
   key?: ((resource: string) => string) | undefined;
   /** Deletes a mark that is unused for this many milliseconds, after which stale tokens are accepted. Default: never. */
   rememberMs?: number | undefined;
+  /**
+   * With `rememberMs`, stores marks without an expiry and deletes them during later calls, so that a `volatile-*`
+   * eviction policy cannot evict them. Default: true if `INFO` reports such a policy.
+   */
+  evictionProtection?: boolean | undefined;
 }
 
 export interface RedisFence {
@@ -49,27 +58,50 @@ export interface RedisFence {
   ): Promise<unknown>;
 }
 
-const TEMPLATE = readFileSync(new URL("./redis/guarded.lua", import.meta.url), "utf8");
 const NOTHING = "return 1";
 const ONE_COMMAND = "return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))";
 const REFUSED = /^(?:ReplyError: )?STALETOKEN (?<epoch>\d+):(?<token>\d+)/;
-/** Scripts whose text is kept, with its digest. */
-const MAX_SCRIPTS = 100;
+const VOLATILE = /^(?:ReplyError: )?VOLATILEPOLICY /;
+const POLICY_CHECK_INTERVAL_MS = 60_000;
+
+/** What is known about the server of a client. */
+interface Server {
+  /** Set once marks are protected from eviction. */
+  indexOf: IndexOf | undefined;
+  /** When its eviction policy is read again. */
+  nextCheckMs: number;
+}
+
+/** By client, because programs create a fence for each use. */
+const servers = new WeakMap<object, Server>();
 
 class ScriptedFence implements RedisFence {
   readonly #client: IoredisScripting | NodeRedisScripting;
   readonly #key: (resource: string) => string;
   readonly #rememberMs: string;
   readonly #epoch: number;
-  readonly #scripts = new Map<string, Script>();
+  /** Undefined if the server's policy decides. */
+  readonly #protection: boolean | undefined;
+  readonly #server: Server;
 
   constructor(client: IoredisScripting | NodeRedisScripting, options: RedisFenceOptions) {
-    const { epoch = 0, rememberMs = 0, key = (resource) => `holdfast:fence:{${resource}}` } = options;
+    const {
+      epoch = 0,
+      rememberMs = 0,
+      evictionProtection,
+      key = (resource) => `holdfast:fence:{${resource}}`,
+    } = options;
     if (typeof (client as Partial<IoredisScripting> | undefined)?.eval !== "function") {
       throw new ConfigError("redisFence requires an ioredis or redis client");
     }
     if (!(rememberMs >= 0))
       throw new ConfigError(`rememberMs must be a number of milliseconds; received ${rememberMs}`);
+    if (evictionProtection !== undefined && typeof evictionProtection !== "boolean")
+      throw new ConfigError(`evictionProtection must be true or false; received ${typeof evictionProtection}`);
+    // A mark that is kept forever has no expiry anyway.
+    this.#protection = rememberMs === 0 ? false : evictionProtection;
+    this.#server = servers.get(client) ?? { indexOf: undefined, nextCheckMs: -Infinity };
+    servers.set(client, this.#server);
     this.#client = client;
     this.#key = key;
     this.#rememberMs = String(Math.ceil(rememberMs));
@@ -109,17 +141,43 @@ class ScriptedFence implements RedisFence {
     args: readonly string[],
   ): Promise<unknown> {
     const mark = markOf(fencing, this.#epoch);
-    const all = [this.#key(resource), ...keys];
+    const markArgs = [String(mark.epoch), String(mark.token), this.#rememberMs];
     try {
-      return await this.#send(this.#script(body), all, [
-        String(mark.epoch),
-        String(mark.token),
-        this.#rememberMs,
-        ...args,
-      ]);
+      return await this.#runGuarded(body, [this.#key(resource), ...keys], [...markArgs, ...args]);
     } catch (error) {
       throw refusal(error, resource, mark) ?? error;
     }
+  }
+
+  /** The script itself reads the eviction policy, so that a server which needs no protection costs no round trip. */
+  async #runGuarded(body: string, keys: [string, ...string[]], args: string[]): Promise<unknown> {
+    const server = this.#server;
+    if (this.#protection === false) return await this.#send(PLAIN.around(body), keys, args);
+    if (this.#protection === true || server.indexOf !== undefined) return await this.#runProtected(body, keys, args);
+    if (systemClock.monotonicMs() < server.nextCheckMs) return await this.#send(PLAIN.around(body), keys, args);
+    try {
+      const result = await this.#send(DETECTING.around(body), keys, args);
+      server.nextCheckMs = systemClock.monotonicMs() + POLICY_CHECK_INTERVAL_MS;
+      return result;
+    } catch (error) {
+      if (!VOLATILE.test(messageOf(error))) throw error;
+      return await this.#runProtected(body, keys, args);
+    }
+  }
+
+  async #runProtected(body: string, keys: [string, ...string[]], args: string[]): Promise<unknown> {
+    const server = this.#server;
+    server.indexOf ??= await findIndex((script, checked) => this.#send(script, checked, []));
+    if (server.indexOf !== undefined)
+      return await this.#send(PROTECTED.around(body), [...keys, server.indexOf(keys[0])], args);
+    if (this.#protection === true)
+      throw new ConfigError(`evictionProtection requires permissions that the user lacks: ${INDEX_ADVICE}`);
+    warnOnce(
+      "HOLDFAST_REDIS_EVICTION",
+      `Redis may evict the marks of a fence with rememberMs, and then accepts stale tokens: ${INDEX_ADVICE}`,
+    );
+    server.nextCheckMs = systemClock.monotonicMs() + POLICY_CHECK_INTERVAL_MS;
+    return await this.#send(PLAIN.around(body), keys, args);
   }
 
   #send(script: Script, keys: string[], args: string[]): Promise<unknown> {
@@ -129,16 +187,6 @@ class ScriptedFence implements RedisFence {
         ? client[isCached ? "evalSha" : "eval"](text, { keys, arguments: args })
         : client[isCached ? "evalsha" : "eval"](text, keys.length, ...keys, ...args);
     return runScript(([name, text = ""]) => reply(send(name === "evalsha", text)), script, keys, args);
-  }
-
-  #script(body: string): Script {
-    const known = this.#scripts.get(body);
-    if (known !== undefined) return known;
-    const source = TEMPLATE.replace(/^--@body$/m, () => body);
-    const script = createScript(source);
-    if (this.#scripts.size >= MAX_SCRIPTS) this.#scripts.clear();
-    this.#scripts.set(body, script);
-    return script;
   }
 }
 
@@ -160,6 +208,6 @@ function refusal(error: unknown, resource: string, mark: Mark): StaleTokenError 
  * tokens.
  */
 export function redisFence(client: IoredisScripting | NodeRedisScripting, options: RedisFenceOptions = {}): RedisFence {
-  warnUnknown(options, ["key", "rememberMs", "epoch"], "redisFence");
+  warnUnknown(options, ["key", "rememberMs", "evictionProtection", "epoch"], "redisFence");
   return new ScriptedFence(client, options);
 }

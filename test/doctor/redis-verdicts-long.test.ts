@@ -157,10 +157,25 @@ describe("verdicts", { concurrency: 3 }, () => {
       },
     },
     {
-      deployment: "volatile-lru, and memory runs out",
+      deployment: "allkeys-lru, and memory runs out",
       verdict: "unsafe",
-      reason: /volatile-lru/,
+      reason: /allkeys-lru/,
       outcome: "two holders",
+      async setUp(t) {
+        const only = await server(t, { ...DURABLE, settings: ["maxmemory 8mb", "maxmemory-policy allkeys-lru"] });
+        return {
+          url: only.url,
+          async fail() {
+            await only.command("CONFIG", "SET", "maxmemory", 1);
+            await only.command("CONFIG", "SET", "maxmemory", "8mb");
+          },
+        };
+      },
+    },
+    {
+      deployment: "volatile-lru, and memory runs out",
+      verdict: "safe",
+      outcome: "kept",
       async setUp(t) {
         const only = await server(t, { ...DURABLE, settings: ["maxmemory 8mb", "maxmemory-policy volatile-lru"] });
         return {

@@ -162,8 +162,12 @@ export class RedisClient {
   }
 
   /** Sends a command that needs no routing. Rejects with `RedisReplyError` or `RedisOutcomeUnknownError`. */
-  command(command: Command, address: string = this.connectedMasters()[0] ?? this.masters()[0] ?? ""): Promise<unknown> {
-    return this.#send({ command, key: undefined, weight: 1, options: DEFAULTS }, address);
+  command(
+    command: Command,
+    address: string = this.connectedMasters()[0] ?? this.masters()[0] ?? "",
+    options: SendOptions = DEFAULTS,
+  ): Promise<unknown> {
+    return this.#send({ command, key: undefined, weight: 1, options }, address);
   }
 
   /**

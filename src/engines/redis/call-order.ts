@@ -3,20 +3,18 @@
  * does not ensure that: a command that the server refuses with NOSCRIPT or a redirection is sent again, and the one behind it may have
  * succeeded by then. See internals/design/redis.md.
  */
-import type { Script } from "../../clients/redis/index.ts";
 import { Batcher } from "../../runtime/batcher.ts";
 import { nextTick } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { toEngineError } from "./errors.ts";
-import { type Item, MAX_ITEMS, type RunOptions, type ScriptRunner } from "./script-runner.ts";
-import type { Scripts } from "./scripts.ts";
+import { type Item, MAX_ITEMS, type RunOptions, type ScriptName, type ScriptRunner } from "./script-runner.ts";
 
 /** Small enough that the server works on one command while the client prepares the next. */
 const MAX_BATCH = 16;
 
 /** The calls of one script. */
 interface Lane {
-  readonly script: Script;
+  readonly script: ScriptName;
   readonly optionsFor: (items: readonly Item[]) => RunOptions;
   readonly batcher: Batcher<Item, unknown>;
 }
@@ -44,14 +42,14 @@ export class CallOrder {
   readonly #names = new Map<string, Unanswered>();
 
   /** `late` receives the requests that the server has executed after their call was rejected. */
-  constructor(runner: ScriptRunner, scripts: Scripts, late: (items: readonly Item[]) => void) {
+  constructor(runner: ScriptRunner, late: (items: readonly Item[]) => void) {
     this.#runner = runner;
-    this.#requests = this.#lane(scripts.request, (items) => ({
+    this.#requests = this.#lane("request", (items) => ({
       isReplicated: true,
       isResent: true,
       late: () => late(items),
     }));
-    this.#releases = this.#lane(scripts.release, () => ({}));
+    this.#releases = this.#lane("release", () => ({}));
   }
 
   /**
@@ -106,7 +104,7 @@ export class CallOrder {
     this.#releases.batcher.flush();
   }
 
-  #lane(script: Script, optionsFor: Lane["optionsFor"]): Lane {
+  #lane(script: ScriptName, optionsFor: Lane["optionsFor"]): Lane {
     const batcher = new Batcher<Item, unknown>({
       maxSize: MAX_BATCH,
       send: (items) => this.#runner.run(script, [], items, optionsFor(items)),

@@ -16,6 +16,7 @@ import {
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { toEngineError } from "./errors.ts";
+import { isIndexDenied, judgeEviction, needsProtection } from "./eviction/policy.ts";
 import { keyOf } from "./keys.ts";
 import { checkServer, judgeMaster, notReported } from "./server-check.ts";
 import type { RedisStoreOptions } from "./options.ts";
@@ -46,6 +47,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
     for (const { address, info } of masters) {
       const found = [
         ...judgeMaster(info),
+        judgeEviction(info, options, needsProtection(info, options) && (await isIndexDenied(redis, prefix))),
         await judgePersistence(redis, address, info),
         judgeReplicas(info, minReplicas, sentinels?.replicas ?? 0),
       ];
@@ -82,7 +84,7 @@ async function judgePersistence(redis: RedisClient, address: string, info: Serve
 }
 
 /** `monitored`: the number of replicas that Sentinels could promote, whether they are connected or not. */
-function judgeReplicas(info: ServerInfo, minReplicas: number, monitored: number): Finding {
+export function judgeReplicas(info: ServerInfo, minReplicas: number, monitored: number): Finding {
   if (!info.has("connected_slaves")) return notReported("replicas");
   const connected = Number(info.get("connected_slaves"));
   const replicas = monitored > connected ? monitored : connected;
@@ -102,7 +104,7 @@ function judgeReplicas(info: ServerInfo, minReplicas: number, monitored: number)
 }
 
 /** Operations pause during a promotion, and a stalled one ends only at this timeout. */
-function judgeFailoverTimeout(timeoutMs: number): Finding {
+export function judgeFailoverTimeout(timeoutMs: number): Finding {
   const advice = `set it below two thirds of ttlMs on every Sentinel, which is ${MAX_PAUSE_MS} ms for the default lease`;
   if (Number.isNaN(timeoutMs)) return unknown("failover", "unknown: failover-timeout could not be read", advice);
   const found = `Sentinel's failover-timeout is ${timeoutMs} ms`;

@@ -2,6 +2,10 @@
 
 /** The prefix of every key and channel. The documented ACL rules depend on it. */
 export const DEFAULT_PREFIX = "holdfast:";
+/** Follows the prefix in the keys of the cleanup indexes. */
+export const CLEANUP_INDEX = "cleanup-index";
+/** Names whose slots lie in different quarters of the slot range. */
+export const SPREAD_NAMES: readonly string[] = ["a", "b", "c", "d"];
 
 /**
  * The key of a name: `holdfast:{NAME}`. The braces make a Cluster choose the slot by the name alone. In NAME `%` and `}` are

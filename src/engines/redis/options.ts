@@ -8,7 +8,7 @@ import {
   parseRedisUrl,
   type RedisClient,
 } from "../../clients/redis/index.ts";
-import { factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
+import { booleanOption, factoryOption, numberOption, readOptions, stringOption } from "../../config/option-table.ts";
 import { type Clock, systemClock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { DEFAULT_PREFIX } from "./keys.ts";
@@ -19,7 +19,7 @@ export interface RedisOptions {
    * reconfigures it, and duplicates it when it needs a connection of its own.
    */
   client?: AnyRedisClient | undefined;
-  /** A URL such as `redis://host:6379/0?minReplicas=1`, instead of a client. It may set `prefix` and the numeric options. */
+  /** A URL such as `redis://host:6379/0?minReplicas=1`, instead of a client. It may set every option except `clock`. */
   url?: string | URL | undefined;
   /** The prefix of every key and channel, without whitespace. Default: `holdfast:`. */
   prefix?: string | undefined;
@@ -29,6 +29,11 @@ export interface RedisOptions {
   replicaTimeoutMs?: number | undefined;
   /** How long the last token of an unused name is kept, from 100 ms to 7 days. Default: one hour. */
   rememberMs?: number | undefined;
+  /**
+   * Stores held locks without an expiry, so that a `volatile-*` eviction policy cannot evict them. Set it for a server
+   * that has such a policy but hides it. Default: true if `INFO` reports such a policy.
+   */
+  evictionProtection?: boolean | undefined;
   /** The timeout of one command, from 50 to 60,000 ms. Default: 5,000. */
   commandTimeoutMs?: number | undefined;
   /** The timeout of one connection attempt, from 50 to 60,000 ms. Default: 5,000. */
@@ -48,6 +53,7 @@ export interface RedisStoreOptions {
   readonly clock: Clock;
   readonly prefix: string;
   readonly rememberMs: number;
+  readonly evictionProtection?: boolean | undefined;
   readonly minReplicas: number;
   readonly replicaTimeoutMs: number;
 }
@@ -63,6 +69,7 @@ const OPTIONS = {
   minReplicas: numberOption(0, 32),
   replicaTimeoutMs: numberOption(10, 60_000),
   rememberMs: numberOption(100, 168 * HOUR_MS),
+  evictionProtection: booleanOption,
   commandTimeoutMs: numberOption(50, 60_000),
   connectTimeoutMs: numberOption(50, 60_000),
   clock: factoryOption<Clock>(),

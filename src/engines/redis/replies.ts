@@ -37,10 +37,11 @@ function listOf(isAnswer: (answer: unknown) => boolean): (reply: unknown, keyCou
 const isZeros = listOf((answer) => isCount(answer, 0));
 
 /** What the scripts can return; see their headers. */
-export const REPLIES: Record<"states" | "release" | "evict" | "inspect", Script["canReturn"]> = {
+export const REPLIES: Record<"states" | "release" | "evict" | "inspect" | "expire", Script["canReturn"]> = {
   states: listOf(isState),
   release: (reply, keyCount) => reply === 0 || isZeros(reply, Array.isArray(reply) ? keyCount : 1),
   evict: listOf((answer) => isCount(answer, 1)),
+  expire: listOf((answer) => isCount(answer)),
   inspect: listOf((answer) => (Array.isArray(answer) ? answer.length % FIELDS_PER_REQUEST === 0 : isCount(answer))),
 };
 

@@ -11,8 +11,12 @@ import type { StoreEvents } from "../../core/contract/lease-store.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Timer } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
+import type { Cleanup } from "./eviction/cleanup.ts";
 import { readAnswers } from "./replies.ts";
 import type { RedisStoreOptions } from "./options.ts";
+import { loadScripts, type Protection, type Scripts } from "./scripts.ts";
+
+export type ScriptName = keyof Scripts;
 
 /** The part of a script run that concerns one name. */
 export interface Item {
@@ -35,23 +39,35 @@ export const UNCONFIRMED: unique symbol = Symbol("unconfirmed");
 /** Large enough to save commands, small enough not to delay other clients of the server. */
 export const MAX_ITEMS = 100;
 
+export interface Topology {
+  readonly isSharded: boolean;
+  /** A sharding proxy would run the whole script on the shard of its first key. */
+  readonly mayBeProxy: boolean;
+}
+
 export class ScriptRunner {
   /** Whether each run must be confined to one key. Two names of one slot may be on different nodes during resharding. */
   isSharded: boolean;
+  /** `EvictionProtection` sets this and `cleanup`. */
+  protection: Protection = "off";
+  cleanup: Cleanup | undefined;
   readonly #redis: RedisClient;
   readonly #settings: RedisStoreOptions;
   readonly #events: StoreEvents;
+  readonly #topology: Topology;
+  #loaded: { protection: Protection; isSharded: boolean; scripts: Scripts } | undefined;
 
-  constructor(redis: RedisClient, settings: RedisStoreOptions, events: StoreEvents, isSharded: boolean) {
+  constructor(redis: RedisClient, settings: RedisStoreOptions, events: StoreEvents, topology: Topology) {
     this.#redis = redis;
     this.#settings = settings;
     this.#events = events;
-    this.isSharded = isSharded;
+    this.#topology = topology;
+    this.isSharded = topology.isSharded || topology.mayBeProxy;
   }
 
   /** Sends one command and resolves to one answer per item. `head` precedes the items' arguments. */
   run(
-    script: Script,
+    script: ScriptName,
     head: readonly string[],
     items: readonly Item[],
     options: RunOptions,
@@ -64,6 +80,35 @@ export class ScriptRunner {
 
   /** The first half of `run`. The result must be passed to `read`. */
   send(
+    script: ScriptName,
+    keys: readonly [string, ...string[]],
+    args: readonly string[],
+    options: RunOptions,
+  ): Promise<unknown> {
+    const { cleanup, protection } = this;
+    const compiled = this.#currentScripts()[script];
+    const send = () => this.#send(compiled, keys, args, options);
+    if (cleanup === undefined || script === "expire") return send();
+    cleanup.touch();
+    if (protection !== "on" || !this.isSharded) return send();
+    // A request follows its entry, so that a crash in between leaves no unlisted key.
+    const registered = cleanup.register(keys);
+    const answered = script === "request" && registered !== undefined ? registered.then(send) : send();
+    // A slow command may have run after a sweep removed the entry.
+    return answered.finally(() => void cleanup.register(keys));
+  }
+
+  #currentScripts(): Scripts {
+    const { protection, isSharded } = this;
+    if (this.#loaded?.protection === protection && this.#loaded.isSharded === isSharded) return this.#loaded.scripts;
+    const { rememberMs, prefix } = this.#settings;
+    const indexPrefix = protection === "on" && !isSharded ? this.#redis.keyPrefix + prefix : undefined;
+    const scripts = loadScripts({ rememberMs, cluster: this.#topology.isSharded, protection, indexPrefix });
+    this.#loaded = { protection, isSharded, scripts };
+    return scripts;
+  }
+
+  #send(
     script: Script,
     keys: readonly [string, ...string[]],
     args: readonly string[],
@@ -95,7 +140,7 @@ export class ScriptRunner {
    * item that failed is its `Error`.
    */
   async runMany(
-    script: Script,
+    script: ScriptName,
     head: readonly string[],
     items: readonly Item[],
     options: RunOptions,

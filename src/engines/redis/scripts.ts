@@ -1,6 +1,7 @@
 /** The Lua scripts, one per operation. Each includes the queue code. */
 import { readFileSync } from "node:fs";
 import { createScript, type Script } from "../../clients/redis/index.ts";
+import { CLEANUP_INDEX } from "./keys.ts";
 import { REPLIES } from "./replies.ts";
 
 export interface Scripts {
@@ -10,12 +11,20 @@ export interface Scripts {
   readonly evict: Script;
   readonly takeOver: Script;
   readonly inspect: Script;
+  readonly expire: Script;
 }
+
+/** While it is "on", keys with live requests have no expiry. Once it has "ended", each write restores the expiry. */
+export type Protection = "off" | "on" | "ended";
 
 export interface ScriptSettings {
   /** How long a name is remembered after its last use. */
   readonly rememberMs: number;
   readonly cluster: boolean;
+  /** Default: "off". */
+  readonly protection?: Protection;
+  /** The whole prefix of the keys, if the scripts maintain the cleanup index themselves. */
+  readonly indexPrefix?: string | undefined;
 }
 
 const REQUEST = readFileSync(new URL("./scripts/request.lua", import.meta.url), "utf8");
@@ -24,6 +33,7 @@ const RELEASE = readFileSync(new URL("./scripts/release.lua", import.meta.url), 
 const EVICT = readFileSync(new URL("./scripts/evict.lua", import.meta.url), "utf8");
 const TAKE_OVER = readFileSync(new URL("./scripts/take-over.lua", import.meta.url), "utf8");
 const INSPECT = readFileSync(new URL("./scripts/inspect.lua", import.meta.url), "utf8");
+const EXPIRE = readFileSync(new URL("./scripts/cleanup/expire.lua", import.meta.url), "utf8");
 const STORAGE = readFileSync(new URL("./scripts/queue/storage.lua", import.meta.url), "utf8");
 const WAKEUPS = readFileSync(new URL("./scripts/queue/wakeups.lua", import.meta.url), "utf8");
 const FORMAT_1 = readFileSync(new URL("./scripts/queue/format-1.lua", import.meta.url), "utf8");
@@ -33,9 +43,16 @@ const RULE = readFileSync(new URL("./scripts/queue/rule.lua", import.meta.url), 
 export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.lua", import.meta.url), "utf8"));
 
 /** The settings are compiled into each script, so calls need not send them. */
-export function loadScripts({ rememberMs, cluster }: ScriptSettings): Scripts {
+export function loadScripts({ rememberMs, cluster, protection = "off", indexPrefix }: ScriptSettings): Scripts {
+  // The prefix is taken from a key, so that it needs no quoting and the server does not cache scripts for each prefix.
+  const index =
+    indexPrefix === undefined
+      ? "nil"
+      : `string.sub(KEYS[1], 1, ${Buffer.byteLength(indexPrefix)}) .. "${CLEANUP_INDEX}"`;
   // REMEMBER_MS is a string, which Lua takes for a number where it calculates. Redis is slow to write numbers as text.
-  const settings = `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n`;
+  const settings =
+    `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n` +
+    `local IS_PROTECTED, WAS_PROTECTED, INDEX = ${protection === "on"}, ${protection === "ended"}, ${index}\n`;
   const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + WEIGHTS + RULE;
   const create = (text: string, canReturn: Script["canReturn"]): Script =>
     createScript(settings + text.replace(/-- include: queue$/m, () => queue), canReturn);
@@ -46,5 +63,6 @@ export function loadScripts({ rememberMs, cluster }: ScriptSettings): Scripts {
     evict: create(EVICT, REPLIES.evict),
     takeOver: create(TAKE_OVER, REPLIES.states),
     inspect: create(INSPECT, REPLIES.inspect),
+    expire: create(EXPIRE, REPLIES.expire),
   };
 }

@@ -13,18 +13,17 @@ import {
   NoSpareConnectionError,
 } from "../../clients/redis/index.ts";
 import { IS_REPLICA, isWaitOnReplica } from "../../clients/redis/replicator.ts";
-import { broken, type Finding, good, enforce, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 import { temporaryError } from "../../runtime/temporary-condition.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { USE_CLUSTER } from "./errors.ts";
-import { keyOf } from "./keys.ts";
+import { keyOf, SPREAD_NAMES } from "./keys.ts";
 import { PROBE } from "./scripts.ts";
 
 const MIN_VERSION = [6, 2] as const;
 /** scripts/queue/storage.lua describes it. */
 const FORMAT = 2;
-/** Names whose slots lie in different quarters of the slot range. */
-const SPREAD_NAMES = ["a", "b", "c", "d"];
 
 export interface ServerCheck {
   /** One entry per master. The INFO has at most the role if that command is unavailable. */
@@ -67,24 +66,35 @@ export async function checkServer(
 }
 
 /**
- * Repeats the checks of `checkServer` on a later connection, which may lead to another server. Resolves to the findings. A replica
+ * Repeats the checks of `checkServer` on a later connection, which may lead to another server. Resolves to its INFO. A replica
  * gets the error that a write would get, so that the client looks for the master.
  */
 export async function checkConnection(
   connection: NewConnection,
   prefix: string,
   isCluster: boolean,
-): Promise<Finding[]> {
+): Promise<ServerInfo> {
   const reading = readInfo((command) => connection.serverCommand(command));
   // In a Cluster a replica redirects, and only one node has the format key.
-  if (isCluster) return await reading.then((info) => [judgeVersion(info), judgeEviction(info)]);
+  if (isCluster) {
+    const info = await reading;
+    requireSupport(judgeVersion(info));
+    return info;
+  }
   const [info, format] = await Promise.all([
     reading,
     connection.run(PROBE, [`${prefix}format`]).then(judgeFormat, judgeFailedProbe),
   ]);
   if (judgeRole(info).verdict === "broken") throw new RedisReplyError(IS_REPLICA);
   warnOfReplica(info);
-  return [judgeVersion(info), judgeEviction(info), format];
+  requireSupport(judgeVersion(info), format);
+  return info;
+}
+
+/** Throws `ConfigError` for a finding that is broken. */
+function requireSupport(...findings: Finding[]): void {
+  const failure = findings.find(({ verdict }) => verdict === "broken");
+  if (failure !== undefined) throw new ConfigError(`${failure.found}: ${failure.advice}`);
 }
 
 async function readInfo(send: (command: Command) => Promise<unknown>): Promise<ServerInfo> {
@@ -132,7 +142,7 @@ export function requireMaster(info: ServerInfo): void {
   const { verdict, found, advice } = judgeRole(info);
   if (verdict === "broken") throw temporaryError("read-only", `${found}: ${advice}`);
   warnOfReplica(info);
-  enforce([judgeVersion(info), judgeEviction(info)], "HOLDFAST_REDIS_EVICTION");
+  requireSupport(judgeVersion(info));
 }
 
 function warnOfReplica(info: ServerInfo): void {
@@ -141,7 +151,7 @@ function warnOfReplica(info: ServerInfo): void {
 }
 
 export function judgeMaster(info: ServerInfo): Finding[] {
-  return [judgeVersion(info), judgeRole(info), judgeEviction(info)];
+  return [judgeVersion(info), judgeRole(info)];
 }
 
 export function notReported(subject: string): Finding {
@@ -168,18 +178,4 @@ function judgeRole(info: ServerInfo): Finding {
   if (role === "master") return good("writes", "the server is a master");
   const found = "the Redis server replicates from another, whose clients do not see the locks granted here";
   return unsafe("writes", found, "connect to the master");
-}
-
-function judgeEviction(info: ServerInfo): Finding {
-  const policy = info.get("maxmemory_policy");
-  if (policy === undefined) return notReported("eviction");
-  if (policy === "noeviction") return good("eviction", "the server does not evict keys");
-  const found = `maxmemory-policy is ${policy}`;
-  if (info.get("maxmemory") === "0")
-    return good("eviction", `${found}, but maxmemory is not set`, "set noeviction before setting a limit");
-  return unsafe(
-    "eviction",
-    `${found}, so when its memory is full Redis may evict held locks and the records of scheduled jobs, which then run again`,
-    "set it to noeviction",
-  );
 }

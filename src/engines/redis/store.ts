@@ -1,5 +1,5 @@
 /** The lease store in Redis: one script per operation and one key per name. scripts/queue/storage.lua describes the format. */
-import { PRIORITY, type RedisClient, type Script } from "../../clients/redis/index.ts";
+import { PRIORITY, type RedisClient } from "../../clients/redis/index.ts";
 import type { InspectOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Finding, enforce } from "../../core/diagnostics/finding.ts";
@@ -9,19 +9,18 @@ import { ArgumentEncoder, type Removal, requestIdOf } from "./arguments.ts";
 import { CallOrder } from "./call-order.ts";
 import { diagnose } from "./doctor.ts";
 import { toEngineError } from "./errors.ts";
+import { EvictionProtection } from "./eviction/protection.ts";
 import { keyOf, nameOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
 import { toAnswer, toQueue } from "./replies.ts";
-import { type Item, type RunOptions, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
-import { loadScripts, type Scripts } from "./scripts.ts";
-import { checkConnection, checkServer, judgeMaster, requireMaster } from "./server-check.ts";
+import { type Item, type RunOptions, type ScriptName, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
+import { checkConnection, checkServer, requireMaster } from "./server-check.ts";
 import type { RedisStoreOptions } from "./options.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
 interface Opened {
   readonly redis: RedisClient;
   readonly runner: ScriptRunner;
-  readonly scripts: Scripts;
   readonly order: CallOrder;
   readonly wakeups: Wakeups;
   readonly encoder: ArgumentEncoder;
@@ -37,6 +36,7 @@ export class RedisStore implements LeaseStore {
   readonly #options: RedisStoreOptions;
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
+  #protection: EvictionProtection | undefined;
   #closeCount = 0;
 
   /** @internal */
@@ -69,6 +69,7 @@ export class RedisStore implements LeaseStore {
       // With `minReplicas`, a wake-up only says that the master has granted. The renewal that follows waits for the replicas.
       const confirming = { ...events, granted: (requestId: string) => events.check(requestId) };
       this.#opened = await this.#prepare(redis, this.#options.minReplicas === 0 ? events : confirming);
+      if (closeCount !== this.#closeCount) throw new ClosedError();
     } catch (error) {
       await this.close();
       throw toEngineError(error);
@@ -80,6 +81,7 @@ export class RedisStore implements LeaseStore {
     const { runner, order, wakeups, encoder } = this.#open;
     const args = [encoder.request(request)];
     const answered = order.request(name, { key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
+      if (request.minHoldMs > 0) runner.cleanup?.sweepAfter(request.minHoldMs);
       if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
       // A withdrawn steal cannot be retried. The engine withdraws it after the last attempt.
       if (request.steal) throw runner.tooFewReplicas();
@@ -90,7 +92,7 @@ export class RedisStore implements LeaseStore {
   }
 
   async renew(renewals: readonly Renewal[]): Promise<readonly Answer[]> {
-    const { runner, scripts, wakeups, order } = this.#open;
+    const { runner, wakeups, order } = this.#open;
     order.flush();
     const items = renewals.map(({ name, requestId, ttlMs, pendingTtlMs }) => ({
       key: this.#key(name),
@@ -98,7 +100,7 @@ export class RedisStore implements LeaseStore {
     }));
     const options = renewals[0]?.isWaiting === true ? WAITER_RENEWAL : HOLDER_RENEWAL;
     const patienceMs = Math.min(...renewals.map(({ pendingTtlMs }) => pendingTtlMs)) * SLOW_NODE_SHARE;
-    const replies = await runner.runMany(scripts.renew, [wakeups.channel], items, { ...options, patienceMs });
+    const replies = await runner.runMany("renew", [wakeups.channel], items, { ...options, patienceMs });
     if (replies.every(isFailure)) this.#check(replies[0]);
     // One bad key or one failed Cluster node must not cost the other locks their renewal.
     return renewals.map(({ ttlMs, pendingTtlMs }, n) =>
@@ -147,9 +149,9 @@ export class RedisStore implements LeaseStore {
 
   async takeOver(request: LeaseRequest, token: bigint): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs, minHoldMs } = request;
-    const { scripts, wakeups, encoder } = this.#open;
+    const { wakeups, encoder } = this.#open;
     const args = [encoder.client(request), String(token), requestId, String(ttlMs), String(minHoldMs)];
-    const [reply] = await this.#run(scripts.takeOver, args, [name], { isReplicated: true });
+    const [reply] = await this.#run("takeOver", args, [name], { isReplicated: true });
     wakeups.activate();
     return toAnswer(reply, ttlMs, pendingTtlMs);
   }
@@ -157,7 +159,9 @@ export class RedisStore implements LeaseStore {
   async close(): Promise<void> {
     this.#closeCount++;
     this.#opened?.wakeups.close();
-    await this.#redis?.close();
+    const redis = this.#redis;
+    await this.#protection?.close();
+    await redis?.close();
   }
 
   async diagnose(): Promise<readonly Finding[]> {
@@ -174,14 +178,15 @@ export class RedisStore implements LeaseStore {
     ]);
     for (const { info } of masters) requireMaster(info);
     enforce(findings, "HOLDFAST_REDIS_CLUSTER");
-    const reported = new Set(masters.flatMap(({ info }) => judgeMaster(info)).map(({ found }) => found));
+    const runner = new ScriptRunner(redis, this.#options, events, { isSharded, mayBeProxy: wakeups.mayBeProxy });
+    const protection = new EvictionProtection(redis, this.#options, runner, () => events.checkAll());
+    this.#protection = protection;
     redis.checkNewConnections(async (connection) => {
-      const news = (await checkConnection(connection, prefix, redis.cluster)).filter(
-        ({ found }) => !reported.has(found),
-      );
-      enforce(news, "HOLDFAST_REDIS_EVICTION");
-      for (const { found } of news) reported.add(found);
+      const info = await checkConnection(connection, prefix, redis.cluster);
+      // Not awaited, because its commands may need this connection.
+      protection.adapt([info]).catch(ignore);
     });
+    await protection.adapt(masters.map(({ info }) => info));
     if (wakeups.obstacle === "missing" && this.#options.minReplicas > 0) await redis.serverCommand(["wait", "0", "1"]);
     if (wakeups.obstacle !== undefined) {
       this.traits = { ...this.traits, wakeups: "recheck" };
@@ -190,11 +195,8 @@ export class RedisStore implements LeaseStore {
         `Redis pub/sub is unavailable, so waiters and holders poll: ${wakeupAdvice(prefix)}`,
       );
     }
-    const scripts = loadScripts({ rememberMs, cluster: isSharded });
-    // A sharding proxy would run the whole script on the shard of its first key.
-    const runner = new ScriptRunner(redis, this.#options, events, isSharded || wakeups.mayBeProxy);
-    const order = new CallOrder(runner, scripts, (items) => this.#withdrawEnded(items, events));
-    return { redis, runner, scripts, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
+    const order = new CallOrder(runner, (items) => this.#withdrawEnded(items, events));
+    return { redis, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */
@@ -221,21 +223,21 @@ export class RedisStore implements LeaseStore {
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {
-    const { scripts, order, wakeups } = this.#open;
+    const { order, wakeups } = this.#open;
     const callNumber = -1 - Buffer.from(this.#options.clock.randomBytes(6)).readUIntBE(0, 6);
     const args = [String(token), wakeups.channel, String(graceMs), String(callNumber), requestId];
-    const [found] = await order.removal(name, this.#run(scripts.evict, args, [name]));
+    const [found] = await order.removal(name, this.#run("evict", args, [name]));
     return Number(found) === 1;
   }
 
   #inspect(names: readonly string[], detail: "q" | "h" | "n"): Promise<unknown[]> {
-    const { scripts, wakeups } = this.#open;
-    return this.#run(scripts.inspect, [wakeups.channel, detail], names);
+    const { wakeups } = this.#open;
+    return this.#run("inspect", [wakeups.channel, detail], names);
   }
 
   /** Runs after the earlier calls on the names. Rejects if the script fails for any of the names. */
   async #run(
-    script: Script,
+    script: ScriptName,
     args: readonly string[],
     names: readonly string[],
     options: RunOptions = {},

@@ -24,13 +24,10 @@ if seen then
     return redis.error_reply('STALETOKEN ' .. seen)
   end
 end
-if ARGV[3] ~= '0' then
-  redis.call('SET', KEYS[1], ARGV[1] .. ':' .. ARGV[2], 'PX', ARGV[3])
-elseif seen ~= ARGV[1] .. ':' .. ARGV[2] then
-  redis.call('SET', KEYS[1], ARGV[1] .. ':' .. ARGV[2])
-end
+local mark, bodyKeys = ARGV[1] .. ':' .. ARGV[2], rest(KEYS, 2)
+-- include: store-mark
 
 local function body(KEYS, ARGV)
 --@body
 end
-return body(rest(KEYS, 2), rest(ARGV, 4))
+return body(bodyKeys, rest(ARGV, 4))

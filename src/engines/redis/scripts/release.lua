@@ -21,6 +21,7 @@ for n = 1, #KEYS do
     if kind == 72 and string.sub(state, 43, 42 + length) == id and (minHold == 0 or keepsMinHold == '0') then
       -- Refused when memory is full: then it is done below.
       done = not redis.pcall('SET', key, 'F' .. token, 'PX', REMEMBER_MS).err
+      if done and INDEX then redis.pcall('ZREM', INDEX, key) end
     end
   end
   if not done then

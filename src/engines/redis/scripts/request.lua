@@ -35,7 +35,8 @@ for n = 1, #KEYS do
   if token and manner ~= 's' and not (others and others[key]) then
     if token >= 9007199254740991 then error('the token would not be exact any more') end
     local held = struct.pack('<BdddddB', 72, token, now + ttl * 1000, now, minHold, limit, #id) .. id .. string.sub(ARGV[n], at)
-    call('SET', key, held, 'PX', expiry)
+    if IS_PROTECTED then call('SET', key, held) else call('SET', key, held, 'PX', expiry) end
+    if INDEX then redis.pcall('ZADD', INDEX, string.format('%d', now / 1000 + expiry - REMEMBER_MS + 1), key) end
     if #KEYS == 1 then return token end
   else
     others = others or {}

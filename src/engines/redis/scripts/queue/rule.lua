@@ -87,6 +87,10 @@ local function grantWaiting()
   local granted = false
   while queue.waiting > 0 and queue.limit > 0 and not queue.isReadOnly do
     local first = findPending(queue.firstPosition, NEVER)
+    if not first then -- at maxmemory, release 0.5.0 drops the fields of a hash without an expiry but keeps its counters
+      queue.waiting = 0
+      break
+    end
     queue.firstPosition = first.position
     if not mayHold(first.limit) then break end
     local request = first

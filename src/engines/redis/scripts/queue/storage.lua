@@ -21,7 +21,10 @@
 --   client    the channel of its process, a space, and the description of the client; without the channel when only minHold
 --             keeps the hold. The description of a weighted request ends with `[WEIGHT,PERMITS]]`.
 --
--- The including script defines `now` and `callerChannel`; REMEMBER_MS and IN_CLUSTER are prepended. The code
+-- With IS_PROTECTED, only a free key has an expiry. The others are listed in a cleanup index: by the script if INDEX is
+-- set, and otherwise by the client. A failure of the index never fails a lock; the client's next sweep reports it.
+--
+-- The including script defines `now` and `callerChannel`; scripts.ts prepends the settings in capitals. The code
 -- has few functions on purpose: a script recreates all of them on every run.
 
 local call, min, max = redis.call, math.min, math.max
@@ -184,7 +187,7 @@ local function write(command, ...)
   hasWritten = true
   local reply = redis.pcall(command, queue.key, ...)
   if type(reply) == 'table' and reply.err then
-    call('PEXPIRE', queue.key, call('PTTL', queue.key)) -- changes nothing
+    redis.pcall('HDEL', queue.key, '') -- changes nothing, and counts as a write even if the key is a string
     call(command, queue.key, ...)
   end
 end
@@ -238,7 +241,26 @@ local function saveHash()
   if queue.state and not queue.isHash then replaceString() end
   for n = 1, #written, 1000 do write('HSET', unpack(written, n, min(n + 999, #written))) end
   for n = 1, #deleted, 1000 do call('HDEL', queue.key, unpack(deleted, n, min(n + 999, #deleted))) end
-  if expiryChanges then call('PEXPIRE', queue.key, math.ceil((queue.expires - now) / 1000)) end
+  if IS_PROTECTED then return end
+  if expiryChanges or WAS_PROTECTED then call('PEXPIRE', queue.key, math.ceil((queue.expires - now) / 1000)) end
+end
+
+-- Removes any expiry from a key with live requests, also one that an earlier release has set, and lists the key in the
+-- index. A hash without an expiry is already listed, and a sweep postpones an entry that is due too early.
+local function protectKey()
+  local hasExpiry = call('PTTL', queue.key) >= 0
+  if hasExpiry then redis.pcall('PERSIST', queue.key) end
+  if INDEX and (hasExpiry or hasWritten and not queue.isHash) then
+    redis.pcall('ZADD', INDEX, math.ceil(min(queue.heldEnd, queue.otherEnd) / 1000), queue.key)
+  end
+end
+
+local function saveHolder()
+  local r = allRequests()[1]
+  local state = 'H' .. struct.pack('<dddddBc0', r.token, r.ends, r.since, r.minHold, r.limit, #r.id, r.id) .. r.client
+  if state == queue.state then return end
+  if IS_PROTECTED then return write('SET', state) end
+  write('SET', state, 'PX', math.ceil((endOf(r) - now) / 1000) + REMEMBER_MS)
 end
 
 -- Writes what has changed.
@@ -247,13 +269,14 @@ local function saveQueue()
   if queue.hasSideKeys then call('DEL', queue.key .. ':d', queue.key .. ':q') end
   if queue.waiting > 0 or queue.endedUntil > now or queue.holders > 1 or queue.isHash and queue.holders > 0 then
     saveHash()
+  elseif queue.holders == 1 then
+    saveHolder()
+  else
+    local state = 'F' .. struct.pack('<d', queue.lastToken)
+    if state == queue.state or queue.lastToken == 0 then return end
+    write('SET', state, 'PX', REMEMBER_MS)
+    if INDEX then redis.pcall('ZREM', INDEX, queue.key) end
     return
   end
-  local state, ms = 'F' .. struct.pack('<d', queue.lastToken), REMEMBER_MS
-  if queue.holders == 1 then
-    local r = allRequests()[1]
-    state = 'H' .. struct.pack('<dddddBc0', r.token, r.ends, r.since, r.minHold, r.limit, #r.id, r.id) .. r.client
-    ms = math.ceil((endOf(r) - now) / 1000) + REMEMBER_MS
-  end
-  if state ~= queue.state and queue.lastToken > 0 then write('SET', state, 'PX', ms) end
+  if IS_PROTECTED then protectKey() end
 end

@@ -1,0 +1,35 @@
+/** The variants of guarded.lua. */
+import { readFileSync } from "node:fs";
+import { createScript, type Script } from "../../clients/redis/script.ts";
+
+const GUARDED = readFileSync(new URL("./guarded.lua", import.meta.url), "utf8");
+const STORE_MARK = readFileSync(new URL("./store-mark.lua", import.meta.url), "utf8");
+const STORE_PROTECTED_MARK = readFileSync(new URL("./store-protected-mark.lua", import.meta.url), "utf8");
+const DETECT_POLICY = readFileSync(new URL("./detect-policy.lua", import.meta.url), "utf8");
+
+/** Scripts whose text is kept, with its digest. */
+const MAX_SCRIPTS = 100;
+
+class Template {
+  readonly #text: string;
+  readonly #scripts = new Map<string, Script>();
+
+  constructor(storeMark: string) {
+    this.#text = GUARDED.replace(/^-- include: store-mark$/m, () => storeMark);
+  }
+
+  /** The script that checks the token and then runs `body`. */
+  around(body: string): Script {
+    const known = this.#scripts.get(body);
+    if (known !== undefined) return known;
+    const script = createScript(this.#text.replace(/^--@body$/m, () => body));
+    if (this.#scripts.size >= MAX_SCRIPTS) this.#scripts.clear();
+    this.#scripts.set(body, script);
+    return script;
+  }
+}
+
+export const PLAIN: Template = new Template(STORE_MARK);
+export const DETECTING: Template = new Template(DETECT_POLICY + STORE_MARK);
+/** Takes the index as an additional last key. */
+export const PROTECTED: Template = new Template(STORE_PROTECTED_MARK);

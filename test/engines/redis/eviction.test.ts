@@ -1,0 +1,101 @@
+/** Eviction protection on one endpoint: when it is on, and what it leaves behind. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { fromUrl } from "../../../src/clients/redis/index.ts";
+import { CleanupIndex } from "../../../src/engines/redis/eviction/cleanup-index.ts";
+import { diagnose } from "../../../src/index.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
+import { evictionCases } from "./eviction-cases.ts";
+import { evictAll, evictionWarnings, HOUR_MS, keysOn, VOLATILE } from "./eviction-stage.ts";
+import { eventually, incident, locksOn, requestFor, server, sleep, storeOn } from "./stage.ts";
+
+const verdictOf = async (url) => (await diagnose(url)).find(({ subject }) => subject === "eviction").verdict;
+const hasExpiry = async (redis, name) => (await redis.command("PTTL", `holdfast:{${name}}`)) > 0;
+
+describe("volatile-lru", { concurrency: 3 }, () => {
+  evictionCases("one server", async (t) => {
+    const redis = await server(t, VOLATILE);
+    return { url: redis.url, masters: [redis] };
+  });
+});
+
+for (const [policy, privileges, query, isProtected, verdict, warning] of [
+  ["volatile-ttl", "", "", true, "good"],
+  ["volatile-lfu", "-info", "?evictionProtection=true", true, "unknown"],
+  ["volatile-lfu", "-info", "", false, "unknown"],
+  ["volatile-random", "", "?evictionProtection=false", false, "unsafe", /remove evictionProtection=false/],
+  ["volatile-lru", "-zscore", "", false, "unsafe", /grant .*\+zscore/],
+  ["volatile-lru", "resetkeys ~holdfast:{*", "", false, "unsafe", /holdfast:cleanup-index/],
+  ["allkeys-lru", "", "", false, "unsafe", /noeviction/],
+  ["allkeys-lru", "", "?evictionProtection=true", true, "unsafe", /noeviction/],
+]) {
+  test(
+    `${policy} ${privileges} ${query}: a held lock has ${isProtected ? "no" : "an"} expiry, and doctor says ${verdict}`,
+    incident(async (t) => {
+      const warnings = evictionWarnings(t);
+      const redis = await server(t, { settings: ["maxmemory 64mb", `maxmemory-policy ${policy}`], privileges });
+      const lock = await (await locksOn(t, redis.url + query)).acquire("name");
+      assert.equal(await hasExpiry(redis, "name"), !isProtected);
+      await lock.release();
+      assert.ok(await hasExpiry(redis, "name"));
+      assert.equal(await verdictOf(redis.url + query), verdict);
+      assert.deepEqual(await keysOn([redis]), ["holdfast:{name}"]);
+      assert.match(warnings.join(), warning ?? /^$/);
+    }),
+  );
+}
+
+test("evictionProtection is refused without the permissions", async (t) => {
+  const url = `${(await server(t, { privileges: "-persist" })).url}?evictionProtection=true`;
+  await assert.rejects(locksOn(t, url), { code: "CONFIG", message: /\+persist/ });
+  assert.equal(await verdictOf(url), "broken");
+});
+
+test(
+  "the protection costs no command under noeviction, and follows a change of the policy",
+  incident(async (t) => {
+    const redis = await server(t);
+    const locks = await locksOn(t, redis, { rememberMs: 100 });
+    const [lock] = await Promise.all([1, 2].map(() => locks.acquire("name", { mode: "shared", ttlMs: HOUR_MS })));
+    await locks.acquire("name", { mode: "shared", minHoldMs: 24 * HOUR_MS });
+    assert.doesNotMatch(await redis.command("INFO", "commandstats"), /cmdstat_(z|persist|pttl)/);
+    await redis.command("CONFIG", "SET", "maxmemory-policy", "volatile-lru");
+    await redis.command("CLIENT", "KILL", "USER", "holdfast");
+    await eventually("the lock is protected", async () => !(await hasExpiry(redis, "name")));
+    await redis.command("CONFIG", "SET", "maxmemory-policy", "noeviction");
+    await eventually("it has an expiry again", () => lock.renew().then(() => hasExpiry(redis, "name")));
+    assert.ok((await redis.command("PTTL", "holdfast:{name}")) > 23 * HOUR_MS);
+  }),
+);
+
+test(
+  "a manager in use gives a crashed holder's key its usual expiry",
+  incident(async (t) => {
+    const redis = await server(t, VOLATILE);
+    const locks = await locksOn(t, redis, { rememberMs: 100 });
+    const crashed = await storeOn(t, redis.url);
+    for (const id of ["a", "b"]) await crashed.request(requestFor("name", id, { ttlMs: 500, pendingTtlMs: 500 }));
+    await eventually("it is swept", () => locks.request("other", () => hasExpiry(redis, "name")));
+    await crashed.request(requestFor("name", "c"));
+    await evictAll([redis]);
+    assert.deepEqual(await redis.command("ZRANGE", "holdfast:cleanup-index", 0, -1), ["holdfast:{name}"]);
+    assert.equal(await locks.tryAcquire("name"), null);
+  }),
+);
+
+test("a sweep does not remove an entry that was written after its claim", async (t) => {
+  const redis = await server(t);
+  const client = await fromUrl(redis.url, { clock: systemClock, commandTimeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  t.after(() => client.close());
+  await client.connect();
+  const index = new CleanupIndex(client, "holdfast:index");
+  await index.schedule(["ended", "reused"].map((key) => ({ key, dueInMs: 1 })));
+  await sleep(5);
+  const { claim, keys } = await index.claim();
+  await index.schedule([{ key: "reused", dueInMs: 10_000 }]);
+  await index.schedule(
+    keys.map((key) => ({ key, dueInMs: 0 })),
+    claim,
+  );
+  assert.deepEqual(await redis.command("ZRANGE", "holdfast:index", 0, -1), ["reused"]);
+});

@@ -1,0 +1,68 @@
+/** Marks with `rememberMs` on a server that evicts keys with an expiry. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { Cluster, Redis } from "ioredis";
+import { createClient } from "redis";
+import { REDIS_LOGIN } from "../../servers/redis.ts";
+import { redisFence } from "../../src/fence/index.ts";
+import { evictAll, evictionWarnings, HOUR_MS, keysOn, VOLATILE } from "../engines/redis/eviction-stage.ts";
+import { oneNodeCluster, server, sleep } from "../engines/redis/stage.ts";
+import { refuses } from "./guard-cases.ts";
+
+function closing(t, client) {
+  t.after(() => client.disconnect());
+  return client.on("error", () => {});
+}
+
+const SETUPS = {
+  "node-redis": async (t) => {
+    const redis = await server(t, VOLATILE);
+    return { redis, client: await closing(t, createClient({ url: redis.url })).connect() };
+  },
+  "a hidden policy": async (t) => {
+    const redis = await server(t, { ...VOLATILE, privileges: "-info" });
+    return { redis, client: closing(t, new Redis(redis.url, { enableReadyCheck: false })), evictionProtection: true };
+  },
+  "a Cluster with a key prefix": async (t) => {
+    const redis = await oneNodeCluster(t, VOLATILE.settings);
+    const options = { keyPrefix: "holdfast-app:", redisOptions: REDIS_LOGIN };
+    return { redis, client: closing(t, new Cluster([{ host: "127.0.0.1", port: redis.port }], options)) };
+  },
+};
+
+describe("marks outlast eviction, and are deleted after rememberMs", { concurrency: 3 }, () => {
+  for (const [name, setUp] of Object.entries(SETUPS)) {
+    test(name, async (t) => {
+      const { redis, client, evictionProtection } = await setUp(t);
+      const fenceFor = (rememberMs) =>
+        redisFence(client, { rememberMs, evictionProtection, key: (resource) => `holdfast:mark:${resource}` });
+      const [brief, long, forever] = [300, HOUR_MS, undefined].map(fenceFor);
+      assert.equal(await long.eval("untagged", 5n, "return #KEYS .. #ARGV"), "00");
+      for (const resource of ["{a} ended", "{a} used again", "{a} kept"]) await brief.enter(resource, 5n);
+      await long.enter("{a} used again", 5n);
+      await forever.enter("{a} kept", 6n);
+      await sleep(350);
+      assert.equal(await long.write("{a} new", 5n, ["SET", "holdfast:{a}", "value"]), "OK");
+      assert.deepEqual(await keysOn([redis], "*ended"), []);
+      await evictAll([redis]);
+      for (const resource of ["untagged", "{a} used again", "{a} kept", "{a} new"])
+        await refuses(long.enter(resource, 4n));
+    });
+  }
+});
+
+test("without the permissions, the fence warns, unless the protection is required", async (t) => {
+  const warnings = evictionWarnings(t);
+  const client = closing(t, new Redis((await server(t, { ...VOLATILE, privileges: "-zadd" })).url));
+  await redisFence(client, { rememberMs: HOUR_MS }).enter("name", 1n);
+  assert.ok((await client.pttl("holdfast:fence:{name}")) > 0);
+  assert.match(warnings.join(), /\+zadd/);
+  const required = redisFence(client, { rememberMs: HOUR_MS, evictionProtection: true });
+  await assert.rejects(required.enter("name", 1n), { code: "CONFIG" });
+});
+
+test("an account that may not run INFO keeps its expiring marks", async (t) => {
+  const client = closing(t, new Redis((await server(t, { privileges: "-info" })).url, { enableReadyCheck: false }));
+  await redisFence(client, { rememberMs: HOUR_MS }).enter("name", 1n);
+  assert.ok((await client.pttl("holdfast:fence:{name}")) > 0);
+});
