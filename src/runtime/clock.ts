@@ -58,10 +58,19 @@ function fillRandom(bytes: Buffer): Buffer {
  */
 const { Date, setTimeout, clearTimeout, setInterval } = globalThis;
 /** Jest fakes these as well. */
-export const queueMicrotask: typeof globalThis.queueMicrotask = globalThis.queueMicrotask;
-export const setImmediate: typeof globalThis.setImmediate = globalThis.setImmediate;
-export const nextTick: (run: () => void) => void = process.nextTick.bind(process);
+export const queueMicrotask: typeof globalThis.queueMicrotask = unfaked(globalThis, "queueMicrotask");
+export const setImmediate: typeof globalThis.setImmediate = unfaked(globalThis, "setImmediate");
+export const nextTick: (run: () => void) => void = unfaked(process, "nextTick").bind(process);
 const hrtime = process.hrtime;
+
+/**
+ * The real function, even if Jest, Vitest or Sinon faked it before this module was loaded. Their fakes refer to a clock
+ * that keeps the original. Commands are sent from these callbacks, so with a fake they would never leave.
+ */
+function unfaked<Owner, Name extends keyof Owner & string>(owner: Owner, name: Name): Owner[Name] {
+  const installed = owner[name] as { clock?: Record<string, Owner[Name]> } | undefined;
+  return installed?.clock?.[`_${name}`] ?? owner[name];
+}
 
 class SystemClock implements Clock {
   #pool: Buffer = Buffer.alloc(0);

@@ -1,6 +1,6 @@
 /** Connections through `ioredis`. The types are structural, because the package is optional. */
 import type { HostPort } from "../../../config/url.ts";
-import { nextTick, setImmediate } from "../../../runtime/clock.ts";
+import { nextTick } from "../../../runtime/clock.ts";
 import { clusterRouting, nodeConnection, seedAddress } from "../topology/cluster.ts";
 import {
   type AddressMap,
@@ -16,7 +16,8 @@ import {
   untilServing,
 } from "../connection.ts";
 import { onError, onReady } from "./error-guard.ts";
-import { NoSpareConnectionError, replyCode } from "../errors.ts";
+import { replyCode } from "../errors.ts";
+import { requireNextTick } from "./fake-timers.ts";
 import { SERVERS_PER_LOOKUP } from "../topology/lookup.ts";
 import { type SentinelRouting, sentinelRouting } from "../topology/sentinel-source.ts";
 
@@ -215,7 +216,12 @@ export function ioredisClusterSource(cluster: IoredisCluster & Details, settings
   };
   const open = (address: string): Connection => {
     const node = nodeAt(address);
-    return node ? nodeConnection(node, sender(node, keyPrefix), settings) : openOwn(address);
+    if (node === undefined) return openOwn(address);
+    const send = sender(node, keyPrefix);
+    // A node connects at its first command. Under fake timers, that would leave it connecting forever.
+    const sendChecked = (command: Command): Promise<unknown> =>
+      node.status === "wait" ? requireNextTick("ioredis").then(() => send(command)) : send(command);
+    return nodeConnection(node, sendChecked, settings);
   };
   const hints = () => cluster.nodes("master").map(addressOf);
   const routing = clusterRouting({ seeds, hints, open, openOwn }, keyPrefix, settings);
@@ -288,14 +294,6 @@ function coalescing(client: IoredisClient & Details): (command: Command) => Prom
   };
 }
 
-/** Jest's fake timers replace it by default, and ioredis would then wait for the connect timeout. */
-function isNextTickFaked(): Promise<boolean> {
-  return new Promise((resolve) => {
-    process.nextTick(() => resolve(false));
-    setImmediate(() => resolve(true));
-  });
-}
-
 class OwnConnection implements Connection {
   readonly send: Connection["send"];
   readonly #client: IoredisClient & Details;
@@ -322,8 +320,7 @@ class OwnConnection implements Connection {
   }
 
   async ready(delayed?: Delayed): Promise<void> {
-    if (await isNextTickFaked())
-      throw new NoSpareConnectionError("ioredis cannot connect while process.nextTick is faked");
+    await requireNextTick("ioredis");
     if (this.#closed) throw new Error("the connection was closed");
     try {
       await this.#client.connect();

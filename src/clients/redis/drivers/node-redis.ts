@@ -16,6 +16,7 @@ import {
   untilServing,
 } from "../connection.ts";
 import { type Emitter, onReady } from "./error-guard.ts";
+import { requireNextTickInNode } from "./fake-timers.ts";
 import { NoSpareConnectionError, replyCode } from "../errors.ts";
 import { closesConnection } from "../topology/proxy.ts";
 
@@ -239,6 +240,7 @@ export class OwnConnection implements Connection {
   readonly #abort: AbortController | undefined;
   readonly #endListeners: ((error: Error) => void)[] = [];
   #lastError: Error | undefined;
+  #closed = false;
 
   constructor(template: NodeRedisClient & Details, settings: SourceSettings, socket: object, options?: object) {
     this.#settings = settings;
@@ -273,6 +275,8 @@ export class OwnConnection implements Connection {
   }
 
   async ready(delayed?: Delayed): Promise<void> {
+    await requireNextTickInNode("node-redis");
+    if (this.#closed) throw new Error("the connection was closed");
     await this.#client.connect();
     await untilServing(this, this.#settings.clock, delayed);
   }
@@ -296,6 +300,7 @@ export class OwnConnection implements Connection {
   }
 
   close(): void {
+    this.#closed = true;
     this.#endListeners.length = 0;
     if (!this.#client.isOpen) return;
     if (this.#abort === undefined) this.#client.destroy?.();
