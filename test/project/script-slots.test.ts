@@ -29,7 +29,8 @@ async function useEngine(t, node) {
       await Promise.all([lock.renew(), locks.request(name, () => {}), locks.query().then(() => lock.release())]);
     }),
   );
-  await eventually("the cleanup has run", async () => (await node.command("KEYS", "*cleanup*")).length === 0);
+  await locks.request("brief", { minHoldMs: 2_000 }, () => {});
+  await eventually("the cleanup has run", async () => (await node.command("EXISTS", "holdfast:{brief}")) === 0);
   await locks.close();
   await diagnose(url);
 }

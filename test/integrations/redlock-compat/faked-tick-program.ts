@@ -1,4 +1,4 @@
-/** Acquires a lock while `process.nextTick` is faked as Sinon does it. Long timers never fire, so a timeout is a hang. */
+/** Acquires a lock while `process.nextTick` is faked. Long timers never fire, so a timeout is a hang. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { LIBRARIES } from "../../clients/redis/clients.ts";
 
@@ -15,7 +15,10 @@ const realTimeout = setTimeout;
 globalThis.setTimeout = (run, delayMs, ...args) => realTimeout(run, delayMs > 1_000 ? 600_000 : delayMs, ...args);
 const load = () => import("../../../src/integrations/redlock-compat/index.ts");
 if (moment === "after") await load();
-process.nextTick = Object.assign(() => {}, { clock: { _nextTick: process.nextTick.bind(process) } });
+const realTick = process.nextTick.bind(process);
+// Jest spares Node's own modules, and Sinon does not. Without them, ioredis itself reads no reply.
+const isSpared = () => libraryName.startsWith("ioredis") && new Error().stack.split("\n")[3].includes("node:");
+process.nextTick = Object.assign((...args) => isSpared() && realTick(...args), { clock: { _nextTick: realTick } });
 const { Redlock } = await load();
 await (await new Redlock(clients, { retryCount: 0 }).acquire([resource], 50_000)).release();
 process.exit(0);
