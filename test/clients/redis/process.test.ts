@@ -39,7 +39,7 @@ async function run(source: string, onOpen?: () => void): Promise<{ code: number 
   return { code, output };
 }
 
-for (const library of sample(["builtin", "ioredis", "redis"])) {
+for (const library of ["builtin", ...sample(["ioredis", "redis"])]) {
   test(`${library}: open connections do not keep the process alive, an awaited reply does`, async () => {
     const { code, output } = await run(
       program(

@@ -42,7 +42,7 @@ const CONFIGURED = {
 };
 
 describe("drivers", { concurrency: 6 }, () => {
-  for (const driver of sample(["builtin", ...DRIVERS, ...LIBRARIES, REDIS_4], 3)) driverCases(driver);
+  for (const driver of ["builtin", ...sample([...DRIVERS, ...LIBRARIES, REDIS_4], 2)]) driverCases(driver);
 });
 
 for (const [setting, create] of Object.entries(CONFIGURED)) {

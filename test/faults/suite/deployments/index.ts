@@ -8,6 +8,7 @@ import { mysqlGaleraDeployment } from "./mysql-galera.ts";
 import { mysqlDeployment } from "./mysql.ts";
 import { postgresStandbyDeployment } from "./postgres-standby.ts";
 import { postgresDeployment } from "./postgres.ts";
+import { redisCacheDeployment } from "./redis-cache.ts";
 import { redisClusterDeployment } from "./redis-cluster.ts";
 import { redisFailoverDeployment } from "./redis-failover.ts";
 import { redisScalingDeployment } from "./redis-scaling.ts";
@@ -20,6 +21,7 @@ export const DEPLOYMENTS: Readonly<Record<string, StartDeployment>> = {
   memory: (_, scenario) => memoryDeployment({}, scenario),
   sqlite: sqliteDeployment,
   redis: redisDeployment,
+  "redis-cache": (_, scenario) => redisCacheDeployment(scenario),
   "redis-cluster": redisClusterDeployment,
   "redis-scaling": redisScalingDeployment,
   "redis-failover": (random, scenario) => redisFailoverDeployment(1, random, scenario),
