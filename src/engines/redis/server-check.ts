@@ -66,8 +66,8 @@ export async function checkServer(
 }
 
 /**
- * Repeats the checks of `checkServer` on a later connection, which may lead to another server. Resolves to its INFO. A replica
- * gets the error that a write would get, so that the client looks for the master.
+ * Repeats the checks of `checkServer` on a later connection, which may lead to another server. Resolves to its INFO.
+ * A replica gets the error that a write would get, so that the client looks for the master.
  */
 export async function checkConnection(
   connection: NewConnection,

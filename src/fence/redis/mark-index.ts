@@ -1,4 +1,4 @@
-/** Finds the index for marks that have no expiry. One script updates a mark and its index, so they must share a slot. */
+/** Finds the index for marks without an expiry. One script updates a mark and its index, so they share a slot. */
 import { isUnavailableCommand } from "../../clients/redis/errors.ts";
 import { INDEX_CHECK, INDEX_PERMISSIONS } from "../../clients/redis/index-check.ts";
 import type { Script } from "../../clients/redis/script.ts";

@@ -8,7 +8,7 @@ const BRIEFLY = { rememberMs: 100 };
 
 export function evictionCases(topology, start) {
   const scenario = (title, body) =>
-    test(
+    void test(
       `${topology}: ${title}`,
       incident(async (t) => await body(t, await start(t))),
     );

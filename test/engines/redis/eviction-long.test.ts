@@ -16,9 +16,9 @@ const addresses = (servers) => servers.map(({ port }) => `127.0.0.1:${port}`).jo
 const alone = (redis, query = "") => ({ url: redis.url + query, masters: [redis] });
 
 async function cluster(t, query = "") {
-  const { nodes, stop } = await startRedisCluster(VOLATILE);
-  t.after(stop);
-  return { url: `redis+cluster://${REDIS_AUTH}${addresses(nodes)}${query}`, masters: nodes };
+  const started = await startRedisCluster(VOLATILE);
+  t.after(() => started.stop());
+  return { url: `redis+cluster://${REDIS_AUTH}${addresses(started.nodes)}${query}`, masters: started.nodes };
 }
 
 async function sentinel(t) {

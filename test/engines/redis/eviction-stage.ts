@@ -16,7 +16,7 @@ export async function evictAll(servers, whileFull = async () => {}) {
 }
 
 export async function keysOn(servers, pattern = "*") {
-  return (await Promise.all(servers.map((each) => each.command("KEYS", pattern)))).flat().sort();
+  return (await Promise.all(servers.map((each) => each.command("KEYS", pattern)))).flat();
 }
 
 /** Collects the messages of eviction warnings until the test ends. */

@@ -54,7 +54,7 @@ for (const kinds of DEPLOYMENTS) {
     test(`${kinds.join(", ")} through ${driver}`, async (t) => {
       const original = new Original(await open(t, IOREDIS, kinds), ONCE);
       const clients = [await openClients(t, kinds), await openClients(t, kinds)];
-      for (const [version, Api] of [[5, Redlock], [4, Redlock4]]) {
+      for (const [version, Api] of Object.entries({ v5: Redlock, v4: Redlock4 })) {
         const [one, other] = clients.map((each) => new Api(each, ONCE));
         const name = `${t.name} ${version}`;
         for (const resources of [[name], [`{${name}} a`, `{${name}} b`]]) {

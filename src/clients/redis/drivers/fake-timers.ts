@@ -1,4 +1,4 @@
-/** A driver cannot connect while a test fakes `process.nextTick`. These checks fail at once instead of at the timeout. */
+/** A driver cannot connect while a test fakes `process.nextTick`. These checks fail without a timeout. */
 import { Writable } from "node:stream";
 import { setImmediate } from "../../../runtime/clock.ts";
 import { NoSpareConnectionError } from "../errors.ts";
