@@ -67,7 +67,7 @@ test("each script uses the keys of one slot", async (t) => {
   assert.match(await nodes[0].command("INFO", "errorstats"), /CROSSSLOT:count=1\b/);
   const sent = runs.map(([[, source]]) => source).join();
   for (const file of globSync("**/*.lua", { cwd: SOURCE })) {
-    const [start] = readFileSync(join(SOURCE, file), "utf8").split(/-- include: |--@body/);
-    assert.equal(sent.includes(start), !NEVER_IN_A_CLUSTER.test(file), file);
+    const [header] = readFileSync(join(SOURCE, file), "utf8").split("\n");
+    assert.equal(sent.includes(header), !NEVER_IN_A_CLUSTER.test(file), file);
   }
 });
