@@ -16,8 +16,10 @@ globalThis.setTimeout = (run, delayMs, ...args) => realTimeout(run, delayMs > 1_
 const load = () => import("../../../src/integrations/redlock-compat/index.ts");
 if (moment === "after") await load();
 const realTick = process.nextTick.bind(process);
-// Jest spares Node's own modules, and Sinon does not. Without them, ioredis itself reads no reply.
-const isSpared = () => libraryName.startsWith("ioredis") && new Error().stack.split("\n")[3].includes("node:");
+// Jest spares Node's own modules, and Sinon does not. Without them, ioredis itself reads no reply, and
+// the Sentinel client of node-redis stops at its next scan.
+const needsNode = libraryName.startsWith("ioredis") || members.includes("sentinel");
+const isSpared = () => needsNode && new Error().stack.split("\n")[3].includes("node:");
 process.nextTick = Object.assign((...args) => isSpared() && realTick(...args), { clock: { _nextTick: realTick } });
 const { Redlock } = await load();
 await (await new Redlock(clients, { retryCount: 0 }).acquire([resource], 50_000)).release();
