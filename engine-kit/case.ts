@@ -96,6 +96,10 @@ export interface RunOptions {
   readonly retry?: boolean;
   /** Called for each retry. Default: `console.warn`. */
   readonly onRetry?: (message: string) => void;
+  /** Called if the case finds, once connected, that it does not apply. Default: `console.warn`. */
+  readonly onSkip?: (reason: string) => void;
+  /** Called for each requirement that the case could not verify. Default: `console.warn`. */
+  readonly onUnchecked?: (requirement: string) => void;
 }
 
 /** A case for one engine, ready to run in any test runner. */

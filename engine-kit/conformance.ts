@@ -3,7 +3,7 @@ import { systemClock } from "../src/runtime/clock.ts";
 import { disturbs, lacking, missing, type Case, type CaseDefinition, type Covered, type RunOptions } from "./case.ts";
 import { CASES } from "./cases/index.ts";
 import { within } from "./expect.ts";
-import { Stage } from "./stage.ts";
+import { NotApplicable, Stage } from "./stage.ts";
 import type { StallWatch } from "./stalls.ts";
 import type { Subject } from "./subject.ts";
 import { retryOnTimingError } from "./timing.ts";
@@ -40,13 +40,22 @@ async function run(
   { id, body, timingSensitive }: CaseDefinition,
   options: RunOptions = {},
 ): Promise<void> {
-  const { retry = true, onRetry = console.warn } = options;
+  const {
+    retry = true,
+    onRetry = console.warn,
+    onSkip = (reason) => console.warn(`${id}: ${reason}`),
+    onUnchecked = (requirement) => console.warn(`not checked: ${requirement}`),
+  } = options;
   async function attempt(scale: number, evidence?: StallWatch): Promise<void> {
     const stage = new Stage(subject, id, scale, evidence);
     const alive = systemClock.stayAlive();
     try {
       await within(scale * CASE_TIMEOUT_FACTOR * stage.hangMs, "the case", body(stage));
+    } catch (error) {
+      if (!(error instanceof NotApplicable)) throw error;
+      onSkip(`not applicable: ${error.message}`);
     } finally {
+      for (const requirement of stage.unchecked) onUnchecked(requirement);
       await stage.end().finally(() => alive.cancel());
     }
   }

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import * as modules from "node:module";
 import { connect, LockLostError, type LeaseOptions } from "../src/index.ts";
 import { threaded } from "../src/thread/index.ts";
+import { backendOpenedBy, type Records, recordsOf } from "./backend/access.ts";
 import { PeerHands } from "./peer-hands.ts";
 import { preload } from "./preload.ts";
 
@@ -16,6 +17,7 @@ export interface PeerFailure {
 }
 
 let hands: PeerHands | undefined;
+let records: Records | undefined;
 
 async function run(method: string, parameters: readonly unknown[]): Promise<unknown> {
   switch (method) {
@@ -23,10 +25,15 @@ async function run(method: string, parameters: readonly unknown[]): Promise<unkn
       const [url, defaults, maxBlockedMs] = parameters as [string, LeaseOptions?, number?];
       preload(process.argv[2]);
       const engine = maxBlockedMs === undefined ? url : threaded(url, { maxBlockedMs });
-      hands = new PeerHands(await connect(engine, defaults));
+      const backend = await backendOpenedBy(async () => (hands = new PeerHands(await connect(engine, defaults))));
+      records = backend && recordsOf(backend);
       saveCompiledModules();
       return undefined;
     }
+    case "read":
+    case "swap":
+      if (records === undefined) throw new Error("the subject's url must open a record backend, as its connect does");
+      return await Reflect.apply(Reflect.get(records, method), records, parameters);
     case "detach":
       // The channel no longer keeps the process alive, so it exits when its work is done.
       setImmediate(() => process.channel?.unref?.());

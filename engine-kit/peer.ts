@@ -5,8 +5,11 @@ import type { ChildProcess } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { fileURLToPath } from "node:url";
+import type { StoredRecord, SwapResult } from "../src/core/record/backend.ts";
 import type { LeaseOptions, LockManager } from "../src/index.ts";
 import { PausableClock } from "../src/testing/pausable-clock.ts";
+import type { Records } from "./backend/access.ts";
+import { shiftedClockFlag } from "./backend/shifted-clock.ts";
 import { PeerHands, type PeerHandsInterface } from "./peer-hands.ts";
 import type { Command, PeerFailure, Reply } from "./peer-process.ts";
 
@@ -69,6 +72,8 @@ function handsOver(call: Call): PeerHandsInterface {
 
 export interface ProcessPeer extends Peer {
   readonly pid: number;
+  /** The record backend of its connection. */
+  readonly records: Records;
   /** Resolves to the exit code, or null when a signal ended it. */
   readonly exited: Promise<number | null>;
   /** With `maxBlockedMs` through `holdfast/thread`. */
@@ -99,13 +104,13 @@ const killAll = (): void => {
   for (const child of running) child.kill("SIGKILL"); // a paused peer would not notice its parent's exit
 };
 
-/** The peer imports `preload` before it connects. */
-export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
+/** The peer imports `preload` before it connects. `clockOffsetMs` shifts its wall clock. */
+export async function startPeer(preload?: URL | string, clockOffsetMs?: number): Promise<ProcessPeer> {
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
   const { fork } = process.getBuiltinModule("node:child_process");
   const child = fork(peerProgram(), preload === undefined ? [] : [String(preload)], {
     serialization: "advanced",
-    execArgv: loadingFlags(),
+    execArgv: [...(clockOffsetMs === undefined ? [] : [shiftedClockFlag(clockOffsetMs)]), ...loadingFlags()],
     env,
   });
   if (running.size === 0) process.on("exit", killAll);
@@ -143,6 +148,10 @@ export async function startPeer(preload?: URL | string): Promise<ProcessPeer> {
   return {
     ...handsOver(call),
     pid: child.pid ?? 0,
+    records: {
+      read: async (...parameters) => (await call("read", parameters)) as StoredRecord,
+      swap: async (...parameters) => (await call("swap", parameters)) as SwapResult,
+    },
     exited,
     connect: async (...parameters) => void (await call("connect", parameters)),
     detach: async () => void (await call("detach", [])),

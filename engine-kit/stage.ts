@@ -3,6 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import assert from "node:assert/strict";
+import type { RecordBackend } from "../src/core/record/backend.ts";
 import { systemClock, type Clock } from "../src/runtime/clock.ts";
 import {
   connect,
@@ -12,6 +13,7 @@ import {
   type LockManager,
   type Traits,
 } from "../src/index.ts";
+import { backendOpenedBy, type Records, recordsOf } from "./backend/access.ts";
 import { eventually, within } from "./expect.ts";
 import { LatencyProxy } from "./latency-proxy.ts";
 import { LeaseWatch } from "./lease-watch.ts";
@@ -31,6 +33,9 @@ const LATE_MS = 6_000;
 const DEFAULT_PATIENCE_MS = 20_000;
 const STALL_MS = 100;
 
+/** Ends a case as skipped. */
+export class NotApplicable extends Error {}
+
 export class Stage {
   readonly subject: Subject;
   /** A lock name that no other case uses. */
@@ -44,6 +49,8 @@ export class Stage {
   /** The timeout for an operation that must not wait for any lease. */
   readonly lateMs: number;
   readonly hangMs: number;
+  /** The requirements that the case could not verify, for the report. */
+  readonly unchecked: string[] = [];
   readonly #stalls = new StallWatch();
   readonly #server: ServerWatch | undefined;
   readonly #endings: (() => Promise<unknown>)[] = [];
@@ -105,6 +112,23 @@ export class Stage {
     return locks;
   }
 
+  /** A record key that no other case uses. It is not that of a lock, so the engine never parses its body. */
+  get recordKey(): string {
+    return `kit/${this.name}`;
+  }
+
+  /** Opens a separate connection and returns its backend, or skips the case if it has none. The case must run alone. */
+  async backend(): Promise<{ locks: LockManager; backend: RecordBackend; records: Records }> {
+    let locks!: LockManager;
+    const backend = await backendOpenedBy(async () => {
+      locks = await this.connect();
+      // A lazy manager connects on its first call.
+      await (await locks.tryAcquire(`connect ${this.name}`))?.release();
+    });
+    if (backend === undefined) throw new NotApplicable("the engine has no record backend in this thread");
+    return { locks, backend, records: recordsOf(backend) };
+  }
+
   /** Starts recording whether the lease of `lock` is renewed in time. */
   watchLease(lock: HeldLock): LeaseWatch {
     const watch = new LeaseWatch(lock, this.steadyTtlMs);
@@ -126,10 +150,10 @@ export class Stage {
   }
 
   /** Starts a child process. With an in-process engine, it has separate locks. */
-  async processPeer(defaults: LeaseOptions = { ttlMs: LONG_TTL_MS }): Promise<ProcessPeer> {
+  async processPeer(defaults: LeaseOptions = { ttlMs: LONG_TTL_MS }, clockOffsetMs?: number): Promise<ProcessPeer> {
     const url = this.subject.url?.(defaults);
     assert.ok(url !== undefined, "the subject has no url");
-    const peer = await startPeer(this.subject.preload);
+    const peer = await startPeer(this.subject.preload, clockOffsetMs);
     this.after(async () => {
       peer.rest(true);
       await peer.kill();

@@ -78,6 +78,8 @@ export interface Subject {
    * a deadline is repeated only if this request or the machine stalled. Calls can overlap.
    */
   probe?(): Promise<unknown>;
+  /** For a record backend: deletes the record of `key` from the store, as its cleanup would. */
+  deleteRecord?(key: string): Promise<unknown>;
   readonly hooks?: Partial<FaultHooks>;
   /** The reason why a hook is missing, shown with the skipped cases. */
   readonly whyNot?: Partial<Record<HookName, string>>;

@@ -41,6 +41,8 @@ if (!existsSync("node_modules/typescript")) {
 }
 const build = ["--experimental-strip-types", "--disable-warning=ExperimentalWarning", "scripts/build.ts"];
 exitOnFailure(spawnSync(process.execPath, build, { stdio: "inherit" }));
+// The engine kit is being packed, so this manifest stays as it is.
+if (process.argv[2] === "--build-only") process.exit(0);
 // With --ignore-scripts, npm 10 still runs `prepare`, but not the `postpack` that would restore it.
 if (["pack", "publish"].includes(command) && process.env.npm_config_ignore_scripts !== "true")
   renameScript("prepare", "prepare:source");

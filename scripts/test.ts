@@ -32,7 +32,7 @@ import { summary } from "./test-runner/summary.ts";
 const SLOW_FILES =
   /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
 const FAST_FILES =
-  /^test\/(core(?!\/jobs\/engines)|engine-kit|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
+  /^test\/(core(?!\/jobs\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
 /** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
 const UNTIMED_FILES =
   /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;

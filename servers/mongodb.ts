@@ -174,8 +174,10 @@ async function startMongod(options: MongodbServerOptions, isMember: boolean): Pr
     restart: (between) => mongod.restart(between),
     setClockOffset: (offsetMs) => shim?.setOffset(offsetMs) ?? Promise.reject(new Error("requires the option clock")),
     async stop() {
-      await mongod.kill();
+      // The driver ends its sessions on the server, and can wait 30 s for one that has just been killed.
+      mongod.thaw();
       await admin.close();
+      await mongod.kill();
       await directory.remove();
     },
   };

@@ -56,9 +56,6 @@ jobs:
           package-manager-cache: false
       - run: npm ci
       - run: npm run set-version -- --check "$GITHUB_REF_NAME"
-      # Only the root package builds when it is packed, and `npm ci` builds neither.
-      - run: npm run build
-        if: matrix.directory == 'engine-kit'
       # Provenance requires that the manifests name the repository that built them.
       - run: >-
           npm pkg set --include-workspace-root --workspace engine-kit

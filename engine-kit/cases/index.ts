@@ -1,5 +1,8 @@
 /** All cases, in the order of the model. */
 import type { CaseDefinition } from "../case.ts";
+import { BACKEND_CLOCK } from "./backend-clock.ts";
+import { BACKEND_RECORDS } from "./backend-records.ts";
+import { BACKEND_VERSIONS } from "./backend-versions.ts";
 import { CLOSING } from "./closing.ts";
 import { COMBINATIONS } from "./combinations.ts";
 import { DEADLOCKS } from "./deadlocks.ts";
@@ -54,4 +57,7 @@ export const CASES: readonly CaseDefinition[] = [
   ...ELECTION,
   ...JOBS,
   ...COMBINATIONS,
+  ...BACKEND_VERSIONS,
+  ...BACKEND_CLOCK,
+  ...BACKEND_RECORDS,
 ];

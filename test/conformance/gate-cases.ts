@@ -5,7 +5,7 @@ import { IS_FULL_RUN, reportOmitted, sample } from "../support/extent.ts";
 
 /** Mutual exclusion, tokens, ownership, renewal, and killed and paused holders. Every engine runs these. */
 const ESSENTIAL = [
-  /^S[1-5]\//,
+  /^S[1-5]\/(?!backend-versions-of-processes)/,
   /^(L1\/killed-holder|L2\/prompt|L3\/abort|L4\/lost-reply-to-a-request|L5\/contention)$/,
   /^(ttlMs\/renewed|minHoldMs\/released-early|loss\/evicted|handOver\/once|oncePer\/record)$/,
 ];
@@ -21,14 +21,14 @@ const STORE_INDEPENDENT = [
 const LOW_RISK = [
   /^(process|waitMs|signal|maxHoldMs|graceMs|query|label|connect|mutex|acquireAll)\//,
   /^request\/(?!fifo|no-barging|names-apart|settles-after-release)/,
-  /^close\/(signal|dead-server|time-over)$/,
   /^L1\/(killed-reader|many-crashes|killed-waiter-with-a-long-lease|new-connection-after-lease)$/,
-  /^(L2\/no-polling|L5\/distant-client|semaphore\/weights-crashed-waiter)$/,
+  /^(L2\/no-polling|L5\/distant-client)$/,
 ];
 
 /** Many requests or processes make these too slow for a sample. */
 const HEAVY = [
   /^(L1\/many-crashes|L3\/aborts-that-cross-grants|names\/apart|oncePer\/race|request\/deadlock-long-queue)$/,
+  /^query\/backend-pages$/,
 ];
 
 const ROTATING_CASES = 10;

@@ -37,7 +37,8 @@ async function registeredBy(t, file) {
       body();
     },
     test(name, { skip }) {
-      if (!skip) ids.push(name.split(":")[0]);
+      // A backend's cases decide only once they have connected whether they apply.
+      if (!skip && !name.includes("/backend-")) ids.push(name.split(":")[0]);
     },
   };
   const load = process.getBuiltinModule.bind(process);
@@ -65,7 +66,7 @@ for (const engine of ENGINES) {
     const isUntested = (area) => !ids.some((id) => id.startsWith(`${area}/`));
     assert.deepEqual((IS_FULL_RUN ? AREAS : PROMISES).filter(isUntested), []);
     const untested = AREAS.filter(isUntested).join(", ") || "none";
-    t.diagnostic(`${new Set(ids).size} of ${CASES.length} cases run on ${engine}; areas without a case: ${untested}`);
+    t.diagnostic(`${new Set(ids).size} general cases run on ${engine}; areas without a case: ${untested}`);
     assert.deepEqual(
       REQUIRED.filter((id) => !ids.includes(id)),
       [],

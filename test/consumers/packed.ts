@@ -31,15 +31,16 @@ export async function pack(): Promise<Packed> {
   const source = BUILT ? ROOT : join(folder, "source");
   if (!BUILT) copySource(source);
   const options = ["--json", "--loglevel=error", "--pack-destination", folder, ...(BUILT ? ["--ignore-scripts"] : [])];
-  const packIn = async (cwd: string): Promise<string> => {
-    const { stdout } = await run(...npmCommand(["pack", ...options]), { cwd, maxBuffer: 2 ** 24 });
+  const packIn = async (cwd: string, ...flags: string[]): Promise<string> => {
+    const { stdout } = await run(...npmCommand(["pack", ...options, ...flags]), { cwd, maxBuffer: 2 ** 24 });
     const name = /"filename": "([^"]+)"/.exec(stdout)?.[1];
     if (name === undefined) throw new Error(`npm pack named no file: ${stdout}`);
     return join(folder, name);
   };
   return {
     holdfast: TARBALL ?? (await packIn(source)),
-    engineKit: await packIn(join(source, "engine-kit")),
+    // The build of the main package includes the kit.
+    engineKit: await packIn(join(source, "engine-kit"), "--ignore-scripts"),
     remove: () => rmSync(folder, { recursive: true, force: true }),
   };
 }

@@ -17,6 +17,7 @@ for (const commit of ["4426d4f"]) {
     for (const lease of fixture.records) await cluster.admin("POST", account.leases, lease);
     gateway.clockOffsetsMs.set(cluster.port, fixture.writtenAtMs - 600_000 - Date.now());
     const locks = await connect(account.url(gateway.port));
-    await testRecordFixture(t, fixture, locks).finally(() => locks.close());
+    t.after(() => locks.close());
+    await testRecordFixture(t, fixture, locks);
   });
 }

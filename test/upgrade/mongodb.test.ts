@@ -15,6 +15,7 @@ for (const commit of ["4426d4f"]) {
     await server.command({ drop: "holdfast" });
     await server.command({ insert: "holdfast", documents: fixture.records });
     const locks = await connect(server.url);
-    await testRecordFixture(t, fixture, locks).finally(() => locks.close());
+    t.after(() => locks.close());
+    await testRecordFixture(t, fixture, locks);
   });
 }
