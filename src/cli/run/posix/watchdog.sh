@@ -78,8 +78,16 @@ countdown() {
   trap 'kill -KILL "$!"; exit 0' USR1 # not TERM: sleep ignores it as we do
   nap "$1"
   echo stopped
-  terminate
-  nap "$2"
+  # Listing the processes can take long on a busy host, and must not postpone KILL beyond the lease.
+  if [ "$kind" = group ]; then
+    terminate &
+    nap "$2"
+  else
+    # KILL needs the descendants that are found here, so only the pause can run concurrently.
+    sleep "$2" &
+    terminate
+    wait "$!"
+  fi
   send KILL
 } 2>/dev/null
 
