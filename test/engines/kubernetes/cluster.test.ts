@@ -291,6 +291,7 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     await cluster.admin("POST", account.leases, { metadata: { name: "a" }, spec });
     gateway.intercept = (request) => request.url.endsWith("/stalled");
     for (let count = 0; count < 95; count++) backend.read("lock/stalled", new AbortController().signal).catch(() => {});
+    await until("every call has a socket", async () => gateway.requests === 95, 30_000);
     const { foreign } = await backend.read("lock/a", AbortSignal.timeout(30_000));
     assert.equal(foreign.renewedAtMs, Date.UTC(2020, 0) + 250);
   });
