@@ -1,7 +1,7 @@
 /** The packed package, in set-ups that need no downloads; `consumers-long.test.ts` has the others. */
 import assert from "node:assert/strict";
-import { spawnSync } from "node:child_process";
-import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { execFileSync, spawnSync } from "node:child_process";
+import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
@@ -12,8 +12,9 @@ import { CLIENTS, InstalledConsumer, QUICK } from "./consumers.ts";
 import { install, pack, type Packed } from "./packed.ts";
 import { Servers } from "./servers.ts";
 
-/** Catches files that are packed by accident. */
-const MAX_TARBALL_BYTES = 1_500_000;
+/** The build's output. Every other file in the package must be committed, and be one of the documents. */
+const BUILT_FILE = /^dist\/(.*\.(js|cjs|d\.ts)|commonjs\/package\.json)$/;
+const DOCUMENT = /^(package\.json|LICENSE|(README|SECURITY|CHANGELOG)\.md|docs\/.*\.(md|svg|yml|json)|examples\/.*)$/;
 const MAX_SLIM_BUNDLE_BYTES = 170_000;
 /** Unbundled, the same imports load more than 100 files. */
 const MAX_FILES_FOR_REDIS = 45;
@@ -102,8 +103,17 @@ test("all entry points share one copy of each class and of module state, with th
   assert.match(runInProject(program, { ENTRY_POINTS: names.join() }), /\bran\b/);
 });
 
-test("links between the pages work in the installed package, which is no larger than it has to be", () => {
-  assert.ok(statSync(packed.holdfast).size < MAX_TARBALL_BYTES, `${statSync(packed.holdfast).size} bytes`);
+test("the package contains only the build and committed documents", () => {
+  const linesOf = (program, ...flags) => execFileSync(program, flags, { encoding: "utf8" }).trim().split(/\r?\n/);
+  const committed = new Set(linesOf("git", "ls-files"));
+  const files = linesOf("tar", "-tzf", packed.holdfast).map((path) => path.replace(/^package\//, ""));
+  assert.deepEqual(
+    files.filter((file) => !BUILT_FILE.test(file) && !(DOCUMENT.test(file) && committed.has(file))),
+    [],
+  );
+});
+
+test("links between the pages work in the installed package", () => {
   const root = join(template, "node_modules/holdfast");
   const dead = globSync("{*.md,{docs,examples}/**/*.md}", { cwd: root }).flatMap((page) =>
     [...readFileSync(join(root, page), "utf8").matchAll(/\]\((?!\w+:|#)([^)#\s]+)/g)]
