@@ -7,6 +7,7 @@ import { requireFacility } from "../../servers/facilities.ts";
 import { freePort } from "../../servers/free-port.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { type Finished, folder, holdfast, MAIN, start } from "./command-line.ts";
+import { longTest } from "../support/long-test.ts";
 
 requireFacility("posix");
 
@@ -33,7 +34,7 @@ test("incident 99: a disk that fills while COMMAND runs neither disturbs it nor 
   assert.equal(stdout, "4\n4\n4\n4\n");
 });
 
-test("incident 99: on a full disk, a run fails immediately with any waiting option", async () => {
+longTest("incident 99: on a full disk, a run fails immediately with any waiting option", async () => {
   const { stdout } = await withSmallDisk(`
     for before in 1 2 3 4; do
       rm -rf /mnt/*
@@ -50,7 +51,7 @@ test("incident 99: on a full disk, a run fails immediately with any waiting opti
   assert(rows.some((row) => row.startsWith("69")));
 });
 
-test("a lock whose release met a full disk is free as soon as there is space", async () => {
+longTest("a lock whose release met a full disk is free as soon as there is space", async () => {
   const { stdout } = await withSmallDisk(`
     for before in 1 2 3 4; do
       rm -rf /mnt/*

@@ -7,6 +7,7 @@ import { currentLogin, followLogins } from "../../src/config/rotated-login.ts";
 import { connect } from "../../src/index.ts";
 import { startStore } from "../support/stores.ts";
 import { folder, holdfast, until } from "./command-line.ts";
+import { longTest } from "../support/long-test.ts";
 
 const PASSWORD = "rotated&p@ss";
 
@@ -59,7 +60,7 @@ for (const engine of Object.keys(ROTATE)) {
   });
 }
 
-test("--store-wait outlasts a stale password, and a plain run fails at once", async (t) => {
+longTest("--store-wait outlasts a stale password, and a plain run fails at once", async (t) => {
   const { file, rotatedUrl, rotate } = await storeWithFile(t, "redis");
   await rotate();
   assert.equal((await holdfast(["run", "a", "--url-file", file, "--", "true"]).finished).code, 78);
@@ -72,23 +73,28 @@ test("--store-wait outlasts a stale password, and a plain run fails at once", as
   for (const each of waiting) assert.equal((await each.finished).code, 7);
 });
 
-test("a leader reports a rejected login once, although its renewals and its next campaign both meet it", async (t) => {
-  const { url, servers, rotate } = await storeWithFile(t, "postgres");
-  const leading = holdfast(["lead", "a", "--ttl", "2s", "--url", url, "-c", "echo started; exec sleep 600"]);
-  await leading.shows(/started/);
-  await rotate();
-  await leading.shows(/leadership lost/, "stderr");
-  const rejections = () => servers[0].output().split("password authentication failed").length;
-  const before = rejections();
-  await until(() => rejections() >= before + 3, "further campaigns");
-  leading.child.kill("SIGTERM");
-  const { stderr } = await leading.finished;
-  const reports = stderr.split("\n").filter((line) => /refused the login/.test(line) && !/leadership lost/.test(line));
-  assert.equal(reports.length, 1, stderr);
-  assert.match(stderr, /leadership lost.*refused the login/);
-});
+longTest(
+  "a leader reports a rejected login once, although its renewals and its next campaign both meet it",
+  async (t) => {
+    const { url, servers, rotate } = await storeWithFile(t, "postgres");
+    const leading = holdfast(["lead", "a", "--ttl", "2s", "--url", url, "-c", "echo started; exec sleep 600"]);
+    await leading.shows(/started/);
+    await rotate();
+    await leading.shows(/leadership lost/, "stderr");
+    const rejections = () => servers[0].output().split("password authentication failed").length;
+    const before = rejections();
+    await until(() => rejections() >= before + 3, "further campaigns");
+    leading.child.kill("SIGTERM");
+    const { stderr } = await leading.finished;
+    const reports = stderr
+      .split("\n")
+      .filter((line) => /refused the login/.test(line) && !/leadership lost/.test(line));
+    assert.equal(reports.length, 1, stderr);
+    assert.match(stderr, /leadership lost.*refused the login/);
+  },
+);
 
-test("lead and --store-wait outlast a read-only server", async (t) => {
+longTest("lead and --store-wait outlast a read-only server", async (t) => {
   const { url, servers } = await storeWithFile(t, "postgres");
   const setReadOnly = async (value) => {
     await servers[0].query(`ALTER SYSTEM SET default_transaction_read_only = ${value}`);

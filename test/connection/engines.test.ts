@@ -14,7 +14,7 @@ import { createClient as createClient4 } from "redis4";
 import { startPgbouncer } from "../../servers/pgbouncer.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
-import { longRows, sample } from "../support/extent.ts";
+import { longRows } from "../support/extent.ts";
 import { NETWORK_ENGINES, RECORD_ENGINES, startStore, urlWithSecret } from "../support/stores.ts";
 import { startRelay } from "./relay.ts";
 
@@ -184,18 +184,16 @@ function networkTests(engine, store) {
   });
 }
 
-const QUICK_ENGINES = NETWORK_ENGINES.filter((engine) => !RECORD_ENGINES.includes(engine));
-const CONFIGURED_ENGINES = [...sample(QUICK_ENGINES), ...RECORD_ENGINES];
-
-for (const engine of [...QUICK_ENGINES, ...longRows(RECORD_ENGINES)]) {
+for (const engine of [
+  ...NETWORK_ENGINES.filter((each) => !RECORD_ENGINES.includes(each)),
+  ...longRows(RECORD_ENGINES),
+]) {
   describe(engine, () => {
     let store;
     before(async () => (store = await startStore(engine)));
     after(() => store?.stop());
-    if (CONFIGURED_ENGINES.includes(engine)) {
-      configurationTests(engine, () => store);
-      test(OVERLAPPING_READS, () => assertReadsSurviveClose(store));
-    }
+    configurationTests(engine, () => store);
+    test(OVERLAPPING_READS, () => assertReadsSurviveClose(store));
     describe("network faults", { concurrency: true }, () => networkTests(engine, () => store));
   });
 }

@@ -52,7 +52,7 @@ function subjectOf(path: string): string | undefined {
   return isKnown(folder) ? folder : undefined;
 }
 
-const TEST_CALL = /\b(?:test|it|describe)\(\s*["'`](incidents? (\d+(?:, \d+)*): [^"'`\n]*)/g;
+const TEST_CALL = /\b(?:test|longTest|it|describe)\(\s*["'`](incidents? (\d+(?:, \d+)*): [^"'`\n]*)/g;
 
 /** The tests in `source` that are named `incident 38: …` or `incidents 5, 11: …`. Comments and other strings do not count. */
 export function incidentTests(source: string): { number: number; name: string }[] {

@@ -43,7 +43,7 @@ async function runFleet(t, store, ids) {
     clients.push({ child, exit });
   }
   for (const { child } of clients) child.send("start");
-  await Promise.all(clients.map(async ({ exit }) => assert.deepEqual(await exit, [0, null])));
+  await Promise.all(clients.map(({ exit }) => exit.then((status) => assert.deepEqual(status, [0, null]))));
   const events = readHistory(ids.map((id) => join(cwd, id)));
   const report = checkHistory(events, { passesOnWithinMs: HANDOFF_MS, complete: true });
   const { late = [], unsafe = [] } = Object.groupBy(report.violations, ({ promise }) =>

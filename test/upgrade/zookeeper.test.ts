@@ -8,10 +8,14 @@ import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../servers/zookeeper.
 import { ZooKeeper } from "../../src/clients/zookeeper/index.ts";
 import { UPGRADE_NOTICE } from "../../src/engines/zookeeper/schema.ts";
 import { connect, diagnose } from "../../src/index.ts";
+import { sample } from "../support/extent.ts";
 
 const NAME = "held é";
+// Each needs its own server. Those in between wrote the same format as the last.
+const COMMITS = ["c7df3b7", ...sample(["a60aa81", "2f4b707", "68e6dee"]), "4426d4f"];
 const releases = await Promise.all(
-  Object.entries({ c7df3b7: 1, a60aa81: 2, "2f4b707": 2, "68e6dee": 2, "4426d4f": 2 }).map(async ([commit, format]) => {
+  COMMITS.map(async (commit) => {
+    const format = commit === "c7df3b7" ? 1 : 2;
     const data = join(import.meta.dirname, `fixtures/zookeeper-${commit}`);
     const tokens = JSON.parse(readFileSync(join(data, "tokens.json"), "utf8"));
     return { commit, format, tokens, server: await startZooKeeper({ data }) };

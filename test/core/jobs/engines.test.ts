@@ -3,15 +3,19 @@ import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { connect, describeJob, forgetJob, listJobs } from "../../../src/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
-import { longRows } from "../../support/extent.ts";
-import { ENGINES, NETWORK_ENGINES, startStore } from "../../support/stores.ts";
+import { longRows, sample } from "../../support/extent.ts";
+import { NETWORK_ENGINES, RECORD_ENGINES, startStore } from "../../support/stores.ts";
 
-/** Jobs use only what the conformance kit checks on every engine. ZooKeeper has sessions instead of leases. */
-const GATE_ENGINES = ["memory", "sqlite", "redis", "zookeeper"];
+/** Jobs use only what the conformance kit checks on every engine. */
+const ENGINES = [
+  "memory",
+  ...sample(["sqlite", "redis", "zookeeper"]),
+  ...longRows(["redlock", "postgres", "mysql", ...RECORD_ENGINES]),
+];
 const at = Date.now();
 const minute = (n, options = {}) => ({ period: "1m", at: at + n * 60_000, onWarning() {}, ...options });
 
-for (const engine of [...GATE_ENGINES, ...longRows(ENGINES.filter((each) => !GATE_ENGINES.includes(each)))]) {
+for (const engine of ENGINES) {
   describe(engine, () => {
     let store;
     let hosts = [];

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { startProcess, temporaryFolder, type WorkerProcess } from "./workers.ts";
+import { longTest } from "../../support/long-test.ts";
 
 requireFacility("linux", "root");
 
@@ -58,7 +59,7 @@ test("incident 97: in a setgid directory, all members of the group share the loc
   await next;
 });
 
-test("incident 97: a user without access to the lock file is told its owner and the fix", async (t) => {
+longTest("incident 97: a user without access to the lock file is told its owner and the fix", async (t) => {
   const folder = sharedFolder(t);
   const path = join(folder, "locks.db");
   const ann = startAs(t, ANN);
@@ -83,7 +84,7 @@ function assertDoctorRefuses(path, message) {
   assert.equal(doctor.status, 69);
 }
 
-test("an inaccessible presence directory is named by connect and fails the doctor", async (t) => {
+longTest("an inaccessible presence directory is named by connect and fails the doctor", async (t) => {
   const path = join(sharedFolder(t), "locks.db");
   const ann = startAs(t, ANN);
   await ann.connect(path);
@@ -93,16 +94,19 @@ test("an inaccessible presence directory is named by connect and fails the docto
   assertDoctorRefuses(path, message);
 });
 
-test("a presence directory without execute permission, or a file in its place, is named by connect and the doctor", async (t) => {
-  const path = join(sharedFolder(t), "locks.db");
-  await startAs(t, ANN).connect(path);
-  async function assertRefused(message) {
-    await assert.rejects(startAs(t, BOB).connect(path), { code: "CONFIG", message });
-    assertDoctorRefuses(path, message);
-  }
-  chmodSync(`${path}-presence`, 0o660);
-  await assertRefused(/-presence lacks execute permission/);
-  rmSync(`${path}-presence`, { recursive: true });
-  writeFileSync(`${path}-presence`, "");
-  await assertRefused(/-presence must be a directory/);
-});
+longTest(
+  "a presence directory without execute permission, or a file in its place, is named by connect and the doctor",
+  async (t) => {
+    const path = join(sharedFolder(t), "locks.db");
+    await startAs(t, ANN).connect(path);
+    async function assertRefused(message) {
+      await assert.rejects(startAs(t, BOB).connect(path), { code: "CONFIG", message });
+      assertDoctorRefuses(path, message);
+    }
+    chmodSync(`${path}-presence`, 0o660);
+    await assertRefused(/-presence lacks execute permission/);
+    rmSync(`${path}-presence`, { recursive: true });
+    writeFileSync(`${path}-presence`, "");
+    await assertRefused(/-presence must be a directory/);
+  },
+);
