@@ -31,7 +31,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
     tests: ["core/record/*-rules", "core/record/*", "simulation/record*", "conformance/record"],
   },
   mongodb: {
-    sources: ["engines/mongodb/backend.ts"],
+    sources: ["engines/mongodb/{backend,documents}.ts"],
     tests: ["engines/mongodb/*", ...engineTests("mongodb")],
   },
   kubernetes: {

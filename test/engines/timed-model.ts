@@ -158,8 +158,7 @@ class Name {
     const { name, requestId, mode, limit, weight } = known.request;
     const entry = this.#queue.find(({ client }) => client === known.request.client);
     const renewal = { ...known.request, ...this.#leases() };
-    // On MySQL, a shorter grace period would replace the minimum hold.
-    const graceMs = Math.max(this.#duration(), entry?.holdMs ?? 0);
+    const graceMs = this.#duration();
     const tokenIn = (store) => (store === this.model ? known.token : this.#tokens.get(known.token));
     const operations = {};
     if (known.token === undefined || (entry?.isReleased === false && !known.hasExpired))

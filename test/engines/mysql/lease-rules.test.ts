@@ -1,7 +1,9 @@
 /** Expiry, minimum holds and ownership transfers in SQL, on a server whose clock the test advances. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
 import { mysqlStore } from "../../../src/engines/mysql/index.ts";
 import { testTimedModel } from "../timed-model.ts";
-import { database } from "./database.ts";
+import { ask, database, storeOn } from "./database.ts";
 
 const started = database({ clock: true });
 let offsetMs = 0;
@@ -12,4 +14,34 @@ testTimedModel(async () => {
     create: () => mysqlStore({ url: server.url, commandTimeoutMs: 60_000, rememberMs: 600_000 }),
     advance: (ms) => server.setClockOffset((offsetMs += ms)),
   };
+});
+
+test("every statement that grants increases a token that is ahead of the clock", async (t) => {
+  const server = await started();
+  const { store } = await storeOn(t, server);
+  let last = 2n ** 52n;
+  const release = ({ requestId }) => store.release("ahead", requestId, last);
+  async function add(terms, client = store) {
+    const request = ask("ahead", terms);
+    await client.request(request);
+    return request;
+  }
+  async function holding(request) {
+    const [{ token }] = await store.renew([request]);
+    assert.ok(token > last, `${token} after ${last}`);
+    last = token;
+    return request;
+  }
+  await release(await add());
+  await server.query(`UPDATE holdfast_names SET last_token = ${last} WHERE name = 'ahead'`);
+  await release(await holding(await add()));
+  await release(await holding(await add({}, (await storeOn(t, server)).store)));
+  const reader = { mode: "shared", limit: Infinity };
+  const queue = [await add(), await add(), await add(), await add(reader), await add(reader)];
+  for (const request of queue) await release(await holding(request));
+  await holding(await add());
+  const [thief, taker] = [await holding(await add({ steal: true })), ask("ahead")];
+  await store.handOver("ahead", thief.requestId, last, 600_000);
+  await store.takeOver(taker, last);
+  await holding(taker);
 });

@@ -1,0 +1,138 @@
+/** The verdict for each server configuration, including those that only the long tests can start. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { readPersistence } from "../../src/clients/redis/persistence.ts";
+import { assessBinaryLog, assessDurability, assessVersion } from "../../src/engines/mysql/server-check.ts";
+import { assessReplicas, assessSubscription } from "../../src/engines/postgres/replication.ts";
+import { assessServer } from "../../src/engines/postgres/server-check.ts";
+import { judgeFailoverTimeout, judgeReplicas } from "../../src/engines/redis/doctor.ts";
+import { judgeEviction } from "../../src/engines/redis/eviction/policy.ts";
+import { judgeMaster } from "../../src/engines/redis/server-check.ts";
+
+const settings = (values) => new Map(Object.entries(values).map(([name, value]) => [name, String(value)]));
+
+/** Each row has the expected verdict and then the arguments. Of several findings, all others must be good. */
+function verdicts(name, judge, rows) {
+  test(name, () => {
+    for (const [expected, ...args] of rows) {
+      const found = [judge(...args)].flat().map(({ verdict }) => verdict);
+      assert.equal(found.filter((verdict) => verdict !== "good").join() || "good", expected, inspect(args));
+    }
+  });
+}
+
+verdicts("Redis: Sentinel's failover-timeout", judgeFailoverTimeout, [
+  ["good", 10_000],
+  ["good", 19_999],
+  ["unsafe", 20_000],
+  ["unsafe", 180_000],
+  ["unknown", NaN],
+]);
+
+verdicts("Redis: replicas", (info, { min = 0, monitored = 0 }) => judgeReplicas(settings(info), min, monitored), [
+  ["good", { connected_slaves: 0 }, {}],
+  ["good", { connected_slaves: 1 }, { min: 1 }],
+  ["unsafe", { connected_slaves: 1 }, {}],
+  ["unsafe", { connected_slaves: 0 }, { monitored: 1 }],
+  ["broken", { connected_slaves: 1 }, { min: 2, monitored: 2 }],
+  ["unknown", { connected_slaves: 2 }, { min: 1 }],
+  ["unknown", { connected_slaves: 1 }, { min: 1, monitored: 2 }],
+  ["unknown", { connected_slaves: 0, role: "master", repl_backlog_active: 1 }, {}],
+  ["unknown", {}, {}],
+]);
+
+const MASTER = { redis_version: "7.0.0", role: "master" };
+verdicts("Redis: version and role", (info) => judgeMaster(settings({ ...MASTER, ...info })), [
+  ["good", {}],
+  ["good", { redis_version: "6.2.0" }],
+  ["broken", { redis_version: "6.0.20" }],
+  ["broken", { redis_version: "5.9.0" }],
+  ["broken", { role: "slave" }],
+  ["unsafe", { role: "active-replica" }],
+]);
+
+function eviction(maxmemory_policy, { maxmemory = 1_000, isDenied = false, ...options }) {
+  return judgeEviction(settings({ maxmemory_policy, maxmemory }), options, isDenied);
+}
+verdicts("Redis: eviction", eviction, [
+  ["good", "noeviction", {}],
+  ["good", "volatile-lru", {}],
+  ["good", "allkeys-lru", { maxmemory: 0 }],
+  ["unsafe", "allkeys-lru", { evictionProtection: true }],
+  ["unsafe", "volatile-lru", { evictionProtection: false }],
+  ["unsafe", "volatile-lru", { isDenied: true }],
+  ["broken", "volatile-lru", { evictionProtection: true, isDenied: true }],
+]);
+
+test("Redis: persistence", async () => {
+  for (const [expected, changes] of [
+    ["durable", {}],
+    ["none", { aof_enabled: 0 }],
+    ["none", { aof_last_write_status: "err" }],
+    ["none", { aof_last_bgrewrite_status: "err" }],
+    ["delayed", { appendfsync: "everysec" }],
+    ["delayed", { "no-appendfsync-on-rewrite": "yes" }],
+  ]) {
+    const server = settings({ aof_enabled: 1, appendfsync: "always", "no-appendfsync-on-rewrite": "no", ...changes });
+    const { level } = await readPersistence(server, async ([, , name]) => [name, server.get(name)]);
+    assert.equal(level, expected, inspect(changes));
+  }
+});
+
+verdicts("MySQL: version", (version) => assessVersion(settings({ version })), [
+  ["good", "8.0.11"],
+  ["good", "10.6.0-MariaDB"],
+  ["good", "11.0.2-MariaDB"],
+  ["broken", "5.7.44"],
+  ["broken", "10.5.27-MariaDB"],
+  ["broken", "8.0.11-TiDB-v7.5.0"],
+  ["broken", "8.0.30-Vitess"],
+]);
+
+verdicts("MySQL: durability", (variables) => assessDurability(settings(variables)), [
+  ["good", { innodb_flush_log_at_trx_commit: 1, log_bin: "ON", sync_binlog: 1 }],
+  ["good", { innodb_flush_log_at_trx_commit: 3, log_bin: "OFF", sync_binlog: 0 }],
+  ["unsafe", { innodb_flush_log_at_trx_commit: 1, log_bin: "ON", sync_binlog: 0 }],
+  ["unsafe", { innodb_flush_log_at_trx_commit: 2, log_bin: "ON", sync_binlog: 1 }],
+  ["unsafe", { innodb_flush_log_at_trx_commit: 0, log_bin: "OFF" }],
+  ["unknown", {}],
+]);
+
+verdicts("MySQL: binary log", (variables) => assessBinaryLog(settings(variables)), [
+  ["good", { log_bin: "ON", binlog_format: "ROW" }],
+  ["good", { log_bin: "OFF", binlog_format: "STATEMENT" }],
+  ["broken", { log_bin: "ON", binlog_format: "STATEMENT" }],
+]);
+
+verdicts("PostgreSQL: server", (server) => assessServer({ version: 130_000, isDurable: true, ...server }), [
+  ["good", {}],
+  ["broken", { version: 120_022 }],
+  ["broken", { isReadOnly: true }],
+  ["unsafe", { isDurable: false }],
+  ["unsafe", { isUnlogged: true }],
+]);
+
+const replica = (syncState, changes) => ({ name: "a", kind: "standby", isConnected: true, syncState, ...changes });
+verdicts("PostgreSQL: replicas", (standbyNames, ...replicas) => assessReplicas({ replicas }, standbyNames), [
+  ["good", ""],
+  ["good", "", replica("async", { kind: "consumer" })],
+  ["good", "*", replica("sync")],
+  ["good", "ANY 2 (*)", replica("quorum"), replica("quorum")],
+  ["unsafe", "", replica("async")],
+  ["unsafe", "", replica(null, { isConnected: false })],
+  ["unsafe", "*", replica("sync", { kind: "consumer" }), replica("potential")],
+  ["unsafe", "*", replica("sync", { kind: "subscriber", lacksLocks: true })],
+  ["broken", "b", replica("async")],
+  ["broken", "FIRST 2 (*)", replica("sync")],
+  ["unknown", "*", replica("sync"), replica("potential")],
+  ["unknown", "*", replica("sync", { kind: "subscriber" })],
+  ["unknown", "*", replica(null)],
+  ["unknown", "ANY 1 (*)", replica("quorum"), replica("quorum")],
+]);
+
+verdicts("PostgreSQL: subscriptions", assessSubscription, [
+  ["good", { subscription: null }],
+  ["unsafe", { subscription: "copy", subscribesToLocks: true }],
+  ["unknown", { subscription: "copy", subscribesToLocks: false }],
+]);

@@ -1,0 +1,187 @@
+/** What the fence concludes from each library's objects and errors. Several of these libraries run only in long tests. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { adapters } from "../../src/fence/index.ts";
+import { hookStreams } from "../../src/fence/mysql-streams.ts";
+import { confinedToSession } from "../../src/fence/postgres-js-session.ts";
+import { hasAmbientTransaction, isUncommitted } from "../../src/fence/transaction-ambient.ts";
+import { isAfterCommit, isConflict, isRefusal, withCommitNotice } from "../../src/fence/transaction-outcome.ts";
+import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
+
+function assertSplits(predicate, accepted, rejected) {
+  for (const value of [...accepted, ...rejected])
+    assert.equal(predicate(value), accepted.includes(value), inspect(value));
+}
+
+test("only an error that proves a rollback counts as one", () => {
+  const codes = (list) => list.split(" ").map((code) => ({ code }));
+  const messages = (...list) => list.map((message) => ({ message }));
+  const nested = (depth) =>
+    depth === 0 ? { original: { sqlState: "40001", code: "ER" } } : { cause: nested(depth - 1) };
+  const conflicts = [
+    ...codes("40001 40P01 P2034"),
+    { originalCode: "40001" },
+    nested(3),
+    ...messages("Deadlock found", "TransactionWriteConflict"),
+  ];
+  const violations = [
+    ...codes("0A000 23505 38000 42501 55000 P0001 P2002"),
+    ...messages("database is locked", "constraint failed"),
+  ];
+  const unknown = [
+    undefined,
+    nested(4),
+    ...codes("40003 08006 57P01 X40001 40001X X23505 23505X ECONNRESET"),
+    ...messages("no TransactionWriteConflict", "TransactionWriteConflict?", "database is locked?"),
+  ];
+  assertSplits(isConflict, conflicts, [...violations, ...unknown]);
+  assertSplits(isRefusal, [...conflicts, ...violations], unknown);
+  assertSplits(isAfterCommit, messages("COMMIT; - reset", "already committed"), [null, ...messages("before COMMIT")]);
+});
+
+test("any thrown value receives the notice of a possible commit, once", () => {
+  for (const thrown of [new Error("a.b."), Object.freeze(new Error("a.b")), "a.b", { message: "a.b" }]) {
+    const marked = withCommitNotice(withCommitNotice(thrown));
+    assert.match(marked.message, /a\.b\. The transaction may have been committed[^.]*\.$/);
+    assert.deepEqual([marked.mayHaveCommitted, marked.cause], [true, Object.isExtensible(thrown) ? undefined : thrown]);
+    assert.ok(marked.stack?.includes(marked.message) ?? true);
+    assert.doesNotThrow(() => (marked.message = "changed"));
+  }
+});
+
+test("an open transaction or a savepoint is not committed", () => {
+  const open = [
+    { isCompleted: () => false },
+    { isCompleted: () => true, parentTransaction: {} },
+    { sequelize: {} },
+    { sequelize: {}, finished: "commit", parent: {} },
+    { queryRunner: { isTransactionActive: true } },
+    { nestedIndex: 1 },
+  ];
+  assertSplits(isUncommitted, open, [
+    undefined,
+    { isCompleted: () => true },
+    { sequelize: {}, finished: "commit" },
+    { nestedIndex: 0 },
+  ]);
+  assertSplits(
+    hasAmbientTransaction,
+    [{ manager: open[4] }, { constructor: { _cls: new Map([["transaction", open[2]]]) } }],
+    [{}, Object.create(null)],
+  );
+});
+
+test("each adapter passes on its options and values, and refuses a transaction", async () => {
+  const options = { isolationLevel: "serializable" };
+  const echo = (...args) => args;
+  const tx = {
+    unsafe: echo,
+    raw: echo,
+    query: echo,
+    $queryRawUnsafe: echo,
+    execute: ([strings, ...values]) => [[...strings.raw], values],
+  };
+  const text = "$2 $1 $2";
+  for (const [name, member, args, begun, sent] of [
+    ["postgres", "options", [], [""], [text, ["a", "b"]]],
+    ["knex", "raw", [options], [options], ["? ? ?", ["b", "a", "b"]]],
+    [
+      "drizzle",
+      "execute",
+      [echo, options],
+      [options],
+      [
+        ["", " ", " ", ""],
+        ["b", "a", "b"],
+      ],
+    ],
+    ["typeorm", "manager", [], [], [text, ["a", "b"]]],
+    ["typeorm", "manager", ["SERIALIZABLE"], ["SERIALIZABLE"], [text, ["a", "b"]]],
+    ["sequelize", "getQueryInterface", [options], [options], [text, { bind: ["a", "b"], transaction: tx }]],
+    ["prisma", "$disconnect", [{ timeout: 5 }], [{ maxWait: 60_000, timeout: 5 }], [text, "a", "b"]],
+  ] as const) {
+    function begin(...given) {
+      assert.deepEqual(
+        given.filter((each) => typeof each !== "function"),
+        begun,
+      );
+      return given.find((each) => typeof each === "function")(tx);
+    }
+    const db = { [member]: {}, begin, transaction: begin, $transaction: begin, query: echo };
+    const { transaction, query } = adapters[name](db, ...args);
+    assert.deepEqual(await transaction(async (given) => query(given, text, ["a", "b"])), sent);
+    assert.throws(() => adapters[name]({}, ...args), /requires [^;]+$/);
+    for (const sign of ["isTransaction", "savepoint", "nestedIndex"])
+      assert.throws(() => adapters[name]({ ...db, [sign]: true }, ...args), /received a transaction/);
+  }
+  for (const $client of [{ processID: 1 }, { beginTransaction: 1 }])
+    assert.throws(() => adapters.drizzle({ execute: echo, $client }, echo), /Drizzle.*single connection/);
+  assert.throws(() => adapters.typeorm({ manager: {}, options: { type: "sqljs" } }), /TypeORM.*single connection/);
+});
+
+test("a MySQL stream is surrounded by its hooks only during the transaction", async () => {
+  for (const transactionOf of [
+    (connection) => connection,
+    (connection) => ({ connection, session: {} }),
+    (connection) => ({ session: { client: { connection } } }),
+    (connection) => ({ queryRunner: { databaseConnection: connection } }),
+    (connection) => ({ client: { transacting: true, acquireConnection: async () => connection } }),
+  ]) {
+    const log = [];
+    const connection = { addCommand() {}, query: (sql) => log.push(sql), execute: (sql) => log.push(sql) };
+    const hook = () =>
+      hookStreams(transactionOf(connection), { statement: "before", onStart: () => log.push("after") });
+    const [unhookEarlier, unhook] = [await hook(), await hook()];
+    unhookEarlier();
+    connection.query("buffered", () => {});
+    connection.execute("stream");
+    unhook();
+    connection.query("later");
+    assert.deepEqual(log, ["buffered", "before", "stream", "after", "later"]);
+  }
+});
+
+/** A transaction of postgres.js 3, which sends a query through its `handler`. */
+function version3(send) {
+  function create(text) {
+    const { promise, resolve, reject } = Promise.withResolvers();
+    const query = Object.assign(promise, { reject, handler: () => void send(text).then(resolve) });
+    queueMicrotask(() => query.handler(query));
+    return query;
+  }
+  return Object.assign(create, { unsafe: create, file: create, savepoint: (...args) => args.at(-1)(version3(send)) });
+}
+
+test("postgres.js 3 sends nothing after its session has ended, because it would reconnect outside the transaction", async () => {
+  for (const wrap of [(sql) => sql, (client) => ({ session: { client } })]) {
+    for (const statement of [
+      (sql) => sql("x"),
+      (sql) => sql.unsafe("x"),
+      (sql) => sql.file("x"),
+      (sql) => sql.savepoint`x`,
+      (sql) => sql.savepoint("name", (inner) => [inner("x")]),
+    ]) {
+      const calls = new ScriptedCalls();
+      const session = Promise.withResolvers();
+      let commit;
+      function begin(body) {
+        commit = observe(body(wrap(version3(calls.method("send")))));
+        return session.promise;
+      }
+      const outcome = observe(confinedToSession(begin, calls.method("body")));
+      const [body] = await calls.expect("body");
+      const sql = body.args[0].session?.client ?? body.args[0];
+      const early = observe(statement(sql));
+      await calls.answer("send", "rows");
+      const savepoint = observe(sql.savepoint(calls.method("inner")));
+      await calls.expect("inner");
+      session.reject("ended");
+      await body.answer();
+      const late = observe(statement(sql));
+      await calls.expect();
+      assert.deepEqual([String(early.value), commit.state], ["rows", "pending"]);
+      for (const { error } of [outcome, savepoint, late]) assert.equal(error, "ended");
+    }
+  }
+});
