@@ -94,7 +94,7 @@ export class MongodbBackend implements RecordBackend {
   };
 
   async close(): Promise<void> {
-    this.#wakeups.close();
+    await this.#wakeups.close();
     await this.#connection.close();
   }
 

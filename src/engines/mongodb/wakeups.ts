@@ -3,7 +3,7 @@ import { newRequestId } from "../../core/contract/name.ts";
 import type { StoredRecord } from "../../core/record/backend.ts";
 import { unlessAborted } from "../../runtime/abort.ts";
 import { Backoff } from "../../runtime/backoff.ts";
-import { sleep } from "../../runtime/clock.ts";
+import { sleep, systemClock } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { Combiner } from "./combiner.ts";
 import type { Connection } from "./connection.ts";
@@ -20,6 +20,8 @@ const REPLY_MS = 5_000;
 const QUIET_MS = 5_000;
 /** Short, because the driver's timer keeps the process alive. The server expires a cursor that is not killed. */
 const KILL_CURSOR_MS = 1_000;
+/** How long a silent server can delay `close`. */
+const LAST_INSERT_MS = 250;
 const TAIL = { tailable: true, awaitData: true, raw: false, readPreference: "primary", readConcern: "local" };
 const MAX_INSERTS_IN_FLIGHT = 4;
 /** A small part of the capped collection, so that one insert does not overwrite what the cursors have yet to read. */
@@ -104,10 +106,15 @@ export class Wakeups {
     return () => void this.#watchers.delete(key);
   }
 
-  close(): void {
+  async close(): Promise<void> {
+    const isAwaiting = this.#state === "subscribed" && this.#subscription?.signal.aborted === false;
     this.#watchers.clear();
     this.#subscription?.abort();
     this.#moveReservation(undefined);
+    if (!isAwaiting) return;
+    // The server notices neither a killed cursor nor a closed socket until its wait ends, so a notification ends it.
+    const sent = this.#insert([{ to: [this.#connectionId] }]);
+    await withTimeout(systemClock, LAST_INSERT_MS, sent, () => new Error("slow insert")).catch(() => {});
   }
 
   #moveReservation(share: PoolShare | undefined): void {

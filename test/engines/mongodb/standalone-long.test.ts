@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 import { MongoClient } from "mongodb";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { temporaryDirectory } from "../../../servers/exit-cleanup.ts";
-import { MONGODB_PASSWORD, startMongodb } from "../../../servers/mongodb.ts";
+import { MONGODB_PASSWORD, mongodbUrl, startMongodb, startMongodbProxies } from "../../../servers/mongodb.ts";
 import { mongodb } from "../../../src/engines/mongodb/index.ts";
 import { connect } from "../../../src/index.ts";
 import { holdfast } from "../../cli/command-line.ts";
@@ -21,6 +21,16 @@ import { assertExits, assertSameLocks, backendOf, change, manager, warningsOf } 
 let server;
 before(async () => (server = await startMongodb()));
 after(() => server?.stop());
+
+test("close() frees the server's side of the cursor's connection before its wait would end", async (t) => {
+  const [proxy] = await startMongodbProxies([server]);
+  t.after(() => proxy.close());
+  const locks = await connect(mongodbUrl([proxy]));
+  await locks.acquire("subscribed");
+  await sleep(2_000);
+  await locks.close();
+  await eventually(10_000, "the server has closed every connection", async () => proxy.connections === 0);
+});
 
 for (const version of ["8.19.0", "9.12.1"]) {
   test(`a connection of Mongoose ${version} works while it is still opening, and stays open`, async (t) => {
