@@ -2,9 +2,12 @@
  * Limits the commands in flight, and combines the calls that would exceed the limit. Unlike `Batcher`, it sends a call
  * alone whenever it can, because a combined command can cost a second round trip.
  */
+import { systemClock, type Timer } from "../../runtime/clock.ts";
 
 /** Bounds how long one command keeps the server busy. */
 const MAX_ITEMS = 256;
+/** While a batch is in flight, calls gather this long. Otherwise a burst would break up into many tiny commands. */
+const GATHER_MS = 25;
 
 export interface CombinerOptions<Item> {
   readonly maxInFlight: () => number;
@@ -19,7 +22,8 @@ export class Combiner<Item> {
   readonly #options: CombinerOptions<Item>;
   /** In order of arrival. */
   readonly #waiting = new Set<Item>();
-  #inFlight = 0;
+  readonly #inFlight = new Set<readonly Item[]>();
+  #gathering: Timer | undefined;
 
   constructor(options: CombinerOptions<Item>) {
     this.#options = options;
@@ -27,7 +31,7 @@ export class Combiner<Item> {
 
   add(item: Item): void {
     this.#waiting.add(item);
-    if (this.#inFlight < this.#options.maxInFlight()) void this.#drain();
+    this.#schedule();
   }
 
   /** Has no effect if the item has been sent. */
@@ -35,10 +39,24 @@ export class Combiner<Item> {
     this.#waiting.delete(item);
   }
 
-  async #drain(): Promise<void> {
-    this.#inFlight++;
-    while (this.#waiting.size > 0) await this.#options.send(this.#nextBatch());
-    this.#inFlight--;
+  #schedule(): void {
+    if (this.#waiting.size === 0 || this.#inFlight.size >= this.#options.maxInFlight()) return;
+    const isBurst = [...this.#inFlight].some((batch) => batch.length > 1);
+    if (isBurst) this.#gathering ??= systemClock.after(GATHER_MS, () => void this.#sendNext());
+    else void this.#sendNext();
+  }
+
+  async #sendNext(): Promise<void> {
+    this.#gathering?.cancel();
+    this.#gathering = undefined;
+    const batch = this.#nextBatch();
+    if (batch.length === 0) return;
+    this.#inFlight.add(batch);
+    const sent = this.#options.send(batch);
+    this.#schedule();
+    await sent;
+    this.#inFlight.delete(batch);
+    this.#schedule();
   }
 
   #nextBatch(): Item[] {
