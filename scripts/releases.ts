@@ -15,13 +15,22 @@ const run = promisify(execFile);
 /** Returns a checkout of `commit` with its `dist`. It uses this checkout's compiler and drivers. */
 export function buildRelease(commit: string): Promise<string> {
   return cachedDirectory(`release-${commit}`, async (cwd) => {
-    await run("git", ["cat-file", "-e", commit], { cwd: ROOT }).catch(() => {
-      throw new UnavailableError(`commit ${commit}`, 'Use a full clone, or run "git fetch --unshallow".');
-    });
-    await mkdir(cwd);
-    await run("git", ["archive", "--output", join(cwd, "source.tar"), commit], { cwd: ROOT });
-    await run("tar", ["-xf", "source.tar"], { cwd });
-    await symlink(join(ROOT, "node_modules"), join(cwd, "node_modules"), "junction");
+    await extract(commit, cwd);
     await run(process.execPath, ["scripts/build.ts"], { cwd });
   });
+}
+
+/** Like `buildRelease`, but without `dist`, which takes most of the time. */
+export function checkOutRelease(commit: string): Promise<string> {
+  return cachedDirectory(`source-${commit}`, (cwd) => extract(commit, cwd));
+}
+
+async function extract(commit: string, cwd: string): Promise<void> {
+  await run("git", ["cat-file", "-e", commit], { cwd: ROOT }).catch(() => {
+    throw new UnavailableError(`commit ${commit}`, 'Use a full clone, or run "git fetch --unshallow".');
+  });
+  await mkdir(cwd);
+  await run("git", ["archive", "--output", join(cwd, "source.tar"), commit], { cwd: ROOT });
+  await run("tar", ["-xf", "source.tar"], { cwd });
+  await symlink(join(ROOT, "node_modules"), join(cwd, "node_modules"), "junction");
 }

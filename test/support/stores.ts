@@ -35,9 +35,11 @@ const STARTERS = {
 async function startApiServer() {
   const cluster = await startKubernetes();
   const [{ port, process: server }] = cluster.apiServers;
+  const url = (await cluster.createAccount()).url();
   return {
     port,
-    url: (await cluster.createAccount()).url(),
+    url,
+    adminUrl: url,
     freeze: () => server.freeze(),
     thaw: () => server.thaw(),
     kill: () => server.kill(),

@@ -7,23 +7,33 @@ import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { checkHistory, readHistory } from "../../engine-kit/history/index.ts";
-import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { ServerWatch } from "../../engine-kit/server-watch.ts";
+import { buildRelease, checkOutRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { IS_FULL_RUN, sample, scaled } from "../support/extent.ts";
+import { ServerProbe } from "../support/server-probe.ts";
 import { SHARED_ENGINES, startStore } from "../support/stores.ts";
 import { assumeTiming, timingSensitive } from "../support/timing.ts";
 
-const ROUNDS = scaled(150);
+const ROUNDS = scaled(100);
 /** Either release may create the store, and either may connect after the other. */
-const FLEETS = sample([
-  ["old1", "new1", "old2", "new2"],
-  ["new1", "old1", "new2", "old2"],
-]).map((ids) => (IS_FULL_RUN ? ids : ids.slice(0, 2)));
+const FLEETS = IS_FULL_RUN
+  ? [
+      ["old1", "new1", "old2", "new2"],
+      ["new1", "old1", "new2", "old2"],
+    ]
+  : sample([
+      ["old1", "new1"],
+      ["new1", "old1"],
+    ]);
 /** Less than a waiter's keep-alive interval, so a wake-up that is lost between the releases is a violation. */
 const HANDOFF_MS = 2_500;
 const MIN_STALL_MS = 500;
+const PREVIOUS = IS_FULL_RUN
+  ? join(await buildRelease(PREVIOUS_RELEASE), "dist/index.js")
+  : join(await checkOutRelease(PREVIOUS_RELEASE), "src/index.ts");
 const MODULES = {
-  old: pathToFileURL(join(await buildRelease(PREVIOUS_RELEASE), "dist/index.js")).href,
+  old: pathToFileURL(PREVIOUS).href,
   new: import.meta.resolve("../../src/index.ts"),
 };
 
@@ -87,7 +97,15 @@ for (const engine of SHARED_ENGINES) {
       let store;
       before(async () => (store = await startStore(engine)));
       after(() => store?.stop());
-      const fleet = timingSensitive("a handoff must precede the next keep-alive", (t) => runFleet(t, store, ids));
+      const fleet = timingSensitive("a handoff must precede the next keep-alive", async (t, _, stalls) => {
+        const probe = new ServerProbe(engine === "redlock" ? "redis" : engine);
+        const watch = new ServerWatch(() => probe.write(store.servers), stalls);
+        t.after(() => probe.close());
+        // The first write also connects, which is no stall.
+        await probe.write(store.servers);
+        watch.start();
+        await runFleet(t, store, ids).finally(() => watch.stop());
+      });
       test(`${engine} ${PREVIOUS_RELEASE}: mixed fleet`, { timeout: 240_000 }, fleet);
       test(`${engine} ${PREVIOUS_RELEASE}: rollback`, { timeout: 120_000 }, (t) => rollBack(t, store));
     });

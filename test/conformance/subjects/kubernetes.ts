@@ -5,11 +5,13 @@ import { type Gateway, startGateway } from "../../../servers/kubernetes-gateway.
 import { type KubernetesAccount, type KubernetesCluster, startKubernetes } from "../../../servers/kubernetes.ts";
 import { kubernetes } from "../../../src/engines/kubernetes/index.ts";
 import { connect } from "../../../src/index.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 let cluster: KubernetesCluster;
 let account: KubernetesAccount;
 let gateway: Gateway;
 
+const probe = new ServerProbe("kubernetes");
 const url = () => account.url(gateway.port);
 const apiServer = () => cluster.apiServers[0].process;
 
@@ -52,7 +54,9 @@ export const subjects: readonly Subject[] = [
       account = await cluster.createAccount();
       gateway = await startGateway(cluster);
     },
+    probe: () => probe.write([{ adminUrl: account.url() }]),
     async stop() {
+      await probe.close();
       await gateway?.close();
       await cluster?.stop();
     },

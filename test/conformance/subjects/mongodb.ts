@@ -4,11 +4,13 @@ import { freePort } from "../../../servers/free-port.ts";
 import { mongodbUrl, startMongodb, startMongodbProxies, startMongodbReplicaSet } from "../../../servers/mongodb.ts";
 import { mongodb } from "../../../src/engines/mongodb/index.ts";
 import { connect } from "../../../src/index.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 function mongodbSubject(isReplicated: boolean): Subject {
   let set;
   let servers = [];
   let proxies = [];
+  const probe = new ServerProbe("mongodb");
   const distant = [];
   const primary = async () => (isReplicated ? await set.primary() : servers[0]);
   const open = (clock, defaults) => connect(mongodb({ url: mongodbUrl(proxies), clock }), defaults);
@@ -43,7 +45,9 @@ function mongodbSubject(isReplicated: boolean): Subject {
       servers = set?.members ?? [await startMongodb()];
       proxies = await startMongodbProxies(servers);
     },
+    probe: () => probe.write(servers),
     async stop() {
+      await probe.close();
       await Promise.all([...proxies, ...distant].map((proxy) => proxy.close()));
       await Promise.all(servers.map((server) => server.stop()));
     },

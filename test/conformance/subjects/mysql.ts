@@ -9,6 +9,7 @@ import type { LeaseStore } from "../../../src/core/contract/lease-store.ts";
 import { fromUrl, mysqlStore, type MysqlOptions } from "../../../src/engines/mysql/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 const TTL_MS = 2_000;
 
@@ -53,6 +54,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
   let proxy: FaultProxy | undefined;
   let reached: ReturnType<Reach> | undefined;
   let wakeupsDropped = false;
+  const probe = new ServerProbe("mysql");
   const running = (): MariadbServer => {
     if (server === undefined) throw new Error("the server has not been started");
     return server;
@@ -76,7 +78,9 @@ function mysqlSubject(name: string, reach: Reach): Subject {
       proxy = await startFaultProxy(server.port);
       reached = reach(server, proxy.port);
     },
+    probe: () => probe.write([running()]),
     async stop() {
+      await probe.close();
       await reached?.end();
       await proxy?.close();
       await server?.stop();

@@ -14,6 +14,7 @@ import { connect, type LeaseOptions, type LockManager } from "../../../src/index
 import { Faults, FaultyStore } from "../../../engine-kit/faulty-store.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 import { faultsWithoutServer } from "./memory.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 const TTL_MS = 2_000;
 
@@ -74,6 +75,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
   let proxy: FaultProxy | undefined;
   let reached: Awaited<ReturnType<Reach>> | undefined;
   let wakeupsDropped = false;
+  const probe = new ServerProbe("postgres");
   const running = (): PostgresServer => {
     if (server === undefined) throw new Error("the server has not been started");
     return server;
@@ -98,7 +100,9 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
       proxy = await startFaultProxy(server.port);
       reached = await reach(server, proxy.port);
     },
+    probe: () => probe.write([running()]),
     async stop() {
+      await probe.close();
       await reached?.end();
       await proxy?.close();
       await server?.stop();

@@ -12,6 +12,7 @@ import { redis, type RedisOptions } from "../../../src/engines/redis/index.ts";
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { FaultHooks, Subject } from "../../../engine-kit/subject.ts";
 import { LIBRARIES, type Library, type UserClient } from "../../clients/redis/clients.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 const TTL_MS = 2_000;
 
@@ -77,6 +78,7 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
   let user: UserClient | undefined;
   let deaf = false;
   const library = typeof reach === "string" ? reach : "builtin";
+  const probe = new ServerProbe("redis");
   const running = (): Deployment => {
     if (deployment === undefined) throw new Error("the servers have not been started");
     return deployment;
@@ -134,7 +136,9 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
       deployment = await start();
       if (typeof reach !== "string") user = await deployment.hand(reach);
     },
+    probe: () => probe.write(running().servers),
     async stop() {
+      await probe.close();
       await user?.close();
       await deployment?.stop();
     },

@@ -7,6 +7,7 @@ import type { Subject } from "../../../engine-kit/subject.ts";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { freePort } from "../../../servers/free-port.ts";
 import { REDIS_AUTH, REDIS_LOGIN, startRedis, type RedisServer } from "../../../servers/redis.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 /** A server and the proxy through which all clients reach it. */
 interface Node {
@@ -28,6 +29,7 @@ export function redlockSubject(
   // The kit requests leases of a day.
   const settings = { nodeTimeoutMs, maxTtlMs: 86_400_000 };
   let nodes: readonly Node[] = [];
+  const probe = new ServerProbe("redis");
   const all = <T>(what: (node: Node) => Promise<T> | T): Promise<T[]> =>
     Promise.all(nodes.map(async (node) => await what(node)));
   const urls = (): string[] => nodes.map(({ proxy }) => `redis://${REDIS_AUTH}${proxy.address}?client=${library}`);
@@ -42,7 +44,9 @@ export function redlockSubject(
       nodes = await Promise.all(Array.from({ length: count }, startNode));
       await (await connect(redlock({ urls: urls(), ...settings, bootstrap: true }))).close();
     },
+    probe: () => probe.write(nodes.map(({ server }) => server)),
     stop: async () => {
+      await probe.close();
       await all(async ({ server, proxy }) => {
         await proxy.close();
         await server.stop();

@@ -15,6 +15,7 @@ import { fromUrl, zookeeperEngine } from "../../../src/engines/zookeeper/index.t
 import { connect, type LeaseOptions, type LockManager } from "../../../src/index.ts";
 import type { Subject } from "../../../engine-kit/subject.ts";
 import { FrameReader } from "../../../src/clients/zookeeper/frames.ts";
+import { ServerProbe } from "../../support/server-probe.ts";
 
 /** Session expiry is rounded up to a tick. */
 const TICK_MS = 500;
@@ -120,6 +121,7 @@ interface Variant {
 
 export function zookeeperSubject({ name, fair, size, settings }: Variant): Subject {
   const stand = new Fixture(size, settings);
+  const probe = new ServerProbe("zookeeper");
   const lagMs = size === 1 ? 0 : LAG_MS;
   const sessionMs = LEASE_MS + lagMs;
   const subpath = fair ? "/queue" : "/race";
@@ -139,7 +141,8 @@ export function zookeeperSubject({ name, fair, size, settings }: Variant): Subje
     name,
     traits: zookeeperTraits(fair),
     start: () => stand.start(),
-    stop: () => stand.stop(),
+    probe: () => probe.write(stand.servers),
+    stop: () => probe.close().then(() => stand.stop()),
     connect: (defaults) => open(systemClock, defaults),
     url: (defaults) =>
       `${zookeeperUrl(stand.addresses)}${subpath}?fair=${fair}&sessionTimeoutMs=${sessionFor(defaults)}`,
