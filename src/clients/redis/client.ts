@@ -241,7 +241,7 @@ export class RedisClient {
 
   /**
    * Resolves when the server has confirmed the subscription. Rejects if the first attempt fails, unless it times out or the
-   * server only lacks room for another connection. The subscription then keeps trying.
+   * server only lacks memory or room for another connection. The subscription then keeps trying.
    */
   async subscribe(channel: string, subscriber: Subscriber): Promise<Subscription> {
     await this.#canSubscribe;
@@ -260,7 +260,9 @@ export class RedisClient {
       const isLater = isSuspect && (failure === undefined || failure instanceof NoSpareConnectionError);
       const isSilent = error instanceof RedisOutcomeUnknownError && !(error instanceof RedisConnectionLostError);
       const hasOtherNodes = this.cluster && error instanceof RedisConnectionLostError;
-      if (isLater || isServerFull(error) || ((isSilent || hasOtherNodes) && !this.#closed)) return subscription;
+      // Redis 8.8 refuses SUBSCRIBE at maxmemory, and it may take this client's cleanup to make room.
+      const lacksRoom = isServerFull(error) || (error instanceof RedisReplyError && error.code === "OOM");
+      if (isLater || lacksRoom || ((isSilent || hasOtherNodes) && !this.#closed)) return subscription;
       subscription.close();
       this.#subscriptions.delete(subscription);
       if (failure instanceof ProxyRefusalError) throw failure;
