@@ -180,8 +180,10 @@ class Run {
       reporting = setInterval(() => progress(this.#line(endMs)), PROGRESS_EVERY_MS);
       await this.#injector.until(endMs);
       progress("faults are over; running the final checks");
-      await this.#calm();
+      const hasFinished = await this.#finishWorkloads();
+      // The idle time of the final checks would dilute the share of stalls.
       period = { fromMs, toMs: systemClock.monotonicMs() };
+      if (hasFinished) await this.#finalChecks();
     } finally {
       clearInterval(reporting);
       stopStalls();
@@ -204,15 +206,16 @@ class Run {
     }
   };
 
-  async #calm(): Promise<void> {
+  async #finishWorkloads(): Promise<boolean> {
     await this.#step("the servers to serve", this.#deployment.serving());
     this.#injector.calmed();
-    let well = await this.#step("every request to have its answer", this.#fleet.finish());
+    return await this.#step("every request to have its answer", this.#fleet.finish());
+  }
+
+  async #finalChecks(): Promise<void> {
     for (const name of NAMES) {
-      if (!well) return;
-      well = await this.#step(`every waiter of ${name} to be served`, this.#fleet.lineUp(name));
+      if (!(await this.#step(`every waiter of ${name} to be served`, this.#fleet.lineUp(name)))) return;
     }
-    if (!well) return;
     await this.#freeAfterBursts();
     // Its connections would count as leftovers.
     await this.#probe?.stop();

@@ -51,7 +51,7 @@ async function redisWriter({ hostname, port, password }: URL): Promise<Writer> {
 }
 
 /**
- * About as much CPU time as a transaction on a queue. Each connection has its own thread, and the kernel runs one that
+ * Milliseconds of CPU time, like a contended grant. Each connection has its own thread, and the kernel runs one that
  * needs almost no time promptly even while the others starve.
  */
 const MYSQL_WORK = "BENCHMARK(10000, MD5('probe'))";
