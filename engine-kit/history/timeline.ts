@@ -38,6 +38,19 @@ export class Timeline<T extends Span = Disturbance> {
     return coveredMs;
   }
 
+  /** The time at which `calmMs` outside all spans have passed since `fromMs`. Linear in the spans until then. */
+  afterCalm(fromMs: number, calmMs: number): number {
+    const last = this.#lastBefore(fromMs);
+    let cursor = Math.max(fromMs, this.#latestEndMs[last] ?? fromMs);
+    let leftMs = calmMs;
+    for (let index = last + 1; ; index++) {
+      const span = this.#spans[index];
+      if (span === undefined || span.fromMs >= cursor + leftMs) return cursor + leftMs;
+      leftMs -= Math.max(0, span.fromMs - cursor);
+      cursor = Math.max(cursor, span.toMs);
+    }
+  }
+
   /** The longest stretch of [fromMs, toMs] without any span; undefined when there is none. */
   longestCalm(fromMs: number, toMs: number): { readonly fromMs: number; readonly toMs: number } | undefined {
     let best: { fromMs: number; toMs: number } | undefined;

@@ -180,12 +180,6 @@ export class Evidence {
 
   /** The time at which `promptMs` without stalls have passed since `fromMs`. */
   afterRunning(fromMs: number): number {
-    if (fromMs === Infinity) return Infinity;
-    let toMs = fromMs + this.options.promptMs;
-    for (;;) {
-      const missingMs = this.options.promptMs - this.runningMs(fromMs, toMs);
-      if (missingMs < 1) return toMs;
-      toMs += missingMs;
-    }
+    return this.#stalls.afterCalm(fromMs, this.options.promptMs);
   }
 }
