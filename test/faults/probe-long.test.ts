@@ -19,7 +19,7 @@ for (const [engine, start] of Object.entries(DEPLOYMENTS).filter(([name]) => !WI
     const servers = deployment.servers();
     const stalls = [];
     const probe = new Probe(() => servers, historyArray(stalls));
-    context.after(() => probe.stop().finally(() => deployment.stop()));
+    context.after(() => probe.stop().then(() => deployment.stop()));
     const moreWrites = (): Promise<void> => {
       const writes = probe.counts.writes + 10 * servers.length;
       return until("the probe writes", async () => probe.counts.writes >= writes).catch(async () =>
