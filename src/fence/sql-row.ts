@@ -64,6 +64,8 @@ function rememberEntry(holder: Fencing, key: string, entry: Promise<unknown>): v
 }
 
 export class FenceRow {
+  /** Whether `assertLocked` has found a later transaction. On MySQL and SQLite, only a changed mark shows that. */
+  hasRestarted = false;
   readonly #statements: Statements;
   readonly #query: SqlQuery;
   readonly #name: Buffer;
@@ -134,7 +136,8 @@ export class FenceRow {
 
   /** Like `enter`, without a bound on the wait. */
   async raise(mark: Mark): Promise<Mark> {
-    const stored = readMark(await this.run("enter", mark)) ?? readMark(await this.run("seen"));
+    const statement = this.#statements.dialect === "postgres" ? "raise" : "enter";
+    const stored = readMark(await this.run(statement, mark)) ?? readMark(await this.run("seen"));
     if (stored === undefined) throw unreadableRowError();
     return stored;
   }
@@ -155,6 +158,7 @@ export class FenceRow {
     const current = readMark(await this.run("locked"));
     if (current === undefined) throw unreadableRowError();
     this.#witness ??= current;
+    this.hasRestarted = !isSame(current, this.#witness);
   }
 
   /** Whether the server confirms that the transaction was rolled back. `query` runs in a later transaction. */

@@ -10,23 +10,34 @@ const CONFLICT = /^(40(?!003)\w{3}|P2034)$/;
 const VIOLATION = /^((0[9A]|2[0-37F]|3[89F]|4[245]|5[45]|P0)\w{3}|P200[234])$/;
 const MAX_CAUSES = 4;
 
-type Field = "code" | "sqlState" | "originalCode" | "message" | "cause" | "original";
+type Field = "code" | "sqlState" | "originalCode" | "severity" | "message" | "cause" | "original";
 type Fields = Partial<Record<Field, unknown>> | null | undefined;
 
 /** `transaction` functions that run no code of the application after the body, so that a later error is the COMMIT's. */
 export const hookless: WeakSet<object> = new WeakSet();
 
-/** ORMs wrap the driver's error. Prisma's driver adapters keep its code in `originalCode`. */
-function matches(error: unknown, code: RegExp, message: RegExp, depth = 0): boolean {
+/** `error` and the errors that an ORM has wrapped in it. */
+function unwrap(error: unknown, depth = 0): NonNullable<Fields>[] {
   const fields = error as Fields;
-  if (!fields || depth > MAX_CAUSES) return false;
-  if (code.test(String(fields.sqlState ?? fields.originalCode ?? fields.code))) return true;
-  return message.test(String(fields.message)) || matches(fields.cause ?? fields.original, code, message, depth + 1);
+  return !fields || depth > MAX_CAUSES ? [] : [fields, ...unwrap(fields.cause ?? fields.original, depth + 1)];
+}
+
+/** Prisma's driver adapters keep the driver's code in `originalCode`. */
+function matches(error: unknown, code: RegExp, message: RegExp): boolean {
+  return unwrap(error).some(
+    (each) => code.test(String(each.sqlState ?? each.originalCode ?? each.code)) || message.test(String(each.message)),
+  );
+}
+
+/** Whether PostgreSQL sent `error` without ending the session. */
+export function isPostgresError(error: unknown): boolean {
+  return unwrap(error).some(({ severity }) => severity === "ERROR");
 }
 
 /** Whether the server has rolled the transaction back after a deadlock or a serialization failure. */
 export function isConflict(error: unknown): boolean {
-  return matches(error, CONFLICT, /Deadlock found|^TransactionWriteConflict$/);
+  // The second message is that of MariaDB's innodb_snapshot_isolation, whose SQLSTATE is generic.
+  return matches(error, CONFLICT, /Deadlock found|Record has changed since last read|^TransactionWriteConflict$/);
 }
 
 /** Whether `error` proves that its statement had no effect. That statement may be the COMMIT, or one of a later hook. */

@@ -16,7 +16,14 @@ import type { FenceRow } from "./sql-row.ts";
 import type { SqlQuery } from "./sql-statements.ts";
 import { isUncommitted, warnOfAmbientTransaction } from "./transaction-ambient.ts";
 import { runInTransaction, warnIfNested } from "./transaction-nesting.ts";
-import { hookless, isAfterCommit, isConflict, isRefusal, withCommitNotice } from "./transaction-outcome.ts";
+import {
+  hookless,
+  isAfterCommit,
+  isConflict,
+  isPostgresError,
+  isRefusal,
+  withCommitNotice,
+} from "./transaction-outcome.ts";
 import { requestAll } from "./transaction-set.ts";
 
 /** Return it from `transaction` unchanged. It carries the type of your transaction object to `query` and the callback. */
@@ -218,6 +225,11 @@ class FencedCall {
       held.assertHeld();
       // An error that the callback caught may have ended the transaction, and PostgreSQL answers its COMMIT without an error.
       await row?.assertLocked();
+      if (row?.hasRestarted === true) {
+        // The callback has unlocked the rows by ending its first transaction, so a successor may have entered.
+        this.mayHaveCommitted = true;
+        for (const { lock, resource } of entries) await fence.enter(query, resource, lock);
+      }
       // The callback's role and search_path may hide the fence's table, but deferred triggers must run with them.
       const restoreCallbackAccess = restoreAccess && (await row?.saveAccess("callback"));
       await restoreAccess?.();
@@ -294,10 +306,12 @@ class FencedCall {
   async #isRolledBack(calls: readonly BodyCall[], error: unknown): Promise<boolean> {
     const last = calls.at(-1);
     if (last === undefined) return true;
-    if (last.state === "done" && !isRefusal(error)) return false;
+    const isUnknownFailure = last.state === "done" && !isRefusal(error);
+    // A deferred trigger can raise any SQLSTATE.
+    if (isUnknownFailure && !isPostgresError(error)) return false;
     // The body's own error may have any message.
     if (last.state !== "done" && error !== last.outcome && isAfterCommit(error)) return false;
-    if (hookless.has(this.#options.transaction)) return true;
+    if (!isUnknownFailure && hookless.has(this.#options.transaction)) return true;
     for (const { state, row } of calls) if (state === "done" && !(await this.#confirmRollback(row))) return false;
     return true;
   }

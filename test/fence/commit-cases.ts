@@ -122,6 +122,23 @@ export function commitCases(url) {
     assert.equal(await count(), 1);
   });
 
+  test("a refused COMMIT does not hide an earlier one of the callback", async (t) => {
+    const { fenced, insert, count } = await client(t, "driver");
+    const callback = (_, run) => run(`${insert}; COMMIT AND CHAIN; INSERT INTO refused VALUES ('40001')`);
+    await assert.rejects(fenced(callback), MAY_HAVE_COMMITTED);
+    assert.equal(await count(), 1);
+  });
+
+  for (const library of Object.keys(LIBRARIES.postgres)) {
+    test(`${library}: a deferred trigger's own SQLSTATE is an ordinary error`, async (t) => {
+      const { fenced } = await client(t, library);
+      await assert.rejects(
+        fenced((_, run) => run("INSERT INTO refused VALUES ('U0001')")),
+        (error) => (error.cause ?? error.original ?? error).code === "U0001" && !error.mayHaveCommitted,
+      );
+    });
+  }
+
   for (const [library, nest] of Object.entries({
     Knex: (tx, body) => tx.transaction(body),
     Drizzle: (tx, body) => tx.transaction(body),

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fencedTransaction, lockForTransaction } from "../../src/fence/index.ts";
+import { rowsOf } from "./drivers.ts";
 import { openClient, timeout } from "./stall-cases.ts";
 
 export function postgresSessionCases(url) {
@@ -56,12 +57,65 @@ export function postgresSessionCases(url) {
       assert.equal(rowCount, 0, row);
     }
   });
+
+  test("PostgreSQL: a renamed lock takes no predicate lock either", { timeout }, async (t) => {
+    const { fence, locks, transaction: begin, query, pool } = await client(t);
+    await pool.query("SET default_transaction_isolation = serializable");
+    const renaming = { request: (name, ...rest) => locks.request(`north:${name}`, ...rest) };
+    const transaction = (body) =>
+      begin(async (tx) => {
+        await body(tx);
+        const { rowCount } = await tx.query(
+          "SELECT FROM pg_locks WHERE mode = 'SIReadLock' AND pid = pg_backend_pid()",
+        );
+        assert.equal(rowCount, 0);
+      });
+    await fencedTransaction(renaming, t.name, { fence, transaction, query }, () => {});
+  });
+
+  restartCase("PostgreSQL", client);
+}
+
+function restartCase(title, client) {
+  test(`${title}: a second transaction of the callback commits only without a successor`, { timeout }, async (t) => {
+    const [holder, next] = await Promise.all([1, 2].map(() => client(t, { stallTimeoutMs: 30_000 })));
+    const { fence, locks, transaction, query, pool } = holder;
+    await pool.query("CREATE TABLE batch (n INT)");
+    const restarting = (meanwhile) =>
+      fencedTransaction(locks, t.name, { fence, transaction, query }, async (tx, lock) => {
+        await tx.query("COMMIT AND CHAIN");
+        await meanwhile(lock);
+        await tx.query("INSERT INTO batch VALUES (1)");
+      });
+    await restarting(() => {});
+    const overtaken = restarting((lock) => next.enter(t.name, lock.token + 1n));
+    await assert.rejects(overtaken, { code: "STALE_TOKEN", mayHaveCommitted: true });
+    assert.equal(rowsOf(await pool.query("SELECT n FROM batch")).length, 1);
+  });
+}
+
+export function snapshotIsolationCase(url) {
+  test("MariaDB: a conflict under innodb_snapshot_isolation is an ordinary error", { timeout }, async (t) => {
+    const [holder, other] = await Promise.all(
+      [1, 2].map(() => openClient(t, url, "mysql", { stallTimeoutMs: 30_000 })),
+    );
+    const { fence, locks, transaction, query, pool } = holder;
+    await pool.query("SET innodb_snapshot_isolation = ON");
+    await pool.query("CREATE TABLE contended AS SELECT 1 AS n");
+    const conflicting = fencedTransaction(locks, t.name, { fence, transaction, query }, async (tx) => {
+      await tx.query("SELECT n FROM contended");
+      await other.pool.query("UPDATE contended SET n = 2");
+      await tx.query("UPDATE contended SET n = 3");
+    });
+    await assert.rejects(conflicting, (error) => error.code === "ER_CHECKREAD" && !error.mayHaveCommitted);
+  });
 }
 
 /** `settings` are timeouts in seconds that the server has. */
 export function mysqlSessionCases(title, url, settings) {
   const client = (t, options) => openClient(t, url, "mysql", options);
 
+  restartCase(title, client);
   for (const setting of settings) {
     test(`${title}: a holder that freezes after a stream is closed despite its ${setting}`, { timeout }, async (t) => {
       const [holder, next] = await Promise.all([4_000, 30_000].map((stallTimeoutMs) => client(t, { stallTimeoutMs })));

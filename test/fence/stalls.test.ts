@@ -9,7 +9,7 @@ import { temporaryDirectory } from "../../servers/server-process.ts";
 import { fencedTransaction, lockForTransaction, sqlFence } from "../../src/fence/index.ts";
 import { isLockTimeout } from "./drivers.ts";
 import { createTables } from "./library-cases.ts";
-import { mysqlSessionCases, postgresSessionCases } from "./session-cases.ts";
+import { mysqlSessionCases, postgresSessionCases, snapshotIsolationCase } from "./session-cases.ts";
 import { openClient, stallCases, timeout } from "./stall-cases.ts";
 import { tenantCases } from "./tenant-cases.ts";
 
@@ -176,6 +176,7 @@ describe("stalled transactions", { concurrency: true }, () => {
 
 describe("settings of the session", { concurrency: true }, () => {
   postgresSessionCases(postgres.url);
+  snapshotIsolationCase(mysql.url);
   mysqlSessionCases("MariaDB", mysql.url, [
     "wait_timeout",
     "idle_transaction_timeout",

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -96,10 +97,18 @@ test("requests that are waiting for their lock at SIGTERM finish", async (t) => 
 
   const busy = await locks.acquire("invoice:42");
   const responses = Promise.all([pay(), pay(), pay()]);
-  await eventually(60_000, "three waiters", async () => (await locks.query()).pending.length === 3);
+  // The second request reuses the connection of the first after the signal, as a load balancer would.
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  const reusing = [1, 2].map(async () => {
+    const [response] = await once(request(`http://127.0.0.1:${port}/pay`, { method: "POST", agent }).end(), "response");
+    response.resume();
+    return `${response.statusCode} ${response.headers.connection}`;
+  });
+  await eventually(60_000, "four waiters", async () => (await locks.query()).pending.length === 4);
   child.kill("SIGTERM");
   await sleep(1_000);
   await busy.release();
   assert.deepEqual(await responses, ["paid", "paid", "paid"]);
+  assert.deepEqual(await Promise.all(reusing), ["201 keep-alive", "201 close"]);
   assert.deepEqual(await closed, [0, null]);
 });

@@ -28,6 +28,15 @@ RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
 -- name: seen
 SELECT CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token FROM holdfast_fence WHERE name = :name
 
+-- name: raise
+-- Like `enter`, but also returns a higher mark. Reading that with `seen` would cause conflicts at SERIALIZABLE.
+INSERT INTO holdfast_fence (name, epoch, token) VALUES (:name, CAST(:epoch AS BIGINT), CAST(:token AS BIGINT))
+ON CONFLICT (name) DO UPDATE SET
+  epoch = GREATEST(holdfast_fence.epoch, EXCLUDED.epoch),
+  token = CASE WHEN (holdfast_fence.epoch, holdfast_fence.token) < (EXCLUDED.epoch, EXCLUDED.token)
+               THEN EXCLUDED.token ELSE holdfast_fence.token END
+RETURNING CAST(epoch AS TEXT) AS epoch, CAST(token AS TEXT) AS token
+
 -- name: keys
 -- A fragment: selects `tag` and `id` for the column `name`.
 SELECT hashtext('holdfast_fence'::regclass::oid || ' ' || encode(name, 'hex')) & 1073741823 AS tag,
