@@ -47,7 +47,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
     for (const { address, info } of masters) {
       const found = [
         ...judgeMaster(info),
-        judgeEviction(info, options, needsProtection(info, options) && (await isIndexDenied(redis, prefix))),
+        judgeEviction(info, options, needsProtection(info, options) && (await isIndexDenied(redis, options, [info]))),
         await judgePersistence(redis, address, info),
         judgeReplicas(info, minReplicas, sentinels?.replicas ?? 0),
       ];

@@ -48,14 +48,16 @@ export interface Topology {
 export class ScriptRunner {
   /** Whether each run must be confined to one key. Two names of one slot may be on different nodes during resharding. */
   isSharded: boolean;
-  /** `EvictionProtection` sets this and `cleanup`. */
+  /** `EvictionProtection` sets this, `exemptMasters` and `cleanup`. */
   protection: Protection = "off";
+  /** The masters whose keys keep their expiry while the protection is on for the rest of the Cluster. */
+  exemptMasters: readonly string[] = [];
   cleanup: Cleanup | undefined;
   readonly #redis: RedisClient;
   readonly #settings: RedisStoreOptions;
   readonly #events: StoreEvents;
   readonly #topology: Topology;
-  #loaded: { protection: Protection; isSharded: boolean; scripts: Scripts } | undefined;
+  readonly #loaded = new Map<Protection, { isSharded: boolean; scripts: Scripts }>();
 
   constructor(redis: RedisClient, settings: RedisStoreOptions, events: StoreEvents, topology: Topology) {
     this.#redis = redis;
@@ -85,8 +87,10 @@ export class ScriptRunner {
     args: readonly string[],
     options: RunOptions,
   ): Promise<unknown> {
-    const { cleanup, protection } = this;
-    const compiled = this.#currentScripts()[script];
+    const { cleanup, exemptMasters } = this;
+    const isExempt = exemptMasters.length > 0 && exemptMasters.includes(this.#redis.masterOf(keys[0]));
+    const protection = isExempt ? "ended" : this.protection;
+    const compiled = this.#scriptsFor(protection)[script];
     const send = () => this.#send(compiled, keys, args, options);
     if (cleanup === undefined || script === "expire") return send();
     cleanup.touch();
@@ -98,13 +102,14 @@ export class ScriptRunner {
     return answered.finally(() => void cleanup.register(keys));
   }
 
-  #currentScripts(): Scripts {
-    const { protection, isSharded } = this;
-    if (this.#loaded?.protection === protection && this.#loaded.isSharded === isSharded) return this.#loaded.scripts;
+  #scriptsFor(protection: Protection): Scripts {
+    const { isSharded } = this;
+    const loaded = this.#loaded.get(protection);
+    if (loaded?.isSharded === isSharded) return loaded.scripts;
     const { rememberMs, prefix } = this.#settings;
     const indexPrefix = protection === "on" && !isSharded ? this.#redis.keyPrefix + prefix : undefined;
     const scripts = loadScripts({ rememberMs, cluster: this.#topology.isSharded, protection, indexPrefix });
-    this.#loaded = { protection, isSharded, scripts };
+    this.#loaded.set(protection, { isSharded, scripts });
     return scripts;
   }
 

@@ -4,6 +4,9 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { buildRelease } from "../../../scripts/releases.ts";
+import { startRedisCluster } from "../../../servers/redis-topologies.ts";
+import { REDIS_AUTH } from "../../../servers/redis.ts";
+import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
 import { evictAll, HOUR_MS, keysOn, VOLATILE } from "./eviction-stage.ts";
 import { eventually, requestFor, server, sleep, storeOn } from "./stage.ts";
 
@@ -11,10 +14,21 @@ const previous = await import(pathToFileURL(join(await buildRelease("4426d4f"), 
 
 async function fleet(t, options = {}) {
   const redis = await server(t, VOLATILE);
-  const old = previous.redisStore({ url: redis.url, commandTimeoutMs: 60_000, ...options });
+  return { redis, ...(await storesOn(t, redis.url, options)) };
+}
+
+/** The name "b" belongs to the first node, and "a" to the last. */
+async function cluster(t, options = {}) {
+  const started = await startRedisCluster({ ...VOLATILE, ...options });
+  t.after(() => started.stop());
+  return { nodes: started.nodes, url: `redis+cluster://${REDIS_AUTH}127.0.0.1:${started.nodes[0].port}` };
+}
+
+async function storesOn(t, url, options = {}) {
+  const old = previous.redisStore({ url, commandTimeoutMs: 60_000, ...options });
   await old.open({ granted() {}, check() {}, checkAll() {} });
   t.after(() => old.close());
-  return { redis, old, current: await storeOn(t, redis.url, options) };
+  return { old, current: await storeOn(t, url, options) };
 }
 
 const isBusy = async (store, name) =>
@@ -107,4 +121,28 @@ test("after a rollback, 0.5.0 honors protected locks, and its listing removes th
     return (await keysOn([redis], "holdfast:{*")).length === 1;
   });
   assert.ok(await isBusy(old, "live"));
+});
+
+test("on the one shard with noeviction, 0.5.0 queues at maxmemory without ending a lock", async (t) => {
+  const { nodes, url } = await cluster(t);
+  await nodes[0].command("CONFIG", "SET", "maxmemory-policy", "noeviction");
+  const { old, current } = await storesOn(t, url);
+  for (const name of ["a", "b"]) for (const id of ["holder", "waiter"]) await current.request(requestFor(name, id));
+  await evictAll([nodes[2]]);
+  await nodes[0].command("CONFIG", "SET", "maxmemory", 1);
+  await old.request(requestFor("b", "latecomer"));
+  for (const name of ["a", "b"])
+    assert.equal((await current.renew([requestFor(name, "holder")]))[0].state, "held", name);
+});
+
+test("without RESTORE, a waiter of 0.5.0 does not end a lock whose slot is moving", async (t) => {
+  const { nodes, url } = await cluster(t, { privileges: "-restore" });
+  const { old, current } = await storesOn(t, url);
+  await current.request(requestFor("b", "holder"));
+  await nodes[1].command("CLUSTER", "SETSLOT", hashSlot("b"), "IMPORTING", await nodes[0].command("CLUSTER", "MYID"));
+  await nodes[0].command("CLUSTER", "SETSLOT", hashSlot("b"), "MIGRATING", await nodes[1].command("CLUSTER", "MYID"));
+  await assert.rejects(old.request(requestFor("b", "waiter")));
+  assert.ok(await isBusy(old, "b"));
+  await (await storeOn(t, url, { evictionProtection: true })).request(requestFor("a", "holder"));
+  assert.equal(await nodes[2].command("PTTL", "holdfast:{a}"), -1);
 });
