@@ -1,6 +1,7 @@
 /** A fence in Redis: the check and the command or script run as one atomic operation. */
 import { messageOf } from "../clients/redis/errors.ts";
 import { runScript, type Script } from "../clients/redis/script.ts";
+import { isClusterClient } from "../clients/redis/topology/slot.ts";
 import { systemClock } from "../runtime/clock.ts";
 import { warnOnce } from "../runtime/warning.ts";
 import { ConfigError, StaleTokenError } from "../runtime/errors.ts";
@@ -66,8 +67,10 @@ const POLICY_CHECK_INTERVAL_MS = 60_000;
 
 /** What is known about the server of a client. */
 interface Server {
-  /** Set once marks are protected from eviction. */
-  indexOf: IndexOf | undefined;
+  /** Set once marks need protection from eviction. Concurrent calls share it, which keeps them in order. */
+  index?: Promise<IndexOf | undefined> | undefined;
+  /** The latest call that also reads the eviction policy. */
+  latestDetection?: Promise<unknown>;
   /** When its eviction policy is read again. */
   nextCheckMs: number;
 }
@@ -100,7 +103,7 @@ class ScriptedFence implements RedisFence {
       throw new ConfigError(`evictionProtection must be true or false; received ${typeof evictionProtection}`);
     // A mark that is kept forever has no expiry anyway.
     this.#protection = rememberMs === 0 ? false : evictionProtection;
-    this.#server = servers.get(client) ?? { indexOf: undefined, nextCheckMs: -Infinity };
+    this.#server = servers.get(client) ?? { nextCheckMs: -Infinity };
     servers.set(client, this.#server);
     this.#client = client;
     this.#key = key;
@@ -153,30 +156,41 @@ class ScriptedFence implements RedisFence {
   async #runGuarded(body: string, keys: [string, ...string[]], args: string[]): Promise<unknown> {
     const server = this.#server;
     if (this.#protection === false) return await this.#send(PLAIN.around(body), keys, args);
-    if (this.#protection === true || server.indexOf !== undefined) return await this.#runProtected(body, keys, args);
+    if (this.#protection === true || server.index !== undefined) {
+      // Earlier calls that the server has turned back go first.
+      await server.latestDetection?.catch(() => {});
+      return await this.#runProtected(body, keys, args);
+    }
     if (systemClock.monotonicMs() < server.nextCheckMs) return await this.#send(PLAIN.around(body), keys, args);
     try {
-      const result = await this.#send(DETECTING.around(body), keys, args);
-      server.nextCheckMs = systemClock.monotonicMs() + POLICY_CHECK_INTERVAL_MS;
+      server.latestDetection = this.#send(DETECTING.around(body), keys, args);
+      const result = await server.latestDetection;
+      postponeCheck(server);
       return result;
     } catch (error) {
-      if (!VOLATILE.test(messageOf(error))) throw error;
-      return await this.#runProtected(body, keys, args);
+      if (VOLATILE.test(messageOf(error))) return await this.#runProtected(body, keys, args);
+      if (REFUSED.test(messageOf(error))) postponeCheck(server);
+      throw error;
     }
   }
 
   async #runProtected(body: string, keys: [string, ...string[]], args: string[]): Promise<unknown> {
     const server = this.#server;
-    server.indexOf ??= await findIndex((script, checked) => this.#send(script, checked, []));
-    if (server.indexOf !== undefined)
-      return await this.#send(PROTECTED.around(body), [...keys, server.indexOf(keys[0])], args);
+    const run = (script: Script, checked: string[]) => this.#send(script, checked, []);
+    server.index ??= findIndex(run, keys[0], isClusterClient(this.#client)).catch((error: unknown) => {
+      server.index = undefined;
+      throw error;
+    });
+    const indexOf = await server.index;
+    if (indexOf !== undefined) return await this.#send(PROTECTED.around(body), [...keys, indexOf(keys[0])], args);
+    server.index = undefined;
     if (this.#protection === true)
       throw new ConfigError(`evictionProtection requires permissions that the user lacks: ${INDEX_ADVICE}`);
     warnOnce(
       "HOLDFAST_REDIS_EVICTION",
       `Redis may evict the marks of a fence with rememberMs, and then accepts stale tokens: ${INDEX_ADVICE}`,
     );
-    server.nextCheckMs = systemClock.monotonicMs() + POLICY_CHECK_INTERVAL_MS;
+    postponeCheck(server);
     return await this.#send(PLAIN.around(body), keys, args);
   }
 
@@ -188,6 +202,10 @@ class ScriptedFence implements RedisFence {
         : client[isCached ? "evalsha" : "eval"](text, keys.length, ...keys, ...args);
     return runScript(([name, text = ""]) => reply(send(name === "evalsha", text)), script, keys, args);
   }
+}
+
+function postponeCheck(server: Server): void {
+  server.nextCheckMs = systemClock.monotonicMs() + POLICY_CHECK_INTERVAL_MS;
 }
 
 /** A pipeline, a transaction or a callback-style client returns before the server has checked the token. */

@@ -66,3 +66,37 @@ test("an account that may not run INFO keeps its expiring marks", async (t) => {
   await redisFence(client, { rememberMs: HOUR_MS }).enter("name", 1n);
   assert.ok((await client.pttl("holdfast:fence:{name}")) > 0);
 });
+
+test("a lower token is accepted after rememberMs, unless an unprotected fence has used the mark since", async (t) => {
+  const { url } = await server(t, VOLATILE);
+  const newFence = (options) => redisFence(closing(t, new Redis(url)), options);
+  for (const resource of ["unused", "used"]) await newFence({ rememberMs: 300 }).enter(resource, 5n);
+  await newFence({ rememberMs: HOUR_MS, evictionProtection: false }).enter("used", 5n);
+  await sleep(350);
+  await refuses(newFence({ rememberMs: HOUR_MS }).enter("used", 4n));
+  await newFence({ rememberMs: HOUR_MS }).enter("unused", 4n);
+  await refuses(newFence({ rememberMs: HOUR_MS }).enter("unused", 3n));
+});
+
+test("in a Cluster, the fence needs only the slot of its mark", async (t) => {
+  const node = await oneNodeCluster(t, [...VOLATILE.settings, "cluster-require-full-coverage no"]);
+  const slot = await node.command("CLUSTER", "KEYSLOT", "name");
+  await node.command("CLUSTER", "DELSLOTSRANGE", 0, slot - 1, slot + 1, 16_383);
+  const client = closing(t, new Cluster([{ host: "127.0.0.1", port: node.port }], { redisOptions: REDIS_LOGIN }));
+  await redisFence(client, { rememberMs: HOUR_MS }).enter("name", 1n);
+  assert.equal(await node.command("PTTL", "holdfast:fence:{name}"), -1);
+});
+
+test("overlapping writes stay in order while the fence detects the policy", async (t) => {
+  const { adminUrl } = await server(t, VOLATILE);
+  const [earlier, client] = [1, 2].map(() => closing(t, new Redis(adminUrl)));
+  const push = (each, item) => redisFence(each, { rememberMs: HOUR_MS }).write("name", 1n, ["RPUSH", "list", item]);
+  await push(earlier, "a"); // loads the scripts
+  const writes: Promise<unknown>[] = [];
+  for (const item of "bcdefgh") {
+    writes.push(push(client, item));
+    await client.ping();
+  }
+  await Promise.all(writes);
+  assert.equal((await client.lrange("list", 0, -1)).join(""), "abcdefgh");
+});

@@ -63,8 +63,8 @@ test("each script uses the keys of one slot", async (t) => {
     const keys = [...rest.slice(0, Number(count)), ...(await Promise.all(used)).flat()];
     assert.ok(new Set(keys.map(hashSlot)).size <= 1, keys.join());
   }
-  // The fence provokes one such error to learn that the server is sharded.
-  assert.match(await nodes[0].command("INFO", "errorstats"), /CROSSSLOT:count=1\b/);
+  // With auto-pipelining, ioredis fails the application's commands too if one script spans slots.
+  assert.doesNotMatch(await nodes[0].command("INFO", "errorstats"), /CROSSSLOT/);
   const sent = runs.map(([[, source]]) => source).join();
   for (const file of globSync("**/*.lua", { cwd: SOURCE })) {
     const [header] = readFileSync(join(SOURCE, file), "utf8").split("\n");

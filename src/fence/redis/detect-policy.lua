@@ -1,4 +1,4 @@
--- Precedes store-mark.lua while the client does not know whether the server evicts keys with an expiry.
+-- Part of guarded.lua while the client does not know whether the server evicts keys with an expiry.
 -- Returns the error VOLATILEPOLICY if it does, before anything is written.
 
 do

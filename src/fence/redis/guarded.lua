@@ -16,8 +16,9 @@ local function rest(list, from)
   return result
 end
 
-local seen = redis.call('GET', KEYS[1])
-if seen then
+local seen, isOutdated = redis.call('GET', KEYS[1]), false
+-- include: before-check
+if seen and not isOutdated then
   local epoch, token = string.match(seen, '^(%d+):(%d+)$')
   if not epoch then return redis.error_reply('ERR the key of the fence holds something else') end
   if lower(ARGV[1], epoch) or (ARGV[1] == epoch and lower(ARGV[2], token)) then

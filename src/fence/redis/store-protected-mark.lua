@@ -1,10 +1,10 @@
 -- Stores the mark without an expiry, and deletes a few marks whose time has passed. Part of guarded.lua.
 -- The last key is the index: a sorted set of "MARK KEY", scored by the server's time in ms at which the mark may go.
+-- outdated-mark.lua defines `nowMs`.
 
 do
   local MAX_DELETIONS = 32
-  local index, time = table.remove(bodyKeys), redis.call('TIME')
-  local nowMs = time[1] * 1000 + math.floor(time[2] / 1000)
+  local index = table.remove(bodyKeys)
   -- Deleting comes first, because at maxmemory it is what makes room.
   for _, entry in ipairs(redis.call('ZRANGEBYSCORE', index, '-inf', nowMs, 'LIMIT', 0, MAX_DELETIONS)) do
     local listed, key = string.match(entry, '^(%S+) (.*)$')

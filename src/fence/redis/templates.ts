@@ -5,6 +5,7 @@ import { createScript, type Script } from "../../clients/redis/script.ts";
 const GUARDED = readFileSync(new URL("./guarded.lua", import.meta.url), "utf8");
 const STORE_MARK = readFileSync(new URL("./store-mark.lua", import.meta.url), "utf8");
 const STORE_PROTECTED_MARK = readFileSync(new URL("./store-protected-mark.lua", import.meta.url), "utf8");
+const OUTDATED_MARK = readFileSync(new URL("./outdated-mark.lua", import.meta.url), "utf8");
 const DETECT_POLICY = readFileSync(new URL("./detect-policy.lua", import.meta.url), "utf8");
 
 /** Scripts whose text is kept, with its digest. */
@@ -14,8 +15,9 @@ class Template {
   readonly #text: string;
   readonly #scripts = new Map<string, Script>();
 
-  constructor(storeMark: string) {
-    this.#text = GUARDED.replace(/^-- include: store-mark$/m, () => storeMark);
+  constructor(beforeCheck: string, storeMark: string) {
+    const text = GUARDED.replace(/^-- include: before-check$/m, () => beforeCheck);
+    this.#text = text.replace(/^-- include: store-mark$/m, () => storeMark);
   }
 
   /** The script that checks the token and then runs `body`. */
@@ -29,7 +31,7 @@ class Template {
   }
 }
 
-export const PLAIN: Template = new Template(STORE_MARK);
-export const DETECTING: Template = new Template(DETECT_POLICY + STORE_MARK);
+export const PLAIN: Template = new Template("", STORE_MARK);
+export const DETECTING: Template = new Template(DETECT_POLICY, STORE_MARK);
 /** Takes the index as an additional last key. */
-export const PROTECTED: Template = new Template(STORE_PROTECTED_MARK);
+export const PROTECTED: Template = new Template(OUTDATED_MARK, STORE_PROTECTED_MARK);

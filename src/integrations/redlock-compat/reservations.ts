@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { messageOf, replyCode, UnexpectedReplyError } from "../../clients/redis/errors.ts";
+import { isClusterClient } from "../../clients/redis/topology/slot.ts";
 import { ArgumentEncoder } from "../../engines/redis/arguments.ts";
 import { DEFAULT_PREFIX, keyOf } from "../../engines/redis/keys.ts";
 import { DEFAULT_REMEMBER_MS } from "../../engines/redis/options.ts";
@@ -123,7 +124,7 @@ export class Reservations {
   /** One script per name, because a Cluster or a proxy stores the names on different shards. */
   async #run(client: Client, calls: readonly Call[]): Promise<Outcome> {
     // The Redlock engine refuses a Cluster, so there is no lock to respect, and its keys would not share a slot.
-    if (this.#format === REDLOCK && isCluster(client)) return "ok";
+    if (this.#format === REDLOCK && isClusterClient(client)) return "ok";
     const replies = calls.map((call) =>
       evaluate(client, ...call, this.#options.usesCallbacks).then(toOutcome, judgeError),
     );
@@ -163,10 +164,6 @@ function judgeError(error: unknown): Outcome {
     "holdfast/redlock may not use the holdfast:* keys, so its locks do not exclude processes that use legacyKeys: false with another account. Grant the permissions in docs/engines/redis.md.",
   );
   return "ok";
-}
-
-function isCluster(client: Client): boolean {
-  return ("isCluster" in client && client.isCluster === true) || "nodeClient" in client;
 }
 
 function isConnected(client: Client): boolean {

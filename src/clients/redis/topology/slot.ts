@@ -16,3 +16,8 @@ export function hashSlot(key: string): number {
   }
   return crc % 16_384;
 }
+
+/** Whether `client` is a Cluster client of ioredis or node-redis. A wrapper may hide that. */
+export function isClusterClient(client: object): boolean {
+  return ("isCluster" in client && client.isCluster === true) || "nodeClient" in client;
+}
