@@ -12,7 +12,8 @@ export class RedisReplyError extends Error {
   readonly #text: string;
 
   constructor(answer: string, secrets: readonly string[] = []) {
-    const text = answer.replace(SCRIPT_PREFIX, "");
+    // Some sharded servers put the generic code before CROSSSLOT.
+    const text = answer.replace(SCRIPT_PREFIX, "").replace(/^ERR (?=CROSSSLOT )/, "");
     super(redact(text, secrets) + (codeOf(text) === "MISCONF" ? DISK_ADVICE : ""));
     this.code = FORBIDDEN_IN_SCRIPT.test(text) ? "NOPERM" : (codeOf(text) ?? "ERR");
     this.#text = text;

@@ -81,3 +81,10 @@ for (const kinds of [["single"], ["cluster"], ["sentinel"], ["single", "single",
     }
   }
 }
+
+test("three sharded servers that reply with ERR CROSSSLOT", async (t) => {
+  const clients = (await open(t, IOREDIS, ["cluster", "cluster", "cluster"])).map((client) => ({
+    eval: (...args) => client.eval(...args).catch(({ message }) => Promise.reject(new Error(`ERR ${message}`))),
+  }));
+  await (await new Redlock(clients, ONCE).acquire([t.name], LONG)).release();
+});
