@@ -56,7 +56,11 @@ async function measureStandbys(newEngine: () => Engine, count: number): Promise<
       .catch(() => failures++);
     await sleep(START_INTERVAL_MS);
   }
-  while ((await queued()) + failures < count && performance.now() - startMs < JOIN_TIMEOUT_MS) await sleep(1_000);
+  for (let joined = 0; joined + failures < count && performance.now() - startMs < JOIN_TIMEOUT_MS; ) {
+    await sleep(5_000);
+    joined = await queued();
+    console.error(`${joined} queued after ${requests} requests`);
+  }
   const joinSeconds = Math.round((performance.now() - startMs) / 1_000);
   await sleep(SETTLE_MS);
   [requests, network.bytes] = [0, 0];
