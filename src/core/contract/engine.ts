@@ -158,6 +158,8 @@ export interface OpenOptions {
    * false.
    */
   readonly holdersLiveOn?: boolean | undefined;
+  /** Aborts if the manager closes during this call, which may then reject early. `close` follows either way. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 export interface Engine {

@@ -85,8 +85,11 @@ export interface RecordBackend {
    * that combines concurrent calls into one command raises it. Default: 16.
    */
   readonly concurrency?: number | undefined;
-  /** Connects. May be called again after a failed connection attempt. `connectionId` is the id in `RecordChange.wake`. */
-  open?(connectionId: string): Promise<void>;
+  /**
+   * Connects. May be called again after a failed connection attempt. `connectionId` is the id in `RecordChange.wake`.
+   * `abandoned` aborts if the lock manager closes before it has connected.
+   */
+  open?(connectionId: string, abandoned?: AbortSignal): Promise<void>;
   /** Returns the latest committed state, never one from a cache or a lagging replica. `signal` aborts at the timeout. */
   read(key: string, signal: AbortSignal): Promise<StoredRecord>;
   /**

@@ -3,7 +3,7 @@ import { channel } from "node:diagnostics_channel";
 import { booleanOption, numberOption, readOptions } from "../../config/option-table.ts";
 import { type Clock, sleep, systemClock } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
-import type { Engine, Queue, Traits } from "../contract/engine.ts";
+import type { Engine, OpenOptions, Queue, Traits } from "../contract/engine.ts";
 import type { Answer, LeaseRequest, LeaseStore, Renewal, StoreEvents } from "../contract/lease-store.ts";
 import { LeaseEngine } from "../lease/lease-engine.ts";
 import type { RecordBackend } from "./backend.ts";
@@ -85,11 +85,14 @@ export class RecordStore implements LeaseStore {
     return { ...traits, ...features, lease: "lease", wakeups, scope: "network", survivesClockJump: false };
   }
 
-  async open(events: StoreEvents): Promise<void> {
+  async open(events: StoreEvents, options?: OpenOptions): Promise<void> {
     const connection = this.#connection;
     const { connectTimeoutMs = 10_000, checkConditions = true } = this.#options;
     const untilMs = connection.clock.monotonicMs() + connectTimeoutMs;
-    await connection.call(async () => await connection.backend.open?.(connection.id), connectTimeoutMs);
+    await connection.call(
+      async () => await connection.backend.open?.(connection.id, options?.signal),
+      connectTimeoutMs,
+    );
     // A new primary accepts connections before it can confirm writes.
     const probe = (retries: number): Promise<void> =>
       connection.checkConditions().catch((error: unknown) => {

@@ -30,7 +30,9 @@ export class MongodbBackend implements RecordBackend {
     return { engine: "mongodb", survivesRestart: true, survivesFailover: this.#connection.isReplicated };
   }
 
-  async open(connectionId: string): Promise<void> {
+  async open(connectionId: string, abandoned?: AbortSignal): Promise<void> {
+    // During an election, connecting could keep the driver's sockets and timers for half a minute after `close`.
+    abandoned?.addEventListener("abort", () => void this.close());
     for (const risk of await this.prepare(connectionId))
       enforce([risk], risk.subject === "driver" ? "HOLDFAST_OLD_DRIVER" : "HOLDFAST_UNSAFE_SERVER");
   }

@@ -32,6 +32,26 @@ test("close() frees the server's side of the cursor's connection before its wait
   await eventually(10_000, "the server has closed every connection", async () => proxy.connections === 0);
 });
 
+test("close() ends a lazy manager's attempt to connect", async (t) => {
+  let sockets = 0;
+  const silent = net.createServer((socket) => {
+    sockets++;
+    socket
+      .on("close", () => sockets--)
+      .on("error", () => {})
+      .resume();
+  });
+  await new Promise((resolve) => silent.listen(0, "127.0.0.1", resolve));
+  t.after(() => silent.close());
+  const locks = await connect(`mongodb://127.0.0.1:${silent.address().port}/app?connectTimeoutMs=30000`, {
+    lazy: true,
+  });
+  const refused = assert.rejects(locks.acquire("a"), { code: "CLOSED" });
+  await eventually(10_000, "it connects", async () => sockets > 0);
+  await Promise.all([locks.close(), refused]);
+  await eventually(10_000, "its sockets are closed", async () => sockets === 0);
+});
+
 for (const version of ["8.19.0", "9.12.1"]) {
   test(`a connection of Mongoose ${version} works while it is still opening, and stays open`, async (t) => {
     const mongoose = await loadDriverVersion("mongoose", version);

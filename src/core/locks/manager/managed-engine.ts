@@ -21,6 +21,8 @@ export class ManagedEngine implements Engine {
   readonly #engine: GivenEngine;
   readonly #deferred = new Set<DeferredCall>();
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
+  /** The latest attempt to open. */
+  #attempt: AbortController | undefined;
   #traits: { readonly given: object; readonly complete: CompleteTraits } | undefined;
 
   constructor(engine: GivenEngine) {
@@ -104,7 +106,8 @@ export class ManagedEngine implements Engine {
     const isOpening = this.#state === "opening";
     if (this.#state !== "open") this.#state = "abandoned";
     // An attempt to connect may take long; it closes the engine itself when it ends.
-    if (!isOpening) await this.#engine.close();
+    if (isOpening) this.#attempt?.abort(new ClosedError());
+    else await this.#engine.close();
   }
 
   #call<T>(work: () => Promise<T>): Promise<T> {
@@ -140,7 +143,8 @@ export class ManagedEngine implements Engine {
 
   async #open(): Promise<void> {
     try {
-      await this.#engine.open();
+      this.#attempt = new AbortController();
+      await this.#engine.open({ signal: this.#attempt.signal });
       if (this.#state === "opening") this.#state = "open";
       this.#traits = undefined;
       for (const call of this.#deferred) call.start();
