@@ -78,6 +78,8 @@ test("a wake-up delivers a fresh lease without a command, also if it overtakes t
   for (const first of [PENDING, undefined]) {
     const { clock, calls, events, adding, id, outcome, controller } = await requested(first);
     events.granted(id, 7n);
+    await calls.expect();
+    assert.equal(outcome.state, first === undefined ? "pending" : "fulfilled");
     await adding.answer(PENDING);
     assert.equal(outcome.value.token, 7n);
     events.granted(id, 8n);

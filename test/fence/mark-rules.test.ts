@@ -160,3 +160,11 @@ test("a ZooKeeper fence raises its mark conditionally, and reads again after a l
   }
   for (const root of ["a/b", "/a/"]) assert.throws(() => zookeeperFence({}, { root }), CONFIG_ERROR);
 });
+
+test("a stale token's error names the memory fence", () => {
+  for (const name of [undefined, "cache"]) {
+    const fence = memoryFence({ name });
+    fence.enter(2n);
+    assert.throws(() => fence.enter(1n), { resource: name ?? "memory" });
+  }
+});

@@ -5,6 +5,7 @@ import { CachedRecord } from "../../../src/core/record/cached-record.ts";
 import { RecordConnection } from "../../../src/core/record/connection.ts";
 import { recordEngine, RecordStore } from "../../../src/core/record/engine.ts";
 import { EMPTY, encode } from "../../../src/core/record/format.ts";
+import { Turns } from "../../../src/core/record/turns.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { leaseRequest } from "../../engines/store-model.ts";
 import { observe, ScriptedCalls } from "../scripted-calls.ts";
@@ -189,3 +190,16 @@ for (const [options, noticeMs, maxIdleCalls] of [
     assert.deepEqual([clock.timers, clock.keptAliveBy], [0, 0]);
   });
 }
+
+test("other clients' turns never delay a renewal, and delay a release for at most a second", async (t) => {
+  const clock = new ManualClock({ monotonicMs: 90_000 });
+  const store = await open(new RecordServer(clock).backend(), clock);
+  await store.request(REQUEST);
+  t.mock.method(Turns.prototype, "pauseMs", () => 100);
+  assert.equal((await store.renew([REQUEST]))[0].state, "held");
+  const release = observe(store.release("x", REQUEST.requestId));
+  await clock.advance(999);
+  assert.equal(release.state, "pending");
+  await clock.advance(1);
+  assert.equal(release.state, "fulfilled");
+});

@@ -1,6 +1,7 @@
 /** Which statements a renewal sends when rows are locked, and how requests are encoded. No server is involved. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Queues } from "../../../src/engines/mysql/queues.ts";
 import { Renewals } from "../../../src/engines/mysql/renew.ts";
 import {
   clientOf,
@@ -139,4 +140,29 @@ test("replies keep large tokens and the earliest minimum hold", () => {
   assert.deepEqual([...minHoldEnds([[9, 5].map((end_us) => row("min-hold", "a", { end_us }))])], [["a", "5"]]);
   assert.deepEqual([upperBound(""), upperBound("abc")], [Buffer.of(0xff), Buffer.from("abd")]);
   for (const results of [SKIPPED, NO_ROWS]) assert.throws(() => headerOf(results), /no result set/);
+});
+
+test("for 100 ms after granting a waiter, a client joins the queue without trying the row", async () => {
+  for (const [afterMs, batch] of [
+    [99, "queue"],
+    [100, "row"],
+  ]) {
+    const clock = new ManualClock({ monotonicMs: 90_000 });
+    const calls = new ScriptedCalls();
+    const requests = {
+      add: () => ({}),
+      leave: () => ({ isQueued: true }),
+      end() {},
+      granted() {},
+      successors: { toRenew() {} },
+    };
+    const queues = new Queues(clock, { send: calls.method("send") }, requests);
+    await Promise.all([
+      queues.leave("x", "a", true, false),
+      calls.answer("send", [[row("granted", "b", { token: 7 })]]),
+    ]);
+    await clock.advance(afterMs);
+    void queues.request(leaseRequest("x"), () => false);
+    assert.equal((await calls.expect("send"))[0].args[1].batch, batch);
+  }
 });

@@ -5,6 +5,7 @@ import { SqlRequests } from "../../../src/core/lease/sql/requests.ts";
 import { Sweeper } from "../../../src/core/lease/sweeper.ts";
 import { Database } from "../../../src/engines/postgres/database.ts";
 import { postgresStore } from "../../../src/engines/postgres/index.ts";
+import { RecentReleases } from "../../../src/engines/postgres/recent-releases.ts";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
 import { leaseRequest } from "../store-model.ts";
@@ -163,4 +164,26 @@ test("a poll covers the front of each queue, and reports losses and each new min
     });
     assert.deepEqual(checked.splice(0), expected);
   }
+});
+
+test("a sweep continues after the last name of each page, until the store closes", async (t) => {
+  const { clock, calls, store } = await stage(t);
+  await clock.advance(90_000);
+  await store.renew([]);
+  await calls.answer("sweep", { last: "61" });
+  await clock.advance(1);
+  await store.close();
+  assert.equal((await calls.answer("sweep", { last: "62" }))[0][0], "\\x61");
+  await clock.advance(1_000);
+  await calls.expect();
+});
+
+test("a release that a crash may have lost is repeated before the next request", async (t) => {
+  const { clock, calls, store } = await stage(t);
+  const { mock } = t.mock.method(RecentReleases.prototype, "add");
+  await Promise.all([store.release("x", "earlier"), calls.answer("release")]);
+  await clock.advance(2_000);
+  mock.calls[0].this.repeatAll();
+  void store.request(REQUEST);
+  await calls.expect("release", "request");
 });

@@ -91,3 +91,11 @@ test("a slow Cluster node delays the other renewals by patienceMs", async () => 
   await clock.advance(1);
   assert.ok(outcome.value[0] === "7" && outcome.value[1] instanceof Error);
 });
+
+test("a group of requests stays open while the group before it is sent", async () => {
+  const { calls, request } = stage();
+  for (let count = 0; count < 102; count++) request("a");
+  await calls.answer("run", "x");
+  request("a");
+  for (const size of [100, 2]) assert.equal((await calls.answer("run", "x"))[1].length, size);
+});

@@ -1,72 +1,28 @@
 /** Requests and grants on a scripted client: lost replies, recreated nodes and stale listings, in a chosen order. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ConnectionLossError, ZooKeeperError } from "../../../src/clients/zookeeper/errors.ts";
-import { CreationOrder } from "../../../src/engines/zookeeper/creation-order.ts";
 import { FairRequest } from "../../../src/engines/zookeeper/fair-request.ts";
 import { NodeGrant } from "../../../src/engines/zookeeper/grant.ts";
-import { LockSession } from "../../../src/engines/zookeeper/lock-session.ts";
 import { namePrefix, parseName, queueOf } from "../../../src/engines/zookeeper/node-name.ts";
 import { QueueView } from "../../../src/engines/zookeeper/queue-view.ts";
 import { AGAIN, clientData, parseClient } from "../../../src/engines/zookeeper/request.ts";
 import { isWaiting, parseHeldData, UnfairRequest } from "../../../src/engines/zookeeper/unfair-request.ts";
-import { Alarms } from "../../../src/runtime/alarms.ts";
 import { instant } from "../../../src/runtime/clock.ts";
-import { ManualClock } from "../../../src/testing/index.ts";
-import { observe, ScriptedCalls } from "../../core/scripted-calls.ts";
-
-const CLIENT = { clientId: "c", host: "a host", pid: 1 };
-const SPEC = { name: "x", mode: "exclusive", limit: 1, wait: true, graceMs: 0, client: CLIENT };
-const STAT = { czxid: 7n, ephemeralOwner: 1n };
-const OTHER = "o".repeat(22);
-const OVERFLOW = 2 ** 31 - 2 ** 16;
-const LOST_REPLY = new ConnectionLossError("write", "unknown");
-const UNREACHABLE = new ConnectionLossError("write", "not-applied");
-const failure = (code) => new ZooKeeperError(code, code);
-const other = (sequence, mode = "x") => `${OTHER}-${mode}-lock-${sequence}`;
-const listing = (...children) => ({ children, stat: { czxid: 2n } });
-
-function stage() {
-  const clock = new ManualClock({ monotonicMs: 90_000 });
-  const calls = new ScriptedCalls();
-  const zk = {
-    session: { id: 1n },
-    sessionTimeoutMs: 40_000,
-    syncLimitMs: 10_000,
-    confirmedAt: instant(clock),
-    lastZxid: 8n,
-    onState: (listener) => (zk.enter = (state) => listener((zk.state = state))),
-    onShortened: (listener) => (zk.shorten = listener),
-  };
-  for (const name of "create delete exists getData getChildren multi check sync removeWatches close".split(" "))
-    zk[name] = calls.method(name);
-  const rootState = { isCurrent: true, tokenOffset: 100n, refresh: calls.method("refresh") };
-  const options = {
-    clock,
-    alarms: new Alarms(clock),
-    root: "/r",
-    acl: "acl",
-    rootState,
-    creations: new CreationOrder(),
-  };
-  const session = new LockSession(zk, options);
-  const controller = new AbortController();
-  const start = (Request, changes) => observe(new Request(session, { ...SPEC, ...changes }).grant(controller.signal));
-  /** Answers a creation and the listing that accompanies it. Returns the node's name. */
-  async function created(sequence, ahead = []) {
-    const [create, list] = await calls.expect("create", "getChildren");
-    assert.deepEqual(create.args[2], { mode: "ephemeral-sequential", acl: "acl", more: true });
-    const path = create.args[0] + sequence;
-    await create.answer({ path, stat: STAT });
-    await list.answer(listing(path.split("/").at(-1), ...ahead));
-    return path.split("/").at(-1);
-  }
-  return { clock, calls, zk, rootState, session, controller, start, created };
-}
-
-function notify({ args: [path, { watch }] }, type) {
-  watch({ type, path });
-}
+import { observe } from "../../core/scripted-calls.ts";
+import {
+  CLIENT,
+  failure,
+  listing,
+  LOST_REPLY,
+  notify,
+  OTHER,
+  other,
+  OVERFLOW,
+  SPEC,
+  stage,
+  STAT,
+  UNREACHABLE,
+} from "./scripted-session.ts";
 
 test("a node's name keeps its terms, and any other sequential node counts as exclusive", () => {
   for (const terms of [
@@ -489,4 +445,32 @@ test("catching up requires a commit in an ensemble, and is shared only within on
   }
   zk.syncLimitMs = 0;
   await Promise.all([session.catchUp(), calls.answer("sync")]);
+});
+
+test("a holder in any sealed container makes the lock busy", async () => {
+  const { calls, start, created } = stage();
+  const outcome = start(FairRequest, { wait: false });
+  for (let generation = 0; generation < 3; generation++) {
+    await created(OVERFLOW);
+    await calls.answer("create");
+    await calls.answer("delete");
+  }
+  await created(0);
+  await calls.answer("getChildren", listing("sealed"));
+  await calls.answer("getChildren", listing(other(5)));
+  await calls.answer("delete");
+  assert.equal(outcome.value, null);
+});
+
+test("requests share a queue until the last one leaves, and its first 64 waiters learn the holder", () => {
+  const { session } = stage();
+  const queue = session.enterQueue("/r/x");
+  session.leaveQueue(session.enterQueue("/r/x"));
+  assert.ok(session.enterQueue("/r/x") === queue);
+  queue.view.requests = Array.from({ length: 70 }, (_, sequence) => parseName(other(sequence)));
+  queue.nodeRead(`/r/x/${other(0)}`, "holder");
+  const informed = [];
+  for (const request of queue.view.requests.slice(1))
+    void queue.wait(request, request.name, (data) => informed.push(data));
+  assert.equal(informed.indexOf(undefined), 64);
 });
