@@ -56,7 +56,7 @@ async function measureStandbys(newEngine: () => Engine, count: number): Promise<
       .catch(() => failures++);
     await sleep(START_INTERVAL_MS);
   }
-  for (let joined = 0; joined + failures < count && performance.now() - startMs < JOIN_TIMEOUT_MS; ) {
+  for (let joined = 0; joined + failures < count && performance.now() - startMs < JOIN_TIMEOUT_MS;) {
     await sleep(5_000);
     joined = await queued();
     console.error(`${joined} queued after ${requests} requests`);
