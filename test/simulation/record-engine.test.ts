@@ -1,7 +1,9 @@
 /** The record engine over a simulated network, and backends that break their contract. */
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
-import type { Focus } from "./generate.ts";
+import { type Focus, programOf } from "./generate.ts";
+import { play } from "./play.ts";
 import { type BackendBug, recordWorld } from "./worlds/record.ts";
 import { scaled } from "../support/extent.ts";
 
@@ -10,6 +12,11 @@ const SHORT: Focus = { leases: "short" };
 const RACE: Focus = { leases: "default", workloads: ["race"], conditions: [] };
 
 test(`${SEEDS} seeds violate nothing`, () => assertSeedsPass(recordWorld(), SEEDS));
+
+test("a waiter that resumes after its record was deleted in the normal way reserves nothing", async () => {
+  const { complaints } = await play(programOf(235_775_574, recordWorld()), recordWorld());
+  assert.deepEqual(complaints, []);
+});
 
 test("the same seed gives the same history", () => assertDeterministic(recordWorld()));
 

@@ -67,14 +67,9 @@ export class CachedRecord {
   /** The read must have begun after the cache last changed. An older state then proves that the store has lost data. */
   acceptRead(stored: StoredRecord): void {
     const snapshot = this.#decode(stored);
-    const nowMs = this.#connection.clock.monotonicMs();
-    // Once all its leases have expired, a record may be deleted in the normal way.
-    const isLive = ({ lease }: ActiveEntry): boolean => this.#seenForMs(lease.stamp, nowMs) < lease.durationMs;
-    if (hasGoneBack(this.#snapshot.record, snapshot.record)) {
-      const lost = this.#snapshot.record;
-      // After an outage, a waiter's own lease has often expired while the holder's has not.
-      if (this.#own.size > 0 && lost.entries.filter(isActive).some(isLive))
-        this.#rollback = { lost, noticedAtMs: nowMs };
+    const lost = this.#snapshot.record;
+    if (hasGoneBack(lost, snapshot.record)) {
+      if (this.#mustStillExist()) this.#rollback = { lost, noticedAtMs: this.#connection.clock.monotonicMs() };
       this.#notified = undefined;
     }
     this.#accept(snapshot);
@@ -128,6 +123,18 @@ export class CachedRecord {
   /** A request whose release failed stays in the record, but no longer needs notifications. */
   forgetEndedRequests(): void {
     for (const id of this.#own.keys()) if (this.#connection.hasEnded(id)) this.#own.delete(id);
+  }
+
+  /** Whether the cached record concerns this connection, and cannot have been deleted in the normal way. */
+  #mustStillExist(): boolean {
+    if (this.#own.size === 0) return false;
+    const { deadlines } = this.draft();
+    const isLive = ({ lease }: ActiveEntry): boolean => deadlines.leftMs(lease) > 0;
+    if ([...this.#own.values()].some(isLive)) return true;
+    // After an outage, a waiter's own lease has often expired while the holder's has not. That holder may have
+    // released the lock meanwhile, but the record is then still kept for `retainMs`.
+    const { entries } = this.#snapshot.record;
+    return this.unchangedForMs() < this.#connection.retainMs && entries.filter(isActive).some(isLive);
   }
 
   /** Also notifies this connection's requests of what has changed for them. */
