@@ -114,7 +114,10 @@ export class Wakeups {
     if (!isAwaiting) return;
     // The server notices neither a killed cursor nor a closed socket until its wait ends, so a notification ends it.
     const sent = this.#insert([{ to: [this.#connectionId] }]);
+    // The sockets are unreferenced, so the process would otherwise exit before its caller continues.
+    const alive = systemClock.stayAlive();
     await withTimeout(systemClock, LAST_INSERT_MS, sent, () => new Error("slow insert")).catch(() => {});
+    alive.cancel();
   }
 
   #moveReservation(share: PoolShare | undefined): void {
