@@ -45,9 +45,10 @@ async function useClients(clients) {
 
 test("each script uses the keys of one slot", async (t) => {
   const nodes = await Promise.all([1, 2, 3].map(() => oneNodeCluster(t, VOLATILE.settings)));
+  // Before any other client connects: ioredis fails if a monitored command arrives with the reply to MONITOR.
+  const monitor = await new Redis(nodes[0].adminUrl, { lazyConnect: true }).monitor();
   const options = { redisOptions: { password: REDIS_ADMIN_PASSWORD } };
   const clients = nodes.map(({ port }) => new Cluster([{ host: "127.0.0.1", port }], options).on("error", () => {}));
-  const monitor = await new Redis(nodes[0].adminUrl, { lazyConnect: true }).monitor();
   t.after(() => [monitor, ...clients].forEach((client) => client.disconnect()));
   /** Each command of a client, followed by those of its script. */
   const calls = [];
