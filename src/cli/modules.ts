@@ -41,7 +41,8 @@ export function useProjectDrivers(): void {
 }
 
 /**
- * `--import`: a file, a package of the current project, or a package installed next to holdfast. Rejects with `Failure` 78.
+ * `--import`: a file, a package of the current project, or a package installed next to holdfast. Rejects with `Failure`
+ * 78.
  */
 export async function importModule(specifier: string): Promise<void> {
   try {

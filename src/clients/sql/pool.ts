@@ -1,7 +1,7 @@
 /**
- * The connection pool of the PostgreSQL and MySQL engines. It connects only while commands are waiting, and sends nothing
- * when idle. It batches in its own queue rather than with `Batcher`, because a batch forms when a connection becomes free.
- * See internals/design/sql.md.
+ * The connection pool of the PostgreSQL and MySQL engines. It connects only while commands are waiting, and sends
+ * nothing when idle. It batches in its own queue rather than with `Batcher`, because a batch forms when a connection
+ * becomes free. See internals/design/sql.md.
  */
 import { Backoff } from "../../runtime/backoff.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
@@ -12,6 +12,7 @@ import { connectWithDeadline, endConnection, type SqlConnection } from "./connec
 import { IdleTimeout } from "./idle-timeout.ts";
 import type { PoolOptions, SendOptions } from "./pool-options.ts";
 import { type Call, type Flight, mayResend, needsProbe, type Slot } from "./pool-state.ts";
+import { REPROBE_MS, RowLocks } from "./row-locks.ts";
 import { SlotChoice } from "./slot-choice.ts";
 
 /** A connection that was unused for this long may have been dropped by a NAT or during a serverless freeze. */
@@ -22,14 +23,12 @@ const SUSPECT_AFTER_MS = 500;
 const GROWTH_PAUSE_MS = 2_000;
 /** A conflict that took this long was a lock timeout rather than a deadlock. */
 const BLOCKED_MS = 200;
-/** For this long after a lock timeout, the pool probes the rows of a batch before it sends the batch. */
-const PROBING_MS = 5_000;
-/** How often the rows of blocked names are probed again. */
-const REPROBE_MS = 100;
-const MAX_PROBE_SIZE = 500;
 /** The pool's own command, which probes the blocked names. */
 const REPROBE: unknown = Symbol();
-/** Extra time for a command that keeps losing races. On a slow Galera node, that lasts as long as another node uses the name. */
+/**
+ * Extra time for a command that keeps losing races. On a slow Galera node, that lasts as long as another node uses the
+ * name.
+ */
 const LOST_RACE_PATIENCE_MS = 60_000;
 const FIRST_RETRY_MS = 4;
 const MAX_RETRY_MS = 100;
@@ -44,12 +43,12 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   readonly #flights = new Set<Flight<Connection, Command, Result>>();
   readonly #timeouts: Timeouts;
   readonly #idleTimeout: IdleTimeout<Connection>;
+  readonly #rowLocks: RowLocks<Connection, Command, Result>;
   #connecting: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
   #growAtMs = -Infinity;
   #heardAtMs = -Infinity;
   /** How long the last renewal took. While commits are slow, a write may take as long without being suspect. */
   #renewalMs = 0;
-  #lockTimeout: { readonly atMs: number; readonly error: unknown } = { atMs: -Infinity, error: undefined };
   #isWatchingBlocked = false;
   #isScheduled = false;
   #isWatchingQueue = false;
@@ -59,6 +58,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     this.#options = options;
     this.#timeouts = new Timeouts(options.clock);
     this.#idleTimeout = new IdleTimeout(options, this.#slots);
+    this.#rowLocks = new RowLocks(options);
   }
 
   get connections(): readonly Connection[] {
@@ -94,7 +94,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
       const { name: key = Symbol(), priority = "request" } = options;
       const queuedAtMs = clock.monotonicMs();
       // The name may be blocked, and must then not occupy a second connection.
-      const mayOvertake = options.mayOvertake === true && queuedAtMs - this.#lockTimeout.atMs >= PROBING_MS;
+      const mayOvertake = options.mayOvertake === true && !this.#rowLocks.isProbingAt(queuedAtMs);
       const call = {
         key,
         priority,
@@ -139,10 +139,6 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     return !this.#isFull && this.#options.clock.monotonicMs() >= this.#growAtMs;
   }
 
-  get #sinceLockTimeoutMs(): number {
-    return this.#options.clock.monotonicMs() - this.#lockTimeout.atMs;
-  }
-
   #schedule(): void {
     if (this.#isScheduled || this.#queue.isEmpty) return;
     this.#isScheduled = true;
@@ -153,7 +149,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   }
 
   #dispatch(): void {
-    if (this.#sinceLockTimeoutMs < PROBING_MS && !this.#queue.isEmpty) this.#watchBlocked();
+    if (this.#rowLocks.isProbingAt(this.#options.clock.monotonicMs()) && !this.#queue.isEmpty) this.#watchBlocked();
     while (!this.#queue.isEmpty) {
       const mayRun = this.#admission();
       const first = this.#queue.peek((call) => mayRun(call) && this.#choice.best(call) !== undefined);
@@ -168,37 +164,38 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
         first.reject(new EngineUnavailableError("the command was cancelled"));
         continue;
       }
-      const { maxBatchSize } = this.#options;
-      const calls = this.#queue.take(
-        first,
-        typeof maxBatchSize === "number" ? maxBatchSize : first.command === REPROBE ? 1 : maxBatchSize(first.command),
-        (call) =>
-          (call.key === first.key || (call.retry === undefined && first.retry === undefined)) &&
-          (this.#choice.pinned(call) ?? slot) === slot &&
-          first.command !== REPROBE &&
-          call.command !== REPROBE &&
-          call.options.isCancelled?.() !== true &&
-          this.#options.canShare(first.command, call.command),
-      );
-      void this.#run(slot, calls);
+      void this.#run(slot, this.#takeBatch(first, slot));
       // With a second connection, the next request need not delay a release.
       if (this.#slots.size === 1 && this.#options.size > 1 && this.#choice.obstructs(first, slot) && this.#mayGrow)
         void this.#connect();
     }
   }
 
-  /**
-   * Blocked names may occupy only half of the connections. They pause after each lock timeout, because other commands
-   * may need that very connection.
-   */
+  /** Takes `first` from the queue, with the calls that can be sent together with it on `slot`. */
+  #takeBatch(first: Call<Connection, Command, Result>, slot: Slot<Connection>): Call<Connection, Command, Result>[] {
+    if (first.command === REPROBE) return this.#queue.take(first, 1, () => false);
+    const { maxBatchSize } = this.#options;
+    const maxSize = typeof maxBatchSize === "number" ? maxBatchSize : maxBatchSize(first.command);
+    return this.#queue.take(first, maxSize, (call) => {
+      // A name that has had a conflict would probably make the whole batch fail again.
+      const hasConflicted = call.retry !== undefined || first.retry !== undefined;
+      if (hasConflicted && call.key !== first.key) return false;
+      const needsOtherConnection = (this.#choice.pinned(call) ?? slot) !== slot;
+      if (needsOtherConnection || call.command === REPROBE || call.options.isCancelled?.() === true) return false;
+      return this.#options.canShare(first.command, call.command);
+    });
+  }
+
+  /** Which calls may run now. Renewals always may, and blocked names may occupy only half of the connections. */
   #admission(): (call: Call<Connection, Command, Result>) => boolean {
     const { size } = this.#options;
-    let [occupied, blocked] = [0, 0];
+    let occupied = 0;
+    let blocked = 0;
     for (const { calls, isBlocked } of this.#flights) {
       if (calls[0]?.priority !== "renewal") occupied++;
       if (isBlocked) blocked++;
     }
-    const mayWait = blocked < size / 2 && this.#sinceLockTimeoutMs >= 2 * REPROBE_MS;
+    const mayWait = blocked < size / 2 && !this.#rowLocks.isPausing;
     return (call) => call.priority === "renewal" || (occupied < size && (call.retry?.isBlocked !== true || mayWait));
   }
 
@@ -222,36 +219,17 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
 
   /** Unblocks the names whose rows are unlocked, and rejects those that have waited for too long. */
   async #reprobe({ slot, sentAtMs }: Flight<Connection, Command, Result>): Promise<void> {
-    const calls = this.#blockedCalls();
-    await this.#probe(slot, calls);
-    const expired = new Set<unknown>();
-    for (const { key, retry, passedProbe } of calls) {
-      if (retry === undefined) continue;
-      if (passedProbe === true) retry.isBlocked = false;
-      else if (sentAtMs >= retry.untilMs) expired.add(key);
-    }
-    if (expired.size > 0) this.#rejectQueued((call) => expired.has(call.key), this.#lockTimeout.error);
+    const expired = await this.#rowLocks.reprobe(slot.connection, this.#blockedCalls(), sentAtMs);
+    if (expired.size > 0) this.#rejectQueued((call) => expired.has(call.key), this.#rowLocks.lastTimeout.error);
   }
 
   /** Takes the calls whose rows are locked out of the flight. */
   async #holdBackLocked(flight: Flight<Connection, Command, Result>): Promise<void> {
-    const locked = await this.#probe(flight.slot, flight.calls.filter(needsProbe));
+    const locked = await this.#rowLocks.probe(flight.slot.connection, flight.calls.filter(needsProbe));
     if (!this.#flights.has(flight)) return;
     const { held = [], free = [] } = Object.groupBy(flight.calls, (call) => (locked.has(call.key) ? "held" : "free"));
     flight.calls = free;
-    this.#retryEach(held, flight.sentAtMs, this.#lockTimeout.error, true);
-  }
-
-  /** Resolves to the names whose rows are locked. */
-  async #probe(slot: Slot<Connection>, calls: readonly Call<Connection, Command, Result>[]): Promise<Set<unknown>> {
-    const names = [...new Set(calls.flatMap((call) => call.options.name ?? []))];
-    const locked = new Set<unknown>();
-    while (names.length > 0) {
-      const page = names.splice(0, MAX_PROBE_SIZE);
-      for (const name of await this.#options.findLocked(slot.connection, page)) locked.add(name);
-    }
-    for (const call of calls) call.passedProbe = !locked.has(call.key);
-    return locked;
+    this.#retryEach(held, flight.sentAtMs, this.#rowLocks.lastTimeout.error, true);
   }
 
   #needsConnection(mayRun: (call: Call<Connection, Command, Result>) => boolean): boolean {
@@ -265,14 +243,18 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     const sentAtMs = options.clock.monotonicMs();
     const wasIdle = sentAtMs - slot.heardAtMs >= IDLE_MS;
     const isPinging = wasIdle && calls.some((call) => call.options.isIdempotent === false);
-    // While other connections get responses, the batch is resent, because later commands would overtake the caller's retry.
+    // While other connections get responses, the batch is resent, because later commands would overtake the caller's
+    // retry.
     const timeOut = (): void =>
       this.#abandon(flight, this.#timeoutError(), this.#heardAtMs > sentAtMs + options.commandTimeoutMs / 2);
     const isBlocked = calls[0]?.retry?.isBlocked === true;
-    const rowWaitMs = (isBlocked && options.size > 1 && calls[0]?.options.rowWaitMs?.(slot.connection)) || 0;
+    // A longer wait for the row must leave a connection for the other names.
+    const mayWaitLonger = isBlocked && options.size > 1;
+    const rowWaitMs = mayWaitLonger ? (calls[0]?.options.rowWaitMs?.(slot.connection) ?? 0) : 0;
     const timers = [this.#timeouts.add(options.commandTimeoutMs + rowWaitMs, timeOut, sentAtMs)];
     const flight: Flight<Connection, Command, Result> = { slot, calls, isBlocked, sentAtMs, timers, isPinging };
-    const [isRenewal, isWrite] = [calls[0]?.priority === "renewal", calls[0]?.options.isReadOnly !== true];
+    const isRenewal = calls[0]?.priority === "renewal";
+    const isWrite = calls[0]?.options.isReadOnly !== true;
     const mayRace = (wasIdle || isRenewal) && rowWaitMs === 0;
     if (mayRace) this.#raceAfter(flight, Math.max(SUSPECT_AFTER_MS, isWrite ? 1.5 * this.#renewalMs : 0));
     slot.isBusy = true;
@@ -284,7 +266,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
         flight.isPinging = false;
         this.#heard(slot);
       }
-      if (sentAtMs - this.#lockTimeout.atMs < PROBING_MS && !isBlocked && calls.some(needsProbe)) {
+      if (this.#rowLocks.isProbingAt(sentAtMs) && !isBlocked && calls.some(needsProbe)) {
         await this.#holdBackLocked(flight);
         if (!this.#flights.has(flight)) return;
       }
@@ -328,7 +310,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     if (failure === "conflict") {
       const atMs = flight.slot.heardAtMs;
       const isBlocked = atMs - flight.sentAtMs >= BLOCKED_MS;
-      if (isBlocked && this.#options.isLostRace?.(error) !== true) this.#lockTimeout = { atMs, error };
+      if (isBlocked && this.#options.isLostRace?.(error) !== true) this.#rowLocks.lastTimeout = { atMs, error };
       // The row of any one name may have been locked since the probe.
       if (flight.calls.some((call) => call.key !== flight.calls[0]?.key)) {
         for (const call of flight.calls) call.passedProbe = false;

@@ -2,7 +2,8 @@
  * The stored format of a scheduled job. It uses four kinds of marker:
  *
  * - `holdfast:job:["NAME","RUN"]` exists once a period is used up. RUN is `LENGTH@START`, `cron@INSTANT` or `#RUNKEY`.
- * - `holdfast:job:["NAME","RUN","outcome"]` has the label `succeeded` or `failed`. It is informational and may be missing.
+ * - `holdfast:job:["NAME","RUN","outcome"]` has the label `succeeded` or `failed`. It is informational and may be
+ *   missing.
  * - `holdfast:job:["NAME"]` holds the latest window schedule in its label, for clients that keep no history.
  * - `holdfast:job:last0:["NAME"]` and `holdfast:job:last1:["NAME"]` are a register that holds the `JobHistory`.
  *

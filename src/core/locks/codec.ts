@@ -2,9 +2,10 @@
  * Data that is packed into other fields, so that engines store it without knowing of it. These are stored formats.
  *
  * - The label of a job's schedule marker is `LENGTH`, `LENGTH@ZONE` or `LENGTH#RUNKEY`. Older clients reject any other.
- * - The `value` of a request in a batch of a set is `holdfast:set:BATCH_ID:["NAME",…]`, with the earlier names of that batch.
- * - The `value` of a nested request is `holdfast:wait:ID:POLICY:["NAME","TOKEN",…]`, with the locks that its caller holds. POLICY is
- *   `r` if the request may be rejected to end a deadlock, and `w` otherwise.
+ * - The `value` of a request in a batch of a set is `holdfast:set:BATCH_ID:["NAME",…]`, with the earlier names of that
+ *   batch.
+ * - The `value` of a nested request is `holdfast:wait:ID:POLICY:["NAME","TOKEN",…]`, with the locks that its caller
+ *   holds. POLICY is `r` if the request may be rejected to end a deadlock, and `w` otherwise.
  */
 import { parseJson } from "../../runtime/json.ts";
 import type { Client } from "../contract/engine.ts";

@@ -3,8 +3,9 @@
  * created and deleted in one transaction:
  *
  * - `~markers/NAME` contains the record;
- * - `~expiry/HOUR/EXPIRY.ID.NAME` lets clients find expired markers without reading the others. Its unique name also keeps a
- *   delayed cleanup from deleting a newer marker, which a version check cannot: a recreated node has version 0 again.
+ * - `~expiry/HOUR/EXPIRY.ID.NAME` lets clients find expired markers without reading the others. Its unique name also
+ *   keeps a delayed cleanup from deleting a newer marker, which a version check cannot: a recreated node has version 0
+ *   again.
  */
 import type { TransactionRequest } from "../../clients/zookeeper/index.ts";
 import type { Client } from "../../core/contract/client.ts";

@@ -3,8 +3,8 @@
  * both.
  *
  * - Format 1: `~recipe` is "queue" or "race". A token is the node's czxid.
- * - Format 2: `~locks` is "fair" or "unfair", and its modification time is added to tokens. `~recipe` contains a notice, which
- *   makes format 1 clients refuse to connect.
+ * - Format 2: `~locks` is "fair" or "unfair", and its modification time is added to tokens. `~recipe` contains a
+ *   notice, which makes format 1 clients refuse to connect.
  *
  * A later format must write other data to `~locks`, which every format 2 client refuses.
  */

@@ -25,7 +25,8 @@ const PASS_ON_MS = 5_000;
 
 /**
  * - `held`: renewed.
- * - `expiring`: the loss is final and the signal has aborted, but the lease may still run. This is the period of `graceMs`.
+ * - `expiring`: the loss is final and the signal has aborted, but the lease may still run. This is the period of
+ *   `graceMs`.
  * - `lost`: another client may hold the lock.
  * - `released`: the release or the transfer has been sent.
  */
