@@ -18,6 +18,11 @@ test("a waiter that resumes after its record was deleted in the normal way reser
   assert.deepEqual(complaints, []);
 });
 
+test("a waiter that is granted during its keep-alive does not give way to a crowd that is joining", async () => {
+  const { complaints } = await play(programOf(718_785_346, recordWorld()), recordWorld());
+  assert.deepEqual(complaints, []);
+});
+
 test("the same seed gives the same history", () => assertDeterministic(recordWorld()));
 
 const ignoresConditions: BackendBug = (backend, server) => ({

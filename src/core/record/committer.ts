@@ -9,12 +9,17 @@ import { nextStep } from "./commit-policy.ts";
 import type { RecordConnection } from "./connection.ts";
 import { CONFLICTS_BEFORE_BACKOFF, gapMs, isHolderLane, maxBackoffMs } from "./contention.ts";
 import type { Draft } from "./draft.ts";
-import { decode } from "./format.ts";
+import { decode, isHeld } from "./format.ts";
 import { type Lane, LANES, type Ticket } from "./lanes.ts";
 import { MAX_TURN_MS, TURN_CHECK_MS, Turns } from "./turns.ts";
 
 export interface Urgency {
   readonly lane: Lane;
+  /**
+   * Replaces `lane` while that request is a holder. Another client's write can grant it between two attempts, and the
+   * whole queue then waits for this operation.
+   */
+  readonly ifGranted?: { readonly requestId: string; readonly lane: Lane };
   /** A request that will wait in the queue anyway, so it outlasts a crowd of others that are joining. */
   readonly isJoining?: boolean;
 }
@@ -85,7 +90,7 @@ export class Committer {
       this.#ticket = this.#connection.lanes.newTicket();
       queueMicrotask(() => void this.#drain());
     }
-    this.#connection.lanes.alsoWaitIn(urgency.lane, this.#ticket);
+    this.#connection.lanes.alsoWaitIn(this.#laneOf(urgency), this.#ticket);
     if (urgency.isJoining !== true) this.resume();
     return promise;
   }
@@ -280,15 +285,24 @@ export class Committer {
   /** A release keeps the whole queue waiting, so it pauses for no longer than one turn can last. */
   #respectsTurns(): boolean {
     const nowMs = this.#connection.clock.monotonicMs();
-    const cannotPause = ({ lane, beganAtMs = nowMs }: Operation): boolean =>
-      lane === "renewal" || (lane === "release" && nowMs - beganAtMs >= MAX_TURN_MS);
+    const cannotPause = (operation: Operation): boolean => {
+      const { beganAtMs = nowMs } = operation;
+      const lane = this.#laneOf(operation);
+      return lane === "renewal" || (lane === "release" && nowMs - beganAtMs >= MAX_TURN_MS);
+    };
     return !this.#turns.isClaiming && ![...this.#operations].some(cannotPause);
   }
 
   /** That of the most urgent operation. */
   #lane(): Lane {
     const operations = [...this.#operations];
-    return LANES.find((lane) => operations.some((operation) => operation.lane === lane)) ?? "read";
+    return LANES.find((lane) => operations.some((operation) => this.#laneOf(operation) === lane)) ?? "read";
+  }
+
+  #laneOf({ lane, ifGranted }: Urgency): Lane {
+    if (ifGranted === undefined) return lane;
+    const entry = this.#cache.own.get(ifGranted.requestId);
+    return entry !== undefined && isHeld(entry) ? ifGranted.lane : lane;
   }
 
   #failure(problem: string): Error {

@@ -5,13 +5,12 @@ import type { Queue } from "../contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal } from "../contract/lease-store.ts";
 import type { StoredRecord } from "./backend.ts";
 import { CachedRecord, type Snapshot } from "./cached-record.ts";
-import { Committer } from "./committer.ts";
+import { Committer, type Urgency } from "./committer.ts";
 import type { RecordConnection } from "./connection.ts";
 import { renewalLoad } from "./contention.ts";
 import type { Draft } from "./draft.ts";
 import { Follower } from "./follower.ts";
-import { isHeld, isWrittenBy } from "./format.ts";
-import type { Lane } from "./lanes.ts";
+import { isWrittenBy } from "./format.ts";
 
 /** The share of the available time that renewals may need before they cause a warning. */
 const WARNING_LOAD = 0.5;
@@ -54,7 +53,8 @@ export class RecordQueue {
     const entry = this.#cache.own.get(renewal.requestId);
     // A waiter that was covered has probably been covered again, and then needs no write.
     if (entry !== undefined && !isWrittenBy(entry.lease, entry.owner)) this.#committer.expectChange();
-    return this.#committer.run({ lane: "keep-alive" }, (draft) => draft.keepAlive(renewal));
+    const urgency: Urgency = { lane: "keep-alive", ifGranted: { requestId: renewal.requestId, lane: "renewal" } };
+    return this.#committer.run(urgency, (draft) => draft.keepAlive(renewal));
   }
 
   release(requestId: string): Promise<void> {
@@ -63,10 +63,9 @@ export class RecordQueue {
 
   /** A crowd of waiters that give up must not compete with holders, so only a granted request counts as a release. */
   withdraw(requestId: string): Promise<void> {
-    const entry = this.#cache.own.get(requestId);
-    let lane: Lane = "request";
-    if (entry !== undefined) lane = isHeld(entry) ? "release" : "keep-alive";
-    return this.#committer.run({ lane }, (draft) => draft.release(requestId, false));
+    const lane = this.#cache.own.has(requestId) ? "keep-alive" : "request";
+    const urgency: Urgency = { lane, ifGranted: { requestId, lane: "release" } };
+    return this.#committer.run(urgency, (draft) => draft.release(requestId, false));
   }
 
   evict(token: bigint, graceMs: number, requestId?: string): Promise<boolean> {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RecordStore } from "../../../src/core/record/engine.ts";
+import { Turns } from "../../../src/core/record/turns.ts";
 import { sleep } from "../../../src/runtime/clock.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { leaseRequest } from "../../engines/store-model.ts";
@@ -72,5 +73,28 @@ for (const ending of ["fails", "finds the lock busy"]) {
     if (ending === "fails") await assert.rejects(attempt(), /reset/);
     assert.equal((await attempt()).state, ending === "fails" ? "held" : "busy");
     assert.deepEqual(JSON.parse(server.read("lock/a").body).served, [JSON.parse(server.read("turn/a").body).id]);
+  });
+}
+
+for (const [kind, send] of Object.entries({
+  "keep-alive": (store, request) => store.renew([{ ...request, isWaiting: true }]),
+  withdrawal: (store, { name, requestId }) => store.withdraw(name, requestId),
+})) {
+  test(`a waiter's ${kind} stops pausing for other clients' turns when the waiter is granted`, async (t) => {
+    const { clock, open, settle } = setUp();
+    const [holder, waiter] = [await open(2), await open(2)];
+    const [held, waiting] = [leaseRequest("a", { ttlMs: 30_000 }), leaseRequest("a", { pendingTtlMs: 10_000 })];
+    await settle(holder.request(held));
+    await settle(waiter.request(waiting));
+    await clock.advance(4_000);
+    // Nearby clients claim one turn after another.
+    t.mock.method(Turns.prototype, "pauseMs", (_record, onlyIfDistant) => (onlyIfDistant ? 0 : 20));
+    let isDone = false;
+    void send(waiter, waiting).then(() => (isDone = true));
+    await clock.advance(100);
+    assert.equal(isDone, false);
+    await settle(holder.release("a", held.requestId));
+    await clock.advance(100);
+    assert.equal(isDone, true);
   });
 }
