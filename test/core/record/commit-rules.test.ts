@@ -345,12 +345,16 @@ async function queueOf(entries) {
 }
 
 test("each operation has the urgency of what its delay would cost", async (t) => {
-  const { queue } = await queueOf([
+  const { queue, connection } = await queueOf([
     entry("m1", 7),
     entry("m2"),
     entry("m3", undefined, 0, { lease: entry("a").lease }),
   ]);
-  t.mock.method(Committer.prototype, "run", async ({ lane, isJoining }) => (isJoining ? `joining ${lane}` : lane));
+  const runs = t.mock.method(Committer.prototype, "run").mock;
+  t.mock.method(connection.lanes, "run", (lane) => {
+    const [{ isJoining }] = runs.calls.at(-1).arguments;
+    return Promise.reject(new Error(isJoining ? `joining ${lane}` : lane));
+  });
   const { mock } = t.mock.method(Committer.prototype, "expectChange");
   for (const [operation, expected, reads = 0] of [
     [() => queue.request(request("m4")), "joining request"],
@@ -363,11 +367,13 @@ test("each operation has the urgency of what its delay would cost", async (t) =>
     [() => queue.withdraw("m1"), "release"],
     [() => queue.withdraw("m2"), "keep-alive"],
     [() => queue.withdraw("m4"), "request"],
+    [() => queue.keepAlive(request("m1")), "renewal"],
     [() => queue.keepAlive(request("m2")), "keep-alive"],
     [() => queue.keepAlive(request("m4")), "keep-alive"],
     [() => queue.keepAlive(request("m3")), "keep-alive", 1],
   ]) {
-    assert.deepEqual([await operation(), mock.callCount()], [expected, reads], String(operation));
+    await assert.rejects(operation(), { message: expected }, String(operation));
+    assert.equal(mock.callCount(), reads, String(operation));
   }
 });
 

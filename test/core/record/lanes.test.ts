@@ -12,7 +12,7 @@ const BURST = 150;
 const CALLS = {
   renewal: (store, request) => store.renew([request]),
   release: (store, { name, requestId }) => store.release(name, requestId),
-  "keep-alive": (store, request) => store.renew([{ ...request, isWaiting: true }]),
+  "keep-alive": (store, { waiter }) => store.renew([{ ...waiter, isWaiting: true }]),
   request: (store, { name }) => store.request(leaseRequest(name)),
   read: (store, { name }) => store.inspect(name),
 };
@@ -24,8 +24,11 @@ for (const [kind, flood] of Object.entries(CALLS)) {
     const call = async (run) => (isSlow ? sleep(clock, 10).then(run) : run());
     const store = new RecordStore(new RecordServer(clock).backend({ call }), { clock });
     await store.open({ granted: () => {}, check: () => {} });
-    const requests = Array.from({ length: BURST + 4 }, (_, n) => leaseRequest(`${n}`));
-    await Promise.all(requests.map((request) => store.request(request)));
+    const requests = Array.from({ length: BURST + 4 }, (_, n) => ({
+      ...leaseRequest(`${n}`),
+      waiter: leaseRequest(`${n}`),
+    }));
+    await Promise.all(requests.flatMap((request) => [store.request(request), store.request(request.waiter)]));
     isSlow = true;
     for (const request of requests.splice(0, BURST)) void flood(store, request);
     const pending = new Set(Object.keys(CALLS).filter((other) => other !== kind));
