@@ -43,7 +43,7 @@ export class Api {
   // limits concurrency by priority, whereas a limit on sockets would make renewals wait behind other calls.
   readonly #agent = new Agent({ keepAlive: true, timeout: 50_000 });
   readonly #throttle: Throttle;
-  #credentials: { readonly value: Promise<Credentials>; readonly untilMs: number } | undefined;
+  #credentials: { readonly value: Promise<Credentials>; untilMs: number } | undefined;
   #isClosed = false;
 
   constructor(settings: Settings) {
@@ -172,12 +172,17 @@ export class Api {
     for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 
-  /** Concurrent requests share one load, which may run a login plugin. */
+  /** Concurrent requests share one load, which may run a login plugin. One that hangs is eventually replaced. */
   #currentCredentials(): Promise<Credentials> {
     const nowMs = this.#settings.clock.monotonicMs();
     if (this.#credentials === undefined || nowMs >= this.#credentials.untilMs) {
-      this.#credentials = { value: this.#settings.loadCredentials(), untilMs: nowMs + CREDENTIALS_TTL_MS };
-      this.#credentials.value.catch(() => (this.#credentials = undefined));
+      const patienceMs = Math.min(this.#settings.connectTimeoutMs, CREDENTIALS_TTL_MS);
+      const load = { value: this.#settings.loadCredentials(), untilMs: nowMs + patienceMs };
+      load.value.then(
+        () => (load.untilMs = nowMs + CREDENTIALS_TTL_MS),
+        () => (load.untilMs = -Infinity),
+      );
+      this.#credentials = load;
     }
     return this.#credentials.value;
   }

@@ -192,3 +192,20 @@ test("a failed cleanup causes a warning, unless it is an outage or the Role name
     );
   }
 });
+
+test("a login that hangs is repeated after connectTimeoutMs", async () => {
+  const clock = new ManualClock();
+  const calls = new ScriptedCalls();
+  const settings = resolveOptions({ url: "kubernetes://127.0.0.1:1/unused", clock });
+  const api = new Api({ ...settings, loadCredentials: calls.method("login") });
+  const requestAfter = async (ms) => {
+    await clock.advance(ms);
+    observe(api.stream("/"));
+  };
+  await requestAfter(0);
+  await calls.expect("login");
+  await requestAfter(9_999);
+  await calls.expect();
+  await requestAfter(1);
+  await calls.expect("login");
+});
