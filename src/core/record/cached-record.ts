@@ -91,7 +91,12 @@ export class CachedRecord {
   }
 
   /** Returns false if the notification does not show whether the cache is current, so that a read must follow. */
-  acceptNotification(stored: StoredRecord): boolean {
+  acceptNotification(stored: StoredRecord | undefined): boolean {
+    if (stored === undefined) {
+      // The watch may have missed writes, and a restored copy of one of them must not pass for a late notification.
+      this.#notifiedWrites = Infinity;
+      return false;
+    }
     let snapshot: Snapshot;
     try {
       snapshot = this.#decode(stored);

@@ -121,7 +121,7 @@ export class Follower {
   }
 
   #changed(stored: StoredRecord | undefined): void {
-    const isConclusive = stored !== undefined && this.#cache.acceptNotification(stored);
+    const isConclusive = this.#cache.acceptNotification(stored);
     // Other clients' writes must not keep an unused name from retiring.
     if (this.#cache.own.size === 0 && !this.#committer.isBusy) return;
     if (isConclusive) this.update();
