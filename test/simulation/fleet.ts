@@ -33,7 +33,8 @@ export class Fleet {
   start(work, { afterMs = 0, roundTripMs = this.roundTripMs, library = { connect, recordEngine } } = {}) {
     const { world, traffic } = this;
     const process = new SimulatedProcess(world, `member-${this.#count++}`, world.between(-0.001, 0.001));
-    const travel = (arrive) => world.after((roundTripMs / 2) * world.between(0.9, 1.1), arrive, true);
+    const member = { process, name: process.name, roundTripMs };
+    const travel = (arrive) => world.after((member.roundTripMs / 2) * world.between(0.9, 1.1), arrive, true);
     const backend = this.server.backend({
       ...this.store,
       notify(deliver) {
@@ -49,7 +50,6 @@ export class Fleet {
           });
         }),
     });
-    const member = { process, name: process.name };
     process.after(afterMs, () => {
       library
         .connect(library.recordEngine(backend, { clock: process, checkConditions: false }), { label: process.name })

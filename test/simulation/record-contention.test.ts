@@ -37,6 +37,17 @@ for (const [kind, store] of Object.entries(STORES)) {
     assert.ok(holder.lock.isHeld());
   });
 
+  test(`${kind}: idle standbys do not depose a leader whose connection has become slow`, async () => {
+    const fleet = new Fleet(store, 5);
+    const leader = fleet.acquire();
+    const standbys = Array.from({ length: 8 }, (_, n) => fleet.acquire({ afterMs: 2_000 + 375 * n }));
+    await fleet.run(7_000);
+    leader.roundTripMs = 600;
+    await fleet.run(30_000);
+    assert.deepEqual(fleet.failures, []);
+    assert.deepEqual(fleet.queue, namesOf([leader, ...standbys]));
+  });
+
   test(`${kind}: a distant client gets its turn among processes that release and request at once`, async () => {
     const fleet = new Fleet(store, 10);
     for (let n = 0; n < 2; n++) {
@@ -108,4 +119,27 @@ test("a renewal counts if the backend reports a conflict with the write that fol
   await fleet.run(25_000);
   assert.deepEqual(fleet.failures, []);
   assert.ok(holder.lock.isHeld());
+});
+
+test("a holder notices at once the restore of a copy that was made while its watch was interrupted", async () => {
+  const fleet = new Fleet(STORES.kubernetes, 10);
+  const subscription = { isInterrupted: false };
+  const library = libraryWith(({ watch }) => ({
+    watch(key, changed) {
+      subscription.changed = changed;
+      return watch(key, (record) => subscription.isInterrupted || changed(record));
+    },
+  }));
+  const holder = fleet.acquire({ options: {}, library });
+  await fleet.run(12_000);
+  subscription.isInterrupted = true;
+  await fleet.run(10_000);
+  const { body } = fleet.server.read("lock/a");
+  await fleet.run(10_000);
+  subscription.isInterrupted = false;
+  holder.process.after(0, () => subscription.changed());
+  await fleet.run(500);
+  assert.ok(holder.lock.isHeld());
+  fleet.server.write("lock/a", { body });
+  await fleet.until(100, () => holder.lostAtMs !== undefined);
 });

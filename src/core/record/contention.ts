@@ -9,7 +9,7 @@ import type { Lane } from "./lanes.ts";
 /**
  * Leases are renewed after a third. One that is older than this belongs to a client that is losing its swaps, or dead.
  */
-const OVERDUE_SHARE = 0.4;
+export const OVERDUE_SHARE = 0.4;
 /** A holder whose lease is older than this precedes even the renewals and releases of other holders. */
 const ENDANGERED_SHARE = 0.5;
 /** A client needs three round trips to learn of a conflict, read and swap. The fourth allows for a wrong estimate. */

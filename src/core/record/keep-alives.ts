@@ -9,7 +9,8 @@
  *
  * Safety does not depend on this file. A client relies only on leases that it has written itself.
  */
-import { type ActiveEntry, type Entry, isForeign, isWaiting, isWrittenBy } from "./format.ts";
+import { OVERDUE_SHARE } from "./contention.ts";
+import { type ActiveEntry, type Entry, isForeign, isHeld, isWaiting, isWrittenBy } from "./format.ts";
 import type { Deadlines } from "./deadlines.ts";
 import type { StoreTime } from "./store-clock.ts";
 
@@ -34,9 +35,12 @@ const TAKEOVER_ROUND_TRIPS = 15;
 const EARLY_SHARE = 0.1;
 /** A waiter renews its `coverMs` this many leases before the end, so that contention cannot make it late. */
 const SPARE_LEASES = 2;
+/** A waiter that gives way to an overdue holder keeps this much of its own lease. */
+const GIVE_WAY_RESERVE_MS = 5_000;
 
 export class KeepAlives {
   readonly #entries: readonly Entry[];
+  readonly #holders: readonly ActiveEntry[];
   readonly #time: StoreTime;
   /** The position of each waiting connection, counting each connection once. */
   readonly #ranks = new Map<string, number>();
@@ -44,6 +48,7 @@ export class KeepAlives {
 
   constructor(entries: readonly Entry[], time: StoreTime) {
     this.#entries = entries;
+    this.#holders = entries.filter(isHeld);
     this.#time = time;
     for (const { owner } of entries.filter(isWaiting))
       this.#ranks.set(owner.connection, this.#rankOf(owner.connection));
@@ -76,7 +81,7 @@ export class KeepAlives {
   postponementMs(waiter: ActiveEntry, deadlines: Deadlines): number {
     const { owner, lease, sinceMs, coverMs = 0 } = waiter;
     if (sinceMs + coverMs - this.#time.nowMs < SPARE_LEASES * lease.durationMs) return 0;
-    const dueAgeMs = isWrittenBy(lease, owner) ? OWN_DUE_SHARE * lease.durationMs : this.#coveredDueAgeMs(waiter);
+    const dueAgeMs = isWrittenBy(lease, owner) ? this.#ownDueAgeMs(waiter, deadlines) : this.#coveredDueAgeMs(waiter);
     const dueInMs = dueAgeMs - deadlines.ageMs(lease);
     return dueInMs > EARLY_SHARE * lease.durationMs ? dueInMs : 0;
   }
@@ -91,6 +96,17 @@ export class KeepAlives {
     const marksWakeups = (entry: Entry): boolean =>
       isForeign(entry) || (entry.coverMs ?? entry.roundTripMs) !== undefined;
     return this.#rankOf(connection) >= minRank && this.#entries.every(marksWakeups);
+  }
+
+  /**
+   * The gaps of `contention.ts` fit the round trip that a holder stored last. If the holder has become much slower, the
+   * keep-alives of a short queue, in which every waiter writes, would defeat each of its renewals. They are therefore
+   * all postponed while a holder is overdue, which leaves one long gap.
+   */
+  #ownDueAgeMs({ lease: { durationMs } }: ActiveEntry, deadlines: Deadlines): number {
+    const isOverdue = ({ lease }: ActiveEntry): boolean => deadlines.ageMs(lease) > OVERDUE_SHARE * lease.durationMs;
+    const givesWay = this.#ranks.size <= SHORT_QUEUE && this.#holders.some(isOverdue);
+    return Math.max(OWN_DUE_SHARE * durationMs, givesWay ? durationMs - GIVE_WAY_RESERVE_MS : 0);
   }
 
   /** Waiters further back act later, so the first live one usually covers the others before they try to write. */
