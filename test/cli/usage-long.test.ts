@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import * as fc from "fast-check";
+import manifest from "../../package.json" with { type: "json" };
 import { UsageError } from "../../src/cli/arguments.ts";
 import { correctionOf, explain, parseCommandLine } from "../../src/cli/usage.ts";
 import { COMMANDS, optionsOf } from "../../src/cli/commands.ts";
@@ -244,7 +245,7 @@ test("--help lists every option, and --version prints the version", async () => 
     for (const option of optionsOf(command))
       assert(stdout.includes(`--${option.long}`), `${command.name} ${option.long}`);
   }
-  assert.match((await holdfast(["--version"]).finished).stdout, /^holdfast \d+\.\d+\.\d+\n$/);
+  assert.equal((await holdfast(["--version"]).finished).stdout, `holdfast ${manifest.version}\n`);
   const bare = await holdfast([]).finished;
   assert.equal(bare.code, 64);
   assert.match(bare.stdout, /holdfast run NAME/);
