@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { readOptions, usage } from "./usage.ts";
 import { packTarball } from "./pack.ts";
 import { countStates, readAttempts, stateOf } from "./release/attempts.ts";
-import { cleanCommit, recordsOf } from "./release/commit.ts";
+import { cleanCommit, recordsOf, requireCommittedFiles } from "./release/commit.ts";
 import { publishTarball } from "./release/registry.ts";
 import { releaseSteps } from "./release/steps.ts";
 
@@ -12,9 +12,11 @@ const HELP = `Usage: npm run release:publish -- --repository URL [OPTIONS]
   --registry URL    another registry than npm's configured one
   --provenance      attest the build, which requires a CI service`;
 
+const isDryRun = process.env["npm_config_dry_run"] === "true";
+
 // package.json calls this file before a plain `npm publish`.
 if (process.env["npm_lifecycle_event"] === "prepublishOnly") {
-  if (process.env["npm_config_dry_run"] === "true") process.exit();
+  if (isDryRun) process.exit();
   usage(`npm publish would skip the release check.\n\n${HELP}`);
 }
 
@@ -26,6 +28,7 @@ const options = {
 } as const;
 const { repository, registry, provenance } = readOptions(HELP, () => parseArgs({ options }));
 if (!/^https?:\/\/[^@\s]+(?<!\/|\.git)$/.test(repository)) usage(HELP);
+if (isDryRun) usage('release:publish has no dry run. "npm pack --dry-run" lists the files of a package.');
 
 const commit = cleanCommit();
 const attempts = readAttempts(recordsOf(commit));
@@ -33,11 +36,18 @@ const steps = releaseSteps(recordsOf(commit));
 if (steps.some((step) => stateOf(step, attempts) !== "passed"))
   usage(`${commit} has not passed "npm run release:check": ${countStates(steps, attempts)}.`);
 
+// A lifecycle script builds each package. If npm were configured to skip it, `dist` would be missing or stale.
+process.env["npm_config_ignore_scripts"] = "false";
+
 // Both are packed first, so that a failed build publishes neither.
 const tarballs: string[] = [];
-for (const directory of [".", "engine-kit"]) tarballs.push((await packTarball(directory)) ?? process.exit(1));
+for (const directory of [".", "engine-kit"]) {
+  const tarball = (await packTarball(directory)) ?? process.exit(1);
+  requireCommittedFiles(tarball, directory);
+  tarballs.push(tarball);
+}
 const npmFlags = [
   ...(registry === undefined ? [] : [`--registry=${registry}`]),
   ...(provenance ? ["--provenance"] : []),
 ];
-for (const tarball of tarballs) console.log(await publishTarball(tarball, { repository, npmFlags }));
+for (const tarball of tarballs) console.log(await publishTarball(tarball, { repository, commit, npmFlags }));

@@ -1,11 +1,13 @@
 /**
- * `npm run set-version -- 1.2.3` writes the version to every file that states it. With `--check` it changes nothing, and fails if a file
- * differs. Both require that the changelog begins with an entry for that version.
+ * `npm run set-version -- 1.2.3` writes the version to every file that states it. With `--check` it changes nothing,
+ * and fails if a file differs. Both require that the changelog begins with an entry for that version.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 
-const VERSION = /\d+\.\d+\.\d+(?:-[\w.]*\w)?/.source;
+/** npm would drop a leading zero, and publish another version than the files state. */
+const NUMBER = /(?:0|[1-9]\d*)/.source;
+const VERSION = String.raw`${NUMBER}\.${NUMBER}\.${NUMBER}(?:-[a-z]+\.${NUMBER})?`;
 /** Each pattern matches the text before a version. */
 const MANIFEST = /"name": "holdfast(?:-engine-kit)?",\s+"version": "|"holdfast": "/;
 const TARBALL = /\.\/holdfast-(?:engine-kit-)?/;
@@ -30,7 +32,7 @@ function fail(message: string): never {
 const { values, positionals } = parseArgs({ allowPositionals: true, options: { check: { type: "boolean" } } });
 const version = positionals[0]?.replace(/^v/, "") ?? "";
 if (positionals.length !== 1 || !new RegExp(`^${VERSION}$`).test(version))
-  fail("Usage: npm run set-version -- [--check] MAJOR.MINOR.PATCH");
+  fail("Usage: npm run set-version -- [--check] MAJOR.MINOR.PATCH[-rc.N]");
 
 const [, heading, entry = ""] =
   /^## (\S+).*\n([^]*?)(?=^## |$(?![^]))/m.exec(readFileSync("CHANGELOG.md", "utf8")) ?? [];

@@ -9,8 +9,9 @@ export function distTagFor(version: string, published: readonly string[]): strin
   return `${isPrerelease ? "next" : "release"}-${line}`;
 }
 
-/** Compares major, minor and patch. */
+/** A stable version is later than its own prereleases. */
 function isLater(left: string, right: string): boolean {
-  const numbers = (version: string): string => version.replace(/-.*/, "");
-  return numbers(left).localeCompare(numbers(right), "en", { numeric: true }) > 0;
+  if (right.startsWith(`${left}-`)) return true;
+  if (left.startsWith(`${right}-`)) return false;
+  return left.localeCompare(right, "en", { numeric: true }) > 0;
 }

@@ -1,7 +1,7 @@
 /** The owner's steps, in a copy of the checkout and against a private registry on loopback that has no upstream. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
@@ -48,7 +48,8 @@ const login = await fetch(`${registry}-/user/org.couchdb.user:owner`, {
 const npmrc = `registry=${registry}\n//${address}/:_authToken=${(await login.json()).token}\nloglevel=error\nupdate-notifier=false\naudit=false\n`;
 writeFileSync(join(home, ".npmrc"), npmrc);
 for (const name of Object.keys(process.env)) if (name !== "PATH") delete process.env[name];
-Object.assign(process.env, { HOME: home, npm_config_registry: registry });
+Object.assign(process.env, { HOME: home, npm_config_registry: registry, npm_config_userconfig: join(home, ".npmrc") });
+const destination = { repository, commit: "a".repeat(40), npmFlags: [`--registry=${registry}`] };
 
 const run = async (cwd, program, ...args) => (await promisify(execFile)(program, args, { cwd })).stdout;
 const packument = async (name) => await (await fetch(registry + name)).json();
@@ -56,7 +57,7 @@ const packument = async (name) => await (await fetch(registry + name)).json();
 // Without an upstream, the registry needs its own copy of each dependency.
 for (const name of Object.keys(manifest.dependencies)) {
   await run(join(ROOT, "node_modules"), "tar", "-czf", join(home, "dependency.tgz"), name);
-  await publishTarball(join(home, "dependency.tgz"), { repository, npmFlags: [`--registry=${registry}`] });
+  await publishTarball(join(home, "dependency.tgz"), destination);
 }
 
 const checkout = join(home, "checkout");
@@ -65,9 +66,10 @@ await run(ROOT, "cp", "-R", "test", "servers", ".gitignore", checkout);
 await run(checkout, "git", "init");
 await run(checkout, "git", "add", ".");
 await run(checkout, "git", "-c", "user.name=owner", "-c", "user.email=owner@localhost", "commit", "-qm", "Release");
-const records = join(checkout, recordsOf((await run(checkout, "git", "rev-parse", "HEAD")).trim()));
-const publish = () =>
-  run(checkout, "npm", "run", "release:publish", "--", "--repository", repository, "--registry", registry);
+const head = (await run(checkout, "git", "rev-parse", "HEAD")).trim();
+const records = join(checkout, recordsOf(head));
+const publish = (...npmFlags) =>
+  run(checkout, "npm", "run", "release:publish", ...npmFlags, "--", "--repository", repository, "--registry", registry);
 
 /** The check itself takes hours, so the copy gets records of one. */
 function recordCheck(lastVerdict) {
@@ -92,17 +94,32 @@ test("nothing is published without a complete release check", async () => {
     await assert.rejects(run(checkout, "npm", "run", "release:check", "--", "--status"), { code, stdout: counts });
   }
   recordCheck("passed");
+  await assert.rejects(publish("--dry-run"), /has no dry run/);
+  await run(checkout, "git", "config", "status.showUntrackedFiles", "no");
   writeFileSync(join(checkout, "docs/unchecked.md"), "");
   await assert.rejects(publish(), /requires a clean checkout/);
   await run(checkout, "git", "clean", "-f", "docs");
   assert.equal((await fetch(`${registry}holdfast`)).status, 404);
 });
 
+test("a file that git ignores is not published", async (t) => {
+  recordCheck("passed");
+  const stray = join(checkout, "examples/locks.db");
+  writeFileSync(stray, "");
+  t.after(() => rmSync(stray));
+  await assert.rejects(publish(), /not committed.*examples\/locks\.db/s);
+  assert.equal((await fetch(`${registry}holdfast`)).status, 404);
+});
+
 test("a checked commit publishes both packages, with a README for npm", async () => {
   assert.match(await run(checkout, "npm", "run", "release:check"), / 0 failed, 0 pending\n$/);
-  await publish();
-  for (const name of ["holdfast", "holdfast-engine-kit"])
-    assert.equal((await packument(name)).versions[manifest.version].repository.url, `git+${repository}.git`);
+  // Many developers configure npm to ignore scripts, which must not skip the build.
+  await run(checkout, "rm", "-rf", "dist", "engine-kit/dist");
+  await publish("--ignore-scripts");
+  for (const name of ["holdfast", "holdfast-engine-kit"]) {
+    const published = (await packument(name)).versions[manifest.version];
+    assert.deepEqual([published.repository.url, published.gitHead], [`git+${repository}.git`, head]);
+  }
   const { readme } = await packument("holdfast");
   assert.match(readme, /^npm install holdfast$/m);
   assert.doesNotMatch(readme, /not on npm/);
@@ -128,16 +145,33 @@ for (const [name, installer, runtime] of [
   });
 }
 
+/** Publishes an empty package. */
+async function publishEmpty(name, version, { commit = destination.commit, flags = [] } = {}) {
+  mkdirSync(join(home, "package"), { recursive: true });
+  writeFileSync(join(home, "package/package.json"), JSON.stringify({ name, version }));
+  await run(home, "tar", "-czf", "empty.tgz", "package");
+  const npmFlags = [...destination.npmFlags, ...flags];
+  return await publishTarball(join(home, "empty.tgz"), { repository, commit, npmFlags });
+}
+
 test("a prerelease, a backport or a repeated release does not move latest", async () => {
-  mkdirSync(join(home, "package"));
-  for (const version of ["1.0.0-rc.1", "1.0.0", "1.1.0", "2.0.0-rc.1", "1.0.1", "1.0.0"]) {
-    writeFileSync(join(home, "package/package.json"), JSON.stringify({ name: "tags", version }));
-    await run(home, "tar", "-czf", "tags.tgz", "package");
-    await publishTarball(join(home, "tags.tgz"), { repository, npmFlags: [`--registry=${registry}`] });
-  }
+  for (const version of ["1.0.0-rc.1", "1.0.0", "1.1.0", "2.0.0-rc.1", "1.0.1", "1.0.0"])
+    await publishEmpty("tags", version);
   assert.deepEqual((await packument("tags"))["dist-tags"], {
     latest: "1.1.0",
     next: "2.0.0-rc.1",
     "release-1.0": "1.0.1",
   });
+});
+
+test("a backport does not move latest if npm is configured with another default tag", async () => {
+  await publishEmpty("configured", "1.1.0");
+  await publishEmpty("configured", "1.0.1", { flags: ["--tag=beta"] });
+  assert.equal((await packument("configured"))["dist-tags"].latest, "1.1.0");
+});
+
+test("only the same commit can complete a half-finished release", async () => {
+  await publishEmpty("half", "1.0.0");
+  assert.match(await publishEmpty("half", "1.0.0"), /already published/);
+  await assert.rejects(publishEmpty("half", "1.0.0", { commit: "b".repeat(40) }), /Set a new version/);
 });

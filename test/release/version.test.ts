@@ -39,7 +39,8 @@ test("a version is set everywhere, but only once the changelog describes it", as
   assert.match(attempt("", "77.0.0-rc.1"), /must begin with "## 77.0.0-rc.1"/);
   assert.match(attempt("## 77.0.0-rc.1", "77.0.0-rc.1"), /lists no change/);
   assert.match(attempt("## 77.0.0-rc.1\n\n- New.", "--check", "77.0.0-rc.1"), /^Not at/);
-  assert.match(attempt("## next\n\n- New.", "next"), /^Usage/);
+  for (const invalid of ["next", "1.0.0-rc.01", "1.0.0-rc_1"])
+    assert.match(attempt(`## ${invalid}\n\n- New.`, invalid), /^Usage/);
   assert.deepEqual(contents(path), contents(ROOT));
 
   assert.equal(attempt("## 77.0.0-rc.1\n\n- New.", "77.0.0-rc.1"), "");
