@@ -2,7 +2,7 @@ name: Gate
 
 on:
   push:
-    branches: [main]
+    branches: [main, "release-*"]
   pull_request:
   workflow_call:
 
@@ -68,6 +68,7 @@ jobs:
           node-version: 24
       - run: npm ci
       - run: npm run --silent holdfast -- run hello -- node --version
-      - run: CI=false npm run test:fast
+      # Omits the checks of the repository in test/project, which expect POSIX paths.
+      - run: CI=false npm run test:fast -- conformance core engine-kit engines entry-points runtime testing
       - run: CI=false npm test -- conformance/sqlite
       - run: npm pack

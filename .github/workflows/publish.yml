@@ -32,6 +32,9 @@ jobs:
     needs: tag
     runs-on: ubuntu-latest
     timeout-minutes: 300
+    permissions:
+      actions: read
+      contents: read
     container:
       image: node:24-bookworm
       options: --privileged --init
@@ -51,9 +54,10 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: npm ci
-      # A repeated job resumes from its earlier attempts.
+      # A repeated job resumes from its earlier attempts. With a token, the action reads the artifacts of the whole run.
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
+          github-token: ${{ github.token }}
           pattern: check-${{ matrix.shard }}-*
           merge-multiple: true
           path: .runtimes
@@ -76,6 +80,7 @@ jobs:
     # The dist-tag depends on the versions that are already published.
     concurrency: publish
     permissions:
+      actions: read
       contents: read
       id-token: write
     steps:
@@ -89,6 +94,7 @@ jobs:
       - run: npm ci
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
+          github-token: ${{ github.token }}
           pattern: check-*
           merge-multiple: true
           path: .runtimes
