@@ -1,4 +1,4 @@
-/** Other versions of database drivers, for `*-long.test.ts` files. Each version is installed on first use. */
+/** Other versions of database drivers, mainly for `*-long.test.ts` files. Each version is installed on first use. */
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";

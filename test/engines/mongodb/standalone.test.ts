@@ -13,6 +13,7 @@ import { mongodb } from "../../../src/engines/mongodb/index.ts";
 import { connect } from "../../../src/index.ts";
 import { connect as connectSlim } from "../../../src/slim.ts";
 import { expectFaults, expectGood } from "../../doctor/expect.ts";
+import { driverEnvironment, loadDriverVersion } from "../../support/driver-version.ts";
 import { assertExits, assertSameLocks, backendOf, change, manager } from "./clients.ts";
 
 let server;
@@ -62,6 +63,12 @@ test("mongodb+srv uses the DNS records, verifies TLS by default, and lets the pr
   await assertSameLocks(locks, await manager(t, `${url}&tls=false`));
   const prelude = `(${String(mockDns)})(process.getBuiltinModule("dns"), Reflect.set, ${server.port});`;
   await assertExits(`${url}&tls=false`, {}, prelude);
+});
+
+test("driver 8 has the private fields that let the process exit and cancel a cursor", async () => {
+  await assertExits(server.url, await driverEnvironment("mongodb", "8.0.0"));
+  const driver = await loadDriverVersion("mongodb", "8.0.0");
+  assert.ok(new driver.MongoClient(server.url).db().collection("any").find().cursorOptions);
 });
 
 test("mistakes are ConfigErrors that name the cause and hide the password", async () => {
