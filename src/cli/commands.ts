@@ -1,7 +1,7 @@
 /** The table of commands and options. Parsing, help and completion are all derived from it. */
 
 /** The placeholder for an option's value. */
-export type Argument =
+type Argument =
   | "TIME"
   | "DATE"
   | "EXPR"

@@ -117,9 +117,7 @@ test("there are no import cycles, not even between types", () => {
     if (visited.has(path)) return;
     visited.add(path);
     for (const { target } of importsOf(read(path))) {
-      const imported = join(dirname(path), target);
-      // The laboratory imports the simulated servers, which are test code.
-      if (target.startsWith(".") && !imported.startsWith("test/")) visit(imported, [...chain, path]);
+      if (target.startsWith(".")) visit(join(dirname(path), target), [...chain, path]);
     }
   };
   const labPage = files.filter((path) => path.startsWith("lab/page/") && path.endsWith(".ts"));

@@ -12,7 +12,7 @@ import { decode, type HostPort, parseUrl, type ServerUrl } from "../../config/ur
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Library } from "./connection.ts";
 
-export type Topology = "single" | "sentinel" | "cluster";
+type Topology = "single" | "sentinel" | "cluster";
 
 export interface RedisUrl {
   readonly topology: Topology;

@@ -218,4 +218,4 @@ export interface Engine {
   diagnose?: (() => Promise<readonly Finding[]>) | undefined;
 }
 
-export type { Client, LockMode };
+export type { Client };

@@ -5,7 +5,7 @@ type Claims = NonNullable<Finding["survives"]>;
 export type ServerFailure = keyof Claims;
 export type Survival = NonNullable<Claims[ServerFailure]>;
 
-export const SERVER_FAILURES: readonly ServerFailure[] = ["restart", "failover"];
+const SERVER_FAILURES: readonly ServerFailure[] = ["restart", "failover"];
 
 /** Adds what `finding` shows about each failure. A failure that `survives` omits is not affected by the finding. */
 export function withSurvival(finding: Finding, survives: Claims): Finding {

@@ -10,7 +10,7 @@
 import { readFileSync } from "node:fs";
 
 /** A plain string is the name of a wake-up lock and is validated. All other text is passed as bytes. */
-export type Value = number | bigint | string | Uint8Array | null | readonly Uint8Array[];
+type Value = number | bigint | string | Uint8Array | null | readonly Uint8Array[];
 export type Values = Readonly<Record<string, Value>>;
 
 /** The statements of one round trip. */

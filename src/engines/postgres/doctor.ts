@@ -126,7 +126,7 @@ async function checkStandbys(
 }
 
 /** `details` is undefined if the role may not read them. */
-export function judgeCommits(details: Details | undefined, { standbyNames, catalog }: ServerInfo): readonly Finding[] {
+function judgeCommits(details: Details | undefined, { standbyNames, catalog }: ServerInfo): readonly Finding[] {
   // Earlier routines change only `off`, and leave client_min_messages alone.
   const hasEarlierRoutines = catalog.tables > 0 && !hasRevision(catalog, STANDBYS_REVISION);
   const advice = `to upgrade them, ${SQL_ADVICE}`;

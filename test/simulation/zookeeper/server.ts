@@ -4,15 +4,21 @@
  */
 import { PASSWORD_BYTES } from "../../../src/clients/zookeeper/protocol.ts";
 import { SimulatedProcess, type World } from "../../../engine-kit/simulation/world.ts";
-import type { ServerConnection } from "./connection.ts";
-import { Tree } from "./tree.ts";
+import { type Change, Tree } from "./tree.ts";
+
+/** What the ensemble needs from a client's connection. */
+interface Connection {
+  readonly member: Member;
+  notifyOf(change: Change): void;
+  end(): void;
+}
 
 export interface ServerSession {
   readonly id: bigint;
   readonly password: Buffer;
   timeoutMs: number;
   heardAtMs: number;
-  connection: ServerConnection | undefined;
+  connection: Connection | undefined;
 }
 
 export interface Member {
@@ -38,7 +44,7 @@ export class SimulatedZooKeeper {
   /** The clock by which sessions expire. It is paused while the leader is frozen. */
   readonly process: SimulatedProcess;
   readonly members: readonly Member[];
-  readonly connections: Set<ServerConnection> = new Set();
+  readonly connections: Set<Connection> = new Set();
   readonly tree: Tree;
   readonly tickMs: number;
   leader: Member;
@@ -95,7 +101,7 @@ export class SimulatedZooKeeper {
   }
 
   /** Opens a session (id 0) or resumes one, negotiating its timeout in both cases. Returns undefined if it has expired. */
-  attach(id: bigint, password: Buffer, timeoutMs: number, connection: ServerConnection): ServerSession | undefined {
+  attach(id: bigint, password: Buffer, timeoutMs: number, connection: Connection): ServerSession | undefined {
     const session = id === 0n ? this.#newSession() : this.#sessions.get(id);
     if (session === undefined || (id !== 0n && !session.password.equals(password))) return undefined;
     session.connection?.end();
