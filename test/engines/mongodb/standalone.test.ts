@@ -66,7 +66,11 @@ test("mongodb+srv uses the DNS records, verifies TLS by default, and lets the pr
 });
 
 test("driver 8 has the private fields that let the process exit and cancel a cursor", async () => {
-  await assertExits(server.url, await driverEnvironment("mongodb", "8.0.0"));
+  const env = await driverEnvironment("mongodb", "8.0.0");
+  // Each mode has its own timer, and so has a pool with a minimum size. A heartbeat would let the process exit.
+  const options = "minPoolSize=1&heartbeatFrequencyMS=600000";
+  const urls = ["stream", "poll"].map((mode) => `${server.url}?serverMonitoringMode=${mode}&${options}`);
+  await Promise.all(urls.map((url) => assertExits(url, env)));
   const driver = await loadDriverVersion("mongodb", "8.0.0");
   assert.ok(new driver.MongoClient(server.url).db().collection("any").find().cursorOptions);
 });
