@@ -16,10 +16,10 @@ function startWorkers(fleet, count, work) {
   fleet.start((locks, { process }) => Promise.all(Array.from({ length: count }, () => work(locks, process))));
 }
 
-function startImpatientWaiters(fleet) {
+function startImpatientWaiters(fleet, name = "a") {
   for (let n = 0; n < 8; n++) {
     fleet.start(async (locks) => {
-      for (;;) await locks.acquire("a", { waitMs: 200 }).catch(() => {});
+      for (;;) await locks.acquire(name, { waitMs: 200 }).catch(() => {});
     });
   }
 }
@@ -46,6 +46,19 @@ for (const [kind, store] of Object.entries(STORES)) {
     await fleet.run(30_000);
     assert.deepEqual(fleet.failures, []);
     assert.deepEqual(fleet.queue, namesOf([leader, ...standbys]));
+  });
+
+  test(`${kind}: a holder that has become too slow for the gaps is warned while it still has its lock`, async (t) => {
+    const fleet = new Fleet(store, 5);
+    // Each name causes only one warning.
+    const name = `slow-${kind}`;
+    const holder = fleet.start(async (locks, member) => (member.lock = await locks.acquire(name, ELECTION)));
+    await fleet.run(2_000);
+    startImpatientWaiters(fleet, name);
+    holder.roundTripMs = 900;
+    const { mock } = t.mock.method(process, "emitWarning", () => {});
+    await fleet.until(20_000, () => mock.calls.some((call) => /renewal of lock .* is late/.test(call.arguments[0])));
+    assert.equal(holder.lock.signal.aborted, false);
   });
 
   test(`${kind}: a distant client gets its turn among processes that release and request at once`, async () => {

@@ -22,6 +22,8 @@ export interface Urgency {
   readonly ifGranted?: { readonly requestId: string; readonly lane: Lane };
   /** A request that will wait in the queue anyway, so it outlasts a crowd of others that are joining. */
   readonly isJoining?: boolean;
+  /** Called when the operation's swap has conflicted, with the number of conflicts since the last commit. */
+  readonly onConflict?: (conflicts: number) => void;
 }
 
 interface Operation extends Urgency {
@@ -235,7 +237,9 @@ export class Committer {
     const { clock, storeClock } = this.#connection;
     const [oldest] = batch;
     const elapsedMs = clock.monotonicMs() - (oldest?.beganAtMs ?? 0);
-    if (++this.#conflicts < CONFLICTS_BEFORE_BACKOFF || elapsedMs < TURN_CHECK_MS) return undefined;
+    this.#conflicts++;
+    for (const operation of batch) operation.onConflict?.(this.#conflicts);
+    if (this.#conflicts < CONFLICTS_BEFORE_BACKOFF || elapsedMs < TURN_CHECK_MS) return undefined;
     if (this.#conflicts % CONFLICTS_BEFORE_BACKOFF === 0) void this.#turns.claim().then((won) => won && this.resume());
     // Even without a delay, a contended record gives up its slot, so that other names are not kept waiting.
     if (isHolderLane(this.#lane()) || this.#turns.hasTurn) return this.#pauseFor(0, batch);

@@ -14,6 +14,11 @@ import { isWrittenBy } from "./format.ts";
 
 /** The share of the available time that renewals may need before they cause a warning. */
 const WARNING_LOAD = 0.5;
+/**
+ * The share of its lease for which a renewal may conflict before it causes a warning. A renewal starts after a third of
+ * the lease, and with the longest `graceMs` the signal aborts a sixth later.
+ */
+const WARNING_DELAY_SHARE = 1 / 8;
 /** A foreign holder whose last renewal appears this old is taken to be dead rather than to have a wrong clock. */
 const LONG_ABANDONED_MS = 3_600_000;
 
@@ -44,7 +49,13 @@ export class RecordQueue {
   }
 
   async renew(renewal: Renewal): Promise<Answer> {
-    const answer = await this.#committer.run({ lane: "renewal" }, (draft) => draft.renew(renewal));
+    const { clock } = this.#connection;
+    const lateAtMs = clock.monotonicMs() + WARNING_DELAY_SHARE * renewal.ttlMs;
+    const onConflict = (conflicts: number): void => {
+      // The first conflict shows only that the cache was outdated.
+      if (conflicts > 1 && clock.monotonicMs() > lateAtMs) this.#warnOfConflicts();
+    };
+    const answer = await this.#committer.run({ lane: "renewal", onConflict }, (draft) => draft.renew(renewal));
     this.#checkLoad(renewal.requestId);
     return answer;
   }
@@ -95,6 +106,14 @@ export class RecordQueue {
   stop(): void {
     this.#follower.stop();
     this.#committer.resume();
+  }
+
+  #warnOfConflicts(): void {
+    warnOnce(
+      "HOLDFAST_RENEWAL_LOAD",
+      `a renewal of lock ${JSON.stringify(this.#cache.name)} is late, because it conflicts with other clients' writes. ` +
+        "The lock can be lost. Increase ttlMs, or reduce the number of clients that use it.",
+    );
   }
 
   /** Warns if renewals are approaching one of the two limits that the round trip sets. */

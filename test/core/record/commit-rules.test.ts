@@ -394,6 +394,26 @@ test("renewals cause a warning above half of their capacity, and each state is c
   }
 });
 
+test("a renewal causes a warning if it conflicts again after an eighth of its lease", async (t) => {
+  const { mock } = t.mock.method(process, "emitWarning", () => {});
+  for (const [delaysMs, expected] of [
+    [[600], []],
+    [[250, 250], []],
+    [[250, 251], ["HOLDFAST_RENEWAL_LOAD"]],
+  ]) {
+    const { clock, calls, queue } = await queueOf([entry("mine", 7)]);
+    observe(queue.renew(request("mine", { ttlMs: 4_000 })));
+    for (const [index, delayMs] of delaysMs.entries()) {
+      await clock.advance(delayMs);
+      await calls.answer("swap", conflict(stored(2 + index, [entry("mine", 7)])));
+    }
+    assert.deepEqual(
+      mock.calls.map((call) => call.arguments[1].code),
+      expected,
+    );
+  }
+});
+
 test("a reader stores a foreign lease that looks stale, and without permission omits it only after an hour", async () => {
   const denied = new ConfigError("denied");
   for (const [ageMs, error, listed] of [
