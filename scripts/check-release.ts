@@ -4,6 +4,7 @@ import { parseArgs } from "node:util";
 import { readOptions, usage } from "./usage.ts";
 import { countStates, describeAttempt, readAttempts, runStep, stateOf } from "./release/attempts.ts";
 import { cleanCommit, recordsOf } from "./release/commit.ts";
+import { missingPrerequisites } from "./release/prerequisites.ts";
 import { releaseSteps } from "./release/steps.ts";
 
 const HELP = `Usage: npm run release:check -- [OPTIONS] [WORD...]
@@ -31,6 +32,11 @@ const selected = steps
   .filter(({ name }) => values.words.every((word) => name.split(" ").includes(word)))
   .filter((_, index) => index % shards === shard - 1);
 if (selected.length === 0) usage("No step matches. --status lists the steps.");
+
+if (!values.status && selected.some((step) => stateOf(step, readAttempts(directory)) === "pending")) {
+  const problems = missingPrerequisites();
+  if (problems.length > 0) usage(`The release check cannot run here:\n${problems.join("\n")}`);
+}
 
 function confirmCommit(): void {
   if (cleanCommit() !== commit) usage(`The checkout has left ${commit} during the check.`);

@@ -10,7 +10,9 @@ import { npmCommand } from "../servers/npm.ts";
 export async function packTarball(cwd: string = "."): Promise<string | undefined> {
   const { path } = await temporaryDirectory("tarball");
   try {
-    await promisify(execFile)(...npmCommand(["pack", "--loglevel=error", "--pack-destination", path]), { cwd });
+    // If the user's configuration disables scripts, npm would pack a missing or outdated build.
+    const args = ["pack", "--ignore-scripts=false", "--loglevel=error", "--pack-destination", path];
+    await promisify(execFile)(...npmCommand(args), { cwd });
   } catch (error) {
     // The compiler reports on standard output, which the message lacks.
     const { stdout = "", message } = error as Error & { stdout?: string };

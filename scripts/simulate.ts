@@ -7,6 +7,7 @@ import module from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+import { WORLD_NAMES } from "../test/simulation/world-names.ts";
 import { buildRelease } from "./releases.ts";
 
 const { values } = parseArgs({
@@ -35,7 +36,10 @@ function integer(flag: "seeds" | "from" | "seconds" | "examples"): number {
   return /^\d+$/.test(text) ? Number(text) : fail(`--${flag} must be a whole number; received ${text}`);
 }
 
-function choices(flag: "world" | "leases" | "workloads" | "conditions", known: string[]): string[] | undefined {
+function choices(
+  flag: "world" | "leases" | "workloads" | "conditions",
+  known: readonly string[],
+): string[] | undefined {
   const given = values[flag]?.split(",").filter((name) => name !== "");
   const unknown = given?.find((name) => !known.includes(name));
   return unknown === undefined ? given : fail(`--${flag} accepts ${known.join(", ")}; received ${unknown}`);
@@ -60,8 +64,8 @@ async function useRelease(commit: string): Promise<void> {
 }
 
 const [from, seeds, seconds, examples] = ["from", "seeds", "seconds", "examples"].map(integer);
-const worlds = ["lease", "record", "redis", "redlock", "zookeeper"];
-const chosen = choices("world", worlds) ?? worlds.filter((name) => name !== "record" || values.release === undefined);
+const chosen =
+  choices("world", WORLD_NAMES) ?? WORLD_NAMES.filter((name) => name !== "record" || values.release === undefined);
 if (values.release !== undefined) await useRelease(values.release);
 const { CONDITIONS } = await import("../test/simulation/conditions.ts");
 const { programOf } = await import("../test/simulation/generate.ts");

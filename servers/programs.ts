@@ -57,12 +57,16 @@ export async function requireFile(pattern: string, source: Source): Promise<stri
   });
 }
 
+export function findCondaManager(): string | undefined {
+  return findProgram("micromamba") ?? findProgram("mamba") ?? findProgram("conda");
+}
+
 async function obtain(name: string, source: Source, find: (source: Source) => string | undefined): Promise<string> {
   const { what = name, debian, conda } = source;
   if (isExcluded(name)) throw new UnavailableError(what, `HOLDFAST_WITHOUT excludes it. ${advice(source)}`);
   let path = find(source);
   if (path !== undefined) return path;
-  const manager = findProgram("micromamba") ?? findProgram("mamba") ?? findProgram("conda");
+  const manager = findCondaManager();
   if (debian !== undefined && canInstallDebianPackages()) {
     await installDebianPackages(debian);
     path = find(source);

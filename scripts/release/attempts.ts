@@ -56,9 +56,12 @@ export async function runStep(
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_"));
   const env = { ...Object.fromEntries(inherited), CI: "true" };
   const log = openSync(interrupted.log, "w");
-  const child = spawn(process.execPath, step.args, { stdio: ["ignore", log, log], env });
+  // A process group of its own, so that an interruption also stops the tests and servers that the step has started.
+  const child = spawn(process.execPath, step.args, { stdio: ["ignore", log, log], env, detached: true });
   closeSync(log);
-  const stop = (): void => void child.kill();
+  const stop = (): void => {
+    if (child.pid !== undefined) process.kill(-child.pid);
+  };
   signal.addEventListener("abort", stop);
   const [code] = (await once(child, "exit")) as [number | null];
   signal.removeEventListener("abort", stop);

@@ -1,11 +1,11 @@
 /** What a commit must pass before it is published. */
 import { execFileSync } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { WORLD_NAMES } from "../../test/simulation/world-names.ts";
 import type { Step } from "./attempts.ts";
 
 /** An interruption repeats one part instead of all long tests. */
 const LONG_TEST_PARTS = 8;
-const WORLDS = ["lease", "record", "redis", "redlock", "zookeeper"];
 const SIMULATION_SEEDS = 1_000;
 const FAULT_MINUTES = 5;
 const FAULTS_INCONCLUSIVE = 3;
@@ -16,7 +16,7 @@ export function releaseSteps(histories: string): Step[] {
     name: `long-tests ${index + 1}`,
     args: ["scripts/test.ts", "--all", `--shard=${index + 1}/${LONG_TEST_PARTS}`],
   }));
-  const simulations = WORLDS.map((world) => ({
+  const simulations = WORLD_NAMES.map((world) => ({
     name: `simulation ${world}`,
     args: ["scripts/simulate.ts", `--world=${world}`, `--seeds=${SIMULATION_SEEDS}`, `--from=${randomInt(1e9)}`],
   }));

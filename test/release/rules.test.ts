@@ -1,11 +1,17 @@
 /** The decisions of the release check and of publishing. rehearsal-long.test.ts runs the commands. */
 import assert from "node:assert/strict";
-import { globSync, readFileSync } from "node:fs";
+import { execFileSync } from "node:child_process";
+import { once } from "node:events";
+import { globSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { join } from "node:path";
 import { test } from "node:test";
 import { readAttempts, runStep, stateOf } from "../../scripts/release/attempts.ts";
 import { distTagFor } from "../../scripts/release/dist-tag.ts";
+import { missingPrerequisites } from "../../scripts/release/prerequisites.ts";
 import { publishedText } from "../../scripts/release/published-text.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { requireFacility } from "../../servers/facilities.ts";
 
 const stepOf = (program) => ({ name: "step", args: ["-e", program], inconclusiveCode: 3 });
 
@@ -24,6 +30,7 @@ test("only an inconclusive step stays pending, and a later pass does not replace
 });
 
 test("a step does not count if it is interrupted or the checkout changes", async () => {
+  requireFacility("posix");
   const { path } = await temporaryDirectory("attempts");
   await runStep(stepOf("setInterval(() => {}, 1000)"), path, AbortSignal.timeout(1), () => {});
   await assert.rejects(
@@ -35,6 +42,33 @@ test("a step does not count if it is interrupted or the checkout changes", async
     ["interrupted", "interrupted"],
   );
   assert.equal(stateOf(stepOf(""), readAttempts(path)), "pending");
+});
+
+test("an interruption also stops the processes that a step has started", { timeout: 30_000 }, async (t) => {
+  requireFacility("posix");
+  const { path } = await temporaryDirectory("attempts");
+  const server = createServer().listen(0, "127.0.0.1");
+  t.after(() => server.close());
+  await once(server, "listening");
+  const descendant = `net.connect(${server.address().port}, "127.0.0.1").resume()`;
+  const step = stepOf(`child_process.spawn(process.execPath, ["-e", ${JSON.stringify(descendant)}])`);
+  const interruption = new AbortController();
+  const attempt = runStep(step, path, interruption.signal, () => {});
+  const [socket] = await once(server, "connection");
+  t.after(() => socket.destroy());
+  interruption.abort();
+  await once(socket.resume(), "close");
+  assert.equal((await attempt).verdict, "interrupted");
+});
+
+test("a shallow history and missing packages are reported before any step runs", async () => {
+  const { path } = await temporaryDirectory("checkout");
+  execFileSync("git", ["init", "--quiet", path]);
+  writeFileSync(join(path, "package.json"), "{}");
+  assert.doesNotMatch(missingPrerequisites(path).join(), /unshallow|npm ci/);
+  writeFileSync(join(path, "package.json"), JSON.stringify({ dependencies: { pg: "*" } }));
+  writeFileSync(join(path, ".git/shallow"), `${"1".repeat(40)}\n`);
+  assert.match(missingPrerequisites(path).join(), /unshallow.*npm ci/);
 });
 
 test("a step inherits no seed, and may skip no server", async () => {
