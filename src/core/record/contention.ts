@@ -14,12 +14,19 @@ export const OVERDUE_SHARE = 0.4;
 const ENDANGERED_SHARE = 0.5;
 /** A client needs three round trips to learn of a conflict, read and swap. The fourth allows for a wrong estimate. */
 const GAP_ROUND_TRIPS = 4;
+/** One for the grant and its wake-up, and one for the renewal. */
+const FIRST_RENEWAL_ROUND_TRIPS = 2;
 /** An overdue client may be dead, so it gets gaps only during a window, which recurs after this share of its lease. */
 const WINDOW_PERIOD_SHARE = 0.2;
 const MIN_WINDOW_MS = 2_000;
 const GAPS_PER_WINDOW = 2;
 /** With fewer writes than this per gap, gaps occur anyway. */
 const BUSY_WRITES_PER_GAP = 0.4;
+/**
+ * The same for an overdue waiter, which is usually dead or covered. Gaps for it would keep new requests out of a queue
+ * that is merely moving, so they begin only at half of the writes that the record accepts.
+ */
+const CROWDED_WRITES_PER_GAP = 2;
 /** A few conflicts are normal, and are retried at once. */
 export const CONFLICTS_BEFORE_BACKOFF = 3;
 const MAX_BACKOFF_ROUND_TRIPS = 4;
@@ -40,20 +47,28 @@ export function gapMs(record: LockRecord, connection: string, lane: Lane, deadli
   const isOwn = ({ owner }: ActiveEntry): boolean => owner.connection === connection;
   const olderThan = (share: number, entries: readonly ActiveEntry[]): ActiveEntry[] =>
     entries.filter(({ lease }) => deadlines.ageMs(lease) > share * lease.durationMs && deadlines.leftMs(lease) > 0);
-  const gapFor = (overdue: readonly ActiveEntry[]): number => {
+  const gapFor = (overdue: readonly ActiveEntry[], minWritesPerGap: number): number => {
     const others = overdue.filter((entry) => !isOwn(entry) && isInWindow(entry, deadlines));
     if (others.length === 0) return 0;
     const neededMs = GAP_ROUND_TRIPS * Math.max(longestRoundTripMs(others.filter(isHeld)), deadlines.time.roundTripMs);
-    return (record.writesPerSecond * neededMs) / 1_000 < BUSY_WRITES_PER_GAP ? 0 : neededMs;
+    return (record.writesPerSecond * neededMs) / 1_000 < minWritesPerGap ? 0 : neededMs;
   };
-  const holders = record.entries.filter(isHeld);
+  const holders = record.entries.filter(isHeld).filter((holder) => !isJustGranted(holder, deadlines));
   if (isHolderLane(lane)) {
     const endangered = olderThan(ENDANGERED_SHARE, holders);
-    return endangered.some(isOwn) ? 0 : gapFor(endangered);
+    return endangered.some(isOwn) ? 0 : gapFor(endangered, BUSY_WRITES_PER_GAP);
   }
-  const forHoldersMs = gapFor(olderThan(OVERDUE_SHARE, holders));
+  const forHoldersMs = gapFor(olderThan(OVERDUE_SHARE, holders), BUSY_WRITES_PER_GAP);
   if (lane === "keep-alive") return forHoldersMs;
-  return forHoldersMs + gapFor(olderThan(OVERDUE_SHARE, record.entries.filter(isWaiting)));
+  return forHoldersMs + gapFor(olderThan(OVERDUE_SHARE, record.entries.filter(isWaiting)), CROWDED_WRITES_PER_GAP);
+}
+
+/**
+ * A new holder still has the lease of a waiter, which may be old. That shows no trouble until it has had time to renew.
+ * Otherwise a client that releases a lock and requests it again would leave a gap for its own successor.
+ */
+function isJustGranted({ sinceMs, roundTripMs = 0 }: ActiveEntry, { time }: Deadlines): boolean {
+  return Math.abs(time.nowMs - sinceMs) < FIRST_RENEWAL_ROUND_TRIPS * Math.max(roundTripMs, time.roundTripMs);
 }
 
 /** Clients can disagree about a lease's age by a step of the clock, so the window is that much longer. */

@@ -205,7 +205,9 @@ test("a request on a busy record looks for claims and leaves a gap for an overdu
   const lease = { endMs: NOW_MS + 5_000, durationMs: 9_000, stamp: "a" };
   for (const lane of ["request", "renewal"]) {
     const { clock, calls, cache, run } = await committing();
-    cache.acceptRead(stored(2, [entry("a", 7, 0, { lease, roundTripMs: 10 })], { writesPerSecond: 50 }));
+    cache.acceptRead(
+      stored(2, [entry("a", 7, 0, { lease, roundTripMs: 10, sinceMs: NOW_MS - 4_000 })], { writesPerSecond: 50 }),
+    );
     await clock.advance(15);
     run(lane);
     if (lane === "request") {
