@@ -42,19 +42,25 @@ export class Combiner<Item> {
   #schedule(): void {
     if (this.#waiting.size === 0 || this.#inFlight.size >= this.#options.maxInFlight()) return;
     const isBurst = [...this.#inFlight].some((batch) => batch.length > 1);
-    if (isBurst) this.#gathering ??= systemClock.after(GATHER_MS, () => void this.#sendNext());
-    else void this.#sendNext();
+    if (isBurst) this.#gathering ??= systemClock.after(GATHER_MS, () => this.#sendNext());
+    else this.#sendNext();
   }
 
-  async #sendNext(): Promise<void> {
+  #sendNext(): void {
     this.#gathering?.cancel();
     this.#gathering = undefined;
-    const batch = this.#nextBatch();
-    if (batch.length === 0) return;
-    this.#inFlight.add(batch);
-    const sent = this.#options.send(batch);
+    if (this.#waiting.size === 0) return;
+    // If a few gathered calls were combined, their batch would make the next ones gather, long after the burst.
+    const haveRoom = this.#inFlight.size + this.#waiting.size <= this.#options.maxInFlight();
+    const batches = haveRoom ? Array.from(this.#waiting, (item) => [item]) : [this.#nextBatch()];
+    for (const batch of batches) void this.#send(batch);
     this.#schedule();
-    await sent;
+  }
+
+  async #send(batch: readonly Item[]): Promise<void> {
+    for (const item of batch) this.#waiting.delete(item);
+    this.#inFlight.add(batch);
+    await this.#options.send(batch);
     this.#inFlight.delete(batch);
     this.#schedule();
   }
@@ -63,7 +69,6 @@ export class Combiner<Item> {
     const batch: Item[] = [];
     let bytes = 0;
     for (const item of this.#waiting) {
-      this.#waiting.delete(item);
       batch.push(item);
       bytes += this.#options.bytesOf(item);
       if (batch.length === MAX_ITEMS || bytes >= this.#options.maxBytes) break;
