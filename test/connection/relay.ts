@@ -11,6 +11,10 @@ export async function startRelay(store) {
     isDown: false,
     /** Connections accepted plus chunks received from clients. */
     activity: 0,
+    /** Beyond this `activity`, the clients' chunks are discarded. */
+    maxActivity: Infinity,
+    /** The open sockets of clients. */
+    clients: new Set(),
     /** Existing connections answer their next packet with a "reset", or with "silence". New connections work. */
     forget(fate) {
       for (const pair of pairs) pair.fate = fate;
@@ -28,10 +32,12 @@ export async function startRelay(store) {
       const server = connect({ port, host: "127.0.0.1", noDelay: true }).on("error", () => {});
       const pair = { client, server, fate: undefined };
       pairs.add(pair);
+      relay.clients.add(client);
+      client.on("close", () => relay.clients.delete(client));
       client.on("data", (bytes) => {
         relay.activity++;
         if (pair.fate === "reset") client.resetAndDestroy();
-        else if (pair.fate === undefined) server.write(bytes);
+        else if (pair.fate === undefined && relay.activity <= relay.maxActivity) server.write(bytes);
       });
       server.on("data", (bytes) => pair.fate ?? client.write(bytes));
       client.on("close", () => pair.fate ?? server.end());

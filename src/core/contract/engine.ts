@@ -170,7 +170,10 @@ export interface Engine {
   readonly renewsItself?: boolean | undefined;
   /** The longest `ttlMs` that the engine accepts, if it has a limit of its own. */
   readonly maxTtlMs?: number | undefined;
-  /** Connects. Rejects if the store is unreachable or misconfigured, and may then be called again. */
+  /**
+   * Connects. Rejects if the store is unreachable or misconfigured. It then leaves no connection open, and may be
+   * called again.
+   */
   open(options?: OpenOptions): Promise<void>;
   /**
    * Optional, called before a lazy `open`: makes `traits` and the optional members available without contacting the

@@ -91,7 +91,8 @@ export interface RecordBackend {
   readonly concurrency?: number | undefined;
   /**
    * Connects. May be called again after a failed connection attempt. `connectionId` is the id in `RecordChange.wake`.
-   * `abandoned` aborts if the lock manager closes before it has connected.
+   * `abandoned` aborts if this attempt fails, even after this call has resolved, or if the lock manager closes before
+   * it has connected. The backend should then disconnect, because `close` does not follow a failed `connect`.
    */
   open?(connectionId: string, abandoned?: AbortSignal): Promise<void>;
   /**
@@ -125,7 +126,7 @@ export interface RecordBackend {
   readonly peekVersions?:
     | ((keys: readonly string[], signal: AbortSignal) => Promise<readonly (string | null)[]>)
     | undefined;
-  /** Disconnects. Also called if `open` failed or was never called. */
+  /** Disconnects. A lazy manager also calls it if `open` failed or was never called. */
   close?(): Promise<void>;
   /** Called instead of `open`: see `Engine.diagnose`. */
   readonly diagnose?: (() => Promise<readonly Finding[]>) | undefined;

@@ -91,13 +91,24 @@ export class RecordStore implements LeaseStore {
   }
 
   async open(events: StoreEvents, options?: OpenOptions): Promise<void> {
+    const attempt = new AbortController();
+    options?.signal?.addEventListener("abort", () => attempt.abort());
+    try {
+      await this.#connect(attempt.signal);
+    } catch (error) {
+      // A failed `connect` returns no manager that could be closed. Closing the backend would prevent another attempt.
+      attempt.abort();
+      throw error;
+    }
+    this.#connection.events = events;
+    openedBackends.publish(this.#connection.backend);
+  }
+
+  async #connect(abandoned: AbortSignal): Promise<void> {
     const connection = this.#connection;
     const { connectTimeoutMs = 10_000, checkConditions = true } = this.#options;
     const untilMs = connection.clock.monotonicMs() + connectTimeoutMs;
-    await connection.call(
-      async () => await connection.backend.open?.(connection.id, options?.signal),
-      connectTimeoutMs,
-    );
+    await connection.call(async () => await connection.backend.open?.(connection.id, abandoned), connectTimeoutMs);
     // A new primary accepts connections before it can confirm writes.
     const probe = (retries: number): Promise<void> =>
       connection.checkConditions().catch((error: unknown) => {
@@ -105,8 +116,6 @@ export class RecordStore implements LeaseStore {
         return mayRetry && error instanceof EngineUnavailableError ? probe(retries - 1) : Promise.reject(error);
       });
     if (checkConditions) await probe(PROBE_RETRIES);
-    connection.events = events;
-    openedBackends.publish(connection.backend);
   }
 
   async request(request: LeaseRequest): Promise<Answer> {

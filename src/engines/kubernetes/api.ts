@@ -120,7 +120,7 @@ export class Api {
         response = await this.#exchange(method, path, body, { ...credentials, signal });
       } catch (cause) {
         // Each idle connection to the same server could cost another timeout, and the CA may have changed.
-        this.#closeIdleSockets();
+        this.closeIdleSockets();
         this.#credentials = undefined;
         const { code = "", message } = cause as NodeJS.ErrnoException;
         // The server may have closed an idle connection just as it was reused.
@@ -131,6 +131,10 @@ export class Api {
       this.#credentials = undefined;
       response.resume();
     }
+  }
+
+  closeIdleSockets(): void {
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 
   close(): void {
@@ -159,17 +163,13 @@ export class Api {
     const first = start();
     const suspicion = startTimeout(this.#settings.clock, SUSPECT_AFTER_MS, () => {
       if (!first.reusedSocket || this.#isClosed) return;
-      this.#closeIdleSockets();
+      this.closeIdleSockets();
       start();
     });
     return promise.finally(() => {
       suspicion.cancel();
       for (const sent of pending) sent.destroy();
     });
-  }
-
-  #closeIdleSockets(): void {
-    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 
   /** Concurrent requests share one load, which may run a login plugin. One that hangs is eventually replaced. */

@@ -49,7 +49,11 @@ export class KubernetesBackend implements RecordBackend {
     this.skewMs = settings.maxClockSkewMs;
   }
 
-  async open(connectionId: string): Promise<void> {
+  async open(connectionId: string, abandoned?: AbortSignal): Promise<void> {
+    abandoned?.addEventListener("abort", () => {
+      this.#api.closeIdleSockets();
+      this.#listApi.closeIdleSockets();
+    });
     this.#wakingWrites ??= new Wakeups(this.#listApi, this.#settings, schema.wakeSelector(connectionId));
     try {
       await this.#api.within(

@@ -31,8 +31,8 @@ export class MongodbBackend implements RecordBackend {
   }
 
   async open(connectionId: string, abandoned?: AbortSignal): Promise<void> {
-    // During an election, connecting could keep the driver's sockets and timers for half a minute after `close`.
-    abandoned?.addEventListener("abort", () => void this.close());
+    this.#connection.disconnectOn(abandoned);
+    abandoned?.addEventListener("abort", () => void this.#wakeups.close());
     for (const risk of await this.prepare(connectionId))
       enforce([risk], risk.subject === "driver" ? "HOLDFAST_OLD_DRIVER" : "HOLDFAST_UNSAFE_SERVER");
   }

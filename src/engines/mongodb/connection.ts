@@ -45,6 +45,7 @@ export class Connection {
   /** An attempt has timed out since the last success. The server may be slow, so the next ones are not shortened. */
   #hasTimedOut = false;
   #isClosed = false;
+  #abandoned: AbortSignal | undefined;
 
   constructor(options: ResolvedOptions) {
     this.options = options;
@@ -102,6 +103,12 @@ export class Connection {
     }
   }
 
+  /** Once `abandoned` aborts, the connection behaves as if it were closed, until this is called again. */
+  disconnectOn(abandoned: AbortSignal | undefined): void {
+    this.#abandoned = abandoned;
+    abandoned?.addEventListener("abort", () => void this.#own?.close());
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#own?.close();
@@ -154,7 +161,8 @@ export class Connection {
   }
 
   #assertOpen(): void {
-    if (this.#isClosed) throw new EngineUnavailableError("the connection to MongoDB is closed");
+    if (this.#isClosed || this.#abandoned?.aborted)
+      throw new EngineUnavailableError("the connection to MongoDB is closed");
   }
 }
 

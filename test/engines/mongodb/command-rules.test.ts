@@ -134,10 +134,12 @@ test("a listing confirms the primary first, and neither it nor a poll reads bodi
   assert.deepEqual(backend.traits, { engine: "mongodb", survivesRestart: true, survivesFailover: false });
 });
 
-test("connecting warns of each risk, and closes the client if it is abandoned", async (t) => {
+test("connecting warns of each risk, and disconnects if it is abandoned", async (t) => {
   const { calls, backend } = backendOf(t);
   const { mock } = t.mock.method(process, "emitWarning", () => {});
-  for (const name of ["prepare", "close"]) backend[name] = calls.method(name);
+  backend.prepare = calls.method("prepare");
+  const disconnectOn = t.mock.method(Connection.prototype, "disconnectOn").mock;
+  t.mock.method(Wakeups.prototype, "close", calls.method("close"));
   const controller = new AbortController();
   void backend.open("id", controller.signal);
   await calls.answer(
@@ -150,4 +152,5 @@ test("connecting warns of each risk, and closes the client if it is abandoned", 
   );
   controller.abort();
   await calls.expect("close");
+  assert.equal(disconnectOn.calls[0].arguments[0], controller.signal);
 });
