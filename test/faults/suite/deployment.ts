@@ -145,6 +145,8 @@ export interface Deployment {
   readonly withoutWorkloads?: readonly string[];
   /** How long after its lease a crashed holder's lock may remain. */
   readonly roundingMs: number;
+  /** How late the manual allows a minimum hold to end. Default: 0. */
+  readonly minHoldLagMs?: number;
   readonly faults: readonly FaultKind[];
   readonly procedures: readonly Procedure[];
   readonly conditions?: readonly Condition[];

@@ -38,7 +38,7 @@ const OVERLOADED_SHARE = 1 / 4;
 const MIN_OVERLOAD_WINDOW_MS = 5_000;
 
 export interface CheckedRun {
-  readonly deployment: Pick<Deployment, "ttlMs" | "roundingMs" | "traits">;
+  readonly deployment: Pick<Deployment, "ttlMs" | "roundingMs" | "minHoldLagMs" | "traits">;
   readonly scenario: Scenario;
   readonly quietPeriods: readonly Span[];
 }
@@ -123,7 +123,7 @@ function explainedByProbe(
 
 function reportOn(events: readonly HistoryEvent[], run: CheckedRun): HistoryReport<Check> {
   const { deployment, scenario, quietPeriods } = run;
-  const { ttlMs, roundingMs, traits } = deployment;
+  const { ttlMs, roundingMs, minHoldLagMs, traits } = deployment;
   const report = checkHistory(events, {
     passesOnWithinMs: livenessBoundMs(deployment),
     fifoPeriods: traits.fair ? quietPeriods : [],
@@ -136,6 +136,7 @@ function reportOn(events: readonly HistoryEvent[], run: CheckedRun): HistoryRepo
       faultsRestartLeases: traits.lease === "session",
       survivesShortOutages: scenario === "long-leases",
       expiryLagMs: roundingMs,
+      minHoldLagMs,
       promptMs: PROMPT_MS,
       processOrder: traits.fair,
       queueOrder: traits.fair,

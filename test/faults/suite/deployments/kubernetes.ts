@@ -85,6 +85,7 @@ export async function kubernetesDeployment(random: SeededRandom, scenario: Scena
     ttlMs: scenario === "maintenance" ? DEFAULT_TTL_MS : 3_000,
     maxBurst: 50,
     roundingMs: ROUNDING_MS + (hasCrashes && !deletes ? MAX_JUMP_MS : 0),
+    minHoldLagMs: ROUNDING_MS,
     faults: [
       frozen("API servers frozen", (from) => from.pick(apiServers)),
       {
