@@ -117,6 +117,11 @@ void test("the strict checks", { concurrency: true }, async (context) => {
   await Promise.all(tests);
 });
 
+void test("a late release is also reported for a name that nobody waits for", async () => {
+  const result = await run({ ...BUGS.release, workloads: ["attempts"] });
+  assert.ok("release" in result.violations, details(result));
+});
+
 void test("released locks that stay on the heap are reported", async () => {
   const kept: unknown[] = [];
   // The listeners of a lock's signal refer to the lock.

@@ -1,4 +1,5 @@
 /** Every workload, by the name that `--workload` takes. */
+import { attempts } from "./attempts.ts";
 import { contention } from "./contention.ts";
 import { elections, longHolds, observers, reads, shortTerms } from "./elections.ts";
 import { evictions, jobs, queues, rateLimits, sets, transfers } from "./recipes.ts";
@@ -33,6 +34,7 @@ export const WORKLOADS: Readonly<Record<string, Workload>> = {
   steals,
   turns,
   "short-terms": shortTerms,
+  attempts,
 };
 
 /** The controller runs this one; see ../commands.ts. */

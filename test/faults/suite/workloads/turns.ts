@@ -12,7 +12,10 @@ export const turns: Workload = {
       actor.locks.acquire(NAME, { ttlMs, signal: actor.finishing }),
     );
     if (held === null) return await actor.pause(random.between(0, stepMs / 4));
+    await actor.write(held);
     await actor.hold(held, random.between(0, 1_200));
+    // A fault often ends a hold of this length, and the fence must then order this write and the next holder's.
+    await actor.write(held);
     await actor.release(held);
   },
 };
