@@ -25,7 +25,9 @@ export function matchSteals(operations: readonly Operation[], disturbances: Hist
     const timeline = new Timeline(steals);
     for (const victim of requests) {
       if (victim.token === undefined) continue;
-      for (const { thief, eviction } of timeline.allOverlapping(victim.requestedAtMs, holdEndMs(victim))) {
+      // A thread renews the lease of a blocked holder, so the hold can outlast the last deadline that was recorded.
+      const untilMs = victim.lost?.why === "stolen" ? victim.lost.atMs : holdEndMs(victim);
+      for (const { thief, eviction } of timeline.allOverlapping(victim.requestedAtMs, untilMs)) {
         // A steal takes effect once, so it cannot have revoked a later grant than its own.
         if (thief.token !== undefined && thief.token <= victim.token) continue;
         victim.eviction = eviction;

@@ -45,6 +45,17 @@ test("a steal overrides earlier holders only, and does not wait", () => {
   assert.deepEqual(verdict(stolen(900)), { "prompt-grant": 1 });
 });
 
+test("a steal explains the loss of a lock that was renewed while its holder recorded nothing", () => {
+  const stolenAt = (atMs: number) =>
+    new Story()
+      .holds("a", [10, 1_000])
+      .tell("a", 3_000, { kind: "lost", id: "a", why: "stolen" })
+      .tell("b", atMs, requested("b", { steal: true }))
+      .tell("b", atMs + 5, granted("b", 11));
+  assert.deepEqual(verdict(stolenAt(2_000), { recordsRevocations: true }), {});
+  assert.equal(verdict(stolenAt(4_000), { recordsRevocations: true }).retention, 1);
+});
+
 test("a steal that failed may still revoke a lock, but not much later", () => {
   const lostAt = (atMs: number) =>
     new Story()
