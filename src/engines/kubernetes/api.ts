@@ -32,7 +32,10 @@ const ACCEPT_TABLE = "application/json;as=Table;g=meta.k8s.io;v=v1,application/j
 const CREDENTIALS_TTL_MS = 60_000;
 /** A refused request gives up before its timeout, which the caller would take for an outage. */
 const RETRY_SHARE_OF_TIMEOUT = 0.9;
-/** A NAT may have dropped an idle connection. If one stays silent this long, the request is also sent on a new one. */
+/**
+ * A NAT may have dropped a connection, or a load balancer may have routed it to a frozen server. A renewal could be
+ * waiting behind the request, so after this much silence it is also sent on another connection.
+ */
 const SUSPECT_AFTER_MS = 2_000;
 
 export class Api {
@@ -154,15 +157,15 @@ export class Api {
     };
     const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
     const pending = new Set<ClientRequest>();
-    const start = (): ClientRequest => {
+    const start = (): void => {
       const sent = request(this.#settings.server + path, { agent: this.#agent, ...options, method, headers }, resolve);
       pending.add(sent);
       sent.on("socket", (socket) => socket.unref()).on("response", () => pending.delete(sent));
-      return sent.on("error", reject).end(content);
+      sent.on("error", reject).end(content);
     };
-    const first = start();
+    start();
     const suspicion = startTimeout(this.#settings.clock, SUSPECT_AFTER_MS, () => {
-      if (!first.reusedSocket || this.#isClosed) return;
+      if (this.#isClosed) return;
       this.closeIdleSockets();
       start();
     });

@@ -224,6 +224,16 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     assert.deepEqual([await count("example.com/team=billing,empty"), await count("kept=yes")], [2, 1]);
   });
 
+  test("a request that gets no response on a new connection is sent again before its timeout", async (t) => {
+    const { gateway, url } = await stage(t);
+    const backend = new KubernetesBackend(resolveOptions({ url }));
+    t.after(() => backend.close());
+    let requests = 0;
+    gateway.intercept = () => ++requests === 1;
+    assert.equal((await backend.read("lock/a", AbortSignal.timeout(20_000))).version, null);
+    assert.equal(requests, 2);
+  });
+
   test("the watch resumes after it ends, expires, breaks or goes silent, and closes when unused", async (t) => {
     const { gateway, url } = await stage(t);
     const backend = new KubernetesBackend(resolveOptions({ url }));
