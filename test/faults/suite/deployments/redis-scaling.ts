@@ -104,6 +104,8 @@ export async function redisScalingDeployment(_: SeededRandom, scenario: Scenario
       ...(await immortalKeys(nodes)),
       ...(await Promise.all([standalone, otherCluster].map((each) => each.command("KEYS", "*"))))
         .flat()
+        // The probe writes to whichever server has a node's address.
+        .filter((key) => !String(key).startsWith("probe:"))
         .map((key) => `the key ${String(key)} on a server outside the Cluster`),
     ],
     remains: () => connectionsTo([...nodes, ...former]),
