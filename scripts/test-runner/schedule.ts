@@ -18,6 +18,8 @@ export interface TestFile {
   readonly isLong: boolean;
   /** It only computes, and passes however slowly it runs. */
   readonly isUntimed: boolean;
+  /** It controls the load of the machine, so it runs after all other files have ended. */
+  readonly runsAlone: boolean;
 }
 
 async function hasIdleTime(): Promise<boolean> {
@@ -38,7 +40,9 @@ export async function schedule(
   run: (path: string, isBackground: boolean) => Promise<void>,
   jobs: number = MAX_CONCURRENCY,
 ): Promise<void> {
-  const queue = files.toSorted((a, b) => Number(a.isUntimed) - Number(b.isUntimed));
+  const queue = files
+    .filter(({ runsAlone }) => !runsAlone)
+    .toSorted((a, b) => Number(a.isUntimed) - Number(b.isUntimed));
   const running = new Map<Promise<void>, TestFile>();
   const hasRoomFor = ({ isLong }: TestFile): boolean =>
     running.size < jobs && (!isLong || [...running.values()].filter((each) => each.isLong).length < MAX_LONG_FILES);
@@ -59,4 +63,5 @@ export async function schedule(
     running.set(task, file);
   }
   await Promise.all([...running.keys(), background]);
+  for (const { path } of files.filter(({ runsAlone }) => runsAlone)) await run(path, false);
 }

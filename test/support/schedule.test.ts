@@ -32,6 +32,16 @@ test("untimed files run one at a time in the background, and the rest of them la
   }
 });
 
+test("a file that runs alone starts when the others have ended", async () => {
+  const events = [];
+  await schedule([file("alone", { runsAlone: true }), file("other")], async (path) => {
+    events.push(`${path} starts`);
+    await setTimeout(10);
+    events.push(`${path} ends`);
+  });
+  assert.deepEqual(events, ["other starts", "other ends", "alone starts", "alone ends"]);
+});
+
 const limit = os.availableParallelism() + 1;
 const skip = limit >= 8 && "with this many CPUs, the general limit is the lower one";
 
