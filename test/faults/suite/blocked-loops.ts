@@ -3,9 +3,6 @@
  * so they must lose no lock.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { assemble } from "../../../engine-kit/history/assemble.ts";
-import type { HistoryEvent } from "../../../engine-kit/history/index.ts";
-import { isUnrequestedLoss } from "../../../engine-kit/history/operation.ts";
 import type { Client } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
@@ -52,16 +49,4 @@ export class BlockedLoops implements Injector {
       this.counts[NAME] = (this.counts[NAME] ?? 0) + 1;
     }
   }
-}
-
-/** The workloads cause these themselves. */
-const INTENDED = new Set(["evicted", "stolen", "handed-over"]);
-
-/** The locks that were lost although the only fault was a blocked event loop. */
-export function needlessLosses(events: readonly HistoryEvent[]): string[] {
-  return assemble(events).operations.flatMap((operation) => {
-    const { id, lost } = operation;
-    const isNeedless = lost !== undefined && (!INTENDED.has(lost.why) || isUnrequestedLoss(operation));
-    return isNeedless ? [`${id} lost its lock: ${lost.why}`] : [];
-  });
 }
