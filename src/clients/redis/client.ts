@@ -49,12 +49,15 @@ interface Operation {
   readonly script?: Script;
   readonly wait?: Wait | undefined;
   readonly retries?: number;
+  /** How many of the retries followed a pause. */
+  readonly pauses?: number;
   /** The target node is still importing the slot. */
   readonly isAsking?: boolean;
 }
 
 const MAX_RETRIES = 16;
-const CLUSTER_RETRY_MS = 100;
+/** While a Cluster is down, every pending command retries, so the pauses grow. */
+const CLUSTER_PAUSES_MS = [100, 100, 200, 400, 400, 400];
 /** The time that the server gets to notice a closed connection. */
 const DISCONNECT_MS = 50;
 /** One page occupies the server for a few milliseconds. */
@@ -407,7 +410,7 @@ export class RedisClient {
 
   /** Sends the operation again if the server has refused it for a reason that a retry resolves. */
   async #recover(error: Error, failed: Operation, address: string): Promise<unknown> {
-    const { script, command, key, retries = 0 } = failed;
+    const { script, command, key, retries = 0, pauses = 0 } = failed;
     if (script === undefined || key === undefined || retries === MAX_RETRIES) throw error;
     const operation = { ...failed, retries: retries + 1 };
     const inFull = evalAfterNoScript(error, script, command);
@@ -422,8 +425,10 @@ export class RedisClient {
     }
     if (code !== "CLUSTERDOWN" && code !== "TRYAGAIN") throw error;
     this.#rediscovery.suspect(address);
-    await this.#awaitFor(operation, sleep(this.#options.clock, CLUSTER_RETRY_MS));
-    return await this.#send({ ...operation, isAsking: false }, this.#source.masterOf(key));
+    const pauseMs = CLUSTER_PAUSES_MS[pauses];
+    if (pauseMs === undefined) throw error;
+    await this.#awaitFor(operation, sleep(this.#options.clock, pauseMs));
+    return await this.#send({ ...operation, pauses: pauses + 1, isAsking: false }, this.#source.masterOf(key));
   }
 
   /** Only the first of many concurrent calls sends the script in full. The others follow it on the same connection. */
