@@ -20,7 +20,7 @@ async function runNode(args, variables) {
   );
 }
 
-const CONNECTION = ["configuration", "tls", "close", "server-faults", "model"];
+const CONNECTION = ["configuration-long", "tls", "close", "server-faults", "model"];
 const BEHAVIOR = [
   "scale-long",
   "handoff",
@@ -38,9 +38,9 @@ const SUITES = ["upgrade", "doctor", "conformance"].map((folder) => `../../${fol
 const BOTH_ENGINES = [
   "switchover",
   "min-hold",
-  "idle-connections",
+  "idle-connections-long",
   "handoff",
-  "cold-start",
+  "cold-start-long",
   "late-commands",
   "dropped-tables",
 ].map((file) => `../../clients/sql/${file}`);
