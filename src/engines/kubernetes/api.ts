@@ -46,7 +46,7 @@ export class Api {
   // limits concurrency by priority, whereas a limit on sockets would make renewals wait behind other calls.
   readonly #agent = new Agent({ keepAlive: true, timeout: 50_000 });
   readonly #throttle: Throttle;
-  #credentials: { readonly value: Promise<Credentials>; untilMs: number } | undefined;
+  #credentials: (PromiseWithResolvers<Credentials> & { untilMs: number }) | undefined;
   #isClosed = false;
 
   constructor(settings: Settings) {
@@ -180,14 +180,19 @@ export class Api {
     const nowMs = this.#settings.clock.monotonicMs();
     if (this.#credentials === undefined || nowMs >= this.#credentials.untilMs) {
       const patienceMs = Math.min(this.#settings.connectTimeoutMs, CREDENTIALS_TTL_MS);
-      const load = { value: this.#settings.loadCredentials(), untilMs: nowMs + patienceMs };
-      load.value.then(
+      const load = { ...Promise.withResolvers<Credentials>(), untilMs: nowMs + patienceMs };
+      this.#settings.loadCredentials().then((credentials) => {
+        load.resolve(credentials);
+        // If this load was only slow, its replacement is probably as slow, and would be replaced in turn.
+        this.#credentials?.resolve(credentials);
+      }, load.reject);
+      load.promise.then(
         () => (load.untilMs = nowMs + CREDENTIALS_TTL_MS),
         () => (load.untilMs = -Infinity),
       );
       this.#credentials = load;
     }
-    return this.#credentials.value;
+    return this.#credentials.promise;
   }
 }
 

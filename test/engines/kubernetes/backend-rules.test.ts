@@ -209,3 +209,17 @@ test("a login that hangs is repeated after connectTimeoutMs", async () => {
   await requestAfter(1);
   await calls.expect("login");
 });
+
+test("a slow login serves the requests that wait for its replacement", async () => {
+  const clock = new ManualClock();
+  const calls = new ScriptedCalls();
+  const settings = resolveOptions({ url: "kubernetes://127.0.0.1:1/unused", clock });
+  const api = new Api({ ...settings, loadCredentials: calls.method("login") });
+  observe(api.stream("/first"));
+  await clock.advance(10_000);
+  observe(api.stream("/second"));
+  const [slow] = await calls.expect("login", "login");
+  const sent = [];
+  await slow.answer({ agent: { protocol: "https:", addRequest: ({ path }) => sent.push(path) } });
+  assert.ok(sent.includes("/second"));
+});
