@@ -50,10 +50,11 @@ export class KubernetesBackend implements RecordBackend {
   }
 
   async open(connectionId: string, abandoned?: AbortSignal): Promise<void> {
-    abandoned?.addEventListener("abort", () => {
+    const disconnect = (): void => {
       this.#api.closeIdleSockets();
       this.#listApi.closeIdleSockets();
-    });
+    };
+    abandoned?.addEventListener("abort", disconnect);
     this.#wakingWrites ??= new Wakeups(this.#listApi, this.#settings, schema.wakeSelector(connectionId));
     try {
       await this.#api.within(
@@ -64,6 +65,9 @@ export class KubernetesBackend implements RecordBackend {
       if (!isDenied(error) || !(await this.#limitToNamedLeases())) throw error;
       this.#allWrites.watchByName(Infinity);
       this.#wakingWrites.watchByName(Infinity);
+    } finally {
+      // A request that outlasted the attempt was still using its socket at that time.
+      if (abandoned?.aborted) disconnect();
     }
   }
 

@@ -223,3 +223,14 @@ test("a slow login serves the requests that wait for its replacement", async () 
   await slow.answer({ agent: { protocol: "https:", addRequest: ({ path }) => sent.push(path) } });
   assert.ok(sent.includes("/second"));
 });
+
+test("a review of permissions that outlasts the attempt to connect leaves no socket", async (t) => {
+  const { calls, backend } = stage(t);
+  const attempt = new AbortController();
+  observe(backend.open("id", attempt.signal));
+  await calls.answer("GET", DENIED);
+  attempt.abort();
+  t.mock.method(Api.prototype, "closeIdleSockets", calls.method("disconnect"));
+  await calls.answer("POST", rules());
+  await calls.expect("disconnect", "disconnect");
+});
