@@ -97,7 +97,8 @@ export class RecordStore implements LeaseStore {
       await this.#connect(attempt.signal);
     } catch (error) {
       // A failed `connect` returns no manager that could be closed. Closing the backend would prevent another attempt.
-      attempt.abort();
+      // If the engine is already open, another manager is using the connection.
+      if (this.#connection.events === undefined) attempt.abort();
       throw error;
     }
     this.#connection.events = events;
