@@ -26,13 +26,18 @@ export async function startStandby(
     settings: { cluster_name: name, wal_retrieve_retry_interval: "100", ...options.settings },
   });
   await untilRow(primary, `SELECT FROM pg_stat_replication WHERE application_name = '${name}' AND state = 'streaming'`);
-  // A standby may send its first reply only after it has received some WAL.
+  const isCascading = (await primary.query("SELECT WHERE pg_is_in_recovery()")).length > 0;
+  if (!isCascading) await untilFirstReply(primary, name);
+  return replica(server, link, () => server.promote());
+}
+
+/** A standby may send its first reply only after it has received some WAL, which only a primary can write. */
+async function untilFirstReply(primary: PostgresServer, name: string): Promise<void> {
   await primary.query("SET synchronous_commit = local; SELECT pg_current_xact_id()");
   await untilRow(
     primary,
     `SELECT FROM pg_stat_replication WHERE application_name = '${name}' AND flush_lsn IS NOT NULL`,
   );
-  return replica(server, link, () => server.promote());
 }
 
 /** Runs `schema` on a new server and subscribes it to `publication`. The subscription and its slot are called `subscriber`. */
