@@ -161,6 +161,7 @@ export class Api {
       const sent = request(this.#settings.server + path, { agent: this.#agent, ...options, method, headers }, resolve);
       pending.add(sent);
       sent.on("socket", (socket) => socket.unref()).on("response", () => pending.delete(sent));
+      // Either failure ends the call, so that it can be retried. The other request may never get a response.
       sent.on("error", reject).end(content);
     };
     start();
