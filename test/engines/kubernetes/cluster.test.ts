@@ -299,9 +299,15 @@ void describe("Kubernetes", { concurrency: 4 }, () => {
     t.after(() => backend.close());
     const spec = { holderIdentity: "other", renewTime: "2020-01-01T00:00:00.250000Z" };
     await cluster.admin("POST", account.leases, { metadata: { name: "a" }, spec });
-    gateway.intercept = (request) => request.url.endsWith("/stalled");
-    for (let count = 0; count < 95; count++) backend.read("lock/stalled", new AbortController().signal).catch(() => {});
-    await until("every call has a socket", async () => gateway.requests === 95, 30_000);
+    // A silent request is sent twice, so calls are counted by their names.
+    const stalled = new Set();
+    gateway.intercept = (request) => {
+      if (request.url.includes("/stalled-")) stalled.add(request.url);
+      return stalled.has(request.url);
+    };
+    for (let index = 0; index < 95; index++)
+      backend.read(`lock/stalled-${index}`, new AbortController().signal).catch(() => {});
+    await until("every call has a socket", async () => stalled.size === 95, 30_000);
     const { foreign } = await backend.read("lock/a", AbortSignal.timeout(30_000));
     assert.equal(foreign.renewedAtMs, Date.UTC(2020, 0) + 250);
   });
