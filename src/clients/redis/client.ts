@@ -31,6 +31,8 @@ export interface SendOptions {
   readonly priority?: Priority;
   /** Called if the server executes the command after the call was rejected. */
   readonly late?: () => void;
+  /** Whether the caller retries with backoff. Waiting here for a Cluster to recover would multiply its attempts. */
+  readonly isRetriedByCaller?: boolean;
 }
 
 /** A new connection, before it is used. Its methods reject like those of `RedisClient`. */
@@ -426,7 +428,7 @@ export class RedisClient {
     if (code !== "CLUSTERDOWN" && code !== "TRYAGAIN") throw error;
     this.#rediscovery.suspect(address);
     const pauseMs = CLUSTER_PAUSES_MS[pauses];
-    if (pauseMs === undefined) throw error;
+    if (pauseMs === undefined || failed.options.isRetriedByCaller === true) throw error;
     await this.#awaitFor(operation, sleep(this.#options.clock, pauseMs));
     return await this.#send({ ...operation, pauses: pauses + 1, isAsking: false }, this.#source.masterOf(key));
   }

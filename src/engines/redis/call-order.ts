@@ -49,7 +49,7 @@ export class CallOrder {
       isResent: true,
       late: () => late(items),
     }));
-    this.#releases = this.#lane("release", () => ({}));
+    this.#releases = this.#lane("release", () => ({ isRetriedByCaller: true }));
   }
 
   /**
