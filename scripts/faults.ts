@@ -71,4 +71,5 @@ for (const { engine, scenario, load } of runs) {
 }
 say(`\n${table(results)}`);
 if (values.json) console.log(JSON.stringify(results, null, 2));
-process.exitCode = exitCodeOf(results);
+// A fault that threw may have left a server running, which would keep this process alive.
+process.stdout.write("", () => process.exit(exitCodeOf(results)));
