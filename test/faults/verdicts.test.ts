@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { historyArray, HistoryRecorder } from "../../engine-kit/history/index.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { Story } from "../engine-kit/history/story.ts";
+import { needlessLosses } from "./suite/blocked-loops.ts";
 import { minimalShortfalls } from "./suite/coverage.ts";
 import { discountedPercent, findingsOf } from "./suite/findings.ts";
-import { intervalsFor } from "./suite/load.ts";
+import { CALIBRATION, intervalsFor } from "./suite/load.ts";
 import { PROBE } from "./suite/probe/probe.ts";
 import { emptyResult, exitCodeOf, verdictOf } from "./suite/result.ts";
 import { collectRuns, runAndSave } from "./suite/saved-runs.ts";
@@ -107,4 +109,17 @@ void test("every run of a commit is published once, whichever way it ended", asy
   assert.deepEqual(runs.map(verdictOf).toSorted(), ["failed", "failed", "inconclusive", "passed"]);
   assert.deepEqual(collectRuns("a", { commit: "a", runs }, [here.path]), runs);
   assert.equal(collectRuns("b", { commit: "a", runs }, [here.path]).length, 1);
+});
+
+test("with blocked loops, only the calibration explains a lost lock", () => {
+  const lostAt = (atMs: number) =>
+    new Story()
+      .tell("controller", 0, { kind: "disturbed", fault: "f", what: CALIBRATION, breaksExclusion: false })
+      .tell("controller", 5_000, { kind: "calmed", fault: "f" })
+      .holds("a", [10, 3_000])
+      .tell("a", atMs - 1, { kind: "stalled", fromMs: 100 })
+      .tell("a", atMs, { kind: "lost", id: "a", why: "expired" })
+      .until(9_000).history;
+  assert.deepEqual(needlessLosses(lostAt(4_999)), []);
+  assert.deepEqual(needlessLosses(lostAt(5_001)), ["a lost its lock: expired"]);
 });

@@ -21,8 +21,6 @@ export interface StrictOptions {
   readonly faultsRestartLeases?: boolean | undefined;
   /** Whether holders must survive outages that total less than a third of their lease. Default: false. */
   readonly survivesShortOutages?: boolean | undefined;
-  /** Whether holders must survive their own pauses, as they do if another thread renews. Default: false. */
-  readonly survivesPauses?: boolean | undefined;
   /** Whether the engine serves the requests of one process in order. Default: false. */
   readonly processOrder?: boolean | undefined;
   /** Whether it also serves those of different processes in order, if they are `promptMs` apart. Default: false. */

@@ -23,7 +23,7 @@ export function* retention(evidence: Evidence, recordsRevocations: boolean): Gen
     const fromMs = toMs - 2 * leaseMs;
     const isExplained =
       evidence.hadOutage(operation, toMs) ||
-      (evidence.options.survivesPauses !== true && evidence.wasPaused(process, fromMs, toMs)) ||
+      evidence.wasPaused(process, fromMs, toMs) ||
       evidence.wasStarved(operation, fromMs, toMs);
     if (evidence.tally.waives("retention", isExplained) || !isLost) continue;
     const text = `${describe(operation)} of ${JSON.stringify(name)} was lost (${lost.why}) although the engine tolerates every fault of that time`;

@@ -92,18 +92,6 @@ test("a short outage does not explain the loss of a long lease", () => {
   assert.deepEqual(verdict(lost(21_000), {}, strict), {});
 });
 
-test("a pause does not explain the loss of a lock that a thread renews", () => {
-  const lost = () =>
-    new Story()
-      .holds("a", [10, 30_000])
-      .tell("a", 100, { kind: "stopped", victim: "a" })
-      .tell("a", 40_000, { kind: "resumed", victim: "a" })
-      .tell("a", 40_001, { kind: "stalled", fromMs: 100, isLocal: true })
-      .tell("a", 40_002, { kind: "lost", id: "a", why: "expired" });
-  assert.deepEqual(verdict(lost()), {});
-  assert.deepEqual(verdict(lost(), {}, { survivesPauses: true }), { retention: 1 });
-});
-
 test("order: a request that has waited for promptMs is not overtaken", () => {
   const overtaken = (askMs: number) =>
     new Story()

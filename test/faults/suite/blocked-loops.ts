@@ -3,11 +3,15 @@
  * so they must lose no lock.
  */
 import { setTimeout as sleep } from "node:timers/promises";
+import { assemble } from "../../../engine-kit/history/assemble.ts";
+import type { HistoryEvent } from "../../../engine-kit/history/index.ts";
+import { isUnrequestedLoss } from "../../../engine-kit/history/operation.ts";
 import type { Client } from "./client.ts";
 import type { Fleet } from "./fleet.ts";
 import type { Deployment } from "./deployment.ts";
 import { SeededRandom } from "./random.ts";
 import type { Injector } from "./injector.ts";
+import { CALIBRATION } from "./load.ts";
 
 const NAME = "event loops blocked for longer than a lease";
 const REST_MS = [200, 1_500] as const;
@@ -49,4 +53,19 @@ export class BlockedLoops implements Injector {
       this.counts[NAME] = (this.counts[NAME] ?? 0) + 1;
     }
   }
+}
+
+/** The workloads cause these themselves. */
+const INTENDED = new Set(["evicted", "stolen", "handed-over"]);
+
+/** The locks that were lost although the only fault was a blocked event loop. The calibration is another fault. */
+export function needlessLosses(events: readonly HistoryEvent[]): string[] {
+  const { operations, disturbances } = assemble(events);
+  const calibratedAtMs = disturbances.find(({ what }) => what === CALIBRATION)?.toMs ?? -Infinity;
+  return operations.flatMap((operation) => {
+    const { id, lost } = operation;
+    if (lost === undefined || lost.atMs <= calibratedAtMs) return [];
+    const isNeedless = !INTENDED.has(lost.why) || isUnrequestedLoss(operation);
+    return isNeedless ? [`${id} lost its lock: ${lost.why}`] : [];
+  });
 }

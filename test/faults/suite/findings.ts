@@ -3,6 +3,7 @@ import {
   type Check,
   checkHistory,
   countByPromise,
+  type Coverage,
   type HistoryEvent,
   type HistoryReport,
   type Violation,
@@ -80,12 +81,20 @@ export function findingsOf(events: readonly HistoryEvent[], run: CheckedRun): Fi
     violations: countByPromise(decided),
     undecided: countByPromise(undecided),
     explainedByProbe: explainedByProbe(events, run, countByPromise(report.violations)),
-    coverage: Object.fromEntries(Object.entries(coverage).filter(([check]) => isChecked(check, run.scenario))),
+    coverage: coverageIn(run.scenario, coverage),
     excused,
     pictures: [...groupBy(decided.length > 0 ? decided : undecided, ({ promise }) => promise).values()].flatMap(
       (kind) => kind.slice(0, EXAMPLES_PER_KIND).map(report.draw),
     ),
   };
+}
+
+function coverageIn(scenario: Scenario, coverage: Coverage): Coverage {
+  const checked = Object.fromEntries(Object.entries(coverage).filter(([check]) => isChecked(check, scenario)));
+  if (scenario !== "blocked-loops") return checked;
+  // The history's check waives every hold near a blocked loop, but `needlessLosses` judges those too.
+  const { judged = 0, waived = 0 } = coverage.retention ?? {};
+  return { ...checked, retention: { judged: judged + waived, waived: 0 } };
 }
 
 /**
@@ -135,7 +144,6 @@ function reportOn(events: readonly HistoryEvent[], run: CheckedRun): HistoryRepo
       waiterLeaseMs: traits.lease === "lease" && traits.fair ? Math.min(ttlMs, MAX_WAITER_LEASE_MS) : undefined,
       faultsRestartLeases: traits.lease === "session",
       survivesShortOutages: scenario === "long-leases",
-      survivesPauses: scenario === "blocked-loops",
       expiryLagMs: roundingMs,
       minHoldLagMs,
       promptMs: PROMPT_MS,

@@ -14,6 +14,8 @@ export type RoundCounts = Readonly<Record<string, number>>;
 /** For each workload, the mean time between the starts of a lane's rounds, in milliseconds. Default: 0. */
 export type RoundIntervals = Readonly<Record<string, number>>;
 
+/** The name under which the history records the calibration. */
+export const CALIBRATION = "calibration";
 const CALIBRATION_MS = 10_000;
 /** How long the queues that formed at a higher load may take to drain. */
 const DRAIN_MS = 2_000;
@@ -34,7 +36,7 @@ export async function calibrate(
   recorder: HistoryRecorder,
   startedAtMs: number,
 ): Promise<number> {
-  const fault = "calibration";
+  const fault = CALIBRATION;
   // An outage would waive `retention` for two long leases.
   const impact = fleet.hasLongLeases ? "delay" : "outage";
   recorder.tell({ kind: "disturbed", fault, what: fault, impact, breaksExclusion: false }, startedAtMs);

@@ -10,7 +10,7 @@ import { systemClock } from "../../../src/runtime/clock.ts";
 import { assemble } from "../../../engine-kit/history/assemble.ts";
 import { type Coverage, historyFile, HistoryRecorder, readHistory } from "../../../engine-kit/history/index.ts";
 import type { Span } from "../../../engine-kit/history/operation.ts";
-import { BlockedLoops, inThread } from "./blocked-loops.ts";
+import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
 import { buildCheckout } from "./build.ts";
 import { minimalShortfalls, shortfalls } from "./coverage.ts";
 import { discountedPercent, findingsOf, MAX_WAITER_LEASE_MS } from "./findings.ts";
@@ -280,6 +280,7 @@ class Run {
     const discounted = discountedPercent(history, period);
     const complaints = this.#allComplaints();
     const doubts = this.#shortfalls(findings.coverage);
+    if (scenario === "blocked-loops") complaints.push(...needlessLosses(events));
     if (scenario !== "saturation") {
       complaints.push(...excessRequests(requestsPerGrant ?? 0, deployment));
       doubts.push(...(probe?.problems ?? []));
