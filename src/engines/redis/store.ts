@@ -135,6 +135,7 @@ export class RedisStore implements LeaseStore {
       // A replica would answer SCAN, but refuses this. An ACL may deny the key.
       if (!redis.cluster) await this.#inspect([start], "n").catch(unlessConfigError);
       for await (const names of candidateNames(redis, this.#options.prefix, start, runner.isSharded)) {
+        if (redis.cluster) await this.#awaitMasters(names);
         const holders = await this.#inspect(names, "n");
         yield* names.filter((_, n) => Number(holders[n]) > 0);
       }
@@ -232,6 +233,13 @@ export class RedisStore implements LeaseStore {
     const args = [String(token), wakeups.channel, String(graceMs), String(callNumber), requestId];
     const [found] = await order.removal(name, this.#run("evict", args, [name]));
     return Number(found) === 1;
+  }
+
+  /** A node answers SCAN while its Cluster is down. One of its names waits for it, so that hundreds do not each retry. */
+  async #awaitMasters(names: readonly string[]): Promise<void> {
+    const { redis } = this.#open;
+    const nameByMaster = new Map(names.map((name) => [redis.masterOf(this.#key(name)), name]));
+    await this.#inspect([...nameByMaster.values()], "n");
   }
 
   #inspect(names: readonly string[], detail: "q" | "h" | "n"): Promise<unknown[]> {

@@ -54,3 +54,15 @@ test("a request backs off while the Cluster is down", async (t) => {
   assert.ok(seconds > 1.5, "the request did not wait for the Cluster");
   assert.ok(refusals / seconds < 7, `${refusals} commands in ${seconds} s`);
 });
+
+test("a listing does not retry every name while the Cluster is down", async (t) => {
+  const { locks, node } = await stage(t);
+  await Promise.all(Array.from({ length: 300 }, (_, index) => locks.acquire(`name-${index}`, { ttlMs: 120_000 })));
+  await takeDown(node);
+  await assert.rejects(locks.query(), { code: "ENGINE_UNAVAILABLE", message: /CLUSTERDOWN/ });
+  const refusals = await refusalsOf(node);
+  await node.command("CLUSTER", "ADDSLOTS", 0);
+  await eventually("the Cluster is up", async () => /state:ok/.test(await node.command("CLUSTER", "INFO")));
+  assert.ok(refusals < 30, `${refusals} commands were refused`);
+  assert.equal((await locks.query()).held.length, 300);
+});
