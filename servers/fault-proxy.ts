@@ -43,6 +43,8 @@ export interface FaultProxy {
   reset(): void;
   /** The number of open connections. */
   readonly connections: number;
+  /** How many of them only the server keeps open. */
+  readonly closedByClient: number;
   close(): Promise<void>;
 }
 
@@ -97,6 +99,10 @@ class TcpFaultProxy implements FaultProxy {
 
   get connections(): number {
     return this.#pairs.size;
+  }
+
+  get closedByClient(): number {
+    return [...this.#pairs].filter((pair) => pair.isClosedByClient).length;
   }
 
   listen(): Promise<void> {
@@ -177,6 +183,10 @@ class Pair {
       from.on("end", () => this.#pass(direction, undefined));
       from.on("close", () => this.#sockets[direction].to.destroyed && this.#ended?.());
     }
+  }
+
+  get isClosedByClient(): boolean {
+    return this.#sockets.toServer.to.writableEnded;
   }
 
   onEnd(ended: () => void): void {

@@ -143,7 +143,9 @@ async function deploy(random: SeededRandom, scenario: Scenario, servers: Servers
       return (values as string[]).map((key) => `the record ${key}`);
     },
     remains: async () =>
-      proxies.filter((each) => each.connections > 0).map((each) => `${each.connections} connections`),
+      proxies
+        .filter((each) => each.connections > 0)
+        .map((each) => `${each.connections} connections, of which the client has closed ${each.closedByClient}`),
     logs: () => members.map((member) => member.output()),
     async stop() {
       await Promise.all([...proxies.map((proxy) => proxy.close()), ...members.map((member) => member.stop())]);
