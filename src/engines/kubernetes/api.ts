@@ -102,9 +102,13 @@ export class Api {
       if (!asksToRetry(response)) return response;
       this.#throttle.noteRefusal(response);
       const status = await statusOf(response);
-      pauseMs = this.#throttle.pauseMs(isUrgent, attempts);
       const roundTripMs = clock.monotonicMs() - sentMs;
-      if (clock.monotonicMs() + pauseMs + roundTripMs > deadlineMs) throw refusalError(server, response, status);
+      const spareMs = deadlineMs - clock.monotonicMs() - roundTripMs;
+      const isFirstPause = attempts === 1 && pauseMs === 0;
+      pauseMs = this.#throttle.pauseMs(isUrgent, attempts);
+      // One refusal must not fail a call, even if it took long to arrive.
+      if (isFirstPause) pauseMs = Math.min(pauseMs, Math.max(0, spareMs));
+      if (pauseMs > spareMs) throw refusalError(server, response, status);
     }
   }
 

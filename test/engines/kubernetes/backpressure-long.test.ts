@@ -84,6 +84,20 @@ void describe("Kubernetes under backpressure", { concurrency: 8 }, () => {
     });
   }
 
+  test("one refusal that arrives slowly fails no call", async (t) => {
+    const { gateway, open } = await stage(t);
+    const locks = await open();
+    let refusals = 1;
+    gateway.intercept = async (request, response) => {
+      if (refusals === 0 || !request.url.endsWith("/slow")) return false;
+      refusals--;
+      await sleep(1_200);
+      return !!response.writeHead(429, { "retry-after": 3_600 }).end();
+    };
+    assert.deepEqual((await locks.query({ name: "slow" })).held, []);
+    assert.equal(refusals, 0);
+  });
+
   test("callers that wait outlast a full quota, and others fail", async (t) => {
     const { fillQuota, open } = await stage(t);
     const locks = await open();
