@@ -36,8 +36,8 @@ const FAST_FILES =
 /** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
 const UNTIMED_FILES =
   /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
-/** It starves a server on purpose, which delays other files, and its verdicts assume that nothing else does. */
-const SOLITARY_FILES = ["test/faults/verdicts-long.test.ts"];
+/** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
+const SOLITARY_FILES = ["test/faults/short.test.ts", "test/faults/verdicts-long.test.ts"];
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
@@ -139,7 +139,7 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
     path,
     isLong: isLong(path),
     isUntimed: UNTIMED_FILES.test(path) && !isLong(path),
-    runsAlone: SOLITARY_FILES.includes(path),
+    runsAlone: values.all && SOLITARY_FILES.includes(path),
   }));
   await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
   // Injected stalls recur by design.
