@@ -6,6 +6,7 @@ import type { Step } from "./attempts.ts";
 
 /** An interruption repeats one part instead of all long tests. */
 const LONG_TEST_PARTS = 8;
+const OLDEST_NODE = "22.13.0";
 const SIMULATION_SEEDS = 1_000;
 const FAULT_MINUTES = 5;
 const FAULTS_INCONCLUSIVE = 3;
@@ -33,6 +34,7 @@ export function releaseSteps(histories: string): Step[] {
   });
   return [
     { name: "gate", args: ["scripts/check.ts"] },
+    { name: "oldest-node", args: ["scripts/test.ts", `--runtime=${OLDEST_NODE}`] },
     ...longTests,
     { name: "upgrades", args: ["scripts/upgrades.ts"] },
     ...simulations,
