@@ -16,7 +16,7 @@ const WINDOW_MS = 10_000;
 const MIN_GRANTS = 200;
 /** The releases and withdrawals of a burst continue after it. */
 const BURST_TAIL_MS = 1_000;
-/** Over twice the highest value of a run without an injected bug. */
+/** About twice what most deployments need. A Redis Cluster that is down comes close to it. */
 const MAX_REQUESTS_PER_GRANT = 25;
 
 /** The requests per grant in the worst window. Bursts are omitted, because the history does not record their grants. */
