@@ -96,6 +96,8 @@ async function explore(name: string): Promise<number> {
     total.grants += outcome.grants;
     total.failed += Number(checks.size > 0);
     total.cpuMs += (user + system) / 1_000;
+    // The release check reads this line if the run is interrupted.
+    if (checks.size > 0) console.log(`failed: ${name}, seed ${seed}`);
     for (const check of checks) {
       const count = (failures.get(check) ?? 0) + 1;
       failures.set(check, count);

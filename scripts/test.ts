@@ -133,6 +133,8 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
     running.splice(running.indexOf(file), 1);
     outcomes.push(outcome);
     console.log(`${outcome.report}[${outcomes.length} of ${files.length}] ${file}: ${outcome.seconds} s\n`);
+    // The release check reads this line if the run is interrupted before its summary.
+    if (outcome.failures.length > 0) console.log(`failed: ${file}\n`);
   }
   // At low priority, a long file could exceed its timeout.
   const planned = files.map((path) => ({

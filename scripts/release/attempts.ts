@@ -2,14 +2,35 @@
 import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { closeSync, globSync, mkdirSync, openSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import {
+  appendFileSync,
+  closeSync,
+  existsSync,
+  globSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  renameSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
+
+/** Several times the longest step on two cores. */
+const STEP_TIMEOUT_MS = 90 * 60_000;
+/** The runners continue after a failure, so they print this line as soon as they see one. */
+const FAILURE_LINE = /^failed: /m;
+/** Failures after this line of a log are caused by the interruption. */
+const INTERRUPTION_LINE = "\nThe release check was interrupted.\n";
+/** The seed and the counts of a test run, and its fault runs that were inconclusive. */
+const RESULT_LINES = /^(To run the same samples|skipped \(\d+\): inconclusive|\d+ passed, ).*/gm;
 
 export interface Step {
   readonly name: string;
   /** The arguments of `node`. */
   readonly args: readonly string[];
   readonly inconclusiveCode?: number;
+  /** After this long, the step has hung and fails. */
+  readonly timeoutMs?: number;
 }
 
 export interface Attempt {
@@ -24,7 +45,19 @@ export interface Attempt {
 export function readAttempts(directory: string): Attempt[] {
   return globSync("*.json", { cwd: directory })
     .map((file) => JSON.parse(readFileSync(join(directory, file), "utf8")) as Attempt)
+    .map(withEarlyFailure)
     .toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
+}
+
+/** Otherwise an interruption or a crash would discard a failure, and the next attempt would draw new seeds. */
+function withEarlyFailure(attempt: Attempt): Attempt {
+  if (attempt.verdict !== "interrupted") return attempt;
+  const [beforeInterruption = ""] = readLog(attempt).split(INTERRUPTION_LINE);
+  return FAILURE_LINE.test(beforeInterruption) ? { ...attempt, verdict: "failed" } : attempt;
+}
+
+function readLog({ log }: Attempt): string {
+  return existsSync(log) ? readFileSync(log, "utf8") : "";
 }
 
 /** A failure is final for its commit, because a later pass does not explain it. */
@@ -34,7 +67,10 @@ export function stateOf(step: Step, attempts: readonly Attempt[]): "passed" | "f
   return verdicts.includes("passed") ? "passed" : "pending";
 }
 
-/** The attempt stays "interrupted" if `signal` aborts, or if `confirmCommit` throws because the checkout has changed. */
+/**
+ * Unless the step has failed, the attempt stays "interrupted" if `signal` aborts, or if `confirmCommit` throws because
+ * the checkout has changed.
+ */
 export async function runStep(
   step: Step,
   directory: string,
@@ -55,25 +91,35 @@ export async function runStep(
   // Holdfast's own variables could fix a seed or narrow a test. With CI set, a missing server fails instead of skipping.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_"));
   const env = { ...Object.fromEntries(inherited), CI: "true" };
-  const log = openSync(interrupted.log, "w");
+  const log = openSync(interrupted.log, "a");
   // A process group of its own, so that an interruption also stops the tests and servers that the step has started.
   const child = spawn(process.execPath, step.args, { stdio: ["ignore", log, log], env, detached: true });
   closeSync(log);
-  const stop = (): void => {
-    if (child.pid !== undefined) process.kill(-child.pid);
+  const stop = (line: string, killSignal: NodeJS.Signals): void => {
+    appendFileSync(interrupted.log, line);
+    if (child.pid !== undefined) process.kill(-child.pid, killSignal);
   };
-  signal.addEventListener("abort", stop);
+  const interrupt = (): void => stop(INTERRUPTION_LINE, "SIGTERM");
+  const timeout = setTimeout(
+    () => stop("\nfailed: the step timed out\n", "SIGKILL"),
+    step.timeoutMs ?? STEP_TIMEOUT_MS,
+  );
+  signal.addEventListener("abort", interrupt);
   const [code] = (await once(child, "exit")) as [number | null];
-  signal.removeEventListener("abort", stop);
+  signal.removeEventListener("abort", interrupt);
+  clearTimeout(timeout);
 
-  if (signal.aborted) return interrupted;
+  if (signal.aborted) return withEarlyFailure(interrupted);
+  const failure = code === 0 || code === step.inconclusiveCode ? undefined : save("failed");
   confirmCommit();
-  if (code === 0) return save("passed");
-  return save(code === step.inconclusiveCode ? "inconclusive" : "failed");
+  return failure ?? save(code === 0 ? "passed" : "inconclusive");
 }
 
-export function describeAttempt({ verdict, step, command, log }: Attempt): string {
-  return `${verdict}: ${step}: ${command}${verdict === "passed" ? "" : `\n  see ${log}`}`;
+export function describeAttempt(attempt: Attempt): string {
+  const { verdict, step, command, log } = attempt;
+  const lines = [`${verdict}: ${step}: ${command}`, ...(readLog(attempt).match(RESULT_LINES) ?? [])];
+  if (verdict !== "passed") lines.push(`see ${log}`);
+  return lines.join("\n  ");
 }
 
 export function countStates(steps: readonly Step[], attempts: readonly Attempt[]): string {

@@ -48,7 +48,9 @@ void describe("faults", { concurrency: 1 }, () => {
       assert.deepEqual(result.probe?.problems ?? [], [], text);
       context.diagnostic(text);
       if (verdictOf(result) === "inconclusive")
-        context.skip("no safety violation, but the machine was too busy to judge the time bounds");
+        context.skip(
+          `inconclusive: ${engine} had no safety violation, but the machine was too busy for the time bounds`,
+        );
     });
   }
 });

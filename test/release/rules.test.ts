@@ -6,7 +6,8 @@ import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
-import { readAttempts, runStep, stateOf } from "../../scripts/release/attempts.ts";
+import { eventually } from "../../engine-kit/expect.ts";
+import { describeAttempt, readAttempts, runStep, stateOf } from "../../scripts/release/attempts.ts";
 import { distTagFor } from "../../scripts/release/dist-tag.ts";
 import { missingPrerequisites } from "../../scripts/release/prerequisites.ts";
 import { publishedText } from "../../scripts/release/published-text.ts";
@@ -42,6 +43,54 @@ test("a step does not count if it is interrupted or the checkout changes", async
     ["interrupted", "interrupted"],
   );
   assert.equal(stateOf(stepOf(""), readAttempts(path)), "pending");
+});
+
+test("a failure before an interruption counts, and one that the interruption causes does not", async () => {
+  requireFacility("posix");
+  for (const [line, state] of [
+    ["failed: a test", "failed"],
+    ["passed: a test", "pending"],
+  ]) {
+    const { path } = await temporaryDirectory("attempts");
+    const step = stepOf(`
+      process.on("SIGTERM", () => { console.log("failed: a killed test"); process.exit(1); });
+      console.log("${line}");
+      setInterval(() => {}, 1000);`);
+    const interruption = new AbortController();
+    const attempt = runStep(step, path, interruption.signal, () => {});
+    const [{ log }] = readAttempts(path);
+    await eventually(30_000, "the first result", () => readFileSync(log, "utf8").includes(line));
+    const stateAfterCrash = stateOf(step, readAttempts(path));
+    interruption.abort();
+    await attempt;
+    assert.match(readFileSync(log, "utf8"), /a killed test/);
+    assert.deepEqual([stateAfterCrash, stateOf(step, readAttempts(path))], [state, state]);
+  }
+});
+
+test("a step that fails and changes the checkout has failed", async () => {
+  const { path } = await temporaryDirectory("attempts");
+  const step = stepOf("process.exit(1)");
+  await assert.rejects(
+    runStep(step, path, new AbortController().signal, () => assert.fail("changed")),
+    /changed/,
+  );
+  assert.equal(stateOf(step, readAttempts(path)), "failed");
+});
+
+test("a step that hangs fails", async () => {
+  requireFacility("posix");
+  const { path } = await temporaryDirectory("attempts");
+  const step = { ...stepOf("for (;;);"), timeoutMs: 100 };
+  const { verdict } = await runStep(step, path, new AbortController().signal, () => {});
+  assert.equal(verdict, "failed");
+});
+
+test("a step that passed still shows its inconclusive fault runs", async () => {
+  const { path } = await temporaryDirectory("attempts");
+  const step = stepOf(`console.log("a test\\nskipped (1): inconclusive: redis\\n9 passed, 0 failed, 1 skipped")`);
+  const text = describeAttempt(await runStep(step, path, new AbortController().signal, () => {}));
+  assert.deepEqual(text.split("\n  ").slice(1), ["skipped (1): inconclusive: redis", "9 passed, 0 failed, 1 skipped"]);
 });
 
 test("an interruption also stops the processes that a step has started", { timeout: 30_000 }, async (t) => {
