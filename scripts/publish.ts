@@ -4,6 +4,7 @@ import { readOptions, usage } from "./usage.ts";
 import { packTarball } from "./pack.ts";
 import { countStates, readAttempts, stateOf } from "./release/attempts.ts";
 import { cleanCommit, recordsOf, requireCommittedFiles } from "./release/commit.ts";
+import { packageProblems } from "./release/prerequisites.ts";
 import { publishTarball } from "./release/registry.ts";
 import { releaseSteps } from "./release/steps.ts";
 
@@ -31,6 +32,7 @@ if (!/^https?:\/\/[^@\s]+(?<!\/|\.git)$/.test(repository)) usage(HELP);
 if (isDryRun) usage('release:publish has no dry run. "npm pack --dry-run" lists the files of a package.');
 
 const commit = cleanCommit();
+for (const problem of packageProblems()) usage(problem);
 const attempts = readAttempts(recordsOf(commit));
 const steps = releaseSteps(recordsOf(commit));
 if (steps.some((step) => stateOf(step, attempts) !== "passed"))
@@ -46,6 +48,7 @@ for (const directory of [".", "engine-kit"]) {
   requireCommittedFiles(tarball, directory);
   tarballs.push(tarball);
 }
+if (cleanCommit() !== commit) usage(`The checkout has left ${commit} during the build.`);
 const npmFlags = [
   ...(registry === undefined ? [] : [`--registry=${registry}`]),
   ...(provenance ? ["--provenance"] : []),

@@ -15,7 +15,11 @@ export function missingPrerequisites(cwd: string = "."): string[] {
   if (findCondaManager() === undefined) problems.push("Some servers come from conda-forge. Install micromamba.");
   if (execFileSync("git", ["rev-parse", "--is-shallow-repository"], { cwd, encoding: "utf8" }).trim() === "true")
     problems.push('The tests build earlier releases from the history. Run "git fetch --unshallow".');
-  if (spawnSync(...npmCommand(["ls"]), { cwd }).status !== 0)
-    problems.push('The installed packages do not match package.json. Run "npm ci".');
-  return problems;
+  return [...problems, ...packageProblems(cwd)];
+}
+
+/** A build with other packages than the commit names is not the build that was checked. */
+export function packageProblems(cwd: string = "."): string[] {
+  if (spawnSync(...npmCommand(["ls"]), { cwd }).status === 0) return [];
+  return ['The installed packages do not match package.json. Run "npm ci".'];
 }

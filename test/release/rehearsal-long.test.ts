@@ -1,7 +1,7 @@
 /** The owner's steps, in a copy of the checkout and against a private registry on loopback that has no upstream. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
@@ -44,6 +44,15 @@ const login = await fetch(`${registry}-/user/org.couchdb.user:owner`, {
   body: JSON.stringify({ name: "owner", password: "rehearsal-password" }),
 });
 
+const run = async (cwd, program, ...args) => (await promisify(execFile)(program, args, { cwd })).stdout;
+
+const checkout = join(home, "checkout");
+copySource(checkout);
+await run(ROOT, "cp", "-R", "test", "servers", "bench", "package-lock.json", ".gitignore", checkout);
+// Publishing refuses the packages of another checkout.
+unlinkSync(join(checkout, "node_modules"));
+await run(checkout, "npm", "ci", "--prefer-offline", "--no-audit");
+
 // From here on, no tool knows another registry or the user's credentials.
 const npmrc = `registry=${registry}\n//${address}/:_authToken=${(await login.json()).token}\nloglevel=error\nupdate-notifier=false\naudit=false\n`;
 writeFileSync(join(home, ".npmrc"), npmrc);
@@ -51,7 +60,6 @@ for (const name of Object.keys(process.env)) if (name !== "PATH") delete process
 Object.assign(process.env, { HOME: home, npm_config_registry: registry, npm_config_userconfig: join(home, ".npmrc") });
 const destination = { repository, commit: "a".repeat(40), npmFlags: [`--registry=${registry}`] };
 
-const run = async (cwd, program, ...args) => (await promisify(execFile)(program, args, { cwd })).stdout;
 const packument = async (name) => await (await fetch(registry + name)).json();
 
 // Without an upstream, the registry needs its own copy of each dependency.
@@ -60,9 +68,6 @@ for (const name of Object.keys(manifest.dependencies)) {
   await publishTarball(join(home, "dependency.tgz"), destination);
 }
 
-const checkout = join(home, "checkout");
-copySource(checkout);
-await run(ROOT, "cp", "-R", "test", "servers", ".gitignore", checkout);
 await run(checkout, "git", "init");
 await run(checkout, "git", "add", ".");
 await run(checkout, "git", "-c", "user.name=owner", "-c", "user.email=owner@localhost", "commit", "-qm", "Release");
@@ -99,6 +104,15 @@ test("nothing is published without a complete release check", async () => {
   writeFileSync(join(checkout, "docs/unchecked.md"), "");
   await assert.rejects(publish(), /requires a clean checkout/);
   await run(checkout, "git", "clean", "-f", "docs");
+  assert.equal((await fetch(`${registry}holdfast`)).status, 404);
+});
+
+test("nothing is published if the installed packages differ from the commit's", async (t) => {
+  recordCheck("passed");
+  const [installed, removed] = [join(checkout, "node_modules/pg"), join(home, "pg")];
+  renameSync(installed, removed);
+  t.after(() => renameSync(removed, installed));
+  await assert.rejects(publish(), /Run "npm ci"/);
   assert.equal((await fetch(`${registry}holdfast`)).status, 404);
 });
 
