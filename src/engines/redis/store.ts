@@ -235,7 +235,7 @@ export class RedisStore implements LeaseStore {
     return Number(found) === 1;
   }
 
-  /** A node answers SCAN while its Cluster is down. One of its names waits for it, so that hundreds do not each retry. */
+  /** A node answers SCAN while its Cluster is down. One name waits for it, so that hundreds do not each retry. */
   async #awaitMasters(names: readonly string[]): Promise<void> {
     const { redis } = this.#open;
     const nameByMaster = new Map(names.map((name) => [redis.masterOf(this.#key(name)), name]));
