@@ -6,7 +6,7 @@
  * older TypeScript.
  */
 import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join, posix } from "node:path";
+import { dirname, join, posix, sep } from "node:path";
 import { build } from "esbuild";
 import { restoreClassNames } from "./bundle-library.ts";
 
@@ -32,7 +32,10 @@ export async function buildCommonJs(compiled: string, entries: readonly string[]
   for (const path of modules.map((name) => join(target, name)))
     writeFileSync(path, restoreClassNames(readFileSync(path, "utf8")));
   writeFileSync(join(target, "package.json"), `{ "type": "commonjs" }\n`);
-  const declarations = globSync("**/*.d.ts", { cwd: compiled, exclude: [FOLDER, "cli"] });
+  // Patterns in the `exclude` option require Node.js 22.14.
+  const declarations = globSync("**/*.d.ts", { cwd: compiled }).filter(
+    (path) => ![FOLDER, "cli"].some((folder) => path.startsWith(folder + sep)),
+  );
   // Only the declarations that an entry point reaches are shipped. The set grows while it is iterated.
   const reached = new Set(entries.map((entry) => entry.replace(/\.js$/, ".d.ts")));
   for (const name of reached) {
