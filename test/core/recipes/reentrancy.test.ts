@@ -1,5 +1,6 @@
 /** With `{ reentrant: true }`, a nested `request` reuses the hold of its async context. */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type HeldLock } from "../../../src/index.ts";
@@ -117,6 +118,18 @@ test("a waiting branch ends with a timeout, with its signal, or immediately", as
     assert.equal(await last, true, "those that gave up are passed over");
   });
   await locks.close();
+});
+
+test("a waiting branch keeps the process alive until its timeout", () => {
+  const program = `
+    import { connect } from ${JSON.stringify(import.meta.resolve("../../../src/index.ts"))};
+    const mutex = (await connect("memory:")).mutex("m", { reentrant: true });
+    void mutex.request(async () => {
+      void mutex.request(() => new Promise(() => {}));
+      await mutex.request({ waitMs: 300 }, () => {}).catch((error) => console.log(error.code));
+    });`;
+  const options = { input: program, encoding: "utf8", timeout: 60_000 };
+  assert.equal(execFileSync(process.execPath, ["--input-type=module"], options), "LOCK_TIMEOUT\n");
 });
 
 test("a loss reaches every level", async () => {

@@ -26,7 +26,9 @@ export async function reenter<T>(
   if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout(resolved);
   const hasToWait = scope.branches.busy;
   const untilMs = hasToWait ? requests.clock.monotonicMs() + resolved.waitMs : Infinity;
-  const end = await requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));
+  const turn = requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));
+  // The process must not exit before a timeout is reported. Without one, only its other work can end this wait.
+  const end = await (untilMs === Infinity ? turn : requests.keeper.during(turn));
   try {
     // An earlier branch has released the lock, so this one queues like any other request.
     if (hold.wasReleasedByCaller) {
