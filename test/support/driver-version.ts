@@ -1,8 +1,13 @@
 /** Other versions of database drivers, mainly for `*-long.test.ts` files. Each version is installed on first use. */
-import { createRequire } from "node:module";
+import module, { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { installPackage } from "../../servers/npm.ts";
+
+/** The options of a test that uses `driverEnvironment` or `useDriverVersion`. */
+export const NEEDS_REDIRECTION = {
+  skip: module.registerHooks === undefined && "redirecting a driver requires Node.js 22.15",
+};
 
 /** Loads one version of a driver. `specifier` may have a subpath, such as `mysql2/promise`. */
 export async function loadDriverVersion(specifier: string, version: string) {

@@ -14,6 +14,7 @@ const INDEXES = [
   { name: "expiry", key: { expiresAt: 1 }, expireAfterSeconds: 0 },
   { name: "busy", key: { isFree: 1, _id: 1 }, partialFilterExpression: { isFree: false } },
 ];
+const SHORT_ATTEMPT_MS = 1_500;
 const NAMESPACE_EXISTS = 48;
 /** MongoDB 5.0. */
 const MIN_WIRE_VERSION = 13;
@@ -69,8 +70,11 @@ export async function createCollections(connection: Connection): Promise<void> {
   const attempt = (command: object, timeoutMs: number): Promise<unknown> =>
     connection.run({ ...command, writeConcern: { w: 1 } }, { timeoutMs });
   // When clients create an index concurrently, the server can miss the end of the first build and wait for another one.
+  // The second attempt allows for a slow build. If that one is left waiting too, the third finds the finished index.
   const change = (command: object): Promise<unknown> =>
-    attempt(command, 1_500).catch(() => attempt(command, Math.ceil(connection.options.connectTimeoutMs)));
+    attempt(command, SHORT_ATTEMPT_MS)
+      .catch(() => attempt(command, Math.ceil(connection.options.connectTimeoutMs)))
+      .catch((error: unknown) => attempt(command, SHORT_ATTEMPT_MS).catch(() => Promise.reject(error)));
   await change({ createIndexes: RECORDS, indexes: INDEXES, ...(connection.isReplicated && { commitQuorum: 1 }) });
   const existing = await optionsOf(connection, WAKEUPS);
   if (existing?.capped) return;

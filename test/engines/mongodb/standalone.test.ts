@@ -13,7 +13,7 @@ import { mongodb } from "../../../src/engines/mongodb/index.ts";
 import { connect } from "../../../src/index.ts";
 import { connect as connectSlim } from "../../../src/slim.ts";
 import { expectFaults, expectGood } from "../../doctor/expect.ts";
-import { driverEnvironment, loadDriverVersion } from "../../support/driver-version.ts";
+import { driverEnvironment, loadDriverVersion, NEEDS_REDIRECTION } from "../../support/driver-version.ts";
 import { assertExits, assertSameLocks, backendOf, change, manager } from "./clients.ts";
 
 let server;
@@ -65,7 +65,7 @@ test("mongodb+srv uses the DNS records, verifies TLS by default, and lets the pr
   await assertExits(`${url}&tls=false`, {}, prelude);
 });
 
-test("driver 8 has the private fields that let the process exit and cancel a cursor", async () => {
+test("driver 8 has the private fields that let the process exit and cancel a cursor", NEEDS_REDIRECTION, async () => {
   const env = await driverEnvironment("mongodb", "8.0.0");
   // Each mode has its own timer, and so has a pool with a minimum size. A heartbeat would let the process exit.
   const options = "minPoolSize=1&heartbeatFrequencyMS=600000";
@@ -148,9 +148,9 @@ test("a primary that has just stepped down is a mistake only with directConnecti
   }
 });
 
-test("connecting outlasts a createIndexes that the server leaves waiting", async (t) => {
+test("connecting outlasts a createIndexes that the server twice leaves waiting", async (t) => {
   const data = { failCommands: ["createIndexes"], appName: "stuck", blockConnection: true, blockTimeMS: 60_000 };
-  await server.command({ configureFailPoint: "failCommand", mode: { times: 1 }, data }, "admin");
+  await server.command({ configureFailPoint: "failCommand", mode: { times: 2 }, data }, "admin");
   await manager(t, `${server.url}?appName=stuck`);
 });
 
