@@ -7,8 +7,11 @@ import { HoldfastError } from "../src/index.ts";
 const POLL_INTERVAL_MS = 15;
 const TICK_MS = 100;
 
+/** Keeps the process alive, which neither Holdfast's timers nor the test runner of Node.js 22 do. */
 export async function pause(ms: number): Promise<void> {
+  const alive = systemClock.stayAlive();
   await sleep(systemClock, ms);
+  alive.cancel();
 }
 
 export function nowMs(): number {
@@ -31,7 +34,8 @@ export async function within<T>(ms: number, what: string, promise: Promise<T>): 
     () => assert.fail(`${what} took longer than ${ms} ms`),
     () => promise,
   );
-  return await Promise.race([promise, late]);
+  const alive = systemClock.stayAlive();
+  return await Promise.race([promise, late]).finally(() => alive.cancel());
 }
 
 /** Fails when `promise` settles within `ms`. */

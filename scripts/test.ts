@@ -11,7 +11,7 @@
  *   npm test -- --repeat 30 lease   each selected file 30 times
  *   npm test -- --stall lease       pause each test process at random, for up to half a second
  *   npm test -- --list              print the files without running them
- *   npm test -- --runtime 22.13.0   with another Node version, installed into .runtimes on first use
+ *   npm test -- --runtime 22.13.0   build and test with another Node version, installed into .runtimes on first use
  *
  * A test whose server or operating-system facility is missing is skipped, or fails if `CI` is set.
  */
@@ -96,6 +96,11 @@ async function runWithNode(version: string): Promise<boolean> {
   const env = { ...process.env };
   if (Number.parseInt(version) < 23)
     env["NODE_OPTIONS"] = "--experimental-strip-types --disable-warning=ExperimentalWarning";
+  // An installation from source builds with the user's Node.js.
+  if (!values.fast) {
+    if (spawnSync(node, ["scripts/build.ts"], { stdio: "inherit", env }).status !== 0) return false;
+    env["HOLDFAST_BUILT"] = "1";
+  }
   const flags = Object.entries(values)
     .filter(([name, value]) => name !== "runtime" && value !== false)
     .map(([name, value]) => (value === true ? `--${name}` : `--${name}=${value}`));

@@ -4,8 +4,9 @@ import { memory } from "../../src/engines/memory/index.ts";
 import { builtinRedis } from "../../src/engines/redis/index.ts";
 import { connect, connectWithJobs, diagnose } from "../../src/slim.ts";
 
-test("connect from holdfast/slim locks, and rejects scheduled jobs with the fix", async () => {
-  await using locks = await connect(memory());
+test("connect from holdfast/slim locks, and rejects scheduled jobs with the fix", async (t) => {
+  const locks = await connect(memory());
+  t.after(() => locks.close());
   assert.equal(await locks.request("a", () => "result"), "result");
   const expected = { name: "NotSupportedError", message: /connectWithJobs/ };
   await assert.rejects(locks.oncePer("job", "1d", assert.fail), expected);
@@ -13,8 +14,9 @@ test("connect from holdfast/slim locks, and rejects scheduled jobs with the fix"
   await assert.rejects(locks.clearJob("job"), expected);
 });
 
-test("connectWithJobs runs a job once", async () => {
-  await using locks = await connectWithJobs(memory());
+test("connectWithJobs runs a job once", async (t) => {
+  const locks = await connectWithJobs(memory());
+  t.after(() => locks.close());
   const job = { period: "1d", runKey: "first" };
   assert.equal((await locks.oncePer("job", job, () => {})).status, "ran");
   assert.equal((await locks.oncePer("job", job, assert.fail)).status, "done");

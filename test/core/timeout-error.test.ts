@@ -73,10 +73,11 @@ for (const [situation, retry, code, reason] of RETRIES) {
       let attempts = 0;
       engine.request = async ({ obstacle, wait }, signal) =>
         await (wait && attempts++ > 0 ? retry(obstacle, signal) : refuse());
-      await using locks = await connect(engine);
+      const locks = await connect(engine);
       const result = track(call(locks));
       await clock.advance(5_000);
       results.push(result);
+      await locks.close();
     }
     const [request, flight] = results;
     assert.deepEqual([request.status, flight.status], [code, "LOCK_TIMEOUT"]);

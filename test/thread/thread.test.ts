@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { test, type TestContext } from "node:test";
+import { after, test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { setFlagsFromString } from "node:v8";
@@ -11,12 +11,17 @@ import { runInNewContext } from "node:vm";
 import { build } from "esbuild";
 import { eventually, rejectsWith, rejection } from "../../engine-kit/expect.ts";
 import { connect, diagnose } from "../../src/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 import { threaded } from "../../src/thread/index.ts";
 import { SharedLease } from "../../src/thread/shared-lease.ts";
 import { temporaryFolder } from "../engines/sqlite/workers.ts";
 
 const TTL_MS = 3_000;
 const options = { maxBlockedMs: 60_000 };
+
+// Some tests call the engine directly, without a manager that keeps the process alive.
+const alive = systemClock.stayAlive();
+after(() => alive.cancel());
 
 function moduleUrl(name: string, t?: TestContext): URL {
   const url = new URL(`./modules/${name}.ts`, import.meta.url);

@@ -78,6 +78,8 @@ export async function stage(t: TestContext, withoutVerbs?: readonly string[], ro
         KUBERNETES_SERVICE_HOST: "127.0.0.1",
         KUBERNETES_SERVICE_PORT: String(gateway.port),
         HOME: account.directory,
+        // Node 22 needs it to run TypeScript.
+        NODE_OPTIONS: process.env["NODE_OPTIONS"],
       };
       return promisify(execFile)(process.execPath, args, { env, timeout: 40_000, killSignal: "SIGKILL" });
     },
