@@ -49,7 +49,10 @@ export function readAttempts(directory: string): Attempt[] {
     .toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
 }
 
-/** Otherwise an interruption or a crash would discard a failure, and the next attempt would draw new seeds. */
+/**
+ * Marks an interrupted attempt as failed if its log already shows a failure. Otherwise the step would stay pending, and
+ * could pass with new seeds.
+ */
 function withEarlyFailure(attempt: Attempt): Attempt {
   if (attempt.verdict !== "interrupted") return attempt;
   const [beforeInterruption = ""] = readLog(attempt).split(INTERRUPTION_LINE);

@@ -27,7 +27,8 @@ export async function reenter<T>(
   const hasToWait = scope.branches.busy;
   const untilMs = hasToWait ? requests.clock.monotonicMs() + resolved.waitMs : Infinity;
   const turn = requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));
-  // The process must not exit before a timeout is reported. Without one, only its other work can end this wait.
+  // A wait with a timeout keeps the process alive, so that the caller receives its error. A wait without a timeout does
+  // not: if the earlier branch never ended, the process could never exit.
   const end = await (untilMs === Infinity ? turn : requests.keeper.during(turn));
   try {
     // An earlier branch has released the lock, so this one queues like any other request.
