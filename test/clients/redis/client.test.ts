@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { startRedis, type RedisServer } from "../../../servers/redis.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import {
@@ -93,7 +93,7 @@ for (const { name, open } of ways) {
         server.freeze();
         await assert.rejects(redis.command(["set", "late", "1"]), RedisOutcomeUnknownError);
         server.thaw();
-        await eventually(async () => (await redis.command(["ping"])) === "PONG");
+        await until(async () => (await redis.command(["ping"])) === "PONG");
       } finally {
         server.thaw();
         await close();
@@ -107,7 +107,7 @@ for (const { name, open } of ways) {
         await server.kill();
         await assert.rejects(redis.command(["get", "kept"]), RedisOutcomeUnknownError);
         await server.restart();
-        await eventually(async () => (await redis.command(["get", "kept"])) === "1");
+        await until(async () => (await redis.command(["get", "kept"])) === "1");
       } finally {
         await server.restart();
         await close();
@@ -125,14 +125,14 @@ for (const { name, open } of ways) {
         });
         assert.equal(subscribed, 1);
         await server.command("PUBLISH", "news", "one");
-        await eventually(async () => messages.length === 1);
+        await until(async () => messages.length === 1);
         await server.command("CLIENT", "KILL", "TYPE", "pubsub");
-        await eventually(async () => subscribed === 2);
+        await until(async () => subscribed === 2);
         await server.command("PUBLISH", "news", "two");
-        await eventually(async () => messages.length === 2);
+        await until(async () => messages.length === 2);
         assert.deepEqual(messages, ["one", "two"]);
         subscription.close();
-        await eventually(async () => (await listenersOf("news")) === 0);
+        await until(async () => (await listenersOf("news")) === 0);
       } finally {
         await close();
       }
@@ -169,7 +169,7 @@ describe("the user's client", () => {
         assert.deepEqual(snapshot(options), before);
         assert.equal(user.client.listenerCount("error"), listeners);
         await user.ping();
-        await eventually(async () => (await listenersOf("channel")) === 0);
+        await until(async () => (await listenersOf("channel")) === 0);
       } finally {
         await user.close();
       }
@@ -190,7 +190,7 @@ describe("the user's client", () => {
         const messages: string[] = [];
         await redis.subscribe("plain", { message: (text) => messages.push(text), subscribed: () => {} });
         await server.command("PUBLISH", "plain", "x");
-        await eventually(async () => messages.length === 1);
+        await until(async () => messages.length === 1);
       } finally {
         await redis.close();
         await user.close();
@@ -232,10 +232,6 @@ function snapshot(options: object | undefined): string {
   return JSON.stringify(options, (_key, value: unknown) => (typeof value === "function" ? "function" : value));
 }
 
-async function eventually(check: () => Promise<boolean>, timeoutMs = 60_000): Promise<void> {
-  const end = performance.now() + timeoutMs;
-  while (!(await check().catch(() => false))) {
-    assert.ok(performance.now() < end, `not so within ${timeoutMs} ms: ${check.toString()}`);
-    await sleep(10);
-  }
+function until(check) {
+  return eventually(60_000, String(check), () => check().catch(() => false));
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { startRedisCluster, startReplicatedRedis, startSentinelRedis } from "../../../servers/redis-topologies.ts";
 import type { RedisCluster, ReplicatedRedis } from "../../../servers/redis-topologies.ts";
 import { REDIS_AUTH, startRedis } from "../../../servers/redis.ts";
@@ -83,7 +83,7 @@ describe("a Cluster", () => {
         const messages: string[] = [];
         await redis.subscribe("news", { message: (text) => messages.push(text), subscribed: () => {} });
         for (const [n, node] of cluster.nodes.entries()) await node.command("PUBLISH", "news", n);
-        await eventually(async () => messages.length === 3);
+        await until(async () => messages.length === 3);
 
         const waited = await redis.runReplicated(set, ["{a}"], ["x"], { replicas: 0, waitMs: 100 });
         assert.equal(waited.reply, "done");
@@ -113,12 +113,12 @@ test("every client reaches the master through Sentinels and follows a failover",
     await group.master.kill();
     const promoted = await group.failOver();
     for (const { name, redis } of all) {
-      await eventually(async () => (await redis.run(set, [name], ["2"])) === "done", 60_000, name);
+      await until(async () => (await redis.run(set, [name], ["2"])) === "done", name);
       assert.equal(await promoted?.command("GET", name), "2");
     }
     for (const one of all) {
-      await eventually(async () => one.subscribed >= 2, 60_000, one.name);
-      await eventually(async () => {
+      await until(async () => one.subscribed >= 2, one.name);
+      await until(async () => {
         await promoted?.command("PUBLISH", "news", "hello");
         return one.messages > 0;
       });
@@ -201,7 +201,7 @@ test("a frozen master of a Sentinel group is abandoned by a URL client", async (
     group.master.freeze();
     await assert.rejects(redis.command(["set", "a", "1"]), RedisOutcomeUnknownError);
     await group.failOver();
-    await eventually(async () => (await redis.command(["set", "a", "2"])) === "OK", 60_000);
+    await until(async () => (await redis.command(["set", "a", "2"])) === "OK");
     assert.notEqual(await group.masterPort(), group.master.port);
   } finally {
     group.master.thaw();
@@ -233,10 +233,6 @@ test("incident 122: the first Sentinel is frozen, and the others are queried", a
   }
 });
 
-async function eventually(check: () => Promise<boolean>, timeoutMs = 60_000, who = ""): Promise<void> {
-  const end = performance.now() + timeoutMs;
-  while (!(await check().catch(() => false))) {
-    assert.ok(performance.now() < end, `${who} not so within ${timeoutMs} ms: ${check.toString()}`);
-    await sleep(20);
-  }
+function until(check, who = "") {
+  return eventually(60_000, `${who} ${check}`, () => check().catch(() => false));
 }

@@ -1,7 +1,7 @@
 /** A session on three servers fails over when its server dies or freezes. */
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../../engine-kit/expect.ts";
 import type { ZooKeeperServer } from "../../../servers/zookeeper.ts";
 import { startEnsemble, type ZooKeeperEnsemble } from "../../../servers/zookeeper-ensemble.ts";
 import {
@@ -22,13 +22,7 @@ after(async () => {
   await ensemble.stop();
 });
 
-async function until(condition: () => Promise<boolean> | boolean, withinMs = 30_000): Promise<void> {
-  const endMs = performance.now() + withinMs;
-  while (!(await condition())) {
-    assert.ok(performance.now() < endMs, `not true within ${withinMs} ms`);
-    await sleep(10);
-  }
-}
+const until = (condition, withinMs = 30_000) => eventually(withinMs, String(condition), condition);
 
 async function withClient(use: (zk: ZooKeeper) => Promise<void>, sessionTimeoutMs = 60_000): Promise<void> {
   const zk = await ZooKeeper.connect(ensemble.addresses, { sessionTimeoutMs });

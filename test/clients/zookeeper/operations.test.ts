@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
 import {
   CREATOR_ACL,
@@ -51,13 +52,7 @@ function nextEvent(): { watch: (event: WatchEvent) => void; event: Promise<Watch
   return { watch: resolve, event: promise };
 }
 
-async function until(condition: () => Promise<boolean> | boolean, withinMs = 60_000): Promise<void> {
-  const endMs = performance.now() + withinMs;
-  while (!(await condition())) {
-    assert.ok(performance.now() < endMs, `not true within ${withinMs} ms`);
-    await sleep(20);
-  }
-}
+const until = (condition, withinMs = 60_000) => eventually(withinMs, String(condition), condition);
 
 test("persistent node: create, read, change, delete", async () => {
   const created = await zk.create("/plain", "one");

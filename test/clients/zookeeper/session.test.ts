@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { eventually } from "../../../engine-kit/expect.ts";
 import { requireFacility } from "../../../servers/facilities.ts";
 import { startFaultProxy, type FaultProxy } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, type ZooKeeperServer } from "../../../servers/zookeeper.ts";
@@ -52,13 +53,7 @@ async function proxied(
   }
 }
 
-async function until(condition: () => Promise<boolean> | boolean, withinMs = 45_000): Promise<void> {
-  const endMs = performance.now() + withinMs;
-  while (!(await condition())) {
-    assert.ok(performance.now() < endMs, `not true within ${withinMs} ms`);
-    await sleep(10);
-  }
-}
+const until = (condition, withinMs = 45_000) => eventually(withinMs, String(condition), condition);
 
 test("a session, its nodes and its watches survive a restart of the server; requests wait for it", async () => {
   const zk = await ZooKeeper.connect(server.address, { sessionTimeoutMs: 60_000 });
