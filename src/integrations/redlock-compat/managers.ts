@@ -4,6 +4,7 @@
  */
 import type { EventEmitter } from "node:events";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
+import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import type { AnyRedisClient } from "../../clients/redis/open.ts";
 import { redis } from "../../engines/redis/index.ts";
@@ -186,8 +187,10 @@ export class ClientSource extends ManagerSource {
       (clients[0] as Partial<EventEmitter>).on?.("end", this.#ended);
       return locks;
     } catch (error) {
-      // Checking several nodes costs a connection to each.
-      if (clients.length > 1 && (error instanceof ConfigError || this.#legacyKeys))
+      // Checking several nodes costs a connection to each, so the error is reused. Without the legacy keys as a
+      // fallback, that would prolong an outage, unless the error is permanent.
+      const isPermanent = error instanceof ConfigError && temporaryConditionOf(error) === undefined;
+      if (clients.length > 1 && (isPermanent || this.#legacyKeys))
         this.#refusal = { error, untilMs: systemClock.monotonicMs() + 5_000 };
       throw error;
     }

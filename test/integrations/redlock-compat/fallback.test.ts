@@ -47,6 +47,21 @@ void describe("fallback", { concurrency: 3 }, () => {
     assert.deepEqual(votes, Array(6).fill("ResourceLockedError"));
   });
 
+  void test("without the fallback, a restored login works at once", async (t) => {
+    const { servers, open } = await onRedis(t, 3);
+    await switched(await open());
+    const setUser = (...rules) => Promise.all(servers.map((each) => each.command("ACL", "SETUSER", "web", ...rules)));
+    await setUser("on", ">secret", "~*", "&*", "+@all");
+    const clients = servers.map(({ port }) => new Redis(`redis://web:secret@127.0.0.1:${port}`).on("error", () => {}));
+    t.after(() => clients.forEach((client) => client.disconnect()));
+    await Promise.all(clients.map((client) => client.ping()));
+    const redlock = new Redlock(clients, { legacyKeys: false, ...ONCE });
+    await setUser("off");
+    await assert.rejects(redlock.acquire(["a"], LONG), { code: "CONFIG" });
+    await setUser("on");
+    assert.equal(await redlock.using(["a"], LONG, async ({ tokens }) => tokens.size), 1);
+  });
+
   for (const count of [1, 3]) {
     void test(`${count} of 3 servers: the fallback and legacyKeys: false exclude each other`, async (t) => {
       const clients = await (await onRedis(t, count)).open();
