@@ -19,6 +19,7 @@ export interface Opened {
   /** Whether the engine has `watch`. */
   readonly watches: boolean;
   readonly hasMarkers: boolean;
+  readonly maxTtlMs: number | undefined;
   /** The engine's monotonic time. */
   readonly nowMs: number;
 }
@@ -27,7 +28,6 @@ export interface Granted {
   readonly token: bigint;
   /** The memory of a `SharedLease`. */
   readonly lease: SharedArrayBuffer;
-  readonly maxTtlMs: number;
 }
 
 /** The calls that the main thread can make. It assigns a unique number to each request, listing and watch. */

@@ -52,11 +52,12 @@ export class ServedEngine implements Operations {
   }
 
   async describe(): Promise<Opened> {
-    const { traits, watch, markers, clock } = await this.#load();
+    const { traits, watch, markers, maxTtlMs, clock } = await this.#load();
     return {
       traits: { ...traits },
       watches: watch !== undefined,
       hasMarkers: markers !== undefined,
+      maxTtlMs,
       nowMs: clock.monotonicMs(),
     };
   }
@@ -98,7 +99,7 @@ export class ServedEngine implements Operations {
     const renewed = new RenewedGrant(grant, rules, (reason, detail) => send(["lost", request, reason, detail]));
     renewed.onShortened(() => send(["shortened", request]));
     this.#grants.set(request, renewed);
-    return { token: grant.token, lease: renewed.shared.buffer, maxTtlMs: engine.maxTtlMs ?? Infinity };
+    return { token: grant.token, lease: renewed.shared.buffer };
   }
 
   /** Returns `spec` with an obstacle that forwards its updates to the main thread. */

@@ -23,6 +23,7 @@ interface Watch {
 export class ThreadedEngine implements Engine {
   readonly clock: Clock = systemClock;
   readonly renewsItself = true;
+  maxTtlMs: Engine["maxTtlMs"];
   watch: Engine["watch"];
   markers: Engine["markers"];
   readonly #source: string;
@@ -181,8 +182,9 @@ export class ThreadedEngine implements Engine {
     }
   }
 
-  #adopt({ traits, watches, hasMarkers }: Opened): void {
+  #adopt({ traits, watches, hasMarkers, maxTtlMs }: Opened): void {
     this.#traits = traits;
+    this.maxTtlMs = maxTtlMs;
     if (watches) this.watch = (name, changed) => this.#watch(name, changed);
     if (!hasMarkers) return;
     this.markers = {
@@ -245,7 +247,7 @@ export class ThreadedEngine implements Engine {
   /** Returns undefined if the grant was withdrawn or expired while the event loop was blocked. */
   #take(thread: ThreadConnection, request: number, granted: Granted, graceMs: number): Grant | undefined {
     this.#beat();
-    const grant = new ThreadedGrant(thread, request, granted, this.#grants);
+    const grant = new ThreadedGrant(thread, request, granted, this.maxTtlMs ?? Infinity, this.#grants);
     const now = instant(this.clock);
     if (grant.take(now.monoMs) && remainingMs(grant.lease(), now) > graceMs) return grant;
     void grant.discard();

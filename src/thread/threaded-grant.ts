@@ -31,7 +31,8 @@ export class ThreadedGrant implements Grant {
   constructor(
     thread: ThreadConnection,
     request: number,
-    { token, lease, maxTtlMs }: Granted,
+    { token, lease }: Granted,
+    maxTtlMs: number,
     held: Map<number, ThreadedGrant>,
   ) {
     this.token = token;

@@ -7,6 +7,7 @@ import { NotSupportedError } from "../../runtime/errors.ts";
 import { JOB_RECORD_PREFIX, MAX_MARKER_TTL_MS, type Markers } from "../contract/markers.ts";
 import { internals } from "../locks/manager/internals.ts";
 import { type Observed, OBSERVER, type Requests } from "../locks/manager/requests.ts";
+import { bookkeepingRequest } from "./bookkeeping-request.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { ScheduledJobs } from "./job.ts";
 import type { JobHistory } from "./job-history.ts";
@@ -94,7 +95,7 @@ export async function registerJob(requests: Requests, name: string): Promise<voi
     stored?.value.includes(name) === true && requests.clock.wallMs() - stored.marker.sinceMs < REWRITE_AFTER_MS;
   if (isCurrent(await index.read())) return;
   const lockName = `${JOB_RECORD_PREFIX}index:${shard}`;
-  const resolved = requests.check(lockName, { waitMs: LOCK_WAIT_MS, minHoldMs: 0 });
+  const resolved = bookkeepingRequest(requests, lockName, LOCK_WAIT_MS);
   const isFull = await requests.scoped(resolved, async (lock) => {
     const stored = await index.read();
     const others = await pruned(markers, stored?.value.filter((each) => each !== name) ?? []);

@@ -4,6 +4,7 @@ import { READ_BYTES } from "../locks/manager/backlog.ts";
 import { labelled } from "../locks/codec.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/manager/requests.ts";
+import { bookkeepingRequest } from "./bookkeeping-request.ts";
 import { expressionOf } from "./cron.ts";
 import { markersOf } from "./hold-markers.ts";
 import type { JobFilter, JobSummary, JobSummaryOptions, ScheduledJobs } from "./job.ts";
@@ -70,7 +71,7 @@ export async function describeJob(
 export async function forgetJob(locks: ScheduledJobs, name: string): Promise<boolean> {
   checkName(name);
   const { requests, storedName } = await findJob(locks, name);
-  const resolved = requests.check(storedName, { waitMs: 0, minHoldMs: 0 });
+  const resolved = bookkeepingRequest(requests, storedName, 0);
   const records = new JobRecords(markersOf(requests.engine), storedName);
   const forget = async (): Promise<boolean> => {
     if ((await records.readState()).schedule === null) return false;

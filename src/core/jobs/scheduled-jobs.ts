@@ -6,6 +6,7 @@ import { warnOnce } from "../../runtime/warning.ts";
 import { READ_BYTES } from "../locks/manager/backlog.ts";
 import { checkName, checkObject } from "../locks/options.ts";
 import type { Requests } from "../locks/manager/requests.ts";
+import { bookkeepingRequest } from "./bookkeeping-request.ts";
 import { markersOf } from "./hold-markers.ts";
 import type {
   CronJobOptions,
@@ -100,7 +101,7 @@ export async function jobStatus(requests: Requests, name: string, schedule?: Giv
 export async function clearJob(requests: Requests, name: string, schedule?: GivenSchedule): Promise<JobPeriod | null> {
   const run = await currentRun(requests, name, schedule);
   if (run === null) return null;
-  const resolved = requests.check(name, { waitMs: 0, minHoldMs: 0 });
+  const resolved = bookkeepingRequest(requests, name, 0);
   const clear = async (): Promise<JobPeriod | null> =>
     await (schedule ? run : await runToRepeat(requests, name, run)).clear();
   return await requests.keeper.during(requests.scoped(resolved, clear));

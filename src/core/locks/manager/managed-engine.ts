@@ -41,6 +41,10 @@ export class ManagedEngine implements Engine {
     return this.#traits.complete;
   }
 
+  get maxTtlMs(): number | undefined {
+    return this.#engine.maxTtlMs;
+  }
+
   get inspectMany(): Engine["inspectMany"] {
     const inspectMany = this.#engine.inspectMany?.bind(this.#engine);
     return inspectMany && ((names) => this.#call(() => inspectMany(names)));
