@@ -94,6 +94,10 @@ export const MERGE_MARKERS: Script = createScript(
   FULL_MEMORY + readFileSync(new URL("./scripts/merge-markers.lua", import.meta.url), "utf8"),
   returns(OK_IF_VOTER, ANY, (keyCount) => 2 * (keyCount - 1)),
 );
+export const RESERVE_COPY: Script = createScript(
+  FULL_MEMORY + readFileSync(new URL("./scripts/reserve-copy.lua", import.meta.url), "utf8"),
+  returns(FLAG),
+);
 export const MIGRATE_1_TO_2: Script = createScript(
   readFileSync(new URL("./scripts/migrate-1-to-2.lua", import.meta.url), "utf8"),
   returns(/^(more|done)$/),
@@ -143,6 +147,10 @@ export function counterText(counter: number): string {
 /** The running wait for a vote, and the mark that it was begun. */
 export function voteWaitKeys(subject: string): [string, string] {
   return [`${PREFIX}vote-wait:${subject}`, `${PREFIX}vote-wait-begun:${subject}`];
+}
+
+export function copyReservationKey(subject: string): string {
+  return `${PREFIX}copy-reservation:${subject}`;
 }
 
 /** Escapes `text` for a SCAN pattern. */

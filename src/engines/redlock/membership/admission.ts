@@ -1,11 +1,11 @@
 /** Admits servers as voters by applying the steps of admission-rule.ts, and reports any obstacle. */
 import type { Alarm, Alarms } from "../../../runtime/alarms.ts";
-import type { Clock } from "../../../runtime/clock.ts";
+import { type Clock, sleep } from "../../../runtime/clock.ts";
 import { warn } from "../../../runtime/warning.ts";
 import { newRequestId } from "../../../core/contract/name.ts";
 import { nextStep, type Step } from "./admission-rule.ts";
 import { aliasesOf, aliasesToStore } from "./aliases.ts";
-import { copyMarkers } from "./marker-copy.ts";
+import { tryCopyMarkers } from "./marker-copy.ts";
 import { migrate, needsMigration } from "../migration.ts";
 import { hashOf, listOf, textOf, voteKey } from "./members.ts";
 import type { RedlockNode } from "../node.ts";
@@ -28,6 +28,8 @@ import { quarantineMs, type Settings } from "../options.ts";
 const MARK_MS = 24 * 3_600_000;
 /** The delay after a pass in which a node disconnected or another client acted first. */
 const RETRY_MS = 500;
+/** How often the nodes are read again while another client copies the markers. */
+const COPY_POLL_MS = 100;
 /** The limit on consecutive steps without a pause. */
 const MAX_STEPS = 20;
 const MAX_READS = 10;
@@ -52,6 +54,7 @@ export class Admission {
   readonly #warned = new Set<string>();
   /** When each suspect connection was last replaced, since all nodes last had a vote. */
   readonly #reconnectedAtMs = new Map<RedlockNode, number>();
+  readonly #closing = new AbortController();
   #alarm: Alarm | undefined;
   #pass: Promise<void> | undefined;
   #again = false;
@@ -59,7 +62,6 @@ export class Admission {
   #readyAtMs: number | undefined;
   #connecting = true;
   #sawVotes = false;
-  #closed = false;
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -92,8 +94,12 @@ export class Admission {
   }
 
   close(): void {
-    this.#closed = true;
+    this.#closing.abort();
     this.#alarm?.cancel();
+  }
+
+  get #closed(): boolean {
+    return this.#closing.signal.aborted;
   }
 
   /** Runs one pass at a time, and another if a check was requested meanwhile. */
@@ -117,7 +123,7 @@ export class Admission {
         if (!(await this.#take(step))) return;
       }
     } catch {
-      // A server has disconnected.
+      // A server has disconnected, or the engine is closing.
     }
     if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
   }
@@ -200,7 +206,7 @@ export class Admission {
     if (changed.length > 0) this.#parts.votesChanged(changed.some((node) => node.hasVote));
   }
 
-  /** Returns whether the step changed anything, so that another may follow. */
+  /** Returns whether the nodes may have changed, so that another step may follow. */
   async #take(step: Step): Promise<boolean> {
     switch (step.kind) {
       case "none":
@@ -266,7 +272,10 @@ export class Admission {
         this.#checkAt(this.#now() + leftMs);
         continue;
       }
-      await copyMarkers(sources, [node]);
+      if (!(await tryCopyMarkers(id, sources, [node]))) {
+        this.#checkAt(this.#now() + COPY_POLL_MS);
+        continue;
+      }
       // By now, every grant that relied on the lost votes is recorded on the other nodes.
       const floor = await this.#highestCounter(sources, quorum);
       await this.#admit(node, sources[0]?.view.record.members ?? "", floor);
@@ -280,6 +289,7 @@ export class Admission {
     const { nodes } = this.#parts;
     // A reconnection updates a node's view, but the decision to start rests on these.
     const seen = nodes.map((node) => ({ node, view: node.view }));
+    seen.sort((left, right) => (left.view.record.id < right.view.record.id ? -1 : 1));
     // A quarantine counts for one list only: under another, the same servers may have voted since.
     const subject = hashOf(members);
     const leftMs = waitMs === 0 ? 0 : await this.#leftMs(subject, nodes, nodes.length);
@@ -290,13 +300,16 @@ export class Admission {
       this.#checkAt(this.#now() + leftMs);
       return false;
     }
-    if (waitMs > 0) await copyMarkers(nodes, nodes);
+    const targets = seen.map(({ node }) => node);
+    if (waitMs > 0 && !(await tryCopyMarkers(subject, nodes, targets))) {
+      // The pass continues, so that `connect` does not return without a quorum while another client restores it.
+      await sleep(this.#parts.clock, COPY_POLL_MS, this.#closing.signal);
+      return true;
+    }
     const floor = await this.#highestCounter(nodes, nodes.length);
     // Clients with different lists meet at their first common server, and only one continues. Concurrent writes could
     // give each of them a majority.
-    for (const { node, view } of seen.toSorted((left, right) =>
-      left.view.record.id < right.view.record.id ? -1 : 1,
-    )) {
+    for (const { node, view } of seen) {
       if (await this.#admit(node, members, floor, view)) continue;
       await node.refresh();
       if (node.view.record.members !== members) break;
