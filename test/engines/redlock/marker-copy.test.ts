@@ -15,6 +15,15 @@ async function nodesWithMarkers(t) {
   return deployment;
 }
 
+/** Leaves the admission to the next client. */
+async function waitOutQuarantine(deployment) {
+  await (await deployment.connect()).close();
+  for (const server of deployment.servers) {
+    const hasEnded = async () => (await server.command("KEYS", "*:vote-wait:*")).length === 0;
+    await eventually(30_000, "the quarantine ends", hasEnded);
+  }
+}
+
 async function expectAdmission(server, managers) {
   await eventually(60_000, "the node votes again", async () => {
     // An idle manager does not watch the nodes.
@@ -45,14 +54,39 @@ for (const [situation, leftMs] of [
 ]) {
   test(`a reservation does not prevent the admission if ${situation}`, async (t) => {
     const deployment = await nodesWithMarkers(t);
-    const [server, other] = deployment.servers;
+    const [server] = deployment.servers;
     await server.restartEmpty();
-    await (await deployment.connect()).close();
+    await waitOutQuarantine(deployment);
     const id = String(await server.command("HGET", NODE_KEY, "id"));
-    await eventually(30_000, "the quarantine ends", async () => {
-      return (await other.command("KEYS", `*:vote-wait:${id}`)).length === 0;
-    });
     await server.command("SET", copyReservationKey(id), "1", "PX", leftMs);
     await expectAdmission(server, [await deployment.connect()]);
   });
 }
+
+/** `reserve` acts as another client that is copying to the restarted majority. */
+async function restartMajority(t) {
+  const deployment = await nodesWithMarkers(t);
+  const { servers } = deployment;
+  for (const server of servers.slice(0, 2)) await server.restartEmpty();
+  await waitOutQuarantine(deployment);
+  const [begun] = await servers[0].command("KEYS", "*:vote-wait-begun:*");
+  const reservation = copyReservationKey(begun.split(":").at(-1));
+  const reserve = () => Promise.all(servers.map((server) => server.command("SET", reservation, "1", "PX", "1000")));
+  return { deployment, reserve };
+}
+
+test("without a quorum, connect outwaits a short reservation", async (t) => {
+  const { deployment, reserve } = await restartMajority(t);
+  await reserve();
+  await deployment.connect();
+  assert.deepEqual(await Promise.all(deployment.servers.map(mayVote)), [true, true, true]);
+});
+
+test("connect returns although another client never finishes its copy", async (t) => {
+  const { deployment, reserve } = await restartMajority(t);
+  await reserve();
+  let hasReturned = false;
+  const connecting = deployment.connect().finally(() => (hasReturned = true));
+  await eventually(10_000, "connect returns", () => reserve().then(() => hasReturned));
+  await connecting;
+});

@@ -30,6 +30,8 @@ const MARK_MS = 24 * 3_600_000;
 const RETRY_MS = 500;
 /** How often the nodes are read again while another client copies the markers. */
 const COPY_POLL_MS = 100;
+/** How long `connect` waits for that client if there is no quorum. */
+const CONNECT_WAIT_MS = 2_000;
 /** The limit on consecutive steps without a pause. */
 const MAX_STEPS = 20;
 const MAX_READS = 10;
@@ -54,7 +56,6 @@ export class Admission {
   readonly #warned = new Set<string>();
   /** When each suspect connection was last replaced, since all nodes last had a vote. */
   readonly #reconnectedAtMs = new Map<RedlockNode, number>();
-  readonly #closing = new AbortController();
   #alarm: Alarm | undefined;
   #pass: Promise<void> | undefined;
   #again = false;
@@ -62,6 +63,8 @@ export class Admission {
   #readyAtMs: number | undefined;
   #connecting = true;
   #sawVotes = false;
+  #isAnotherClientStarting = false;
+  #closed = false;
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -81,6 +84,12 @@ export class Admission {
   async connect(): Promise<void> {
     await this.check();
     this.#connecting = false;
+    // Programs that start together would otherwise find no quorum, although one of them is about to restore it.
+    const untilMs = this.#now() + CONNECT_WAIT_MS;
+    while (this.#isAnotherClientStarting && !this.#closed && this.#now() < untilMs) {
+      await sleep(this.#parts.clock, COPY_POLL_MS);
+      await this.check();
+    }
   }
 
   /** Checks the current state of all servers and applies the steps that need no wait. Never rejects. */
@@ -94,12 +103,8 @@ export class Admission {
   }
 
   close(): void {
-    this.#closing.abort();
+    this.#closed = true;
     this.#alarm?.cancel();
-  }
-
-  get #closed(): boolean {
-    return this.#closing.signal.aborted;
   }
 
   /** Runs one pass at a time, and another if a check was requested meanwhile. */
@@ -120,10 +125,11 @@ export class Admission {
         if (this.#closed) return;
         this.#stuck = step.kind === "stuck" ? step.why : undefined;
         this.#readyAtMs = undefined;
+        this.#isAnotherClientStarting = false;
         if (!(await this.#take(step))) return;
       }
     } catch {
-      // A server has disconnected, or the engine is closing.
+      // A server has disconnected.
     }
     if (this.#parts.isActive()) this.#checkAt(this.#now() + RETRY_MS);
   }
@@ -206,7 +212,7 @@ export class Admission {
     if (changed.length > 0) this.#parts.votesChanged(changed.some((node) => node.hasVote));
   }
 
-  /** Returns whether the nodes may have changed, so that another step may follow. */
+  /** Returns whether the step changed anything, so that another may follow. */
   async #take(step: Step): Promise<boolean> {
     switch (step.kind) {
       case "none":
@@ -302,9 +308,9 @@ export class Admission {
     }
     const targets = seen.map(({ node }) => node);
     if (waitMs > 0 && !(await tryCopyMarkers(subject, nodes, targets))) {
-      // The pass continues, so that `connect` does not return without a quorum while another client restores it.
-      await sleep(this.#parts.clock, COPY_POLL_MS, this.#closing.signal);
-      return true;
+      this.#isAnotherClientStarting = true;
+      this.#checkAt(this.#now() + COPY_POLL_MS);
+      return false;
     }
     const floor = await this.#highestCounter(nodes, nodes.length);
     // Clients with different lists meet at their first common server, and only one continues. Concurrent writes could

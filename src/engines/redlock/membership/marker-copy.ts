@@ -31,8 +31,8 @@ export async function tryCopyMarkers(
     const others = targets.filter((target) => target !== source);
     let cursor = "0";
     do {
-      cursor = await copyPage(source, others, cursor);
-      await keeper.command(["pexpire", keeper.source.written(reservation), String(RESERVATION_MS)]);
+      const renewal = keeper.command(["pexpire", keeper.source.written(reservation), String(RESERVATION_MS)]);
+      [cursor] = await Promise.all([copyPage(source, others, cursor), renewal]);
     } while (cursor !== "0");
   }
   return true;
