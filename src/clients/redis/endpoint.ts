@@ -95,6 +95,7 @@ export class Endpoint {
     this.#link = new Link({
       clock: options.clock,
       openTimeoutMs: options.connectTimeoutMs,
+      whyDelayed: options.whyDelayed,
       open: () => {
         const connection = this.#isDemoted ? options.openReplacement() : options.open();
         this.#isOnUserClient = connection instanceof SharedClient;

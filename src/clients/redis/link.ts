@@ -5,7 +5,7 @@ import type { Clock, Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
-import { RedisOutcomeUnknownError } from "./errors.ts";
+import { RedisOutcomeUnknownError, timeoutError } from "./errors.ts";
 
 const FIRST_PAUSE_MS = 40;
 const MAX_PAUSE_MS = 1_000;
@@ -19,6 +19,8 @@ export interface LinkOptions {
   readonly open: () => Connection;
   /** Runs on each new connection before it becomes the current one. */
   readonly prepare?: (connection: Connection) => Promise<void>;
+  /** Explains an attempt that has timed out. See `Source.whyDelayed`. */
+  readonly whyDelayed?: () => string | undefined;
   /** Whether to reconnect although no `whenOpen` call is waiting. Default: always. */
   readonly isNeeded?: () => boolean;
   /** Called when the current connection has ended or was dropped. */
@@ -127,23 +129,22 @@ export class Link {
   }
 
   async #connect(open: () => Connection): Promise<Connection> {
-    const { clock, openTimeoutMs, prepare } = this.#options;
+    const { clock, openTimeoutMs, prepare, whyDelayed } = this.#options;
     const connection = open();
     this.#opening.add(connection);
     try {
-      let reason = "";
+      let isLoading = false;
       const delayed = (error: Error): void => {
         this.#lastError = error;
-        reason = `: the server is loading its data`;
+        isLoading = true;
+      };
+      const timedOut = (): Error => {
+        const reason = isLoading ? "the server is loading its data" : whyDelayed?.();
+        return new AttemptTimeoutError(timeoutError(`no connection within ${openTimeoutMs} ms`, reason).message);
       };
       // A frozen server accepts the connection and never replies, and the drivers would wait indefinitely.
       const prepared = detached(() => connection.ready(delayed)).then(() => prepare?.(connection));
-      await withTimeout(
-        clock,
-        openTimeoutMs,
-        prepared,
-        () => new AttemptTimeoutError(`no connection within ${openTimeoutMs} ms${reason}`),
-      );
+      await withTimeout(clock, openTimeoutMs, prepared, timedOut);
       if (this.#closed) throw new RedisOutcomeUnknownError("the connection is closed");
       return connection;
     } catch (error) {

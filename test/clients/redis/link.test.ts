@@ -27,3 +27,12 @@ test("refused attempts back off to between half a second and one second", async 
   const gaps = await attemptsWithin(10_000, () => Promise.reject(new Error("refused")));
   assert.ok(gaps.at(-1) >= 500 && Math.max(...gaps) <= 1_000, String(gaps));
 });
+
+test("an attempt that times out says why it was delayed", async () => {
+  const clock = new ManualClock();
+  const connection = { ready: () => new Promise(() => {}), close() {} };
+  const link = new Link({ clock, openTimeoutMs: 100, open: () => connection, whyDelayed: () => "a promotion" });
+  const failed = assert.rejects(link.open(), { message: "no connection within 100 ms: a promotion" });
+  await Promise.all([failed, clock.advance(200)]);
+  link.close();
+});
