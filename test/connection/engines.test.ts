@@ -165,6 +165,8 @@ function networkTests(engine, store) {
       const lock = await locks.acquire(`lock ${fate}`);
       // Otherwise the read that follows their subscription would find the dead connection before a renewal does.
       if (RECORD_ENGINES.includes(engine)) await sleep(1_000);
+      // Its connections count as idle a second after the last reply. A slow grant leaves less until the first renewal.
+      if (engine === "mongodb") await lock.renew();
       relay.forget(fate);
       await sleep(7_000);
       lock.assertHeld();

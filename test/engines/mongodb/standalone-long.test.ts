@@ -140,6 +140,19 @@ for (const fate of ["reset", "silence"]) {
   });
 }
 
+test("connections that go silent just before a renewal do not lose a lock with a 15 s lease", async (t) => {
+  const relay = await startRelay({ url: server.url, servers: [server] });
+  const locks = await manager(t, relay.url);
+  t.after(() => relay.close());
+  const beforeRenewal = sleep(4_500);
+  const lock = await locks.acquire("busy", { ttlMs: 15_000 });
+  await beforeRenewal;
+  await locks.request("traffic", () => {});
+  relay.forget("silence");
+  await sleep(16_000);
+  lock.assertHeld();
+});
+
 test("a client of driver 4, as in Mongoose 6, is refused with the required version", async (t) => {
   const driver = await loadDriverVersion("mongodb", "4.17.2");
   const client = new driver.MongoClient(server.url);
