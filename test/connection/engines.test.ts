@@ -162,6 +162,8 @@ function networkTests(engine, store) {
     test(`dead idle connections (${fate}) do not lose a lock with a 6 s lease`, async (t) => {
       const url = engine === "zookeeper" ? withQuery(store().url, "sessionTimeoutMs=6000") : store().url;
       const { relay, locks } = await relayed(t, { ...store(), url }, { ttlMs: 6_000 });
+      // Each pooled connection could cost another timeout.
+      await Promise.all(Array.from({ length: 10 }, (_, n) => locks.request(`pool ${fate} ${n}`, () => {})));
       const lock = await locks.acquire(`lock ${fate}`);
       // Otherwise the read that follows their subscription would find the dead connection before a renewal does.
       if (RECORD_ENGINES.includes(engine)) await sleep(1_000);

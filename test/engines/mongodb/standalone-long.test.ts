@@ -144,6 +144,7 @@ test("connections that go silent just before a renewal do not lose a lock with a
   const relay = await startRelay({ url: server.url, servers: [server] });
   const locks = await manager(t, relay.url);
   t.after(() => relay.close());
+  await Promise.all(Array.from({ length: 50 }, (_, n) => locks.request(`warm ${n}`, () => {})));
   const beforeRenewal = sleep(4_500);
   const lock = await locks.acquire("busy", { ttlMs: 15_000 });
   await beforeRenewal;
