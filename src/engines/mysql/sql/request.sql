@@ -27,10 +27,10 @@ SELECT CONCAT('steal ', :request_id), 'steal', @now + 15 * 60000000 FROM DUAL WH
 SET @steals = ROW_COUNT() = 1,
   @joins = :steal = 0 OR ROW_COUNT() = 1 OR EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
 
--- End the holders, and record why they lost the lock.
+-- End the holders, and record why they lost the lock unless their lease had already ended.
 INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
 SELECT request_id, 'stolen', expires_us FROM holdfast_requests FORCE INDEX (PRIMARY)
-WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
+WHERE @steals = 1 AND name = :name AND token IS NOT NULL AND expires_us > @now;
 UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET expires_us = 0, kept_until_us = 0
 WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 
