@@ -1,5 +1,4 @@
 /** `npm run release:check` runs the steps that this commit has not completed. See internals/releasing.md. */
-import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { readOptions, usage } from "./usage.ts";
 import { countStates, describeAttempt, readAttempts, runStep, stateOf } from "./release/attempts.ts";
@@ -27,7 +26,7 @@ if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and
 
 const commit = cleanCommit();
 const directory = recordsOf(commit);
-const steps = releaseSteps(join(directory, "histories"));
+const steps = releaseSteps(commit);
 const selected = steps
   .filter(({ name }) => values.words.every((word) => name.split(" ").includes(word)))
   .filter((_, index) => index % shards === shard - 1);

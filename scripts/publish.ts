@@ -34,7 +34,7 @@ if (isDryRun) usage('release:publish has no dry run. "npm pack --dry-run" lists 
 const commit = cleanCommit();
 for (const problem of packageProblems()) usage(problem);
 const attempts = readAttempts(recordsOf(commit));
-const steps = releaseSteps(recordsOf(commit));
+const steps = releaseSteps(commit);
 if (steps.some((step) => stateOf(step, attempts) !== "passed"))
   usage(`${commit} has not passed "npm run release:check": ${countStates(steps, attempts)}.`);
 

@@ -78,7 +78,7 @@ const publish = (...npmFlags) =>
 
 /** The check itself takes hours, so the copy gets records of one. */
 function recordCheck(lastVerdict) {
-  const steps = releaseSteps("");
+  const steps = releaseSteps(head);
   mkdirSync(records, { recursive: true });
   for (const step of steps) {
     const attempt = { step: step.name, startedAt: "", verdict: step === steps.at(-1) ? lastVerdict : "passed" };

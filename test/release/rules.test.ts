@@ -11,6 +11,7 @@ import { describeAttempt, readAttempts, runStep, stateOf } from "../../scripts/r
 import { distTagFor } from "../../scripts/release/dist-tag.ts";
 import { missingPrerequisites } from "../../scripts/release/prerequisites.ts";
 import { publishedText } from "../../scripts/release/published-text.ts";
+import { releaseSteps } from "../../scripts/release/steps.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 import { requireFacility } from "../../servers/facilities.ts";
 
@@ -126,6 +127,16 @@ test("a step inherits no seed, and may skip no server", async () => {
   const step = stepOf("console.log(`${process.env.HOLDFAST_SEED} ${process.env.CI}`)");
   const { log } = await runStep(step, path, new AbortController().signal, () => {});
   assert.equal(readFileSync(log, "utf8"), "undefined true\n");
+});
+
+test("every attempt at a step has the same seed, and another commit has new ones", () => {
+  requireFacility("linux");
+  const seedsOf = (commit) =>
+    releaseSteps(commit).flatMap(({ args }) => args.filter((arg) => /^--(seed|from)=/.test(arg)));
+  const [first, repeated, other] = ["a", "a", "b"].map((digit) => seedsOf(digit.repeat(40)));
+  assert.notEqual(first.length, 0);
+  assert.deepEqual(repeated, first);
+  assert.equal(new Set([...first, ...other]).size, 2 * first.length);
 });
 
 test("only the highest stable version becomes latest", () => {
