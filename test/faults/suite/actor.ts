@@ -3,7 +3,7 @@ import { setMaxListeners } from "node:events";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { HistoryRecorder, RecordedRequest, RecordedWish } from "../../../engine-kit/history/index.ts";
-import type { Engine, HeldLock, LockManager, Traits } from "../../../src/index.ts";
+import type { HeldLock, LockManager, Traits } from "../../../src/index.ts";
 import { sleep, type Clock } from "../../../src/runtime/clock.ts";
 import type { CompatSpec } from "./deployment.ts";
 import type { RoundIntervals } from "./load.ts";
@@ -34,8 +34,8 @@ export interface WorkerSetting {
 
 export interface ActorParts {
   readonly locks: LockManager;
-  /** Creates another engine for the same store. */
-  readonly newEngine: () => Engine;
+  /** Creates another, lazy manager for the same store. */
+  readonly newManager: () => Promise<LockManager>;
   readonly clock: Clock;
   readonly recorder: HistoryRecorder;
   readonly register: Register;
@@ -60,7 +60,7 @@ export class Actor {
   /** When each pending request of the contention workload was made, oldest first. */
   readonly pending: Map<object, number> = new Map();
   readonly locks: LockManager;
-  readonly newEngine: () => Engine;
+  readonly newManager: () => Promise<LockManager>;
   readonly clock: Clock;
   readonly recorder: HistoryRecorder;
   readonly setting: WorkerSetting;
@@ -68,9 +68,9 @@ export class Actor {
   readonly #finishing = new AbortController();
   readonly #released: WeakRef<HeldLock>[] = [];
 
-  constructor({ locks, newEngine, clock, recorder, register, setting }: ActorParts) {
+  constructor({ locks, newManager, clock, recorder, register, setting }: ActorParts) {
     this.locks = locks;
-    this.newEngine = newEngine;
+    this.newManager = newManager;
     this.clock = clock;
     this.recorder = recorder;
     this.setting = setting;

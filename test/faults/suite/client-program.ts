@@ -29,7 +29,6 @@ process.on("warning", (warning) => {
   appendFileSync(join(dirname(config.historyPath), "warnings.log"), line);
 });
 
-const newEngine = () => engineFor(config.spec);
 const writes = new Map<number, (taken: boolean) => void>();
 let lastWrite = 0;
 const register: Register = (resource, token, write) =>
@@ -63,12 +62,19 @@ process.on("message", (message: ToClient) => {
 
 async function begin(): Promise<{ readonly locks: LockManager; readonly worker: Worker }> {
   const locks = await connectPatiently();
-  const worker = new Worker({ locks, newEngine, clock: systemClock, recorder, register, setting: config.setting });
+  const worker = new Worker({ locks, newManager, clock: systemClock, recorder, register, setting: config.setting });
   worker.start();
   started = worker;
   locks.closeOnSignal({ finishMs: config.setting.ttlMs });
   process.once("SIGTERM", endByItself);
   return { locks, worker };
+}
+
+/** It closes at SIGTERM too. Otherwise its campaign would keep the process alive for as long as an outage lasts. */
+async function newManager(): Promise<LockManager> {
+  const locks = await product(".").connect(engineFor(config.spec), { lazy: true });
+  locks.closeOnSignal({ finishMs: config.setting.ttlMs });
+  return locks;
 }
 
 /**
@@ -135,7 +141,7 @@ async function close(locks: LockManager, worker: Worker): Promise<readonly strin
 async function connectPatiently(): Promise<LockManager> {
   for (let tries = 1; ; tries++) {
     try {
-      return await product(".").connect(newEngine());
+      return await product(".").connect(engineFor(config.spec));
     } catch (error) {
       if (!["ENGINE_UNAVAILABLE", "CONFIG"].includes(errorCode(error) ?? "") || tries === MAX_CONNECTS) throw error;
       await pause(100);

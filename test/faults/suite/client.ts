@@ -270,11 +270,11 @@ async function simulatedPeer(
     close: () => file.close(),
   });
   const { open } = deployment;
-  const newEngine = () => open(clock);
-  const locks = await product(".").connect(newEngine());
+  const newManager = () => product(".").connect(open(clock), { lazy: true });
+  const locks = await product(".").connect(open(clock));
   // Code that still runs between the kill and the disposal must not write to the fenced resource.
   const registerAlive: Register = async (...write) => !dead && (await register(...write));
-  const worker = new Worker({ locks, newEngine, clock, recorder, register: registerAlive, setting });
+  const worker = new Worker({ locks, newManager, clock, recorder, register: registerAlive, setting });
   worker.start();
   return {
     name,

@@ -9,9 +9,9 @@ import { product } from "./product.ts";
 
 const { name: visitor, historyPath, spec, setting } = JSON.parse(process.argv[2] ?? "{}") as ClientConfig;
 const recorder = new HistoryRecorder(visitor, historyFile(historyPath));
-const newEngine = () => engineFor(spec);
-const locks = await product(".").connect(newEngine(), { lazy: true });
-const actor = new Actor({ locks, newEngine, clock: systemClock, recorder, setting, register: async () => false });
+const newManager = () => product(".").connect(engineFor(spec), { lazy: true });
+const locks = await newManager();
+const actor = new Actor({ locks, newManager, clock: systemClock, recorder, setting, register: async () => false });
 
 // The first lock opens the connections, so the second takes the path of a warm client.
 for (const name of [`${visitor}:first`, visitor]) {

@@ -1,5 +1,4 @@
 /** Managers that connect, lock or lead once, and close, so that new connections meet every state of the servers. */
-import { product } from "../product.ts";
 import { ACCOUNTS } from "./contention.ts";
 import { leadOnce } from "./elections.ts";
 import type { Workload } from "./workload.ts";
@@ -9,7 +8,7 @@ export const shortLivedManagers: Workload = {
     const { ttlMs, stepMs } = actor.setting;
     await actor.pause(random.between(0, 2 * stepMs));
     if (actor.finishing.aborted) return;
-    const locks = await product(".").connect(actor.newEngine(), { lazy: true });
+    const locks = await actor.newManager();
     if (random.chance(0.4)) {
       await leadOnce(actor, locks, `election:${actor.recorder.newId()}`, 10);
     } else {
