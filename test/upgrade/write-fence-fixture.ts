@@ -1,13 +1,14 @@
 /** `node test/upgrade/write-fence-fixture.ts COMMIT` saves the marks that the release's fences write. */
 import { writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
 import { buildRelease } from "../../scripts/releases.ts";
 import { FENCE_STORES, MARKS } from "./fence-stores.ts";
 
 const [commit] = process.argv.slice(2);
-const load = async (file) => await import(pathToFileURL(join(await buildRelease(commit), "dist", file)).href);
-const [fences, zookeeper] = [await load("fence/index.js"), await load("clients/zookeeper/index.js")];
+// The files have moved between releases, so they are loaded by their entry points.
+const require = createRequire(join(await buildRelease(commit), "package.json"));
+const [fences, zookeeper] = [require("holdfast/fence"), require("holdfast/zookeeper")];
 const fixture = {};
 for (const [name, start] of Object.entries(FENCE_STORES)) {
   const store = await start(fences, zookeeper);
