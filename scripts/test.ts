@@ -37,7 +37,11 @@ const FAST_FILES =
 const UNTIMED_FILES =
   /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
-const SOLITARY_FILES = ["test/faults/short.test.ts", "test/faults/verdicts-long.test.ts"];
+const SOLITARY_FILES = [
+  "test/conformance/mongodb-replica-set-long.test.ts",
+  "test/faults/short.test.ts",
+  "test/faults/verdicts-long.test.ts",
+];
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
