@@ -11,7 +11,12 @@ const LIMITS = {
 const COLUMNS = { epoch: "pg/text@1", token: "pg/text@1" };
 
 interface ConfiguredClient {
-  readonly _engineConfig?: { readonly transactionOptions?: Partial<Record<keyof typeof LIMITS, number>> };
+  readonly _clientVersion?: string;
+  readonly _engine?: { readonly name?: string };
+  readonly _engineConfig?: {
+    readonly adapter?: { readonly provider?: string };
+    readonly transactionOptions?: Partial<Record<keyof typeof LIMITS, number>>;
+  };
 }
 
 interface Prisma8Transaction {
@@ -38,6 +43,21 @@ export function prismaLimits(client: object, options: object | undefined): { max
     return Math.max(configuredMs, fencedMs);
   };
   return { maxWait: limit("maxWait"), timeout: limit("timeout") };
+}
+
+/**
+ * With `engineType = "client"`, version 6 does not return a connection to the pool if its ROLLBACK or COMMIT fails, as
+ * it does after the fence has terminated the session. The connection is private to Prisma, so only a warning is possible.
+ */
+export function warnOfConnectionLeak(client: object): void {
+  const { _clientVersion: version, _engine: engine, _engineConfig: config } = client as ConfiguredClient;
+  const isAffected = engine?.name === "ClientEngine" && config?.adapter?.provider === "postgres";
+  if (!isAffected || !version?.startsWith("6.")) return;
+  warnOnce(
+    "HOLDFAST_PRISMA_LEAK",
+    `Prisma ${version} loses a pooled connection whenever the fence terminates a stalled transaction. Once the pool is ` +
+      "exhausted, fenced transactions can wait forever while holding their locks. Upgrade to Prisma 7.",
+  );
 }
 
 /** Whether `client` is a PostgreSQL client of version 8. */

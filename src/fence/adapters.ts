@@ -2,7 +2,7 @@
 import { warnUnknown } from "../config/known-options.ts";
 import { describe } from "../core/locks/options.ts";
 import { ConfigError } from "../runtime/errors.ts";
-import { isPrisma8, prismaLimits, queryPrisma8 } from "./adapter-prisma.ts";
+import { isPrisma8, prismaLimits, queryPrisma8, warnOfConnectionLeak } from "./adapter-prisma.ts";
 import { confinedToSession } from "./postgres-js-session.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
 import { asKyselyQuery, asPositional, asTemplate } from "./sql-forms.ts";
@@ -260,6 +260,7 @@ function prisma(db: object, options?: object): SqlAdapter<PrismaTransaction> {
       queryPrisma8,
     );
   check(db, "$disconnect", "a Prisma client of version 6 or 7, or of version 8 for PostgreSQL");
+  warnOfConnectionLeak(db);
   const limits = prismaLimits(db, options);
   return adapter(
     (body) => (db as PrismaClient<never, object>).$transaction(body, { ...limits, ...options }),

@@ -7,8 +7,8 @@ import { promisify } from "node:util";
 import { installPackage } from "../../servers/npm.ts";
 import { asProgram, ROOT } from "../docs/examples.ts";
 
-const PRISMA_VERSION = "6.19.3";
-const PRISMA_SCHEMA = `
+/** Version 6 requires a URL in the schema, and version 7 refuses one. */
+const prismaSchema = (version) => `
 generator client {
   provider            = "prisma-client"
   output              = "./generated"
@@ -18,7 +18,7 @@ generator client {
 }
 datasource db {
   provider = "postgresql"
-  url      = "postgres://localhost/unused"
+  ${version.startsWith("6.") ? 'url = "postgres://localhost/unused"' : ""}
 }
 model account {
   id      Int @id
@@ -51,14 +51,14 @@ export function programDirectory() {
   return mkdtempSync(join(ROOT, ".examples", "transfers-"));
 }
 
-export async function generatePrismaClient(directory) {
+export async function generatePrismaClient(directory, version) {
   mkdirSync(join(directory, "node_modules/@prisma"), { recursive: true });
   for (const name of ["prisma", "@prisma/client", "@prisma/adapter-pg"]) {
-    const installed = join(await installPackage(name, PRISMA_VERSION), "node_modules", name);
+    const installed = join(await installPackage(name, version), "node_modules", name);
     symlinkSync(installed, join(directory, "node_modules", name));
   }
   writeFileSync(join(directory, "package.json"), '{ "type": "module" }');
-  writeFileSync(join(directory, "schema.prisma"), PRISMA_SCHEMA);
+  writeFileSync(join(directory, "schema.prisma"), prismaSchema(version));
   // `generate` does not use the native engines, but downloads them unless these name a file.
   const engines = { PRISMA_SCHEMA_ENGINE_BINARY: process.execPath, PRISMA_QUERY_ENGINE_LIBRARY: process.execPath };
   const env = { ...process.env, ...engines, CHECKPOINT_DISABLE: "1" };
