@@ -56,7 +56,7 @@ export function warnOfConnectionLeak(client: object): void {
   warnOnce(
     "HOLDFAST_PRISMA_LEAK",
     `Prisma ${version} loses a pooled connection whenever the fence terminates a stalled transaction. Once the pool is ` +
-      "exhausted, fenced transactions can wait forever while holding their locks. Upgrade to Prisma 7.",
+      "exhausted, fenced transactions can wait forever while holding their locks. Upgrade to Prisma 7.10 or later.",
   );
 }
 

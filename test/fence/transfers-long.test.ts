@@ -28,7 +28,7 @@ const TRANSFERS_PER_FAULT = 60;
 
 const directory = programDirectory();
 after(() => rmSync(directory, { recursive: true, force: true }));
-// Version 6 can exhaust its pool after one pause, as prisma-pool-long.test.ts shows.
+// Version 6 can exhaust its pool after one pause, as pool-leaks-long.test.ts shows.
 await generatePrismaClient(directory, "7.10.1");
 
 /** Every amount is different, so the triggers' ledger shows which transfers were committed. */
