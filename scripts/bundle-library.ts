@@ -62,8 +62,9 @@ export async function bundleLibrary(compiled: string, publicEntries: readonly st
     logLevel: "warning",
   });
 
-  const exclude = (path: string): boolean => UNBUNDLED.includes(withSlashes(path));
-  for (const name of globSync("**/*.js", { cwd: root, exclude })) rmSync(join(root, name));
+  // On Node.js 22.13, the `exclude` option receives a directory's name instead of its path.
+  const isBundled = (path: string): boolean => !UNBUNDLED.some((folder) => withSlashes(path).startsWith(`${folder}/`));
+  for (const name of globSync("**/*.js", { cwd: root }).filter(isBundled)) rmSync(join(root, name));
   const names = chunkNames(metafile, entries);
   for (const { path, text } of outputFiles) {
     const name = withSlashes(relative(root, path));
