@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import manifest from "../../package.json" with { type: "json" };
@@ -14,8 +14,9 @@ import { freePort, startProcess, temporaryDirectory } from "../../servers/server
 import { copySource, ROOT } from "../consumers/packed.ts";
 
 const tool = async (name, version) => join(await installPackage(name, version), "node_modules/.bin", name);
-const [verdaccio, pnpm, bun] = await Promise.all([
+const [verdaccio, npm12, pnpm, bun] = await Promise.all([
   tool("verdaccio", "6.10.4"),
+  tool("npm", "12.2.3"),
   tool("pnpm", "10.20.0"),
   tool("bun", "1.4.5"),
 ]);
@@ -188,4 +189,15 @@ test("only the same commit can complete a half-finished release", async () => {
   await publishEmpty("half", "1.0.0");
   assert.match(await publishEmpty("half", "1.0.0"), /already published/);
   await assert.rejects(publishEmpty("half", "1.0.0", { commit: "b".repeat(40) }), /Set a new version/);
+});
+
+test("npm 12, whose JSON output differs, completes a release and publishes a backport", async (t) => {
+  const { PATH } = process.env;
+  process.env.PATH = dirname(npm12) + delimiter + PATH;
+  t.after(() => (process.env.PATH = PATH));
+  assert.equal(await run(home, "npm", "--version"), "12.2.3\n");
+  await publishEmpty("twelve", "1.1.0");
+  assert.match(await publishEmpty("twelve", "1.1.0"), /already published/);
+  await publishEmpty("twelve", "1.0.1");
+  assert.deepEqual((await packument("twelve"))["dist-tags"], { latest: "1.1.0", "release-1.0": "1.0.1" });
 });

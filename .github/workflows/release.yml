@@ -1,4 +1,5 @@
-name: Publish
+# npm trusts this file by its name. Do not call it publish.yml: that workflow of 0.5.0 has no release check.
+name: Release
 
 on:
   push:
