@@ -31,6 +31,7 @@ test("Drizzle: after a failed BEGIN, connectionTimeoutMillis frees the lock", { 
 
 for (const [version, leaks] of [
   ["6.19.3", true],
+  ["7.0.0", false],
   ["7.10.1", false],
 ]) {
   test(`Prisma ${version}: the adapter warns only if a terminated session costs the pool a connection`, async (t) => {
