@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { page, table } from "../test/faults/suite/report.ts";
-import { collectRuns, type PublishedRuns, resolveCommit } from "../test/faults/suite/saved-runs.ts";
+import { collectRuns, type PublishedRuns, resolveCommit, withRuns } from "../test/faults/suite/saved-runs.ts";
 import { readOptions, usage } from "./usage.ts";
 import { formatted } from "./format.ts";
 
@@ -27,13 +27,14 @@ try {
   usage(`--commit must name a commit; received ${revision}`);
 }
 for (const checkout of from) {
-  if (collectRuns(commit, { commit, runs: [] }, [checkout]).length === 0)
+  if (collectRuns(commit, [], [checkout]).length === 0)
     usage(`--from must name a checkout with runs of ${commit}; ${checkout} has none`);
 }
-const runs = collectRuns(commit, JSON.parse(readFileSync(PUBLISHED, "utf8")) as PublishedRuns, [ROOT, ...from]);
+const previous = JSON.parse(readFileSync(PUBLISHED, "utf8")) as PublishedRuns[];
+const runs = collectRuns(commit, previous, [ROOT, ...from]);
 if (runs.length === 0) usage(`No run of ${commit} is saved. Run \`npm run faults\` without uncommitted changes first.`);
 // Timelines are too long to publish. They remain in the saved runs.
-const published: PublishedRuns = { commit, runs: runs.map((run) => ({ ...run, pictures: [] })) };
+const published = withRuns(previous, { commit, runs: runs.map((run) => ({ ...run, pictures: [] })) });
 writeFileSync(PUBLISHED, await formatted(PUBLISHED, JSON.stringify(published)));
 writeFileSync(PAGE, await formatted(PAGE, page(readFileSync(PAGE, "utf8"), published)));
 console.log(table(runs));

@@ -8,7 +8,7 @@ import { page } from "./suite/report.ts";
 import type { PublishedRuns } from "./suite/saved-runs.ts";
 
 const INTERNALS = join(import.meta.dirname, "../../internals");
-const results = JSON.parse(readFileSync(join(INTERNALS, "faults.json"), "utf8")) as PublishedRuns;
+const results = JSON.parse(readFileSync(join(INTERNALS, "faults.json"), "utf8")) as PublishedRuns[];
 
 void test("the page of the fault suite is rendered from its runs", async () => {
   const path = join(INTERNALS, "faults.md");

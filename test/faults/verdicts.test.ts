@@ -10,7 +10,7 @@ import { discountedPercent, findingsOf } from "./suite/findings.ts";
 import { CALIBRATION, intervalsFor } from "./suite/load.ts";
 import { PROBE } from "./suite/probe/probe.ts";
 import { emptyResult, exitCodeOf, verdictOf } from "./suite/result.ts";
-import { collectRuns, runAndSave } from "./suite/saved-runs.ts";
+import { collectRuns, runAndSave, withRuns } from "./suite/saved-runs.ts";
 import { peakRequestsPerGrant } from "./suite/traffic.ts";
 
 const IDENTITY = { engine: "redis", scenario: "crashes", load: "full", seed: 1, minutes: 1, flags: "" } as const;
@@ -105,10 +105,19 @@ void test("every run of a commit is published once, whichever way it ended", asy
   await save("b", here, async () => PASSED);
   await save(undefined, here, async () => PASSED);
 
-  const runs = collectRuns("a", { commit: "a", runs: [] }, [here.path, there.path]);
+  const runs = collectRuns("a", [], [here.path, there.path]);
   assert.deepEqual(runs.map(verdictOf).toSorted(), ["failed", "failed", "inconclusive", "passed"]);
-  assert.deepEqual(collectRuns("a", { commit: "a", runs }, [here.path]), runs);
-  assert.equal(collectRuns("b", { commit: "a", runs }, [here.path]).length, 1);
+  assert.deepEqual(collectRuns("a", [{ commit: "a", runs }], [here.path]), runs);
+  assert.equal(collectRuns("b", [{ commit: "a", runs }], [here.path]).length, 1);
+});
+
+test("the runs of a commit stay published until another commit repeats them all", () => {
+  const maintenance = { ...PASSED, scenario: "maintenance" };
+  const earlier = { commit: "a", runs: [FAILED, maintenance] };
+  const partial = { commit: "b", runs: [PASSED, { ...maintenance, engine: "mysql" }] };
+  assert.deepEqual(withRuns([earlier], partial), [partial, earlier]);
+  const complete = { commit: "b", runs: [...partial.runs, maintenance] };
+  assert.deepEqual(withRuns([partial, earlier], complete), [complete]);
 });
 
 test("with blocked loops, only the calibration explains a lost lock", () => {

@@ -87,9 +87,15 @@ function remarks({ undecided, explainedByProbe, complaints, doubts }: RunResult)
 }
 
 /** Replaces the section "Results", which ends internals/faults.md. */
-export function page(current: string, { commit, runs }: PublishedRuns): string {
-  const start = `${current.slice(0, current.indexOf("## Results"))}## Results`;
-  if (runs.length === 0) return `${start}\n\nNo runs are published.`;
+export function page(current: string, published: readonly PublishedRuns[]): string {
+  return [
+    `${current.slice(0, current.indexOf("## Results"))}## Results`,
+    "A deployment or scenario without a row was not run on that commit. `faults.json` counts the faults by kind.",
+    ...published.map(section),
+  ].join("\n\n");
+}
+
+function section({ commit, runs }: PublishedRuns): string {
   const machines = [...new Set(runs.map(({ machine }) => machine))].join("; ");
   const notes = runs.flatMap((run) => {
     const flags = run.flags === "" ? [] : [`run with \`${run.flags}\``];
@@ -97,8 +103,8 @@ export function page(current: string, { commit, runs }: PublishedRuns): string {
     return lines.length === 0 ? [] : `- \`${run.engine}\`, \`${run.scenario}\`, seed ${run.seed}: ${lines.join("; ")}.`;
   });
   return [
-    start,
-    `Every run of commit ${commit.slice(0, 8)}, oldest first, on ${machines}. A deployment or scenario without a row was not run on that commit. \`faults.json\` counts the faults by kind.`,
+    `### Commit ${commit.slice(0, 8)}`,
+    `Every run of this commit, oldest first, on ${machines}.`,
     table(runs),
     notes.join("\n"),
     "The cases that each check [judged / waived](#coverage):",

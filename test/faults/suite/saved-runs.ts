@@ -18,7 +18,7 @@ export interface SavedRun extends RunResult {
   readonly flags: string;
 }
 
-/** The contents of internals/faults.json. */
+/** Every run of one commit. internals/faults.json is a list of these. */
 export interface PublishedRuns {
   readonly commit: string;
   readonly runs: readonly SavedRun[];
@@ -71,14 +71,28 @@ export async function runAndSave(
 }
 
 /** Every run of `commit` that is already published or saved in one of `checkouts`, oldest first. */
-export function collectRuns(commit: string, published: PublishedRuns, checkouts: readonly string[]): SavedRun[] {
+export function collectRuns(
+  commit: string,
+  published: readonly PublishedRuns[],
+  checkouts: readonly string[],
+): SavedRun[] {
   const saved = checkouts.flatMap((checkout) => {
     const cwd = join(checkout, DIRECTORY, commit);
     return globSync("*.json", { cwd }).map((file) => JSON.parse(readFileSync(join(cwd, file), "utf8")) as SavedRun);
   });
-  const all = [...(published.commit === commit ? published.runs : []), ...saved];
-  const byId = new Map(all.map((run) => [run.id, run]));
+  const known = published.find((entry) => entry.commit === commit)?.runs ?? [];
+  const byId = new Map([...known, ...saved].map((run) => [run.id, run]));
   return [...byId.values()].toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
+}
+
+/**
+ * Puts `added` first. Another commit is dropped only if `added` repeats all of its deployments and scenarios, so
+ * repeating just the runs that failed does not remove them.
+ */
+export function withRuns(published: readonly PublishedRuns[], added: PublishedRuns): PublishedRuns[] {
+  const isRepeated = ({ engine, scenario }: SavedRun): boolean =>
+    added.runs.some((run) => run.engine === engine && run.scenario === scenario);
+  return [added, ...published.filter(({ runs }) => !runs.every(isRepeated))];
 }
 
 function git(...args: string[]): string {
