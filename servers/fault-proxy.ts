@@ -43,8 +43,8 @@ export interface FaultProxy {
   reset(): void;
   /** The number of open connections. */
   readonly connections: number;
-  /** How many of them only the server keeps open. */
-  readonly closedByClient: number;
+  /** Those that only the server keeps open, by the client address that it sees. */
+  readonly closedByClient: readonly string[];
   close(): Promise<void>;
 }
 
@@ -101,8 +101,8 @@ class TcpFaultProxy implements FaultProxy {
     return this.#pairs.size;
   }
 
-  get closedByClient(): number {
-    return [...this.#pairs].filter((pair) => pair.isClosedByClient).length;
+  get closedByClient(): readonly string[] {
+    return [...this.#pairs].filter((pair) => pair.isClosedByClient).map((pair) => pair.addressAtServer);
   }
 
   listen(): Promise<void> {
@@ -187,6 +187,11 @@ class Pair {
 
   get isClosedByClient(): boolean {
     return this.#sockets.toServer.to.writableEnded;
+  }
+
+  get addressAtServer(): string {
+    const { localAddress, localPort } = this.#sockets.toServer.to;
+    return `${localAddress}:${localPort}`;
   }
 
   onEnd(ended: () => void): void {

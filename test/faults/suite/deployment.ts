@@ -160,7 +160,9 @@ export interface Deployment {
   serving(): Promise<void>;
   /** What remains in the store when no client holds or waits. It must be empty. */
   leftovers(): Promise<readonly string[]>;
-  /** The same when all clients have closed. */
+  /** Ends the commands that killed processes left waiting, which `remains` would attribute to the closing clients. */
+  endAbandonedWaits?(): Promise<void>;
+  /** What remains at the servers when all clients have closed. It must be empty. */
   remains(): Promise<readonly string[]>;
   /** The recent log output of each server, which is kept with the history of a failed run. */
   logs?(): readonly string[];

@@ -24,6 +24,7 @@ import { backupAndRestore, type Login, loginProcedures, oneDown, restart, STEADY
 import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { clockJumps, frozen, restarted, until } from "../server-faults.ts";
+import { describeConnections, endAbandonedWaits } from "./mongodb-connections.ts";
 
 const SECOND_USER = "app_2";
 /** Twice the values of the SQL deployments, because each name's keep-alive is a journaled write of its own. */
@@ -142,10 +143,8 @@ async function deploy(random: SeededRandom, scenario: Scenario, servers: Servers
       const { values } = await command({ distinct: "holdfast", key: "_id", query: { isFree: false, _id: /^[^:]*$/ } });
       return (values as string[]).map((key) => `the record ${key}`);
     },
-    remains: async () =>
-      proxies
-        .filter((each) => each.connections > 0)
-        .map((each) => `${each.connections} connections, of which the client has closed ${each.closedByClient}`),
+    endAbandonedWaits: () => endAbandonedWaits(members, proxies, command),
+    remains: () => describeConnections(members, proxies),
     logs: () => members.map((member) => member.output()),
     async stop() {
       await Promise.all([...proxies.map((proxy) => proxy.close()), ...members.map((member) => member.stop())]);
