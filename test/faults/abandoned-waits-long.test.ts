@@ -26,7 +26,8 @@ for (const [what, start] of Object.entries({ standalone: startStandalone, "repli
     const servers = await start();
     const proxies = await startMongodbProxies(servers.members);
     t.after(() => Promise.all([servers.stop(), ...proxies.map((proxy) => proxy.close())]));
-    const { command } = await servers.primary();
+    const primary = await servers.primary();
+    const command = (...args) => primary.command(...args);
     const waits = async () => {
       const { inprog } = await command({ currentOp: 1, op: "getmore", ns: "app.holdfast_wakeups" }, "admin");
       return inprog.map(({ opid }) => opid);
