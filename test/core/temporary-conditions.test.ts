@@ -79,6 +79,16 @@ test("a call that was not told to wait fails with CONFIG, and so does one whose 
   }
 });
 
+test("a waitMs that ends between the engine's own retries reports the refusal too", async (t) => {
+  watchWarnings(t, "HOLDFAST_RETRYING");
+  const { clock, join } = createWorld();
+  const { link, locks } = await join();
+  link.condition = "credentials";
+  const calls = Array.from({ length: 200 }, (_, n) => track(locks.acquire(`a${n}`, { waitMs: 500 + 10 * n })));
+  await clock.advance(3_000);
+  assert.deepEqual(new Set(calls.map(({ status }) => status)), new Set(["CONFIG"]));
+});
+
 test("a holder, a queued waiter and a release outlast each episode, with one warning for all", async (t) => {
   const warnings = watchWarnings(t, "HOLDFAST_RETRYING");
   const { clock, join } = createWorld();

@@ -92,7 +92,7 @@ export class Requests {
     const obstacle: ResolvedRequest["obstacle"] = {};
     const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) => {
       const { holder, cycle } = obstacle;
-      const reason = (this.#unansweredRefusal(obstacle) as Error | undefined)?.message ?? obstacle.reason;
+      const reason = (this.#standingRefusal(obstacle) as Error | undefined)?.message ?? obstacle.reason;
       return this.timeout({ name: shownName, waitMs, obstacle: { holder, reason, cycle: isOwn ? cycle : undefined } });
     };
     options[OBSERVER]({ requests: this, name, isNested: this.nesting.isInside, explain });
@@ -339,17 +339,20 @@ export class Requests {
     return new Restarts(this, resolved)
       .retry(error, request, signal, refused)
       .catch((next: unknown) => {
-        throw next instanceof LockTimeoutError ? (this.#unansweredRefusal(obstacle) ?? next) : next;
+        throw next instanceof LockTimeoutError ? (this.#standingRefusal(obstacle) ?? next) : next;
       })
       .finally(() => this.#refusals.delete(obstacle));
   }
 
   /**
-   * The error that ended the last attempt, if the store has not responded since. It explains a timeout better than
-   * `LockTimeoutError` does. Replacing the reason is the only way in which the engine contract reports a response.
+   * The error that ended the last attempt, if the store has not responded since, or only with the same error. It
+   * explains a timeout better than `LockTimeoutError` does. Replacing the reason is the only way in which the engine
+   * contract reports a response.
    */
-  #unansweredRefusal(obstacle: Obstacle): unknown {
-    return obstacle.reason === NOT_ANSWERED ? this.#refusals.get(obstacle) : undefined;
+  #standingRefusal(obstacle: Obstacle): unknown {
+    const refusal = this.#refusals.get(obstacle);
+    const isRepeated = refusal instanceof Error && obstacle.reason === refusal.message;
+    return obstacle.reason === NOT_ANSWERED || isRepeated ? refusal : undefined;
   }
 
   /** Creates the error for a timeout at this moment. */
