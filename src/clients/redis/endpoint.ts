@@ -209,7 +209,8 @@ export class Endpoint {
     // A connection of our own may already lead to the new master.
     this.#wasRefused = error instanceof ConfigError || (isReplica && !(this.#isOnUserClient && this.#isDemoted));
     if (!this.#wasRefused) return;
-    if (isReplica && this.#isOnUserClient) error.message += DEMOTED_ADVICE;
+    // The link can report the same error more than once.
+    if (isReplica && this.#isOnUserClient && !error.message.endsWith(DEMOTED_ADVICE)) error.message += DEMOTED_ADVICE;
     for (const call of this.#queue.take()) call.reject(error);
     this.#drain();
   }

@@ -3,6 +3,7 @@ import { isNativeError } from "node:util/types";
 import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
+import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError, timeoutError } from "./errors.ts";
@@ -34,6 +35,8 @@ export class Link {
   readonly #waiting = new Set<(connection: Connection) => void>();
   /** Connections that are not ready yet. `close` must end them too. */
   readonly #opening = new Set<Connection>();
+  /** For `open`, which does not wait for the backoff. */
+  readonly #limit: ReconnectLimit;
   #current: Connection | undefined;
   #attempt: Promise<Connection> | undefined;
   #timer: Timer | undefined;
@@ -43,6 +46,7 @@ export class Link {
 
   constructor(options: LinkOptions) {
     this.#options = options;
+    this.#limit = new ReconnectLimit(options.clock, (error) => !(error instanceof AttemptTimeoutError));
   }
 
   /** Why the last connection ended, the last attempt failed, or the current one is delayed. */
@@ -60,7 +64,8 @@ export class Link {
     if (this.#closed) return Promise.reject(new RedisOutcomeUnknownError("the connection is closed"));
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#attempt ??= this.#connect(this.#options.open).then(
+    const connect = (): Promise<Connection> => this.#connect(this.#options.open);
+    this.#attempt ??= this.#limit.attempt(connect).then(
       (connection) => {
         this.#attempt = undefined;
         this.#opened(connection);

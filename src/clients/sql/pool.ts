@@ -6,6 +6,7 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { queueMicrotask } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
 import { CommandQueue, MAX_QUEUED } from "./command-queue.ts";
 import { connectWithDeadline, endConnection, type SqlConnection } from "./connection.ts";
@@ -44,6 +45,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   readonly #timeouts: Timeouts;
   readonly #idleTimeout: IdleTimeout<Connection>;
   readonly #rowLocks: RowLocks<Connection, Command, Result>;
+  readonly #reconnectLimit: ReconnectLimit;
   #connecting: { readonly controller: AbortController; readonly done: Promise<void> } | undefined;
   #growAtMs = -Infinity;
   #heardAtMs = -Infinity;
@@ -59,6 +61,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     this.#timeouts = new Timeouts(options.clock);
     this.#idleTimeout = new IdleTimeout(options, this.#slots);
     this.#rowLocks = new RowLocks(options);
+    this.#reconnectLimit = new ReconnectLimit(options.clock);
   }
 
   get connections(): readonly Connection[] {
@@ -424,7 +427,8 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     if (this.#connecting !== undefined) return this.#connecting.done;
     const controller = new AbortController();
     const connect = (signal: AbortSignal): Promise<Connection> => this.#connectAndCheckSuspects(signal);
-    const done = connectWithDeadline({ ...this.#options, connect }, controller).then(
+    const attempt = this.#reconnectLimit.attempt(() => connectWithDeadline({ ...this.#options, connect }, controller));
+    const done = attempt.then(
       (connection) => {
         this.#connecting = undefined;
         const error = new EngineUnavailableError(`the connection to ${this.#options.server} stopped responding`);

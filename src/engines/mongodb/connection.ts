@@ -2,6 +2,7 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { checkDriver, type Client, type Db, type Driver, loadMongodb } from "./driver.ts";
 import { classify, isServerReply, NoReply, toError } from "./errors.ts";
@@ -38,6 +39,8 @@ export class Connection {
   isReplicated: boolean = false;
   /** Called when the client's sockets appear to be dead. */
   onSilence: (() => void) | undefined;
+  /** The driver paces its attempts to reach a server, but logs in again for every command. */
+  readonly #loginLimit: ReconnectLimit;
   #driver: Driver | undefined;
   #own: OwnClient | undefined;
   #borrowed: Client | undefined;
@@ -49,6 +52,7 @@ export class Connection {
 
   constructor(options: ResolvedOptions) {
     this.options = options;
+    this.#loginLimit = new ReconnectLimit(options.clock, (error) => classify(error) === "login");
   }
 
   /** That of the latest client. Undefined before the first call to `db`. */
@@ -84,8 +88,9 @@ export class Connection {
     const backoff = new Backoff(clock, 20, 200);
     for (let attempt = 0, networkRetries = 0; ; attempt++) {
       const isShortened = wasIdle && attempt === 0;
+      const attemptUntilMs = isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs;
       try {
-        return (await this.#attempt(command, isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs)) as Reply;
+        return (await this.#loginLimit.attempt(() => this.#attempt(command, attemptUntilMs))) as Reply;
       } catch (error) {
         const failure = classify(error);
         const mayRetry =

@@ -5,6 +5,7 @@
 import type { Clock } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../../runtime/errors.ts";
+import { ReconnectLimit } from "../../../runtime/reconnect-limit.ts";
 import { endEpisode, warnOfRetry } from "../../../runtime/temporary-condition.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec } from "../../contract/engine.ts";
 import type { Markers } from "../../contract/markers.ts";
@@ -23,6 +24,7 @@ export class ManagedEngine implements Engine {
   readonly renewsItself: boolean | undefined;
   readonly #engine: GivenEngine;
   readonly #deferred = new Set<DeferredCall>();
+  readonly #reconnectLimit: ReconnectLimit;
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
   /** The latest attempt to open. */
   #attempt: AbortController | undefined;
@@ -32,6 +34,7 @@ export class ManagedEngine implements Engine {
     this.#engine = engine;
     this.clock = engine.clock;
     this.renewsItself = engine.renewsItself;
+    this.#reconnectLimit = new ReconnectLimit(engine.clock);
   }
 
   /** Read through, because a store learns some traits from its server. */
@@ -151,7 +154,8 @@ export class ManagedEngine implements Engine {
   async #open(): Promise<void> {
     try {
       this.#attempt = new AbortController();
-      await this.#engine.open({ signal: this.#attempt.signal });
+      const { signal } = this.#attempt;
+      await this.#reconnectLimit.attempt(async () => await this.#engine.open({ signal }));
       if (this.#state === "opening") this.#state = "open";
       this.#traits = undefined;
       for (const call of this.#deferred) call.start();

@@ -1,0 +1,59 @@
+/**
+ * Limits the attempts to connect to a server that keeps refusing them. Each caller backs off separately, so many
+ * callers would otherwise open connections as fast as the server can refuse them.
+ *
+ * An attempt beyond the limit fails like the previous one. If it waited instead, a short `waitMs` could end first, and
+ * its timeout would hide the failure.
+ */
+import type { Clock } from "./clock.ts";
+
+/** Also the longest time by which the limit extends an outage. */
+const INTERVAL_MS = 100;
+/** Enough for several calls with their retries, so that only a busy client gets an earlier attempt's error. */
+const BURST = 50;
+const CAPACITY_MS = BURST * INTERVAL_MS;
+
+/** A leaky bucket: each failure adds one interval, time drains it, and a success empties it. */
+interface Failures {
+  readonly lastError: unknown;
+  /** When it occurred. Monotonic. */
+  readonly atMs: number;
+  /** The level of the bucket at that time. */
+  readonly levelMs: number;
+}
+
+export class ReconnectLimit {
+  readonly #clock: Clock;
+  readonly #counts: (error: unknown) => boolean;
+  #failures: Failures | undefined;
+
+  /** Only errors for which `counts` returns true are failures to connect. Default: all. */
+  constructor(clock: Clock, counts: (error: unknown) => boolean = () => true) {
+    this.#clock = clock;
+    this.#counts = counts;
+  }
+
+  /** Calls `connect`, or rejects with the last failure if the limit has been reached. */
+  attempt<T>(connect: () => Promise<T>): Promise<T> {
+    if (this.#levelMs() > CAPACITY_MS) return Promise.reject(this.#failures?.lastError);
+    const connecting = connect();
+    connecting.then(
+      () => (this.#failures = undefined),
+      (error: unknown) => this.#failed(error),
+    );
+    return connecting;
+  }
+
+  #failed(error: unknown): void {
+    if (!this.#counts(error)) return;
+    // Concurrent attempts can fail after the bucket is full, and must not lengthen the pause.
+    const levelMs = Math.min(this.#levelMs(), CAPACITY_MS) + INTERVAL_MS;
+    this.#failures = { lastError: error, atMs: this.#clock.monotonicMs(), levelMs };
+  }
+
+  #levelMs(): number {
+    if (this.#failures === undefined) return 0;
+    const drainedMs = this.#clock.monotonicMs() - this.#failures.atMs;
+    return Math.max(0, this.#failures.levelMs - drainedMs);
+  }
+}

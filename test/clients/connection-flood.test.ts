@@ -1,0 +1,95 @@
+/** The rate of connections to a server that refuses them does not follow the rate of calls. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { startFaultProxy } from "../../servers/fault-proxy.ts";
+import { startMariadb } from "../../servers/mariadb.ts";
+import { MONGODB_PASSWORD, startMongodb } from "../../servers/mongodb.ts";
+import { POSTGRES_PASSWORD, startPostgres } from "../../servers/postgres.ts";
+import { startRedis } from "../../servers/redis.ts";
+import { redlock } from "../../src/engines/redlock/index.ts";
+import { connect } from "../../src/index.ts";
+import { temporaryConditionOf } from "../../src/runtime/temporary-condition.ts";
+
+const CALLS = 400;
+/** The attempts that are not limited, and a few for the connections that carry wake-ups. */
+const FIRST_ATTEMPTS = 60;
+const MS_PER_ATTEMPT = 100;
+/** The first connection of a manager also opens one for wake-ups, and MongoDB's driver one for monitoring. */
+const CONNECTIONS_PER_ATTEMPT = 2;
+
+const REPLICA = {
+  start: startRedis,
+  condition: "read-only",
+  refuse: (server) => server.command("REPLICAOF", "127.0.0.1", server.port),
+  accept: (server) => server.command("REPLICAOF", "NO", "ONE"),
+};
+
+const ENGINES = {
+  Redis: REPLICA,
+  Redlock: { ...REPLICA, count: 3, target: (urls) => redlock({ urls, bootstrap: true, nodeTimeoutMs: 3_000 }) },
+  PostgreSQL: {
+    start: startPostgres,
+    condition: "credentials",
+    refuse: (server) => server.query("ALTER ROLE app PASSWORD 'rotated'"),
+    accept: (server) => server.query(`ALTER ROLE app PASSWORD '${POSTGRES_PASSWORD}'`),
+  },
+  MariaDB: {
+    start: startMariadb,
+    condition: "read-only",
+    refuse: (server) => server.query("SET GLOBAL read_only = 1"),
+    accept: (server) => server.query("SET GLOBAL read_only = 0"),
+  },
+  MongoDB: {
+    start: startMongodb,
+    condition: "credentials",
+    refuse: (server) => server.command({ updateUser: "app", pwd: "rotated" }),
+    accept: (server) => server.command({ updateUser: "app", pwd: MONGODB_PASSWORD }),
+  },
+};
+
+async function behindCountingProxy(t, server) {
+  const node = { accepted: 0, url: "", reset: () => proxy.reset() };
+  const proxy = await startFaultProxy(server.port, undefined, undefined, () => {
+    node.accepted++;
+    return (bytes) => bytes;
+  });
+  t.after(() => proxy.close());
+  node.url = server.url.replace(`:${server.port}`, `:${proxy.port}`);
+  return node;
+}
+
+for (const [title, engine] of Object.entries(ENGINES)) {
+  const { start, count = 1, target = ([url]) => url, condition, refuse, accept } = engine;
+
+  test(title, async (parent) => {
+    const servers = await Promise.all(Array.from({ length: count }, () => start()));
+    parent.after(() => Promise.all(servers.map((server) => server.stop())));
+
+    for (const lazy of [false, true]) {
+      await parent.test(lazy ? "before the first connection" : "after connect", async (t) => {
+        const nodes = await Promise.all(servers.map((server) => behindCountingProxy(t, server)));
+        const locks = await connect(target(nodes.map(({ url }) => url)), { lazy });
+        t.after(() => locks.close());
+        const read = () => locks.query({ name: "name" });
+        await Promise.all(servers.map(refuse));
+        for (const node of nodes) node.reset();
+        // The first calls may still meet the old connections.
+        for (const _ of [1, 2]) await read().catch(() => {});
+
+        const [before, startMs] = [nodes[0].accepted, performance.now()];
+        for (let call = 0; call < CALLS; call++) {
+          await assert.rejects(read(), (error) => temporaryConditionOf(error) === condition);
+        }
+        const [opened, elapsedMs] = [nodes[0].accepted - before, performance.now() - startMs];
+        await Promise.all(servers.map(accept));
+        // The bound grows with the elapsed time, so a slow machine cannot exceed it.
+        const bound = CONNECTIONS_PER_ATTEMPT * (FIRST_ATTEMPTS + elapsedMs / MS_PER_ATTEMPT);
+        assert.ok(opened > 0 && opened <= bound, `${opened} connections in ${Math.round(elapsedMs)} ms`);
+
+        await sleep(2 * MS_PER_ATTEMPT);
+        assert.deepEqual((await read()).held, []);
+      });
+    }
+  });
+}
