@@ -5,13 +5,15 @@
  * An attempt beyond the limit fails like the previous one. If it waited instead, a short `waitMs` could end first, and
  * its timeout would hide the failure.
  */
-import type { Clock } from "./clock.ts";
+import { type Clock, sleep } from "./clock.ts";
 
-/** Also the longest time by which the limit extends an outage. */
+/** Also the greatest age of an error that is reused. */
 const INTERVAL_MS = 100;
 /** Enough for several calls with their retries, so that only a busy client gets an earlier attempt's error. */
 const BURST = 50;
 const CAPACITY_MS = BURST * INTERVAL_MS;
+/** Without it, a loop that retries at once would block the event loop. */
+const REJECTION_DELAY_MS = 1;
 
 /** A leaky bucket: each failure adds one interval, time drains it, and a success empties it. */
 interface Failures {
@@ -35,13 +37,20 @@ export class ReconnectLimit {
 
   /** Calls `connect`, or rejects with the last failure if the limit has been reached. */
   attempt<T>(connect: () => Promise<T>): Promise<T> {
-    if (this.#levelMs() > CAPACITY_MS) return Promise.reject(this.#failures?.lastError);
+    if (this.#levelMs() > CAPACITY_MS) return this.#rejectSoon(this.#failures?.lastError);
     const connecting = connect();
     connecting.then(
       () => (this.#failures = undefined),
       (error: unknown) => this.#failed(error),
     );
     return connecting;
+  }
+
+  async #rejectSoon(error: unknown): Promise<never> {
+    const alive = this.#clock.stayAlive();
+    await sleep(this.#clock, REJECTION_DELAY_MS);
+    alive.cancel();
+    throw error;
   }
 
   #failed(error: unknown): void {

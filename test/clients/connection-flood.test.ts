@@ -73,6 +73,7 @@ for (const [title, engine] of Object.entries(ENGINES)) {
         t.after(() => locks.close());
         const read = () => locks.query({ name: "name" });
         await Promise.all(servers.map(refuse));
+        t.after(() => Promise.all(servers.map(accept)));
         for (const node of nodes) node.reset();
         // The first calls may still meet the old connections.
         for (const _ of [1, 2]) await read().catch(() => {});
@@ -86,6 +87,8 @@ for (const [title, engine] of Object.entries(ENGINES)) {
         // The bound grows with the elapsed time, so a slow machine cannot exceed it.
         const bound = CONNECTIONS_PER_ATTEMPT * (FIRST_ATTEMPTS + elapsedMs / MS_PER_ATTEMPT);
         assert.ok(opened > 0 && opened <= bound, `${opened} connections in ${Math.round(elapsedMs)} ms`);
+
+        if (bound >= CALLS) t.skip("the machine was too slow to tell a limit from one connection per call");
 
         await sleep(2 * MS_PER_ATTEMPT);
         assert.deepEqual((await read()).held, []);

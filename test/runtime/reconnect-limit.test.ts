@@ -1,6 +1,8 @@
 /** Which attempts to connect are made, and which fail like the previous one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { connect as connectTo } from "../../src/index.ts";
 import { ReconnectLimit } from "../../src/runtime/reconnect-limit.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
@@ -14,8 +16,9 @@ function setUp(counts?) {
     return "connected";
   };
   const call = () => limit.attempt(connect).catch((error) => error.message);
+  /** Starts the calls one after another, at one instant. */
   const repeat = async (times) => {
-    for (let n = 0; n < times; n++) await call();
+    for (let n = 0; n < times; n++) await Promise.race([call(), nextTurn()]);
   };
   return { clock, server, call, repeat };
 }
@@ -24,9 +27,28 @@ test("after a burst of failures there is one attempt every 100 ms, and other cal
   const { clock, call, repeat } = setUp();
   await repeat(100);
   await clock.advance(99);
-  assert.equal(await call(), "refusal 51");
+  const limited = call();
   await clock.advance(1);
-  assert.deepEqual([await call(), await call()], ["refusal 52", "refusal 52"]);
+  assert.deepEqual([await limited, await call()], ["refusal 51", "refusal 52"]);
+  const next = call();
+  await clock.advance(1);
+  assert.equal(await next, "refusal 52");
+});
+
+test("a limited call waits for a timer, which keeps the process alive", async () => {
+  const { clock, call, repeat } = setUp();
+  await repeat(51);
+  const limited = call();
+  assert.deepEqual([await Promise.race([limited, nextTurn("pending")]), clock.keptAliveBy], ["pending", 1]);
+  await clock.advance(1);
+  assert.deepEqual([await limited, clock.keptAliveBy], ["refusal 51", 0]);
+});
+
+test("connect rejects with the error of a mock engine that has no clock", async () => {
+  const open = () => Promise.reject(new Error("refused"));
+  await assert.rejects(connectTo({ traits: {}, open, request() {}, async close() {} }), { message: "refused" });
+  // An unhandled rejection would be reported by now.
+  await nextTurn();
 });
 
 test("concurrent failures do not delay the recovery beyond 100 ms, and a success allows a new burst", async () => {

@@ -6,7 +6,7 @@ import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { checkDriver, type Client, type Db, type Driver, loadMongodb } from "./driver.ts";
 import { classify, isServerReply, NoReply, toError } from "./errors.ts";
-import type { MongodbClientLike, ResolvedOptions } from "./options.ts";
+import type { ClientArguments, MongodbClientLike, ResolvedOptions } from "./options.ts";
 import { OwnClient } from "./own-client.ts";
 import { type PoolShare, shareOf } from "./pool-share.ts";
 
@@ -39,8 +39,7 @@ export class Connection {
   isReplicated: boolean = false;
   /** Called when the client's sockets appear to be dead. */
   onSilence: (() => void) | undefined;
-  /** The driver paces its attempts to reach a server, but logs in again for every command. */
-  readonly #loginLimit: ReconnectLimit;
+  readonly #reconnectLimit: ReconnectLimit;
   #driver: Driver | undefined;
   #own: OwnClient | undefined;
   #borrowed: Client | undefined;
@@ -52,7 +51,7 @@ export class Connection {
 
   constructor(options: ResolvedOptions) {
     this.options = options;
-    this.#loginLimit = new ReconnectLimit(options.clock, (error) => classify(error) === "login");
+    this.#reconnectLimit = new ReconnectLimit(options.clock);
   }
 
   /** That of the latest client. Undefined before the first call to `db`. */
@@ -72,9 +71,8 @@ export class Connection {
     }
     this.#driver ??= await loadMongodb();
     this.#assertOpen();
-    if (this.#own === undefined || this.#own.isClosed)
-      this.#own = new OwnClient(this.#driver, source, this.#own?.replicaSet);
-    const { client, connected } = this.#own;
+    const { client, connected } =
+      this.#own?.isClosed === false ? this.#own : await this.#newClient(this.#driver, source);
     await connected;
     return checkDriver(client.db(database));
   }
@@ -88,9 +86,8 @@ export class Connection {
     const backoff = new Backoff(clock, 20, 200);
     for (let attempt = 0, networkRetries = 0; ; attempt++) {
       const isShortened = wasIdle && attempt === 0;
-      const attemptUntilMs = isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs;
       try {
-        return (await this.#loginLimit.attempt(() => this.#attempt(command, attemptUntilMs))) as Reply;
+        return (await this.#attempt(command, isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs)) as Reply;
       } catch (error) {
         const failure = classify(error);
         const mayRetry =
@@ -121,6 +118,16 @@ export class Connection {
 
   get #client(): Client | undefined {
     return this.#own?.client ?? this.#borrowed;
+  }
+
+  /** Resolves when the client has connected. One that fails to connect closes itself. */
+  #newClient(driver: Driver, clientArguments: ClientArguments): Promise<OwnClient> {
+    return this.#reconnectLimit.attempt(async () => {
+      const own = new OwnClient(driver, clientArguments, this.#own?.replicaSet);
+      this.#own = own;
+      await own.connected;
+      return own;
+    });
   }
 
   async #attempt(command: Command, untilMs: number): Promise<unknown> {

@@ -2,7 +2,7 @@
  * The engine as a lock manager uses it: opened on first use if necessary, and called outside the caller's async
  * context.
  */
-import type { Clock } from "../../../runtime/clock.ts";
+import { type Clock, systemClock } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../../runtime/errors.ts";
 import { ReconnectLimit } from "../../../runtime/reconnect-limit.ts";
@@ -34,7 +34,8 @@ export class ManagedEngine implements Engine {
     this.#engine = engine;
     this.clock = engine.clock;
     this.renewsItself = engine.renewsItself;
-    this.#reconnectLimit = new ReconnectLimit(engine.clock);
+    // A mock that only fails to open needs no clock.
+    this.#reconnectLimit = new ReconnectLimit(engine.clock ?? systemClock);
   }
 
   /** Read through, because a store learns some traits from its server. */
