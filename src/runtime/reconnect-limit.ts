@@ -7,12 +7,15 @@
  */
 import { type Clock, sleep } from "./clock.ts";
 
-/** Also the greatest age of an error that is reused. */
+/** The time between attempts once the limit is reached. A reused error is therefore at most this old. */
 const INTERVAL_MS = 100;
-/** Enough for several calls with their retries, so that only a busy client gets an earlier attempt's error. */
+/**
+ * How many attempts may fail in quick succession before the limit applies. It is enough for several calls with their
+ * retries, so that only a busy client gets an earlier attempt's error.
+ */
 const BURST = 50;
 const CAPACITY_MS = BURST * INTERVAL_MS;
-/** Without it, a loop that retries at once would block the event loop. */
+/** A limited call waits this long before it fails. Otherwise a loop that retries at once would block the event loop. */
 const REJECTION_DELAY_MS = 1;
 
 /** A leaky bucket: each failure adds one interval, time drains it, and a success empties it. */

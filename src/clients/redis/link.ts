@@ -35,7 +35,10 @@ export class Link {
   readonly #waiting = new Set<(connection: Connection) => void>();
   /** Connections that are not ready yet. `close` must end them too. */
   readonly #opening = new Set<Connection>();
-  /** For `open`, which does not wait for the backoff. */
+  /**
+   * Limits the attempts of `open`, which does not wait for the backoff. Timeouts do not count: they are retried without
+   * a pause, so a reused one would be retried in a tight loop.
+   */
   readonly #limit: ReconnectLimit;
   #current: Connection | undefined;
   #attempt: Promise<Connection> | undefined;

@@ -34,7 +34,7 @@ export class ManagedEngine implements Engine {
     this.#engine = engine;
     this.clock = engine.clock;
     this.renewsItself = engine.renewsItself;
-    // A mock that only fails to open needs no clock.
+    // An application's mock may have no clock if its `open` always fails.
     this.#reconnectLimit = new ReconnectLimit(engine.clock ?? systemClock);
   }
 
