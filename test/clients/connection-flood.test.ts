@@ -59,6 +59,16 @@ async function behindCountingProxy(t, server) {
   return node;
 }
 
+async function assertLimited(t, node, read, expected) {
+  const [before, startMs] = [node.accepted, performance.now()];
+  for (let call = 0; call < CALLS; call++) await assert.rejects(read(), expected);
+  const [opened, elapsedMs] = [node.accepted - before, performance.now() - startMs];
+  // The bound grows with the elapsed time, so a slow machine cannot exceed it.
+  const bound = CONNECTIONS_PER_ATTEMPT * (FIRST_ATTEMPTS + elapsedMs / MS_PER_ATTEMPT);
+  assert.ok(opened > 0 && opened <= bound, `${opened} connections in ${Math.round(elapsedMs)} ms`);
+  if (bound >= CALLS) t.skip("the machine was too slow to tell a limit from one connection per call");
+}
+
 for (const [title, engine] of Object.entries(ENGINES)) {
   const { start, count = 1, target = ([url]) => url, condition, refuse, accept } = engine;
 
@@ -78,21 +88,29 @@ for (const [title, engine] of Object.entries(ENGINES)) {
         // The first calls may still meet the old connections.
         for (const _ of [1, 2]) await read().catch(() => {});
 
-        const [before, startMs] = [nodes[0].accepted, performance.now()];
-        for (let call = 0; call < CALLS; call++) {
-          await assert.rejects(read(), (error) => temporaryConditionOf(error) === condition);
-        }
-        const [opened, elapsedMs] = [nodes[0].accepted - before, performance.now() - startMs];
+        await assertLimited(t, nodes[0], read, (error) => temporaryConditionOf(error) === condition);
+
         await Promise.all(servers.map(accept));
-        // The bound grows with the elapsed time, so a slow machine cannot exceed it.
-        const bound = CONNECTIONS_PER_ATTEMPT * (FIRST_ATTEMPTS + elapsedMs / MS_PER_ATTEMPT);
-        assert.ok(opened > 0 && opened <= bound, `${opened} connections in ${Math.round(elapsedMs)} ms`);
-
-        if (bound >= CALLS) t.skip("the machine was too slow to tell a limit from one connection per call");
-
         await sleep(2 * MS_PER_ATTEMPT);
         assert.deepEqual((await read()).held, []);
       });
     }
   });
 }
+
+test("MongoDB goes down while the manager has no client", async (t) => {
+  const { start, refuse } = ENGINES.MongoDB;
+  const server = await start();
+  t.after(() => server.stop());
+  const node = await behindCountingProxy(t, server);
+  const locks = await connect(node.url);
+  t.after(() => locks.close());
+  const read = () => locks.query({ name: "name" });
+  // A rejected login closes the client. An open one would wait for the server instead of failing.
+  await refuse(server);
+  node.reset();
+  for (const _ of [1, 2]) await read().catch(() => {});
+  await server.kill();
+
+  await assertLimited(t, node, read, { code: "ENGINE_UNAVAILABLE" });
+});

@@ -28,6 +28,22 @@ test("refused attempts back off to between half a second and one second", async 
   assert.ok(gaps.at(-1) >= 500 && Math.max(...gaps) <= 1_000, String(gaps));
 });
 
+test("timeouts do not count toward the limit on attempts", async () => {
+  const clock = new ManualClock();
+  const connection = { ready: () => new Promise(() => {}), close() {} };
+  let attempts = 0;
+  const open = () => {
+    attempts++;
+    return connection;
+  };
+  const link = new Link({ clock, openTimeoutMs: 10, open });
+  link.wake();
+  await clock.advance(2_000);
+  link.close();
+  // The limit would allow about 70.
+  assert.ok(attempts > 150, `${attempts} attempts`);
+});
+
 test("an attempt that times out says why it was delayed", async () => {
   const clock = new ManualClock();
   const connection = { ready: () => new Promise(() => {}), close() {} };

@@ -163,6 +163,24 @@ test(
 );
 
 test(
+  "an error that is reported to many calls names the setting once",
+  incident(async (t) => {
+    const redis = await server(t, { privileges: "-client|info" });
+    const client = createClient({ url: redis.url });
+    const locks = await locksOver(t, await user(client));
+    await redis.command("REPLICAOF", "127.0.0.1", redis.port);
+    const reconnected = new Promise((resolve) => client.once("ready", resolve));
+    await redis.command("CLIENT", "KILL", "TYPE", "normal");
+    await reconnected;
+    // Most of these calls exceed the limit on connection attempts, and get the error of an earlier one.
+    for (let call = 0; call < 150; call++) {
+      const { message } = await locks.query({ name: "name" }).catch((error) => error);
+      assert.equal(message.split("reconnectOnError").length - 1, 1, message);
+    }
+  }),
+);
+
+test(
   "a server that pauses writes is not mistaken for a series of dead connections",
   incident(async (t) => {
     const redis = await server(t);
