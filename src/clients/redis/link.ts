@@ -8,8 +8,13 @@ import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError, timeoutError } from "./errors.ts";
 
-const FIRST_PAUSE_MS = 40;
+const FIRST_PAUSE_MS = 20;
 const MAX_PAUSE_MS = 1_000;
+/**
+ * Keeps a pause near a fifth of the outage so far. A renewal waits for the pause, and if its lease is twice the outage,
+ * only a third of the outage is left for that and for connecting.
+ */
+const PAUSE_FACTOR = 1.15;
 
 class AttemptTimeoutError extends RedisOutcomeUnknownError {}
 
@@ -186,7 +191,7 @@ export class Link {
     if (this.#closed) return;
     const { clock, isNeeded } = this.#options;
     const pauseMs = error instanceof AttemptTimeoutError ? 0 : (this.#backoff?.next() ?? 0);
-    this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS);
+    this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS, PAUSE_FACTOR);
     this.#timer?.cancel();
     this.#timer = clock.after(pauseMs, () => {
       this.#timer = undefined;

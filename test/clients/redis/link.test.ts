@@ -28,6 +28,16 @@ test("refused attempts back off to between half a second and one second", async 
   assert.ok(gaps.at(-1) >= 500 && Math.max(...gaps) <= 1_000, String(gaps));
 });
 
+test("a pause fits into what remains of a lease that is twice the outage", async () => {
+  const gaps = await attemptsWithin(10_000, () => Promise.reject(new Error("refused")));
+  let outageMs = 0;
+  for (const pauseMs of gaps) {
+    assert.ok(outageMs < 250 || pauseMs < outageMs / 3, `${pauseMs} ms after ${outageMs} ms`);
+    outageMs += pauseMs;
+  }
+  assert.ok(outageMs > 9_000);
+});
+
 test("timeouts do not count toward the limit on attempts", async () => {
   const clock = new ManualClock();
   const connection = { ready: () => new Promise(() => {}), close() {} };
@@ -40,8 +50,7 @@ test("timeouts do not count toward the limit on attempts", async () => {
   link.wake();
   await clock.advance(2_000);
   link.close();
-  // The limit would allow about 70.
-  assert.ok(attempts > 150, `${attempts} attempts`);
+  assert.ok(attempts > 190, `${attempts} attempts`);
 });
 
 test("an attempt that times out says why it was delayed", async () => {
