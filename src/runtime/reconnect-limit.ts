@@ -7,7 +7,7 @@
  */
 import { type Clock, sleep } from "./clock.ts";
 
-/** The time between attempts once the limit is reached. A reused error is therefore at most this old. */
+/** The longest time between attempts once the limit is reached. A reused error is therefore at most this old. */
 const INTERVAL_MS = 100;
 /**
  * How many attempts may fail in quick succession before the limit applies. It is enough for several calls with their
@@ -15,6 +15,11 @@ const INTERVAL_MS = 100;
  */
 const BURST = 50;
 const CAPACITY_MS = BURST * INTERVAL_MS;
+/**
+ * A reused error is also younger than this fraction of the outage. A lease may be as short as twice the outage, and
+ * `renewalBackoff` then leaves only about an eighth of the outage for this delay and for connecting.
+ */
+const MAX_FRACTION_OF_OUTAGE = 1 / 20;
 /** A limited call waits this long before it fails. Otherwise a loop that retries at once would block the event loop. */
 const REJECTION_DELAY_MS = 1;
 
@@ -25,6 +30,8 @@ interface Failures {
   readonly atMs: number;
   /** The level of the bucket at that time. */
   readonly levelMs: number;
+  /** When the bucket was last empty. Monotonic. */
+  readonly sinceMs: number;
 }
 
 export class ReconnectLimit {
@@ -40,13 +47,20 @@ export class ReconnectLimit {
 
   /** Calls `connect`, or rejects with the last failure if the limit has been reached. */
   attempt<T>(connect: () => Promise<T>): Promise<T> {
-    if (this.#levelMs() > CAPACITY_MS) return this.#rejectSoon(this.#failures?.lastError);
+    if (this.#isReached()) return this.#rejectSoon(this.#failures?.lastError);
     const connecting = connect();
     connecting.then(
       () => (this.#failures = undefined),
       (error: unknown) => this.#failed(error),
     );
     return connecting;
+  }
+
+  #isReached(): boolean {
+    if (this.#failures === undefined || this.#levelMs() <= CAPACITY_MS) return false;
+    const { atMs, sinceMs } = this.#failures;
+    const errorAgeMs = this.#clock.monotonicMs() - atMs;
+    return errorAgeMs < (atMs - sinceMs) * MAX_FRACTION_OF_OUTAGE;
   }
 
   async #rejectSoon(error: unknown): Promise<never> {
@@ -58,9 +72,12 @@ export class ReconnectLimit {
 
   #failed(error: unknown): void {
     if (!this.#counts(error)) return;
-    // Concurrent attempts can fail after the bucket is full, and must not lengthen the pause.
-    const levelMs = Math.min(this.#levelMs(), CAPACITY_MS) + INTERVAL_MS;
-    this.#failures = { lastError: error, atMs: this.#clock.monotonicMs(), levelMs };
+    const atMs = this.#clock.monotonicMs();
+    const previousLevelMs = this.#levelMs();
+    const sinceMs = this.#failures === undefined || previousLevelMs === 0 ? atMs : this.#failures.sinceMs;
+    // Attempts can fail after the bucket is full, and must not lengthen the pause.
+    const levelMs = Math.min(previousLevelMs, CAPACITY_MS) + INTERVAL_MS;
+    this.#failures = { lastError: error, atMs, levelMs, sinceMs };
   }
 
   #levelMs(): number {

@@ -15,7 +15,9 @@ const CALLS = 400;
 /** The attempts that are not limited, and a few for the connections that carry wake-ups. */
 const FIRST_ATTEMPTS = 60;
 const MS_PER_ATTEMPT = 100;
-/** The first connection of a manager also opens one for wake-ups, and MongoDB's driver one for monitoring. */
+/** Attempts are more frequent at the beginning of an outage. */
+const BEGINNING_MS = 2_000;
+/** MongoDB's driver also opens one for monitoring. */
 const CONNECTIONS_PER_ATTEMPT = 2;
 
 const REPLICA = {
@@ -60,6 +62,8 @@ async function behindCountingProxy(t, server) {
 }
 
 async function assertLimited(t, node, read, expected) {
+  for (const untilMs = performance.now() + BEGINNING_MS; performance.now() < untilMs;)
+    await assert.rejects(read(), expected);
   const [before, startMs] = [node.accepted, performance.now()];
   for (let call = 0; call < CALLS; call++) await assert.rejects(read(), expected);
   const [opened, elapsedMs] = [node.accepted - before, performance.now() - startMs];
@@ -72,29 +76,23 @@ async function assertLimited(t, node, read, expected) {
 for (const [title, engine] of Object.entries(ENGINES)) {
   const { start, count = 1, target = ([url]) => url, condition, refuse, accept } = engine;
 
-  test(title, async (parent) => {
+  test(title, async (t) => {
     const servers = await Promise.all(Array.from({ length: count }, () => start()));
-    parent.after(() => Promise.all(servers.map((server) => server.stop())));
+    t.after(() => Promise.all(servers.map((server) => server.stop())));
+    const nodes = await Promise.all(servers.map((server) => behindCountingProxy(t, server)));
+    const locks = await connect(target(nodes.map(({ url }) => url)));
+    t.after(() => locks.close());
+    const read = () => locks.query({ name: "name" });
+    await Promise.all(servers.map(refuse));
+    for (const node of nodes) node.reset();
+    // The first calls may still meet the old connections.
+    for (const _ of [1, 2]) await read().catch(() => {});
 
-    for (const lazy of [false, true]) {
-      await parent.test(lazy ? "before the first connection" : "after connect", async (t) => {
-        const nodes = await Promise.all(servers.map((server) => behindCountingProxy(t, server)));
-        const locks = await connect(target(nodes.map(({ url }) => url)), { lazy });
-        t.after(() => locks.close());
-        const read = () => locks.query({ name: "name" });
-        await Promise.all(servers.map(refuse));
-        t.after(() => Promise.all(servers.map(accept)));
-        for (const node of nodes) node.reset();
-        // The first calls may still meet the old connections.
-        for (const _ of [1, 2]) await read().catch(() => {});
+    await assertLimited(t, nodes[0], read, (error) => temporaryConditionOf(error) === condition);
 
-        await assertLimited(t, nodes[0], read, (error) => temporaryConditionOf(error) === condition);
-
-        await Promise.all(servers.map(accept));
-        await sleep(2 * MS_PER_ATTEMPT);
-        assert.deepEqual((await read()).held, []);
-      });
-    }
+    await Promise.all(servers.map(accept));
+    await sleep(2 * MS_PER_ATTEMPT);
+    assert.deepEqual((await read()).held, []);
   });
 }
 

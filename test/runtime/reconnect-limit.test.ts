@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTo } from "../../src/index.ts";
+import { systemClock } from "../../src/runtime/clock.ts";
 import { ReconnectLimit } from "../../src/runtime/reconnect-limit.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
@@ -16,50 +17,72 @@ function setUp(counts?) {
     return "connected";
   };
   const call = () => limit.attempt(connect).catch((error) => error.message);
-  /** Starts the calls one after another, at one instant. */
-  const repeat = async (times) => {
-    for (let n = 0; n < times; n++) await Promise.race([call(), nextTurn()]);
+  /** Makes a call every millisecond. */
+  const keepCalling = async (forMs) => {
+    for (let n = 0; n < forMs; n++) await Promise.all([call(), clock.advance(1)]);
   };
-  return { clock, server, call, repeat };
+  /** Ends 1 ms after a failed attempt, in an outage that is long enough for the full interval. */
+  const reachLimit = async () => {
+    await keepCalling(3_000);
+    for (const { attempts } = server; server.attempts === attempts;) await keepCalling(1);
+  };
+  return { clock, server, call, keepCalling, reachLimit };
 }
 
-test("after a burst of failures there is one attempt every 100 ms, and other calls get its error", async () => {
-  const { clock, call, repeat } = setUp();
-  await repeat(100);
-  await clock.advance(99);
+test("in a long outage there is one attempt every 100 ms, and other calls get its error", async () => {
+  const { clock, server, call, reachLimit } = setUp();
+  await reachLimit();
+  const { attempts } = server;
+  await clock.advance(98);
   const limited = call();
   await clock.advance(1);
-  assert.deepEqual([await limited, await call()], ["refusal 51", "refusal 52"]);
-  const next = call();
-  await clock.advance(1);
-  assert.equal(await next, "refusal 52");
+  assert.deepEqual([await limited, await call()], [`refusal ${attempts}`, `refusal ${attempts + 1}`]);
+});
+
+test("the recovery is delayed by at most a twentieth of the outage, even after an earlier outage", async () => {
+  for (let outageMs = 100; outageMs < 2_500; outageMs += 230) {
+    const { clock, server, call, keepCalling } = setUp();
+    await call();
+    await clock.advance(60_000);
+    await keepCalling(outageMs);
+    server.isRefusing = false;
+    await clock.advance(outageMs / 20);
+    assert.equal(await Promise.race([call(), nextTurn("limited")]), "connected", `after ${outageMs} ms`);
+  }
 });
 
 test("a limited call waits for a timer, which keeps the process alive", async () => {
-  const { clock, call, repeat } = setUp();
-  await repeat(51);
+  const { clock, server, call, reachLimit } = setUp();
+  await reachLimit();
   const limited = call();
   assert.deepEqual([await Promise.race([limited, nextTurn("pending")]), clock.keptAliveBy], ["pending", 1]);
   await clock.advance(1);
-  assert.deepEqual([await limited, clock.keptAliveBy], ["refusal 51", 0]);
-});
-
-test("connect rejects with the error of a mock engine that has no clock", async () => {
-  const open = () => Promise.reject(new Error("refused"));
-  await assert.rejects(connectTo({ traits: {}, open, request() {}, async close() {} }), { message: "refused" });
-  // An unhandled rejection would be reported by now.
-  await nextTurn();
+  assert.deepEqual([await limited, clock.keptAliveBy], [`refusal ${server.attempts}`, 0]);
 });
 
 test("concurrent failures do not delay the recovery beyond 100 ms, and a success allows a new burst", async () => {
-  const { clock, server, call, repeat } = setUp();
+  const { clock, server, call, keepCalling, reachLimit } = setUp();
+  await reachLimit();
+  await clock.advance(100);
   await Promise.all(Array.from({ length: 500 }, call));
   server.isRefusing = false;
   await clock.advance(100);
   assert.equal(await call(), "connected");
   Object.assign(server, { attempts: 0, isRefusing: true });
-  await repeat(100);
-  assert.equal(server.attempts, 51);
+  await keepCalling(50);
+  assert.equal(server.attempts, 50);
+});
+
+test("every call of a lazy manager opens its engine and gets its own error", async () => {
+  const open = () => Promise.reject(new Error("refused"));
+  const locks = await connectTo(
+    { traits: {}, clock: systemClock, open, request() {}, async close() {} },
+    { lazy: true },
+  );
+  const errors = new Set();
+  for (let n = 0; n < 200; n++) errors.add(await locks.query({ name: "name" }).catch((error) => error));
+  assert.equal(errors.size, 200);
+  await locks.close();
 });
 
 test("ten failures per second are never limited", async () => {
@@ -72,7 +95,14 @@ test("ten failures per second are never limited", async () => {
 });
 
 test("errors that do not count are never limited", async () => {
-  const { server, repeat } = setUp(() => false);
-  await repeat(200);
+  const { server, keepCalling } = setUp(() => false);
+  await keepCalling(200);
   assert.equal(server.attempts, 200);
+});
+
+test("connect rejects with the error of a mock engine that has no clock", async () => {
+  const open = () => Promise.reject(new Error("refused"));
+  await assert.rejects(connectTo({ traits: {}, open, request() {}, async close() {} }), { message: "refused" });
+  // An unhandled rejection would be reported by now.
+  await nextTurn();
 });

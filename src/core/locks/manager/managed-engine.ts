@@ -2,10 +2,9 @@
  * The engine as a lock manager uses it: opened on first use if necessary, and called outside the caller's async
  * context.
  */
-import { type Clock, systemClock } from "../../../runtime/clock.ts";
+import type { Clock } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
 import { ClosedError, NOT_ANSWERED } from "../../../runtime/errors.ts";
-import { ReconnectLimit } from "../../../runtime/reconnect-limit.ts";
 import { endEpisode, warnOfRetry } from "../../../runtime/temporary-condition.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec } from "../../contract/engine.ts";
 import type { Markers } from "../../contract/markers.ts";
@@ -24,7 +23,6 @@ export class ManagedEngine implements Engine {
   readonly renewsItself: boolean | undefined;
   readonly #engine: GivenEngine;
   readonly #deferred = new Set<DeferredCall>();
-  readonly #reconnectLimit: ReconnectLimit;
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
   /** The latest attempt to open. */
   #attempt: AbortController | undefined;
@@ -34,8 +32,6 @@ export class ManagedEngine implements Engine {
     this.#engine = engine;
     this.clock = engine.clock;
     this.renewsItself = engine.renewsItself;
-    // An application's mock may have no clock if its `open` always fails.
-    this.#reconnectLimit = new ReconnectLimit(engine.clock ?? systemClock);
   }
 
   /** Read through, because a store learns some traits from its server. */
@@ -155,8 +151,7 @@ export class ManagedEngine implements Engine {
   async #open(): Promise<void> {
     try {
       this.#attempt = new AbortController();
-      const { signal } = this.#attempt;
-      await this.#reconnectLimit.attempt(async () => await this.#engine.open({ signal }));
+      await this.#engine.open({ signal: this.#attempt.signal });
       if (this.#state === "opening") this.#state = "open";
       this.#traits = undefined;
       for (const call of this.#deferred) call.start();
