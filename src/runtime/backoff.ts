@@ -2,25 +2,23 @@
 import type { Clock } from "./clock.ts";
 
 /**
- * The delay grows by `factor` from `firstMs` up to `maxMs`. `next()` returns a random value between half of it and all
- * of it.
+ * The delay doubles from `firstMs` up to `maxMs`. `next()` returns a random value between half of it and all of it.
  */
 export class Backoff {
   readonly #clock: Clock;
   readonly #firstMs: number;
   readonly #maxMs: number;
-  readonly #factor: number;
   #tries = 0;
 
-  constructor(clock: Clock, firstMs: number, maxMs: number, factor: number = 2) {
+  constructor(clock: Clock, firstMs: number, maxMs: number) {
     this.#clock = clock;
     this.#firstMs = firstMs;
     this.#maxMs = maxMs;
-    this.#factor = factor;
   }
 
-  next(): number {
-    const full = Math.min(this.#firstMs * this.#factor ** this.#tries, this.#maxMs);
+  /** `limitMs` lowers the maximum for this delay only. */
+  next(limitMs: number = Infinity): number {
+    const full = Math.min(this.#firstMs * 2 ** this.#tries, this.#maxMs, limitMs);
     this.#tries = Math.min(this.#tries + 1, 30);
     return full * (0.5 + 0.5 * this.#clock.random());
   }

@@ -46,11 +46,16 @@ const OUTAGES = {
   },
 };
 
-async function outlast(t, { url, servers }, begin) {
+async function connectThroughProxies(t, { url, servers }) {
   const proxies = await Promise.all(servers.map(({ port }) => startFaultProxy(port)));
   const ports = servers.map(({ port }, index) => [`:${port}`, `:${proxies[index].port}`]);
   const locks = await connect(addressed(url, Object.fromEntries(ports)));
   t.after(() => locks.close().then(() => Promise.all(proxies.map((proxy) => proxy.close()))));
+  return { locks, proxies };
+}
+
+async function outlast(t, store, begin) {
+  const { locks, proxies } = await connectThroughProxies(t, store);
   await locks.request(t.name, async (lock) => {
     // Renewal is due after at most 10 s. The outage covers that moment and lasts until 15 s after it.
     await pause(lock.remainingMs() - 26_700);
@@ -72,6 +77,24 @@ describe("the default lease outlasts an outage of 15 seconds", { concurrency: tr
       );
     });
   }
+});
+
+test("on Redlock, a lease of 2.5 times a short outage outlasts it", async (t) => {
+  const [outageMs, ttlMs] = [4_000, 10_000];
+  const store = await startStore("redlock");
+  t.after(() => store.stop());
+  await t.test("connections refused", async (each) => {
+    const { locks, proxies } = await connectThroughProxies(each, store);
+    await locks.request("name", { ttlMs }, async (lock) => {
+      // The outage begins shortly before the renewal is due.
+      await pause(ttlMs / 3 - 500);
+      proxies.forEach(OUTAGES["connections refused"]);
+      await pause(500 + outageMs);
+      assert.ok(lock.remainingMs() < ttlMs / 3, "a renewal passed during the outage");
+      for (const proxy of proxies) proxy.set({ refuse: false });
+      await pause(ttlMs / 3);
+    });
+  });
 });
 
 for (const [engine, setting, sessions] of [

@@ -8,13 +8,13 @@ import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError, timeoutError } from "./errors.ts";
 
-const FIRST_PAUSE_MS = 20;
+const FIRST_PAUSE_MS = 40;
 const MAX_PAUSE_MS = 1_000;
 /**
- * Keeps a pause near a fifth of the outage so far. A renewal waits for the pause, and if its lease is twice the outage,
- * only a third of the outage is left for that and for connecting.
+ * A pause is at most this fraction of the outage so far. A renewal waits for the pause, and if its lease is twice the
+ * outage, only a third of the outage is left for that and for connecting.
  */
-const PAUSE_FACTOR = 1.15;
+const MAX_FRACTION_OF_OUTAGE = 1 / 5;
 
 class AttemptTimeoutError extends RedisOutcomeUnknownError {}
 
@@ -48,7 +48,8 @@ export class Link {
   #current: Connection | undefined;
   #attempt: Promise<Connection> | undefined;
   #timer: Timer | undefined;
-  #backoff: Backoff | undefined;
+  /** Set from the first failure until a connection opens. `sinceMs` is monotonic. */
+  #outage: { readonly sinceMs: number; readonly backoff: Backoff } | undefined;
   #closed = false;
   #lastError: Error | undefined;
 
@@ -171,7 +172,7 @@ export class Link {
   #opened(connection: Connection): void {
     if (this.#closed) return connection.close();
     this.#current = connection;
-    this.#backoff = undefined;
+    this.#outage = undefined;
     connection.onEnd((error) => this.#ended(connection, error));
     const waiting = [...this.#waiting];
     this.#waiting.clear();
@@ -190,12 +191,18 @@ export class Link {
     this.#lastError = error;
     if (this.#closed) return;
     const { clock, isNeeded } = this.#options;
-    const pauseMs = error instanceof AttemptTimeoutError ? 0 : (this.#backoff?.next() ?? 0);
-    this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS, PAUSE_FACTOR);
+    const pauseMs = error instanceof AttemptTimeoutError ? 0 : this.#nextPauseMs();
+    this.#outage ??= { sinceMs: clock.monotonicMs(), backoff: new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS) };
     this.#timer?.cancel();
     this.#timer = clock.after(pauseMs, () => {
       this.#timer = undefined;
       if (this.#waiting.size > 0 || isNeeded?.() !== false) this.wake();
     });
+  }
+
+  #nextPauseMs(): number {
+    if (this.#outage === undefined) return 0;
+    const outageMs = this.#options.clock.monotonicMs() - this.#outage.sinceMs;
+    return this.#outage.backoff.next(Math.max(FIRST_PAUSE_MS, outageMs * MAX_FRACTION_OF_OUTAGE));
   }
 }

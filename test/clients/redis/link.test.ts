@@ -38,6 +38,19 @@ test("a pause fits into what remains of a lease that is twice the outage", async
   assert.ok(outageMs > 9_000);
 });
 
+test("attempts that bypass the pause do not lengthen it", async () => {
+  const clock = new ManualClock();
+  const ready = async () => {
+    if (clock.monotonicMs() < recoveryMs) throw new Error("refused");
+  };
+  const recoveryMs = clock.monotonicMs() + 250;
+  const link = new Link({ clock, openTimeoutMs: 100, open: () => ({ ready, onEnd() {}, close() {} }) });
+  for (let n = 0; n < 40; n++) await assert.rejects(link.open());
+  await clock.advance(250 + 250 / 3);
+  assert.notEqual(link.current, undefined);
+  link.close();
+});
+
 test("timeouts do not count toward the limit on attempts", async () => {
   const clock = new ManualClock();
   const connection = { ready: () => new Promise(() => {}), close() {} };
