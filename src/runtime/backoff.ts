@@ -16,9 +16,8 @@ export class Backoff {
     this.#maxMs = maxMs;
   }
 
-  /** `limitMs` lowers the maximum for this delay only. */
-  next(limitMs: number = Infinity): number {
-    const full = Math.min(this.#firstMs * 2 ** this.#tries, this.#maxMs, limitMs);
+  next(): number {
+    const full = Math.min(this.#firstMs * 2 ** this.#tries, this.#maxMs);
     this.#tries = Math.min(this.#tries + 1, 30);
     return full * (0.5 + 0.5 * this.#clock.random());
   }

@@ -48,8 +48,9 @@ export class Link {
   #current: Connection | undefined;
   #attempt: Promise<Connection> | undefined;
   #timer: Timer | undefined;
-  /** Set from the first failure until a connection opens. `sinceMs` is monotonic. */
-  #outage: { readonly sinceMs: number; readonly backoff: Backoff } | undefined;
+  #backoff: Backoff | undefined;
+  /** When the first failure since the last connection occurred. Monotonic. */
+  #failingSinceMs = 0;
   #closed = false;
   #lastError: Error | undefined;
 
@@ -172,7 +173,7 @@ export class Link {
   #opened(connection: Connection): void {
     if (this.#closed) return connection.close();
     this.#current = connection;
-    this.#outage = undefined;
+    this.#backoff = undefined;
     connection.onEnd((error) => this.#ended(connection, error));
     const waiting = [...this.#waiting];
     this.#waiting.clear();
@@ -191,18 +192,15 @@ export class Link {
     this.#lastError = error;
     if (this.#closed) return;
     const { clock, isNeeded } = this.#options;
-    const pauseMs = error instanceof AttemptTimeoutError ? 0 : this.#nextPauseMs();
-    this.#outage ??= { sinceMs: clock.monotonicMs(), backoff: new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS) };
+    const nowMs = clock.monotonicMs();
+    if (this.#backoff === undefined) this.#failingSinceMs = nowMs;
+    const limitMs = Math.max(FIRST_PAUSE_MS, (nowMs - this.#failingSinceMs) * MAX_FRACTION_OF_OUTAGE);
+    const pauseMs = error instanceof AttemptTimeoutError ? 0 : Math.min(this.#backoff?.next() ?? 0, limitMs);
+    this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS);
     this.#timer?.cancel();
     this.#timer = clock.after(pauseMs, () => {
       this.#timer = undefined;
       if (this.#waiting.size > 0 || isNeeded?.() !== false) this.wake();
     });
-  }
-
-  #nextPauseMs(): number {
-    if (this.#outage === undefined) return 0;
-    const outageMs = this.#options.clock.monotonicMs() - this.#outage.sinceMs;
-    return this.#outage.backoff.next(Math.max(FIRST_PAUSE_MS, outageMs * MAX_FRACTION_OF_OUTAGE));
   }
 }
