@@ -2,17 +2,25 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { mysqlStore } from "../../../src/engines/mysql/index.ts";
+import { Queues } from "../../../src/engines/mysql/queues.ts";
 import { testTimedModel } from "../timed-model.ts";
 import { ask, database, storeOn } from "./database.ts";
 
 const started = database({ clock: true });
 let offsetMs = 0;
 
-testTimedModel(async () => {
+testTimedModel(async (t) => {
   const server = await started();
+  const { mock } = t.mock.method(Queues.prototype, "advance");
   return {
     create: () => mysqlStore({ url: server.url, commandTimeoutMs: 60_000, rememberMs: 600_000 }),
-    advance: (ms) => server.setClockOffset((offsetMs += ms)),
+    async advance(ms) {
+      // After a weighted renewal, the store advances the queue in the background. If that ran after the clock has
+      // moved, it would grant requests at a moment that the model does not know.
+      await Promise.allSettled(mock.calls.map(({ result }) => result));
+      mock.resetCalls();
+      await server.setClockOffset((offsetMs += ms));
+    },
   };
 });
 
