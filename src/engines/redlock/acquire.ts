@@ -35,8 +35,11 @@ interface Majority {
 
 export type AttemptResult =
   | Majority
-  /** `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON. */
-  | { readonly state: "busy"; readonly held: boolean; readonly holder?: string }
+  /**
+   * `held` is false if the votes may be split between requests that will all retry. `holder` is a client, as JSON.
+   * `channels` identify the processes that have the other votes.
+   */
+  | { readonly state: "busy"; readonly held: boolean; readonly holder?: string; readonly channels: readonly string[] }
   /** Too few nodes voted. `outdated`: some are connected but may not vote, which may change at any moment. */
   | { readonly state: "silent"; readonly why: string; readonly outdated: boolean };
 
@@ -231,7 +234,8 @@ export class Attempt {
   #lost(): AttemptResult {
     const { nodes, settings } = this.#group;
     if (this.#silent.size <= settings.nodes - settings.quorum) {
-      return { state: "busy", held: this.#isHeld(), holder: this.#holder };
+      const channels = Array.from(this.#busy.values(), ({ channel }) => channel);
+      return { state: "busy", held: this.#isHeld(), holder: this.#holder, channels };
     }
     const why = nodes.flatMap(({ index, address }) => {
       const reason = this.#silent.get(index);

@@ -114,6 +114,7 @@ export class RedlockEngine implements Engine {
       onWithdraw: this.#onWithdraw,
       wakeups,
       add: (grant) => held.add(grant),
+      holds: (name) => held.has(name),
       forget: (grant) => held.delete(grant),
     };
     // The sockets are unreferenced, and no lock manager keeps the process alive yet.

@@ -50,6 +50,10 @@ export class HeldLocks {
     this.#recent.delete(grant);
   }
 
+  has(name: string): boolean {
+    return this.#byName.has(name);
+  }
+
   verify(name: string): void {
     for (const grant of this.#byName.get(name) ?? []) void grant.verify();
   }

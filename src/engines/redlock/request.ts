@@ -28,6 +28,8 @@ export interface AcquisitionParts extends GrantParts {
   /** Called with the reason at the same time: a listener here costs a request much less than one of the signal. */
   readonly onWithdraw: Set<(reason: unknown) => void>;
   add(grant: RedlockGrant): void;
+  /** Whether this process holds the lock. */
+  holds(name: string): boolean;
 }
 
 type Failure = Exclude<AttemptResult, { state: "won" }>;
@@ -45,6 +47,8 @@ const SLOW_TRIES = 3;
 const CLEANUP_TIMEOUT_MS = 1_000;
 /** How often a waiter polls if it receives no wake-ups. */
 const POLL_MS = 500;
+
+const UNRELEASED_VOTES = "the nodes have not yet released the votes of an attempt that got no response";
 
 /** The client's JSON, as the nodes store it. */
 export function textOf({ client: { clientId, host, pid }, value }: RequestSpec): string {
@@ -88,15 +92,21 @@ export class Acquisition {
   async once(): Promise<RedlockGrant | null> {
     // A vote can overtake a release that is sent again after NOSCRIPT.
     this.#cleanup = this.#parts.releasing.get(this.#spec.name);
+    let wasUnanswered = false;
     for (;;) {
       const outcome = await this.#attempt(false);
       if (outcome instanceof RedlockGrant) return outcome;
       if (outcome.state === "silent") {
+        wasUnanswered = true;
         await this.#afterSilence(outcome);
       } else if (this.#cleanup !== undefined) {
         // The request may have collided with its own earlier votes.
         await this.#orAborted(Promise.race([this.#cleanup, sleep(this.#parts.group.clock, CLEANUP_TIMEOUT_MS)]));
         this.#cleanup = undefined;
+      } else if (wasUnanswered && this.#isOnlyOwnVotes(outcome.channels)) {
+        // The cleanup ends with a majority, which can leave such a vote on a node that the next attempt needs.
+        if (++this.#splitTries >= SPLIT_TRIES) throw new EngineUnavailableError(UNRELEASED_VOTES);
+        await this.#pause(this.#splitPauseMs());
       } else {
         if (outcome.held || ++this.#splitTries >= SPLIT_TRIES) return null;
         await this.#pause(this.#splitPauseMs());
@@ -144,6 +154,11 @@ export class Acquisition {
   abandon(): void {
     if (this.#claim === undefined) return;
     this.#releaseClaim(this.#claim, "next");
+  }
+
+  /** Whether the other votes are all of this process, although it does not hold the lock. */
+  #isOnlyOwnVotes(channels: readonly string[]): boolean {
+    return channels.every((channel) => channel === this.#parts.channel) && !this.#parts.holds(this.#spec.name);
   }
 
   /** Waits until this request is the first of its queue. */
@@ -231,7 +246,7 @@ export class Acquisition {
         `a majority of the nodes responds too slowly for a ttlMs of ${ttlMs}. Increase ttlMs.`,
       );
     }
-    return { state: "busy", held: false };
+    return { state: "busy", held: false, channels: [] };
   }
 
   /** Records the reason for a timeout error. */

@@ -62,9 +62,9 @@ test("among five nodes, one old vote shows a holder, and a timeout concerns only
     group.settings = resolveOptions(5, { nodeTimeoutMs: 100 });
     const attempt = observe(Attempt.run(group, request));
     await respond("vote", answers);
-    assert.deepEqual(attempt.value, early);
+    assert.deepEqual(summary(attempt.value), early);
     await clock.advance(100);
-    assert.deepEqual(attempt.value, late);
+    assert.deepEqual(summary(attempt.value), late);
   }
 });
 

@@ -106,4 +106,8 @@ export function granted(voters = [0, 1, 2], contended = false) {
 }
 
 export const busy = (held, holder = "") => ({ state: "busy", held, holder });
-export const summary = (result) => (result?.state === "won" ? [result.token, ...result.voters] : result);
+
+export function summary(result) {
+  if (result?.state === "won") return [result.token, ...result.voters];
+  return result?.state === "busy" ? busy(result.held, result.holder) : result;
+}
