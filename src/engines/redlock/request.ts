@@ -71,6 +71,7 @@ export class Acquisition {
   /** Other requests compete for the lock. */
   #contended = false;
   #splitTries = 0;
+  #ownVoteTries = 0;
   #slowTries = 0;
   #silentSinceMs: number | undefined;
   /**
@@ -105,7 +106,7 @@ export class Acquisition {
         this.#cleanup = undefined;
       } else if (wasUnanswered && this.#isOnlyOwnVotes(outcome.channels)) {
         // The cleanup ends with a majority, which can leave such a vote on a node that the next attempt needs.
-        if (++this.#splitTries >= SPLIT_TRIES) throw new EngineUnavailableError(UNRELEASED_VOTES);
+        if (++this.#ownVoteTries >= SPLIT_TRIES) throw new EngineUnavailableError(UNRELEASED_VOTES);
         await this.#pause(this.#splitPauseMs());
       } else {
         if (outcome.held || ++this.#splitTries >= SPLIT_TRIES) return null;
@@ -158,7 +159,8 @@ export class Acquisition {
 
   /** Whether the other votes are all of this process, although it does not hold the lock. */
   #isOnlyOwnVotes(channels: readonly string[]): boolean {
-    return channels.every((channel) => channel === this.#parts.channel) && !this.#parts.holds(this.#spec.name);
+    if (channels.length === 0 || this.#parts.holds(this.#spec.name)) return false;
+    return channels.every((channel) => channel === this.#parts.channel);
   }
 
   /** Waits until this request is the first of its queue. */
