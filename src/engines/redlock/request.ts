@@ -105,7 +105,8 @@ export class Acquisition {
         await this.#orAborted(Promise.race([this.#cleanup, sleep(this.#parts.group.clock, CLEANUP_TIMEOUT_MS)]));
         this.#cleanup = undefined;
       } else if (wasUnanswered && this.#isOnlyOwnVotes(outcome.channels)) {
-        // The cleanup ends with a majority, which can leave such a vote on a node that the next attempt needs.
+        // A node may have executed the unanswered attempt late. The cleanup waits only for a majority, so that vote can
+        // still be there, and must not be taken for a holder. Its release is being retried in the background.
         if (++this.#ownVoteTries >= SPLIT_TRIES) throw new EngineUnavailableError(UNRELEASED_VOTES);
         await this.#pause(this.#splitPauseMs());
       } else {
