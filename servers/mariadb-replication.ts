@@ -133,7 +133,7 @@ export async function logPosition(server: MariadbServer): Promise<LogPosition> {
   return { file: String(File), position: Number(Position) };
 }
 
-/** Makes `replica` a read-only replica of `source`, to which `link` must lead. */
+/** Makes `replica` a read-only replica of `source`, to which `link` must lead. Resolves when the source serves it. */
 export async function follow(
   replica: MariadbServer,
   source: MariadbServer,
@@ -141,13 +141,21 @@ export async function follow(
   from: LogPosition,
 ): Promise<void> {
   const { username, password } = new URL(source.adminUrl);
+  const [newest] = await source.query("SELECT MAX(id) AS id FROM information_schema.processlist");
   await administer(
     replica,
     `SET GLOBAL read_only = 1; CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_PORT = ?, MASTER_USER = ?, MASTER_PASSWORD = ?,
      MASTER_LOG_FILE = ?, MASTER_LOG_POS = ?, MASTER_CONNECT_RETRY = 1; START SLAVE`,
     [link.port, username, password, from.file, from.position],
   );
-  await untilStatus(replica, (status) => String(status["Slave_IO_State"]).startsWith("Waiting for"));
+  // The replica reports that it is waiting for events before the source has received its request for them.
+  await untilStatus(replica, async (status) => {
+    const senders = await source.query(
+      "SELECT 1 FROM information_schema.processlist WHERE id > ? AND state LIKE '% has sent all binlog to %'",
+      [newest?.["id"]],
+    );
+    return senders.length > 0 && String(status["Slave_IO_State"]).startsWith("Waiting for");
+  });
 }
 
 /** The source must be down. What is still in the link is lost. */
@@ -166,7 +174,10 @@ export function applied(replica: MariadbServer, { file, position }: LogPosition)
   );
 }
 
-async function untilStatus(replica: MariadbServer, isMet: (status: Record<string, unknown>) => boolean): Promise<void> {
+async function untilStatus(
+  replica: MariadbServer,
+  isMet: (status: Record<string, unknown>) => boolean | Promise<boolean>,
+): Promise<void> {
   for (const endMs = performance.now() + 60_000; ; await sleep(20)) {
     const [row = {}] = await administer(replica, "SHOW SLAVE STATUS");
     const status = Object.fromEntries(
@@ -174,7 +185,7 @@ async function untilStatus(replica: MariadbServer, isMet: (status: Record<string
     );
     if (status["Last_SQL_Error"])
       throw new Error(`replication has stopped: ${JSON.stringify(status["Last_SQL_Error"])}`);
-    if (isMet(status)) return;
+    if (await isMet(status)) return;
     if (performance.now() > endMs) throw new Error(`the replica is stuck: ${JSON.stringify(status)}`);
   }
 }
