@@ -47,3 +47,9 @@ test("a holder in this or another process still makes the lock busy", async () =
   assert.equal((await tryAcquire([OWN_VOTE], true)).value, null);
   assert.equal((await tryAcquire([`busy|${OLD_MS}|other|`])).value, null);
 });
+
+test("retries for its own vote do not use up those for split votes", async () => {
+  const splitVote = "busy|0|other|";
+  const { value } = await tryAcquire([...Array(8).fill(OWN_VOTE), ...Array(8).fill(splitVote), "7"]);
+  assert.equal(value?.token, 7n);
+});
