@@ -40,10 +40,11 @@ export const STARVATION: readonly CaseDefinition[] = [
           const previous = turns;
           await eventually(stage.hangMs, "the near clients are busy", () => turns > previous + 2);
           const before = turns;
-          await distant.request(stage.name, () => overtakes.push(turns - before));
+          const turn = distant.request(stage.name, () => overtakes.push(turns - before));
+          await within(stage.hangMs, "a turn of the distant client", turn);
         }
       }
-      const served = within(stage.hangMs, "the distant client's turns", takeTurns()).finally(() => stop.abort());
+      const served = takeTurns().finally(() => stop.abort());
       await Promise.all([served, ...near.map(keepBusy)]);
       const median = overtakes.toSorted((a, b) => a - b)[DISTANT_TURNS >> 1] ?? Infinity;
       assert.ok(median <= MAX_OVERTAKES, `the distant client was overtaken ${overtakes.join(", ")} times`);
