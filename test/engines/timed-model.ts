@@ -26,11 +26,14 @@ const WORKLOADS = {
   weights: { length: 6, terms: weightedTerms },
 };
 
-/** `prepare` resolves to `create()`, which returns an unopened store, and `advance(ms)`, which moves its clock. */
+/**
+ * `prepare` resolves to `create()`, which returns an unopened store, and `advance(ms)`, which moves its clock. The
+ * model runs one command at a time, so a store with background commands also needs `settle()`, which waits for them.
+ */
 export function testTimedModel(prepare) {
   for (const [title, workload] of Object.entries(WORKLOADS)) {
     test(`seed ${SEED}, ${title}: the store agrees with the model as time passes`, async (t) => {
-      const { create, advance } = await prepare(t);
+      const { create, advance, settle } = await prepare(t);
       const open = () => connect(t, create());
       const connections = [await open(), await open()];
       const clock = new ManualClock({ seed: SEED });
@@ -38,6 +41,7 @@ export function testTimedModel(prepare) {
       await model.open({ granted() {}, check() {}, checkAll() {} });
       const names = [0, 1, 2].map((index) => new Name(`${title} ${index}`, workload, model, connections, index));
       for (let round = 0; round < scaled(250); round++) {
+        await settle?.();
         const passesTime = clock.random() < 0.3;
         if (passesTime) await Promise.all([clock.advance(STEP_MS), advance(STEP_MS)]);
         // A new connection sweeps, which must not delete anything that is in use.

@@ -14,12 +14,12 @@ testTimedModel(async (t) => {
   const { mock } = t.mock.method(Queues.prototype, "advance");
   return {
     create: () => mysqlStore({ url: server.url, commandTimeoutMs: 60_000, rememberMs: 600_000 }),
-    async advance(ms) {
-      // After a weighted renewal, the store advances the queue in the background. If that ran after the clock has
-      // moved, it would grant requests at a moment that the model does not know.
+    advance: (ms) => server.setClockOffset((offsetMs += ms)),
+    // After a weighted renewal, the store advances the queue in the background. If that overlapped the next round, it
+    // would grant requests at a moment that the model does not know, and a later command would renew them as holders.
+    async settle() {
       await Promise.allSettled(mock.calls.map(({ result }) => result));
       mock.resetCalls();
-      await server.setClockOffset((offsetMs += ms));
     },
   };
 });
