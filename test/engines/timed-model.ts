@@ -29,12 +29,13 @@ const WORKLOADS = {
 /**
  * `prepare` resolves to `create()`, which returns an unopened store, and `advance(ms)`, which moves its clock. The
  * model runs one command at a time, so a store with background commands also needs `settle()`, which waits for them.
+ * A store whose releases renew a request without a wake-up adds its `ttlMs` to `leases`, by request id.
  */
 export function testTimedModel(prepare) {
   for (const [title, workload] of Object.entries(WORKLOADS)) {
     test(`seed ${SEED}, ${title}: the store agrees with the model as time passes`, async (t) => {
-      const { create, advance, settle } = await prepare(t);
-      const open = () => connect(t, create());
+      const { create, advance, settle, leases = new Map() } = await prepare(t);
+      const open = () => connect(t, create(), leases);
       const connections = [await open(), await open()];
       const clock = new ManualClock({ seed: SEED });
       const model = createModel(clock);
@@ -52,8 +53,8 @@ export function testTimedModel(prepare) {
   }
 }
 
-async function connect(t, store) {
-  const connection = { store, granted: new Map(), checked: [], leases: new Map() };
+async function connect(t, store, leases) {
+  const connection = { store, granted: new Map(), checked: [], leases };
   await store.open({
     granted(requestId, token, lease) {
       connection.granted.set(requestId, token);

@@ -1,6 +1,7 @@
 /** Expiry, minimum holds and ownership transfers in SQL, on a server whose clock the test advances. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Successors } from "../../../src/core/lease/sql/successors.ts";
 import { mysqlStore } from "../../../src/engines/mysql/index.ts";
 import { Queues } from "../../../src/engines/mysql/queues.ts";
 import { testTimedModel } from "../timed-model.ts";
@@ -12,11 +13,20 @@ let offsetMs = 0;
 testTimedModel(async (t) => {
   const server = await started();
   const { mock } = t.mock.method(Queues.prototype, "advance");
+  // A release renews its client's first waiter even if another transaction granted it, and then no wake-up says so.
+  const leases = new Map();
+  const { toRenew } = Successors.prototype;
+  t.mock.method(Successors.prototype, "toRenew", function (name) {
+    const waiter = toRenew.call(this, name);
+    if (waiter !== undefined) leases.set(waiter.requestId, waiter.ttlMs);
+    return waiter;
+  });
   return {
+    leases,
     create: () => mysqlStore({ url: server.url, commandTimeoutMs: 60_000, rememberMs: 600_000 }),
     advance: (ms) => server.setClockOffset((offsetMs += ms)),
     // After a weighted renewal, the store advances the queue in the background. If that overlapped the next round, it
-    // would grant requests at a moment that the model does not know, and a later command would renew them as holders.
+    // would grant requests at a moment that the model does not know.
     async settle() {
       await Promise.allSettled(mock.calls.map(({ result }) => result));
       mock.resetCalls();
