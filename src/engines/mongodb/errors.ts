@@ -19,6 +19,8 @@ const STEP_DOWNS: readonly unknown[] = [6, 7, 89, 91, 134, 189, 262, 9_001, 10_1
 const TIMEOUTS: readonly unknown[] = [50, 64];
 /** The last three come from a client that was closed for its dead sockets. */
 const DEAD_SOCKET = /Network|PoolCleared|Closed|NotConnected|ExpiredSession/;
+/** The driver throws Node's own error if a socket fails before a command has been written completely. */
+const FAILED_WRITES: readonly unknown[] = ["EPIPE", "ECONNRESET", "ECONNABORTED", "ETIMEDOUT"];
 
 type Failure = "step-down" | "no-primary" | "timeout" | "network" | "login" | "other";
 
@@ -41,7 +43,8 @@ export function classify(error: unknown): Failure {
   if (code === UNAUTHORIZED) return message.endsWith("requires authentication") ? "login" : "other";
   // Atlas reports a wrong password with a code of its own.
   if (/authentication failed/i.test(message)) return "login";
-  return DEAD_SOCKET.test(name) ? "network" : "other";
+  const isFailedWrite = FAILED_WRITES.includes((Object(error) as NodeJS.ErrnoException).code);
+  return isFailedWrite || DEAD_SOCKET.test(name) ? "network" : "other";
 }
 
 export function isServerReply(error: unknown): boolean {

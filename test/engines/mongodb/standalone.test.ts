@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import dns from "node:dns";
 import { readFileSync } from "node:fs";
+import { Socket } from "node:net";
 import { after, before, test } from "node:test";
 import { inspect } from "node:util";
 import { BSON, MongoClient } from "mongodb";
@@ -121,6 +122,23 @@ for (const [options, wakeups] of [
     }
     await client.db().command({ ping: 1 });
     assert.deepEqual([...concerns], ["{ w: 1, j: true }"]);
+  });
+}
+
+for (const code of ["EPIPE", "ECONNRESET"]) {
+  test(`a command is sent again if its socket fails with ${code} while it is written`, async (t) => {
+    const backend = await backendOf(t, { url: server.url });
+    const key = crypto.randomUUID();
+    const { write } = Socket.prototype;
+    let copies = 0;
+    t.mock.method(Socket.prototype, "write", function (data, ...rest) {
+      if (!Buffer.from(data).includes(key) || ++copies > 1) return write.call(this, data, ...rest);
+      // Node does this if the server has just closed the connection.
+      this.destroy(Object.assign(new Error("the socket has ended"), { code }));
+      return false;
+    });
+    await backend.read(key);
+    assert.equal(copies, 2);
   });
 }
 
