@@ -129,7 +129,7 @@ for (const code of ["EPIPE", "ECONNRESET"]) {
   test(`a command is sent again if its socket fails with ${code} while it is written`, async (t) => {
     const backend = await backendOf(t, { url: server.url });
     const key = crypto.randomUUID();
-    const { write } = Socket.prototype;
+    const write = Reflect.get(Socket.prototype, "write");
     let copies = 0;
     t.mock.method(Socket.prototype, "write", function (data, ...rest) {
       if (!Buffer.from(data).includes(key) || ++copies > 1) return write.call(this, data, ...rest);

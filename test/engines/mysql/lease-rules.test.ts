@@ -15,7 +15,7 @@ testTimedModel(async (t) => {
   const { mock } = t.mock.method(Queues.prototype, "advance");
   // A release renews its client's first waiter even if another transaction granted it, and then no wake-up says so.
   const leases = new Map();
-  const { toRenew } = Successors.prototype;
+  const toRenew = Reflect.get(Successors.prototype, "toRenew");
   t.mock.method(Successors.prototype, "toRenew", function (name) {
     const waiter = toRenew.call(this, name);
     if (waiter !== undefined) leases.set(waiter.requestId, waiter.ttlMs);
