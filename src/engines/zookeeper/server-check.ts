@@ -2,7 +2,10 @@
  * Checks, on every connection, that the session timeout leaves enough for a lease. A server can keep answering pings
  * after losing its leader, so the lease is the timeout minus that sync limit.
  */
+import { Backoff } from "../../runtime/backoff.ts";
+import type { Timer } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 import {
   DEFAULT_SYNC_LIMIT_MS,
   ensembleSettings,
@@ -13,6 +16,8 @@ import {
 import type { SessionSettings } from "./options.ts";
 
 const READ_TIMEOUT_MS = 5_000;
+const FIRST_RETRY_MS = 100;
+const MAX_RETRY_MS = 5_000;
 /** The smallest share of the session timeout that must remain for the lease. */
 const MIN_LEASE_SHARE = 1 / 4;
 
@@ -34,30 +39,53 @@ export class ServerCheck {
 
   /**
    * Checks the current connection and applies its sync limit. Rejects with `ConfigError` or `EngineUnavailableError`.
-   * If a later connection fails the check, the session is abandoned, and the next one reports the error.
+   * If a later check fails, the session is abandoned, and the next one reports the error. A server that does not
+   * respond is asked again, because its limit may exceed the one in use.
    */
   async start(zk: ZooKeeper, timeoutMs: number = READ_TIMEOUT_MS): Promise<SyncLimit> {
-    zk.onState((state) => {
-      if (state === "connected") this.#check(zk, READ_TIMEOUT_MS).catch(() => zk.abandon());
-    });
+    const { clock } = this.#settings;
+    const backoff = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
+    let retry: Timer | undefined;
+    const check = async (withinMs: number): Promise<void> => {
+      const limit = await this.#read(zk, withinMs);
+      this.#apply(zk, limit ?? this.#latest);
+      if (limit !== undefined) return;
+      retry?.cancel();
+      retry = clock.after(backoff.next(), checkIfConnected);
+    };
+    const checkIfConnected = (): void => {
+      if (zk.state === "connected") check(READ_TIMEOUT_MS).catch(() => zk.abandon());
+    };
+
+    zk.onState(checkIfConnected);
     zk.onShortened(() => {
       if (zk.sessionTimeoutMs < minTimeoutMs(zk.syncLimitMs)) zk.abandon();
     });
-    return await this.#check(zk, Math.min(timeoutMs, READ_TIMEOUT_MS));
-  }
-
-  async #check(zk: ZooKeeper, withinMs: number): Promise<SyncLimit> {
-    const { clock, tls, syncLimitMs, sessionTimeoutMs } = this.#settings;
-    const limit: SyncLimit | undefined =
-      syncLimitMs === undefined
-        ? await readSyncLimit(zk, { clock, tls, withinMs, signal: this.#signal })
-        : { ms: syncLimitMs, source: "known" };
-    this.#latest = limit ?? this.#latest;
-    checkSessionTimeout(zk.sessionTimeoutMs, this.#latest, sessionTimeoutMs);
-    // Members differ during a rolling restart, so a session keeps the largest value.
-    if (this.#latest.ms > zk.syncLimitMs) zk.setSyncLimit(this.#latest.ms);
+    await check(Math.min(timeoutMs, READ_TIMEOUT_MS));
+    if (this.#latest.source === "unavailable" && !this.#signal?.aborted) warnOfDefault();
     return this.#latest;
   }
+
+  async #read(zk: ZooKeeper, withinMs: number): Promise<SyncLimit | undefined> {
+    const { clock, tls, syncLimitMs } = this.#settings;
+    if (syncLimitMs !== undefined) return { ms: syncLimitMs, source: "known" };
+    return await readSyncLimit(zk, { clock, tls, withinMs, signal: this.#signal });
+  }
+
+  #apply(zk: ZooKeeper, limit: SyncLimit): void {
+    this.#latest = limit;
+    checkSessionTimeout(zk.sessionTimeoutMs, limit, this.#settings.sessionTimeoutMs);
+    // Members differ during a rolling restart, so a session keeps the largest value.
+    if (limit.ms > zk.syncLimitMs) zk.setSyncLimit(limit.ms);
+  }
+}
+
+function warnOfDefault(): void {
+  warnOnce(
+    "HOLDFAST_ZOOKEEPER_SYNC_LIMIT",
+    `the ZooKeeper server did not report its sync limit. Holdfast assumes ${DEFAULT_SYNC_LIMIT_MS} ms until it does, ` +
+      "which is unsafe if the real limit is higher. If this recurs, set syncLimitMs to (syncLimit + 1) * tickTime.",
+  );
 }
 
 /** Undefined if the server is unreachable or has no leader. */

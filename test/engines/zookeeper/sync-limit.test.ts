@@ -1,16 +1,18 @@
-/** A server that does not report its settings is unavailable, not misconfigured. */
+/** A server that does not report its settings is unavailable, not misconfigured, and is asked again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
+import { until } from "../../cli/command-line.ts";
+
+/** Distinguishes the text responses to four-letter commands from session packets. */
+const isText = (bytes: Buffer): boolean => bytes.length > 4 && bytes.readInt32BE(0) > 2 ** 16;
 
 void test("a missing sync limit is reported as an outage, and requested again on the next connect", async () => {
   const server = await startZooKeeper();
   let mute = true;
-  // Drops the text responses to four-letter commands, and passes session packets.
-  const isText = (bytes: Buffer): boolean => bytes.length > 4 && bytes.readInt32BE(0) > 2 ** 16;
   const filter = (bytes: Buffer): Buffer => (mute && isText(bytes) ? Buffer.alloc(0) : bytes);
   const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);
   try {
@@ -27,3 +29,36 @@ void test("a missing sync limit is reported as an outage, and requested again on
     await server.stop();
   }
 });
+
+for (const moment of ["the first connection", "a reconnect"]) {
+  void test(`a higher sync limit that was not reported on ${moment} still shortens the lease`, async (t) => {
+    const { mock } = t.mock.method(process, "emitWarning", () => {});
+    const server = await startZooKeeper();
+    t.after(() => server.stop());
+    let report = moment === "a reconnect" ? "tickTime=2000\nsyncLimit=1\n" : "";
+    let unanswered = 0;
+    const filter = (bytes: Buffer): Buffer => {
+      if (!isText(bytes)) return bytes;
+      if (report === "") unanswered++;
+      return Buffer.from(report);
+    };
+    const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);
+    t.after(() => proxy.close());
+
+    await using locks = await connect(zookeeper({ auth, servers: proxy.address, sessionTimeoutMs: 30_000 }));
+    const lock = await locks.acquire("report");
+    if (moment === "a reconnect") {
+      report = "";
+      proxy.reset();
+    }
+    await until(() => unanswered >= 6, "the server is asked again", 10_000);
+    assert.ok(lock.remainingMs() > 10_000, `${lock.remainingMs()} ms remain`);
+
+    report = "tickTime=2000\nsyncLimit=9\n";
+    await until(() => lock.remainingMs() <= 10_000, "the lease shrinks", 10_000);
+    await lock.renew();
+    assert.ok(lock.remainingMs() <= 10_000, `${lock.remainingMs()} ms remain`);
+    const codes = mock.calls.map((call) => call.arguments[1].code);
+    assert.equal(codes.includes("HOLDFAST_ZOOKEEPER_SYNC_LIMIT"), moment === "the first connection");
+  });
+}
