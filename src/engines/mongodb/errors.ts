@@ -19,8 +19,15 @@ const STEP_DOWNS: readonly unknown[] = [6, 7, 89, 91, 134, 189, 262, 9_001, 10_1
 const TIMEOUTS: readonly unknown[] = [50, 64];
 /** The last three come from a client that was closed for its dead sockets. */
 const DEAD_SOCKET = /Network|PoolCleared|Closed|NotConnected|ExpiredSession/;
-/** The driver throws Node's own error if a socket fails before a command has been written completely. */
-const FAILED_WRITES: readonly unknown[] = ["EPIPE", "ECONNRESET", "ECONNABORTED", "ETIMEDOUT"];
+/** The driver throws Node's own error if a socket fails during a write, and in older versions also during a read. */
+const SOCKET_ERRORS: readonly unknown[] = [
+  "EPIPE",
+  "ECONNRESET",
+  "ECONNABORTED",
+  "ETIMEDOUT",
+  "EHOSTUNREACH",
+  "ENETUNREACH",
+];
 
 type Failure = "step-down" | "no-primary" | "timeout" | "network" | "login" | "other";
 
@@ -43,8 +50,8 @@ export function classify(error: unknown): Failure {
   if (code === UNAUTHORIZED) return message.endsWith("requires authentication") ? "login" : "other";
   // Atlas reports a wrong password with a code of its own.
   if (/authentication failed/i.test(message)) return "login";
-  const isFailedWrite = FAILED_WRITES.includes((Object(error) as NodeJS.ErrnoException).code);
-  return isFailedWrite || DEAD_SOCKET.test(name) ? "network" : "other";
+  const isSocketError = SOCKET_ERRORS.includes((Object(error) as NodeJS.ErrnoException).code);
+  return isSocketError || DEAD_SOCKET.test(name) ? "network" : "other";
 }
 
 export function isServerReply(error: unknown): boolean {

@@ -109,6 +109,9 @@ export class OwnClient {
         super(socket, options);
         sockets.add(socket);
         socket.once("close", () => sockets.delete(socket)).unref();
+        // The pool can hand out a connection whose socket is already destroyed. A write to it emits no event, so the
+        // driver would wait for `drain` forever. Once woken, it reports the closed connection.
+        socket.once("close", () => socket.emit("drain"));
       }
     };
     Reflect.set(pool, "options", { ...pool.options, connectionType });

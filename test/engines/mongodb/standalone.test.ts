@@ -125,7 +125,7 @@ for (const [options, wakeups] of [
   });
 }
 
-for (const code of ["EPIPE", "ECONNRESET"]) {
+for (const code of ["EPIPE", "ECONNRESET", "ECONNABORTED", "ETIMEDOUT", "EHOSTUNREACH", "ENETUNREACH"]) {
   test(`a command is sent again if its socket fails with ${code} while it is written`, async (t) => {
     const backend = await backendOf(t, { url: server.url });
     const key = crypto.randomUUID();
@@ -141,6 +141,19 @@ for (const code of ["EPIPE", "ECONNRESET"]) {
     assert.equal(copies, 2);
   });
 }
+
+test("a command is sent again if its socket was destroyed, but has not yet emitted close", async (t) => {
+  const backend = await backendOf(t, { url: server.url });
+  const key = crypto.randomUUID();
+  const write = Reflect.get(Socket.prototype, "write");
+  let copies = 0;
+  t.mock.method(Socket.prototype, "write", function (data, ...rest) {
+    if (Buffer.from(data).includes(key) && ++copies === 1) this.destroy();
+    return write.call(this, data, ...rest);
+  });
+  await backend.read(key);
+  assert.equal(copies, 2);
+});
 
 test("a write concern error is an outage for swaps, conflicts and reads", async (t) => {
   const backend = await backendOf(t, { url: `${server.url}?appName=unconfirmed` });
