@@ -13,18 +13,20 @@ export interface WordOptions {
   readonly clock: Clock;
   /** Cancels the command. */
   readonly signal?: AbortSignal | undefined;
+  /** Lets the process exit while the command is pending. @internal */
+  readonly unref?: boolean;
 }
 
 /** Sends a command such as `srvr` on a new connection and returns its output. Rejects with "UNREACHABLE". */
 export function fourLetterWord(host: Host, word: string, options: WordOptions): Promise<string> {
-  const { tls, withinMs, clock, signal } = options;
+  const { tls, withinMs, clock, signal, unref } = options;
   return new Promise((resolve, reject) => {
     signal?.throwIfAborted();
     const chunks: Buffer[] = [];
     let size = 0;
     const stop = (): void => {
       late.cancel();
-      alive.cancel();
+      alive?.cancel();
       signal?.removeEventListener("abort", onAbort);
     };
     const onAbort = (): void => fail("cancelled");
@@ -34,7 +36,7 @@ export function fourLetterWord(host: Host, word: string, options: WordOptions): 
       reject(new ZooKeeperError("UNREACHABLE", `${hostText(host)} did not respond to ${word}: ${why}`, { cause }));
     };
     const socket = openSocket(host, tls, () => socket.write(word));
-    const alive = clock.stayAlive();
+    const alive = unref ? undefined : clock.stayAlive();
     const late = startTimeout(clock, withinMs, () => fail(`timed out after ${withinMs} ms`));
     signal?.addEventListener("abort", onAbort);
     socket.on("error", (error) => fail(error.message, error));

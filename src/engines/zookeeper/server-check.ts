@@ -27,6 +27,8 @@ export interface SyncLimit {
   readonly source: "known" | "assumed" | "unavailable";
 }
 
+type ReadOptions = Pick<WordOptions, "withinMs" | "unref">;
+
 export class ServerCheck {
   readonly #settings: SessionSettings;
   readonly #signal: AbortSignal | undefined;
@@ -39,37 +41,40 @@ export class ServerCheck {
 
   /**
    * Checks the current connection and applies its sync limit. Rejects with `ConfigError` or `EngineUnavailableError`.
-   * If a later check fails, the session is abandoned, and the next one reports the error. A server that does not
-   * respond is asked again, because its limit may exceed the one in use.
+   * If a later check fails, the session is abandoned, and the next one reports the error. A read without a response
+   * is retried, because the server's limit may exceed the one in use.
    */
   async start(zk: ZooKeeper, timeoutMs: number = READ_TIMEOUT_MS): Promise<SyncLimit> {
     const { clock } = this.#settings;
-    const backoff = new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
+    const newBackoff = (): Backoff => new Backoff(clock, FIRST_RETRY_MS, MAX_RETRY_MS);
     let retry: Timer | undefined;
-    const check = async (withinMs: number): Promise<void> => {
-      const limit = await this.#read(zk, withinMs);
+    const check = async (options: ReadOptions, backoff: Backoff): Promise<void> => {
+      const limit = await this.#read(zk, options);
       this.#apply(zk, limit ?? this.#latest);
-      if (limit !== undefined) return;
+      if (limit !== undefined || zk.state !== "connected") return;
       retry?.cancel();
-      retry = clock.after(backoff.next(), checkIfConnected);
+      retry = clock.after(backoff.next(), () => checkInBackground(backoff));
     };
-    const checkIfConnected = (): void => {
-      if (zk.state === "connected") check(READ_TIMEOUT_MS).catch(() => zk.abandon());
+    const checkInBackground = (backoff: Backoff): void => {
+      check({ withinMs: READ_TIMEOUT_MS, unref: true }, backoff).catch(() => zk.abandon());
     };
 
-    zk.onState(checkIfConnected);
+    zk.onState((state) => {
+      retry?.cancel();
+      if (state === "connected") checkInBackground(newBackoff());
+    });
     zk.onShortened(() => {
       if (zk.sessionTimeoutMs < minTimeoutMs(zk.syncLimitMs)) zk.abandon();
     });
-    await check(Math.min(timeoutMs, READ_TIMEOUT_MS));
+    await check({ withinMs: Math.min(timeoutMs, READ_TIMEOUT_MS) }, newBackoff());
     if (this.#latest.source === "unavailable" && !this.#signal?.aborted) warnOfDefault();
     return this.#latest;
   }
 
-  async #read(zk: ZooKeeper, withinMs: number): Promise<SyncLimit | undefined> {
+  async #read(zk: ZooKeeper, options: ReadOptions): Promise<SyncLimit | undefined> {
     const { clock, tls, syncLimitMs } = this.#settings;
     if (syncLimitMs !== undefined) return { ms: syncLimitMs, source: "known" };
-    return await readSyncLimit(zk, { clock, tls, withinMs, signal: this.#signal });
+    return await readSyncLimit(zk, { ...options, clock, tls, signal: this.#signal });
   }
 
   #apply(zk: ZooKeeper, limit: SyncLimit): void {

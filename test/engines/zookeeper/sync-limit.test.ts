@@ -1,10 +1,11 @@
-/** A server that does not report its settings is unavailable, not misconfigured, and is asked again. */
+/** A server that does not report its settings is unavailable, not misconfigured, and the read is retried. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
 import { startZooKeeper, ZOOKEEPER_AUTH as auth } from "../../../servers/zookeeper.ts";
 import { zookeeper } from "../../../src/engines/zookeeper/index.ts";
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
+import { systemClock } from "../../../src/runtime/clock.ts";
 import { until } from "../../cli/command-line.ts";
 
 /** Distinguishes the text responses to four-letter commands from session packets. */
@@ -51,7 +52,7 @@ for (const moment of ["the first connection", "a reconnect"]) {
       report = "";
       proxy.reset();
     }
-    await until(() => unanswered >= 6, "the server is asked again", 10_000);
+    await until(() => unanswered >= 6, "the read is retried", 10_000);
     assert.ok(lock.remainingMs() > 10_000, `${lock.remainingMs()} ms remain`);
 
     report = "tickTime=2000\nsyncLimit=9\n";
@@ -62,3 +63,31 @@ for (const moment of ["the first connection", "a reconnect"]) {
     assert.equal(codes.includes("HOLDFAST_ZOOKEEPER_SYNC_LIMIT"), moment === "the first connection");
   });
 }
+
+void test("retries for the sync limit do not keep the process alive, and end with the session", async (t) => {
+  t.mock.method(process, "emitWarning", () => {});
+  const server = await startZooKeeper();
+  t.after(() => server.stop());
+  let unanswered = 0;
+  const filter = (bytes: Buffer): Buffer => {
+    if (!isText(bytes)) return bytes;
+    unanswered++;
+    return Buffer.alloc(0);
+  };
+  const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);
+  t.after(() => proxy.close());
+  const timers = new Set();
+  const after = systemClock.after.bind(systemClock);
+  t.mock.method(systemClock, "after", (delayMs, callback) => {
+    const timer = after(delayMs, () => timers.delete(timer) && callback());
+    timers.add(timer);
+    return { cancel: () => timers.delete(timer) && timer.cancel() };
+  });
+
+  await using locks = await connect(zookeeper({ auth, servers: proxy.address }));
+  const stayAlive = t.mock.method(systemClock, "stayAlive");
+  await until(() => unanswered >= 8, "the read is retried", 10_000);
+  assert.equal(stayAlive.mock.callCount(), 0);
+  await locks.close();
+  assert.equal(timers.size, 0);
+});
