@@ -109,9 +109,7 @@ export class OwnClient {
         super(socket, options);
         sockets.add(socket);
         socket.once("close", () => sockets.delete(socket)).unref();
-        // The pool can hand out a connection whose socket is already destroyed. A write to it emits no event, so the
-        // driver would wait for `drain` forever. Once woken, it reports the closed connection.
-        socket.once("close", () => socket.emit("drain"));
+        socket.once("close", () => finishWrites(socket));
       }
     };
     Reflect.set(pool, "options", { ...pool.options, connectionType });
@@ -132,6 +130,15 @@ export class OwnClient {
     const delayMs = Math.ceil(UNREF_INTERVAL_MS - (systemClock.monotonicMs() % UNREF_INTERVAL_MS));
     systemClock.after(delayMs, () => this.#unrefTimers());
   }
+}
+
+/**
+ * A socket can be destroyed between the pool's check and the write of a command. That write emits no event, so the
+ * driver would wait for `drain` forever. If the write appears to finish, the driver reports the closed connection.
+ */
+function finishWrites(socket: Socket): void {
+  socket.write = (): boolean => true;
+  socket.emit("drain");
 }
 
 function createClient({ MongoClient }: Driver, url: string, options: object): Client {

@@ -1,10 +1,12 @@
 /** Configuration, errors and storage on a standalone server. */
 import assert from "node:assert/strict";
 import dns from "node:dns";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { Socket } from "node:net";
 import { after, before, test } from "node:test";
 import { inspect } from "node:util";
+import zlib from "node:zlib";
 import { BSON, MongoClient } from "mongodb";
 import { eventually } from "../../../engine-kit/expect.ts";
 import { startFaultProxy } from "../../../servers/fault-proxy.ts";
@@ -150,6 +152,23 @@ test("a command is sent again if its socket was destroyed, but has not yet emitt
   t.mock.method(Socket.prototype, "write", function (data, ...rest) {
     if (Buffer.from(data).includes(key) && ++copies === 1) this.destroy();
     return write.call(this, data, ...rest);
+  });
+  await backend.read(key);
+  assert.equal(copies, 2);
+});
+
+test("a command is sent again if its socket closes while it is compressed", async (t) => {
+  const backend = await backendOf(t, { url: `${server.url}?compressors=zlib` });
+  const key = crypto.randomUUID();
+  const writes = t.mock.method(Socket.prototype, "write");
+  await backend.read("another key");
+  const sockets = new Set(writes.mock.calls.map((call) => call.this).filter((s) => s.remotePort === server.port));
+  const { deflate } = zlib;
+  let copies = 0;
+  t.mock.method(zlib, "deflate", (data, ...rest) => {
+    if (!Buffer.from(data).includes(key) || ++copies > 1) return deflate(data, ...rest);
+    const closed = [...sockets].map((socket) => once(socket.destroy(), "close"));
+    void Promise.all(closed).then(() => deflate(data, ...rest));
   });
   await backend.read(key);
   assert.equal(copies, 2);
