@@ -187,7 +187,8 @@ test("a query without a limit protects the minimum holds that a truncated one mi
   await before.close();
   await store.command("CONFIG", "SET", "maxmemory-policy", "volatile-lru");
   const evictable = async () => Number(/expires=(\d+)/.exec(await store.command("INFO", "keyspace"))[1]);
-  await using locks = await connect(store.url);
+  const locks = await connect(store.url);
+  t.after(() => locks.close());
   assert.equal((await locks.query({ limit: 100 })).truncated, true);
   assert.notEqual(await evictable(), 0);
   assert.equal((await locks.query({ limit: Infinity })).held.length, names.length);
@@ -245,18 +246,21 @@ test("a retry with waitMs outlasts the lease of a crashed run", async () => {
 test("read, create and delete permission on a ZooKeeper root suffice", async (t) => {
   const store = await startZooKeeper({ anonymous: true });
   t.after(() => store.stop());
-  await using admin = await ZooKeeper.connect(store.address);
+  const admin = await ZooKeeper.connect(store.address);
+  t.after(() => admin.close());
   const permissions = Permission.read | Permission.create | Permission.delete;
   await admin.create("/least", "", { acl: [{ permissions, scheme: "world", id: "anyone" }] });
   await assert.rejects(admin.setData("/least", "x"), { code: "NO_AUTH" });
-  await using locks = await connect(`zookeeper://app:secret@${store.address}/least`);
+  const locks = await connect(`zookeeper://app:secret@${store.address}/least`);
+  t.after(() => locks.close());
   await locks.request("name", async () => assert.equal((await locks.query()).held.length, 1));
   assert.equal((await locks.oncePer("job", "1d", () => {})).status, "ran");
 });
 
 test("a second holdfast lead takes over from a killed one, whose token a fence then rejects", async (t) => {
   const { url } = await server(t);
-  await using locks = await connect(url);
+  const locks = await connect(url);
+  t.after(() => locks.close());
   function lead() {
     const words = ["lead", "consumer", "--ttl", "3s", "-c", "echo $HOLDFAST_TOKEN; exec sleep 60"];
     const running = holdfast(words, { env: { HOLDFAST_URL: url } });

@@ -254,6 +254,19 @@ test("no tracked file mentions a local path or a registry host", () => {
   assert.deepEqual(wrong, []);
 });
 
+const USING_DECLARATION = /^\s*(for (await )?\()?(await )?using \w+ (=|of) /;
+
+test("the tests have no `using` declaration, which Node.js 22 cannot parse", () => {
+  // The files in test/types are only compiled.
+  const executed = files.filter((path) => /^(src|servers|test(?!\/types\/))\/.*\.ts$/.test(path));
+  const wrong = executed.flatMap((path) =>
+    codeLines(read(path))
+      .filter(({ code }) => USING_DECLARATION.test(code))
+      .map(({ line }) => `${path}:${line}`),
+  );
+  assert.deepEqual(wrong, []);
+});
+
 test("these rules detect violations", () => {
   assert.equal(mayImport("src/core/locks/holds/held-lock.ts", "src/engines/memory/index.ts"), false);
   assert.equal(mayImport("src/engines/redlock/index.ts", "src/engines/redis/index.ts"), false);

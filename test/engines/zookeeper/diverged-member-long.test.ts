@@ -76,7 +76,8 @@ test("tryAcquire ends on a member that has a root which the leader lacks", BOUND
   await (await open(t, leader, "/d/locks")).close();
   // The new snapshot contains the root, and the log will contain only its deletion.
   await follower.restartEmpty();
-  await using zk = await ZooKeeper.connect(leader.address);
+  const zk = await ZooKeeper.connect(leader.address);
+  t.after(() => zk.close());
   for (const path of ["/d/locks/~locks", "/d/locks/~recipe", "/d/locks"]) await zk.delete(path);
   await loseOnFollower(t, "/d/locks");
   await assert.rejects((await open(t, follower, "/d/locks")).tryAcquire("x"), DIVERGED);

@@ -100,15 +100,20 @@ test("incident 91: after a backup is restored, the session ends with its lease a
 test("rewriting ~locks after a restore keeps tokens increasing when no client has survived", async (t) => {
   const server = await start(t);
   const nextToken = async (): Promise<bigint> => {
-    await using locks = await connect(server.url);
-    return await locks.request("x", (lock) => lock.token);
+    const locks = await connect(server.url);
+    try {
+      return await locks.request("x", (lock) => lock.token);
+    } finally {
+      await locks.close();
+    }
   };
   let last = await nextToken();
   await server.backUp();
   for (let turn = 0; turn < 10; turn++) last = await nextToken();
   await server.restartFromBackup();
   assert.ok((await nextToken()) < last);
-  await using zk = await ZooKeeper.connect(server.address, { auth });
+  const zk = await ZooKeeper.connect(server.address, { auth });
+  t.after(() => zk.close());
   await zk.setData("/holdfast/~locks", "fair");
   assert.ok((await nextToken()) > last);
 });

@@ -46,7 +46,8 @@ for (const moment of ["the first connection", "a reconnect"]) {
     const proxy = await startFaultProxy(server.port, undefined, undefined, () => filter);
     t.after(() => proxy.close());
 
-    await using locks = await connect(zookeeper({ auth, servers: proxy.address, sessionTimeoutMs: 30_000 }));
+    const locks = await connect(zookeeper({ auth, servers: proxy.address, sessionTimeoutMs: 30_000 }));
+    t.after(() => locks.close());
     const lock = await locks.acquire("report");
     if (moment === "a reconnect") {
       report = "";
@@ -84,7 +85,8 @@ void test("retries for the sync limit do not keep the process alive, and end wit
     return { cancel: () => timers.delete(timer) && timer.cancel() };
   });
 
-  await using locks = await connect(zookeeper({ auth, servers: proxy.address }));
+  const locks = await connect(zookeeper({ auth, servers: proxy.address }));
+  t.after(() => locks.close());
   const stayAlive = t.mock.method(systemClock, "stayAlive");
   await until(() => unanswered >= 8, "the read is retried", 10_000);
   assert.equal(stayAlive.mock.callCount(), 0);
