@@ -450,3 +450,14 @@ test("a probe that is answered after the release is no loss, and a store that th
   await probe.answer([gone("expired")]);
   assert.deepEqual(losses, []);
 });
+
+test("a request is never withdrawn after its release, which could end its minimum hold", async () => {
+  const { calls, grant } = await requested(HELD, { minHoldMs: 60_000 });
+  observe(grant.renew());
+  const [renewal] = await calls.expect("renew");
+  void grant.release();
+  await calls.answer("release");
+  await renewal.answer([PENDING]);
+  void grant.discard();
+  await calls.expect();
+});

@@ -96,6 +96,8 @@ export async function compareWithModel(
   const model = new MemoryStore(new MemorySpace(), systemClock);
   await model.open({ granted: () => {}, check: () => {}, checkAll: () => {} });
   const requests: LeaseRequest[] = [];
+  /** An engine never withdraws a request after releasing it, and stores differ in whether that ends a minimum hold. */
+  const reserving = new Set<LeaseRequest>();
   const history: string[] = [];
   const both = async (what: string, run: (each: LeaseStore) => Promise<string>): Promise<void> => {
     const [expected, actual] = [await run(model), await run(store)];
@@ -122,7 +124,7 @@ export async function compareWithModel(
       });
     } else if (kind === 5) {
       await both(`${command} renew`, async (each) => shape((await each.renew([known]))[0]));
-    } else if (kind === 6) {
+    } else if (kind === 6 && !reserving.has(known)) {
       await both(`${command} withdraw ${known.client.clientId}`, (each) =>
         each.withdraw(name, known.requestId).then(() => ""),
       );
@@ -132,6 +134,7 @@ export async function compareWithModel(
         return String(await each.evict(name, token));
       });
     } else {
+      if (known.minHoldMs > 0) reserving.add(known);
       await both(`${command} release ${known.client.clientId}`, (each) =>
         each.release(name, known.requestId, 1n).then(() => ""),
       );

@@ -122,8 +122,9 @@ export interface LeaseStore {
   /** Releases the request that holds `token`, subject to its `minHoldMs`. Ignores an unknown request. */
   release(name: string, requestId: string, token: bigint): Promise<void>;
   /**
-   * Removes a pending or held request regardless of `minHoldMs`. Ignores an unknown request. With `isSteal`, a store
-   * can record the id, so that a steal that is still in the network has no effect.
+   * Removes a pending or held request regardless of `minHoldMs`. Ignores an unknown request. The engine never withdraws
+   * a request after releasing it. With `isSteal`, a store can record the id, so that a steal that is still in the
+   * network has no effect.
    */
   withdraw(name: string, requestId: string, isSteal?: boolean): Promise<void>;
   /**
