@@ -63,3 +63,14 @@ test("every statement that grants increases a token that is ahead of the clock",
   await store.takeOver(taker, last);
   await holding(taker);
 });
+
+test("a repeated steal renews its own lock, even after the record of the steal is deleted", async (t) => {
+  const server = await started();
+  const { store } = await storeOn(t, server);
+  await store.request(ask("stolen once"));
+  const thief = ask("stolen once", { steal: true });
+  const first = await store.request(thief);
+  assert.equal(first.state, "held");
+  await server.query("DELETE FROM holdfast_losses WHERE reason = 'steal'");
+  assert.deepEqual(await store.request(thief), first);
+});
