@@ -96,11 +96,13 @@ for (const ending of ["", "trap 'exit 130' INT;"]) {
     const line = `${ending} timeout 1h sh -c 'echo $$; exec sleep 90' & wait`;
     const words = [process.execPath, MAIN, "run", "x", "--foreground", "-c", line];
     const env = cleanEnvironment({});
-    const shell = new Running(spawn("bash", ["-c", '"$@"; echo next step', "bash", ...words], { detached: true, env }));
+    const script = '"$@"; echo "next step after exit code $?"';
+    const shell = new Running(spawn("bash", ["-c", script, "bash", ...words], { detached: true, env }));
     const worker = await shell.commandPid();
     const exited = once(shell.child, "exit");
     process.kill(-shell.pid, "SIGINT");
-    assert.deepEqual(await exited, [null, "SIGINT"]);
+    const end = await exited;
+    assert.deepEqual(end, [null, "SIGINT"], `the script continued: ${shell.stdout}${shell.stderr}`);
     assert(!lives(worker), "the work survived");
   });
 }
