@@ -102,6 +102,8 @@ for (const ending of ["", "trap 'exit 130' INT;"]) {
     const exited = once(shell.child, "exit");
     process.kill(-shell.pid, "SIGINT");
     const end = await exited;
+    // If the script continued, its last line can arrive after its exit.
+    if (shell.child.exitCode === 0) await shell.shows(/next step/);
     assert.deepEqual(end, [null, "SIGINT"], `the script continued: ${shell.stdout}${shell.stderr}`);
     assert(!lives(worker), "the work survived");
   });
