@@ -25,6 +25,11 @@ export function signalBehind(exitCode: number): NodeJS.Signals | undefined {
   return received.get(exitCode);
 }
 
+/** Whether `exitCode` is that of a signal which this process would raise again, but has not received. */
+export function lacksSignalBehind(exitCode: number): boolean {
+  return [...RAISED].some((signal) => exitCodeOfSignal(signal) === exitCode) && !received.has(exitCode);
+}
+
 export function exitProcess(exitCode: number): never {
   const signal = signalBehind(exitCode);
   if (signal !== undefined && process.platform !== "win32") {

@@ -109,6 +109,20 @@ for (const ending of ["", "trap 'exit 130' INT;"]) {
   });
 }
 
+for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
+  test(`holdfast ends by ${signal} when Node reports it after the exit of COMMAND`, async () => {
+    const delaySignal = `
+      const on = process.on.bind(process);
+      process.on = (event, listener) => on(event, event === "${signal}" ? () => setTimeout(listener, 100) : listener);`;
+    const preload = `--import=data:text/javascript,${encodeURIComponent(delaySignal)}`;
+    const words = [preload, MAIN, "run", "x", "--foreground", "-c", "echo $$; exec sleep 90"];
+    const run = new Running(spawn(process.execPath, words, { detached: true, env: cleanEnvironment({}) }));
+    await run.commandPid();
+    process.kill(-run.pid, signal);
+    assert.equal((await run.finished).signal, signal);
+  });
+}
+
 test("background processes survive a normal exit", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 >/dev/null 2>&1 & echo $!"]);
   const child = await run.commandPid();

@@ -39,6 +39,6 @@ export class EndedEarly extends Error {
 }
 
 /** The command's exit code, or 128 + N after signal N. */
-function exitCodeOfCommand({ code, signal }: Ended): number {
+export function exitCodeOfCommand({ code, signal }: Ended): number {
   return signal === null ? (code ?? EXIT.failure) : exitCodeOfSignal(signal);
 }

@@ -2,7 +2,8 @@
 import { setImmediate, setTimeout as pause } from "node:timers/promises";
 import { MAX_TIMER_MS, systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
-import { signalBehind } from "../exit-signal.ts";
+import { lacksSignalBehind, signalBehind } from "../exit-signal.ts";
+import { exitCodeOfCommand } from "./command-end.ts";
 import type { Holding } from "./holding.ts";
 import type { Ended, Launched } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
@@ -12,6 +13,8 @@ import type { SignalListener } from "./signals.ts";
 const POLL_MS = 20;
 /** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
+/** How long to wait for a signal that may have ended COMMAND. On a busy machine it is late by a few milliseconds. */
+const LATE_SIGNAL_MS = 250;
 /** How many times per lease the watchdog receives the deadline. */
 const UPDATES_PER_LEASE = 12;
 const MIN_INTERVAL_MS = 10;
@@ -49,9 +52,8 @@ export class Supervisor implements SignalListener {
     this.#launched.begin(token, held);
     const ended = await this.#launched.ended;
     const stoppedByWatchdog = this.#launched.watchdog.hasActed && this.#stopping === undefined;
+    if (ended.code !== 0 && !stoppedByWatchdog) await this.#awaitLateSignal(exitCodeOfCommand(ended));
     signal.removeEventListener("abort", onLoss);
-    // Ctrl-C reaches both processes, and Node may report COMMAND's exit first. Two turns include a poll for signals.
-    if (ended.code !== 0) for (let turn = 0; turn < 2; turn++) await setImmediate();
     // Background processes survive a normal exit, because daemons are started that way.
     const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
     if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
@@ -72,6 +74,19 @@ export class Supervisor implements SignalListener {
       this.#launched.processes.signal("SIGCONT");
     } else {
       this.#launched.processes.signal("SIGKILL");
+    }
+  }
+
+  /**
+   * Ctrl-C or a service manager signals both processes, and Node may report COMMAND's exit first: the kernel can hand
+   * the signal to another thread, which reports it only when it is next scheduled.
+   */
+  async #awaitLateSignal(exitCode: number): Promise<void> {
+    // Two turns of the event loop include a poll for signals.
+    for (let turn = 0; turn < 2; turn++) await setImmediate();
+    for (let waitedMs = 0; waitedMs < LATE_SIGNAL_MS; waitedMs += POLL_MS) {
+      if (this.#stopping !== undefined || !lacksSignalBehind(exitCode)) return;
+      await pause(POLL_MS);
     }
   }
 
