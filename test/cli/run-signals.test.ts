@@ -123,6 +123,35 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   });
 }
 
+/** An environment in which each pause between two polls lasts `ms`, which stretches the wait for a late signal. */
+function withSlowPolls(ms) {
+  const source = `
+    import timers from "node:timers/promises";
+    import { syncBuiltinESMExports } from "node:module";
+    const pause = timers.setTimeout;
+    timers.setTimeout = () => pause(${ms});
+    syncBuiltinESMExports();`;
+  return { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(source)}` };
+}
+
+test("the work of a COMMAND that a signal has ended is stopped before the wait for a late signal", async (t) => {
+  const line = "sleep 90 & echo $!; kill -TERM $$";
+  const run = holdfast(["run", "x", "-c", line], { env: withSlowPolls(60_000) });
+  t.after(() => run.child.kill("SIGKILL"));
+  const worker = await run.commandPid();
+  await until(() => !lives(worker), "the work is stopped", 20_000);
+});
+
+test(
+  "--max-hold does not replace COMMAND's exit code during the wait for a late signal",
+  timingSensitive("the shell must exit within --max-hold", async (_t, scale) => {
+    const words = ["run", "x", "--max-hold", `${2_000 * scale}ms`, "-c", "echo ended; exit 143"];
+    const { code, stdout } = await holdfast(words, { env: withSlowPolls(200 * scale) }).finished;
+    assumeTiming(stdout !== "", "the shell reached its exit");
+    assert.equal(code, 143);
+  }),
+);
+
 test("background processes survive a normal exit", async () => {
   const run = holdfast(["run", "x", "-c", "sleep 60 >/dev/null 2>&1 & echo $!"]);
   const child = await run.commandPid();

@@ -1,8 +1,8 @@
 /** Supervises COMMAND: stops it before the lease expires, and leaves none of its processes running after a stop. */
-import { setImmediate, setTimeout as pause } from "node:timers/promises";
+import { setTimeout as pause } from "node:timers/promises";
 import { MAX_TIMER_MS, systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
-import { lacksSignalBehind, signalBehind } from "../exit-signal.ts";
+import { awaitLateSignal, signalBehind } from "../exit-signal.ts";
 import { exitCodeOfCommand } from "./command-end.ts";
 import type { Holding } from "./holding.ts";
 import type { Ended, Launched } from "./launched.ts";
@@ -13,8 +13,6 @@ import type { SignalListener } from "./signals.ts";
 const POLL_MS = 20;
 /** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
-/** How long to wait for a signal that may have ended COMMAND. On a busy machine it is late by a few milliseconds. */
-const LATE_SIGNAL_MS = 250;
 /** How many times per lease the watchdog receives the deadline. */
 const UPDATES_PER_LEASE = 12;
 const MIN_INTERVAL_MS = 10;
@@ -29,7 +27,8 @@ export class Supervisor implements SignalListener {
   readonly #lock: Holding["lock"];
   readonly #launched: Launched;
   readonly #options: RunOptions;
-  readonly #timers = new Set<NodeJS.Timeout>();
+  #leaseTimer: NodeJS.Timeout | undefined;
+  #maxHoldTimer: NodeJS.Timeout | undefined;
   #stopping: Promise<void> | undefined;
   #maxHoldReached = false;
   #endRequested = false;
@@ -52,12 +51,16 @@ export class Supervisor implements SignalListener {
     this.#launched.begin(token, held);
     const ended = await this.#launched.ended;
     const stoppedByWatchdog = this.#launched.watchdog.hasActed && this.#stopping === undefined;
-    if (ended.code !== 0 && !stoppedByWatchdog) await this.#awaitLateSignal(exitCodeOfCommand(ended));
     signal.removeEventListener("abort", onLoss);
     // Background processes survive a normal exit, because daemons are started that way.
-    const wasSignaled = ended.signal !== null || (ended.code !== null && signalBehind(ended.code) !== undefined);
-    if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || wasSignaled) await this.#stop();
-    for (const timer of this.#timers) clearTimeout(timer);
+    if (this.#stopping !== undefined || this.#endRequested || stoppedByWatchdog || ended.signal !== null)
+      await this.#stop();
+    clearTimeout(this.#maxHoldTimer);
+    // COMMAND may also have trapped a signal that this process receives too.
+    const exitCode = exitCodeOfCommand(ended);
+    if (exitCode !== 0) await awaitLateSignal(exitCode);
+    if (this.#endRequested || signalBehind(exitCode) !== undefined) await this.#stop();
+    clearInterval(this.#leaseTimer);
     this.#launched.watchdog.dismiss();
     return { ...ended, maxHoldReached: this.#maxHoldReached, stoppedByWatchdog };
   }
@@ -77,23 +80,10 @@ export class Supervisor implements SignalListener {
     }
   }
 
-  /**
-   * Ctrl-C or a service manager signals both processes, and Node may report COMMAND's exit first: the kernel can hand
-   * the signal to another thread, which reports it only when it is next scheduled.
-   */
-  async #awaitLateSignal(exitCode: number): Promise<void> {
-    // Two turns of the event loop include a poll for signals.
-    for (let turn = 0; turn < 2; turn++) await setImmediate();
-    for (let waitedMs = 0; waitedMs < LATE_SIGNAL_MS; waitedMs += POLL_MS) {
-      if (this.#stopping !== undefined || !lacksSignalBehind(exitCode)) return;
-      await pause(POLL_MS);
-    }
-  }
-
   #watchLease(): void {
     this.#updateWatchdog();
     const everyMs = Math.max(MIN_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
-    this.#timers.add(setInterval(() => this.#updateWatchdog(), everyMs));
+    this.#leaseTimer = setInterval(() => this.#updateWatchdog(), everyMs);
   }
 
   #updateWatchdog(): void {
@@ -112,7 +102,7 @@ export class Supervisor implements SignalListener {
     const checkDeadline = (): void => {
       const leftMs = endsMs - systemClock.monotonicMs();
       if (leftMs > 0) {
-        this.#timers.add(setTimeout(checkDeadline, Math.min(leftMs, MAX_TIMER_MS)));
+        this.#maxHoldTimer = setTimeout(checkDeadline, Math.min(leftMs, MAX_TIMER_MS));
       } else {
         this.#maxHoldReached = true;
         void this.#stop();
