@@ -74,3 +74,15 @@ test("a repeated steal renews its own lock, even after the record of the steal i
   await server.query("DELETE FROM holdfast_losses WHERE reason = 'steal'");
   assert.deepEqual(await store.request(thief), first);
 });
+
+test("a repeated steal that has lost its lock leaves the next holder alone, even after its record is deleted", async (t) => {
+  const server = await started();
+  const { store } = await storeOn(t, server);
+  const thief = ask("stolen twice", { steal: true });
+  const holder = ask("stolen twice", { steal: true });
+  await store.request(thief);
+  await store.request(holder);
+  await server.query("DELETE FROM holdfast_losses WHERE reason = 'steal'");
+  assert.equal((await store.request(thief)).state, "gone");
+  assert.equal((await store.renew([holder]))[0].state, "held");
+});

@@ -22,10 +22,11 @@ SELECT name, 0, request_id, token, shared, max_holders, expires_us, kept_until_u
 FROM holdfast_names WHERE name = :name AND has_queue = 0 AND GREATEST(expires_us, kept_until_us) > @now;
 
 -- A steal is recorded for as long as TCP may deliver a copy of it. A copy does not steal, and does not add its request again.
--- A lease can outlast that record, so a request that exists does not steal either.
+-- A lease can outlast that record, so a request that exists or has lost its lock does not steal either.
 INSERT IGNORE INTO holdfast_losses (request_id, reason, until_us)
 SELECT CONCAT('steal ', :request_id), 'steal', @now + 15 * 60000000 FROM DUAL WHERE :steal = 1;
-SET @steals = :steal = 1 AND ROW_COUNT() = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id),
+SET @steals = :steal = 1 AND ROW_COUNT() = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id)
+    AND NOT EXISTS (SELECT 1 FROM holdfast_losses WHERE request_id = :request_id),
   @joins = :steal = 0 OR ROW_COUNT() = 1 OR EXISTS (SELECT 1 FROM holdfast_requests WHERE request_id = :request_id);
 
 -- End the holders, and record why they lost the lock unless their lease had already ended.
