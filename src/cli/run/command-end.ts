@@ -2,8 +2,7 @@
 import { HoldfastError, type LockLostError } from "../../runtime/errors.ts";
 import { describeMs } from "../duration.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
-import { exitCodeOfSignal } from "../exit-signal.ts";
-import type { Ended } from "./launched.ts";
+import { exitCodeOfCommand, type Ended } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import type { Outcome } from "./supervisor.ts";
 
@@ -36,9 +35,4 @@ export class EndedEarly extends Error {
     if (this.#ended.signal === null) throw new Failure(EXIT.cannotExecute, this.message);
     return exitCodeOfCommand(this.#ended);
   }
-}
-
-/** The command's exit code, or 128 + N after signal N. */
-export function exitCodeOfCommand({ code, signal }: Ended): number {
-  return signal === null ? (code ?? EXIT.failure) : exitCodeOfSignal(signal);
 }

@@ -5,6 +5,7 @@
 import type { ChildProcess } from "node:child_process";
 import type { CommandProcesses } from "../../platform/process-tree.ts";
 import { EXIT, Failure } from "../exit-codes.ts";
+import { exitCodeOfSignal } from "../exit-signal.ts";
 
 export interface LaunchOptions {
   readonly command: readonly string[];
@@ -24,6 +25,11 @@ export interface LaunchOptions {
 export interface Ended {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
+}
+
+/** The command's exit code, or 128 + N after signal N. */
+export function exitCodeOfCommand({ code, signal }: Ended): number {
+  return signal === null ? (code ?? EXIT.failure) : exitCodeOfSignal(signal);
 }
 
 /** A separate process that stops the command if holdfast exits or stops renewing the lease. */

@@ -3,9 +3,8 @@ import { setTimeout as pause } from "node:timers/promises";
 import { MAX_TIMER_MS, systemClock } from "../../runtime/clock.ts";
 import { LockLostError } from "../../runtime/errors.ts";
 import { awaitLateSignal, signalBehind } from "../exit-signal.ts";
-import { exitCodeOfCommand } from "./command-end.ts";
 import type { Holding } from "./holding.ts";
-import type { Ended, Launched } from "./launched.ts";
+import { exitCodeOfCommand, type Ended, type Launched } from "./launched.ts";
 import type { RunOptions } from "./options.ts";
 import type { SignalListener } from "./signals.ts";
 
