@@ -10,8 +10,8 @@ import { build, type Metafile, type Plugin } from "esbuild";
 const UNBUNDLED = ["cli", "testing/kit"];
 /** Loaded by path: the worker's program, and a base class that the kit needs before `holdfast/testing` has been evaluated. */
 const INTERNAL_ENTRIES = ["thread/lock-thread.js", "testing/pausable-clock.js"];
-/** Separates the manager's chunk from that of the jobs, whose constants a bundler would otherwise keep in a slim bundle. */
-const CHUNK_ROOTS = ["core/locks/manager/lock-manager.js"];
+/** Separates what a slim `connect` uses from the chunk of the jobs, whose constants a bundler would otherwise keep. */
+const CHUNK_ROOTS = ["core/locks/manager/lock-manager.js", "runtime/node-version.js"];
 /** esbuild lists indirect dependencies too. Resolving them takes time, and users' bundlers warn that they have no effect. */
 const BARE_CHUNK_IMPORT = /^import "\.[^"]*";\n/gm;
 
