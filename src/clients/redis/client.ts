@@ -141,6 +141,11 @@ export class RedisClient {
     this.#check = check;
   }
 
+  /** Outside a Cluster, sends later commands through a duplicate of the user's client. Returns false if it cannot. */
+  leaveUserClient(): boolean {
+    return !this.cluster && this.#endpoint("").leaveUserClient();
+  }
+
   /** The addresses of all masters, for `command`. */
   masters(): readonly string[] {
     return this.cluster ? this.#source.masters() : [""];

@@ -130,6 +130,13 @@ export class Endpoint {
     return this.#link.open();
   }
 
+  /** For a caller that has found the server to be a replica. Returns whether a replacement will take over. */
+  leaveUserClient(): boolean {
+    if (!this.#isOnUserClient || !this.#options.canReplace()) return false;
+    this.#dropDemoted(this.#link.current);
+    return true;
+  }
+
   submit(call: Call): void {
     if (this.#closed) return call.reject(new RedisOutcomeUnknownError("the connection is closed"));
     const connection = this.#link.current;
@@ -187,8 +194,7 @@ export class Endpoint {
 
   #refused(connection: Connection, call: Call, error: Error): void {
     if (isFromReplica(error) && this.#options.canReplace()) {
-      this.#isDemoted = true;
-      this.#link.drop(connection, new RedisConnectionLostError("the server is no longer the master"));
+      this.#dropDemoted(connection);
     } else if (isFromReplica(error)) {
       error.message += DEMOTED_ADVICE;
     } else if (
@@ -201,6 +207,11 @@ export class Endpoint {
     }
     call.reject(error);
     this.#drain();
+  }
+
+  #dropDemoted(connection: Connection | undefined): void {
+    this.#isDemoted = true;
+    this.#link.drop(connection, new RedisConnectionLostError("the server is no longer the master"));
   }
 
   #openFailed(error: Error): void {

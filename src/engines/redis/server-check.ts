@@ -85,7 +85,7 @@ export async function checkConnection(
     reading,
     connection.run(PROBE, [`${prefix}format`]).then(judgeFormat, judgeFailedProbe),
   ]);
-  if (judgeRole(info).verdict === "broken") throw new RedisReplyError(IS_REPLICA);
+  if (isReadOnlyReplica(info)) throw new RedisReplyError(IS_REPLICA);
   warnOfReplica(info);
   requireSupport(judgeVersion(info), format);
   return info;
@@ -143,6 +143,10 @@ export function requireMaster(info: ServerInfo): void {
   if (verdict === "broken") throw temporaryError("read-only", `${found}: ${advice}`);
   warnOfReplica(info);
   requireSupport(judgeVersion(info));
+}
+
+export function isReadOnlyReplica(info: ServerInfo): boolean {
+  return judgeRole(info).verdict === "broken";
 }
 
 function warnOfReplica(info: ServerInfo): void {

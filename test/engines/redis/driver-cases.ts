@@ -1,6 +1,9 @@
 /** Behaviour that every driver must show, from a URL and as the user's client. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { redis as redisEngine } from "../../../src/engines/redis/index.ts";
+import { connect } from "../../../src/index.ts";
+import { temporaryConditionOf } from "../../../src/runtime/temporary-condition.ts";
 import { startRelay } from "./relay.ts";
 import { aborted, eventually, incident, locksOn, locksOver, pending, scriptCalls, server, within } from "./stage.ts";
 
@@ -51,6 +54,24 @@ export function driverCases(driver, serverOptions = {}) {
   });
 
   if (typeof driver === "string") return;
+  scenario("connects although the client has stayed on a former master", async ({ t, redis, relay }) => {
+    const promoted = await server(t, { ...serverOptions, settings: ["repl-diskless-sync-delay 600"] });
+    const stale = await driver.single(relay.url);
+    await redis.command("REPLICAOF", "127.0.0.1", promoted.port);
+    await stale.ping();
+    await assert.rejects(
+      connect(redisEngine({ client: stale.client })),
+      (error) => error.code === "CONFIG" && temporaryConditionOf(error) === "read-only",
+    );
+    relay.target = promoted.port;
+    const locks = await locksOver(t, stale);
+    const lock = await locks.acquire("moved", HOUR);
+    assert.equal(await promoted.command("EXISTS", "holdfast:{moved}"), 1);
+    // Only a subscription on the new master can report this.
+    await (await locksOn(t, promoted)).evict("moved", lock.token);
+    assert.equal((await aborted(lock.signal)).reason, "evicted");
+  });
+
   scenario("a request that arrives after its release is withdrawn", async ({ redis, relay, locks }) => {
     await locks.request("load the scripts", () => {});
     relay.silence();
