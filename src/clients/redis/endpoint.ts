@@ -84,6 +84,7 @@ export class Endpoint {
   /** The server has replied as a replica, and no master has been found since. */
   #isDemoted = false;
   #isOnUserClient = false;
+  #hasLeftUserClient = false;
   #wasOpen = false;
   /** The last attempt failed for a reason that waiting does not resolve. */
   #wasRefused = false;
@@ -97,7 +98,7 @@ export class Endpoint {
       openTimeoutMs: options.connectTimeoutMs,
       whyDelayed: options.whyDelayed,
       open: () => {
-        const connection = this.#isDemoted ? options.openReplacement() : options.open();
+        const connection = this.#isDemoted || this.#hasLeftUserClient ? options.openReplacement() : options.open();
         this.#isOnUserClient = connection instanceof SharedClient;
         return connection;
       },
@@ -130,9 +131,13 @@ export class Endpoint {
     return this.#link.open();
   }
 
-  /** For a caller that has found the server to be a replica. Returns whether a replacement will take over. */
+  /**
+   * For a caller that has found the server to be a replica. Returns whether replacements will take over. That is
+   * permanent, because `check` may not be in force yet to refuse the user's client when a replacement breaks.
+   */
   leaveUserClient(): boolean {
     if (!this.#isOnUserClient || !this.#options.canReplace()) return false;
+    this.#hasLeftUserClient = true;
     this.#dropDemoted(this.#link.current);
     return true;
   }

@@ -72,6 +72,21 @@ export function driverCases(driver, serverOptions = {}) {
     assert.equal((await aborted(lock.signal)).reason, "evicted");
   });
 
+  scenario("connect does not return to a former master when the duplicate breaks", async ({ t, redis, relay }) => {
+    const promoted = await server(t, { ...serverOptions, settings: ["repl-diskless-sync-delay 600"] });
+    const stale = await driver.single(relay.url);
+    await redis.command("CONFIG", "SET", "replica-read-only", "no");
+    await redis.command("REPLICAOF", "127.0.0.1", promoted.port);
+    await stale.ping();
+    relay.target = promoted.port;
+    // The new master lacks the script, so EVAL follows its reply to INFO.
+    relay.resetOn = /\r\neval\r\n/i;
+    const locks = await locksOver(t, stale);
+    assert.equal(relay.resetOn, undefined);
+    await locks.acquire("moved", HOUR);
+    assert.equal(await (await locksOn(t, promoted)).tryAcquire("moved"), null);
+  });
+
   scenario("a request that arrives after its release is withdrawn", async ({ redis, relay, locks }) => {
     await locks.request("load the scripts", () => {});
     relay.silence();

@@ -12,6 +12,8 @@ export async function startRelay(t, port) {
     accepted: 0,
     /** Everything that clients have sent. */
     sent: "",
+    /** Ends the next connection to the current target that sends a match, and is then cleared. */
+    resetOn: undefined,
     /** Holds back all traffic of the connections whose commands so far match. */
     silence(pattern = /^/) {
       for (const pair of pairs) if (pattern.test(pair.sent)) pair.held ??= [];
@@ -31,7 +33,8 @@ export async function startRelay(t, port) {
     },
   };
   const listener = createServer({ noDelay: true }, (near) => {
-    const far = connect({ port: relay.target, host: "127.0.0.1", noDelay: true });
+    const { target } = relay;
+    const far = connect({ port: target, host: "127.0.0.1", noDelay: true });
     const end = () => {
       pairs.delete(pair);
       near.destroy();
@@ -46,6 +49,10 @@ export async function startRelay(t, port) {
       missesScript &&= command === null;
       pair.sent += String(data);
       relay.sent += String(data);
+      if (target === relay.target && relay.resetOn?.test(String(data))) {
+        relay.resetOn = undefined;
+        end();
+      }
     });
     for (const [from, to] of [
       [near, far],
