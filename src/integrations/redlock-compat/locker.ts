@@ -176,7 +176,7 @@ export class Locker {
     return await Promise.all(this.clients.map(async (client) => await (client as Client & { quit(): unknown }).quit()));
   }
 
-  /** Resolves to the expiration, or to the reason for a retry. The Holdfast layer is kept between attempts. */
+  /** Resolves to the expiration, or to the reason for a retry. The Holdfast layer is kept while the keys are busy. */
   async #attempt(claim: Claim, duration: number, settings: Resolved, window: RetryWindow): Promise<number | Error> {
     const { keys, value } = claim;
     try {
@@ -210,6 +210,8 @@ export class Locker {
     if (error === undefined && expiration > systemClock.wallMs() && claim.timed?.held.isHeld() !== false)
       return expiration;
     void this.#removeKeys(claim);
+    // Clients that fail, such as one on a former master, must not keep other processes waiting.
+    if (error !== undefined && !(error instanceof ResourceLockedError)) void claim.timed?.release();
     return error ?? new Error(`the lock expired while it was being acquired; its duration is ${duration} ms`);
   }
 

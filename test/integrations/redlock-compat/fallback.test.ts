@@ -47,6 +47,24 @@ void describe("fallback", { concurrency: 3 }, () => {
     assert.deepEqual(votes, Array(6).fill("ResourceLockedError"));
   });
 
+  void test("a process that cannot write the legacy keys does not block the others", async (t) => {
+    const { open } = await onRedis(t, 1);
+    const [[demoted], healthy] = [await open(), await open()];
+    let isDemoted = true;
+    const evaluate = demoted.eval.bind(demoted);
+    demoted.eval = (...args) => (isDemoted ? Promise.reject(new Error("READONLY replica")) : evaluate(...args));
+    const redlock = new Redlock([demoted], { retryCount: -1, retryDelay: 20, retryJitter: 0 });
+    const refused = new Promise((resolve) => redlock.on("error", resolve));
+    const retrying = redlock.acquire(["a"], LONG);
+    try {
+      assert.match((await refused).message, /READONLY/);
+      await (await new Redlock(healthy, { retryCount: 50 }).acquire(["a"], LONG)).release();
+    } finally {
+      isDemoted = false;
+      await (await retrying).release();
+    }
+  });
+
   void test("without the fallback, a restored login works at once", async (t) => {
     const { servers, open } = await onRedis(t, 3);
     await switched(await open());
