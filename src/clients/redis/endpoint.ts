@@ -132,8 +132,11 @@ export class Endpoint {
   }
 
   /**
-   * For a caller that has found the server to be a replica. Returns whether replacements will take over. That is
-   * permanent, because `check` may not be in force yet to refuse the user's client when a replacement breaks.
+   * Switches from the user's client, which the caller has found on a replica, to a duplicate. Returns false if the
+   * user's client is not in use or cannot be duplicated.
+   *
+   * The switch is permanent. While the store is still connecting, nothing checks the role of a new connection. If the
+   * duplicate broke then, a return to the user's client would send commands to the replica unnoticed.
    */
   leaveUserClient(): boolean {
     if (!this.#isOnUserClient || !this.#options.canReplace()) return false;

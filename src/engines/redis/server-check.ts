@@ -85,7 +85,7 @@ export async function checkConnection(
     reading,
     connection.run(PROBE, [`${prefix}format`]).then(judgeFormat, judgeFailedProbe),
   ]);
-  if (isReadOnlyReplica(info)) throw new RedisReplyError(IS_REPLICA);
+  if (reportsReplica(info)) throw new RedisReplyError(IS_REPLICA);
   warnOfReplica(info);
   requireSupport(judgeVersion(info), format);
   return info;
@@ -145,7 +145,8 @@ export function requireMaster(info: ServerInfo): void {
   requireSupport(judgeVersion(info));
 }
 
-export function isReadOnlyReplica(info: ServerInfo): boolean {
+/** Whether INFO gives the role of a replica, be it read-only or writable. */
+export function reportsReplica(info: ServerInfo): boolean {
   return judgeRole(info).verdict === "broken";
 }
 

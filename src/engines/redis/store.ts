@@ -17,7 +17,7 @@ import { keyOf, nameOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
 import { toAnswer, toQueue } from "./replies.ts";
 import { type Item, type RunOptions, type ScriptName, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
-import { checkConnection, checkServer, isReadOnlyReplica, requireMaster, type ServerCheck } from "./server-check.ts";
+import { checkConnection, checkServer, reportsReplica, requireMaster, type ServerCheck } from "./server-check.ts";
 import type { RedisStoreOptions } from "./options.ts";
 import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
@@ -180,7 +180,7 @@ export class RedisStore implements LeaseStore {
     const check = (): Promise<ServerCheck> => checkServer(redis, prefix, redis.connectedMasters());
     let [server] = await Promise.all([connected.then(check), wakeups.open(redis, connected)]);
     // The user's client stays on a former master, although its address may lead to the new one by now.
-    if (server.masters.some(({ info }) => isReadOnlyReplica(info)) && redis.leaveUserClient()) server = await check();
+    if (server.masters.some(({ info }) => reportsReplica(info)) && redis.leaveUserClient()) server = await check();
     const { masters, findings, isSharded } = server;
     for (const { info } of masters) requireMaster(info);
     enforce(findings, "HOLDFAST_REDIS_CLUSTER");
