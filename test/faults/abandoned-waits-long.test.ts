@@ -74,7 +74,7 @@ test("a run ends those waits before it closes its clients, so that it hides no l
   };
   const start = async () => ({
     ...(await memoryDeployment({ engine })),
-    endAbandonedWaits: async () => void events.push("end waits"),
+    endUnrelatedConnections: async () => void events.push("end waits"),
   });
   // The run ends before the first fault, which could close a client.
   await runFaults({ engine: "memory", start, seed: 3, minutes: 0.005, pace: 0.01, workloads: ["contention"] });

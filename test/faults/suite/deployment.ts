@@ -160,8 +160,8 @@ export interface Deployment {
   serving(): Promise<void>;
   /** What remains in the store when no client holds or waits. It must be empty. */
   leftovers(): Promise<readonly string[]>;
-  /** Ends the commands that killed processes left waiting, which `remains` would attribute to the closing clients. */
-  endAbandonedWaits?(): Promise<void>;
+  /** Ends the connections that belong to no running client, which `remains` would attribute to the closing clients. */
+  endUnrelatedConnections?(): Promise<void>;
   /** What remains at the servers when all clients have closed. It must be empty. */
   remains(): Promise<readonly string[]>;
   /** The recent log output of each server, which is kept with the history of a failed run. */

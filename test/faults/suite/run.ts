@@ -220,7 +220,7 @@ class Run {
     // Its connections would count as leftovers.
     await this.#probe?.stop();
     await this.#gone("left in the engine", () => this.#deployment.leftovers());
-    await this.#step("the waits of killed processes to end", Promise.resolve(this.#deployment.endAbandonedWaits?.()));
+    await this.#step("unrelated connections to end", Promise.resolve(this.#deployment.endUnrelatedConnections?.()));
     await this.#step("the clients to close", this.#fleet.close(this.#complaints));
     await this.#gone("left at the servers", () => this.#deployment.remains());
   }

@@ -143,7 +143,7 @@ async function deploy(random: SeededRandom, scenario: Scenario, servers: Servers
       const { values } = await command({ distinct: "holdfast", key: "_id", query: { isFree: false, _id: /^[^:]*$/ } });
       return (values as string[]).map((key) => `the record ${key}`);
     },
-    endAbandonedWaits: () => endAbandonedWaits(members, proxies, command),
+    endUnrelatedConnections: () => endAbandonedWaits(members, proxies, command),
     remains: () => describeConnections(members, proxies),
     logs: () => members.map((member) => member.output()),
     async stop() {

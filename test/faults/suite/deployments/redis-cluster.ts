@@ -17,7 +17,14 @@ import { frozen, restarted, until } from "../server-faults.ts";
 import { NAMES } from "../workloads/contention.ts";
 import { LONG_HOLDS } from "../workloads/elections.ts";
 import { redisSettings, unusual } from "./redis-settings.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, redisLoginProcedures, replicating } from "./redis.ts";
+import {
+  COMMAND_TIMEOUT_MS,
+  connectionsTo,
+  immortalKeys,
+  migrationsDisconnected,
+  redisLoginProcedures,
+  replicating,
+} from "./redis.ts";
 
 /** A slot has only a few keys. It is split between two nodes for one pause per key, plus one. */
 const PAUSES = 3;
@@ -117,6 +124,7 @@ export async function redisClusterDeployment(seedRandom: SeededRandom, scenario:
     servers: () => probeTargets("redis", all),
     serving: () => group.serving(),
     leftovers: () => immortalKeys(nodes),
+    endUnrelatedConnections: () => migrationsDisconnected(all),
     remains: () => connectionsTo(all),
     stop: () => group.stop(),
   };

@@ -8,7 +8,7 @@ import { refusalMs, STEADY_MS } from "../procedures.ts";
 import { probeTargets } from "../probe/target.ts";
 import type { SeededRandom } from "../random.ts";
 import { frozen } from "../server-faults.ts";
-import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys } from "./redis.ts";
+import { COMMAND_TIMEOUT_MS, connectionsTo, immortalKeys, migrationsDisconnected } from "./redis.ts";
 
 const [MIN_NODES, MAX_NODES] = [2, 5];
 
@@ -108,6 +108,7 @@ export async function redisScalingDeployment(_: SeededRandom, scenario: Scenario
         .filter((key) => !String(key).startsWith("probe:"))
         .map((key) => `the key ${String(key)} on a server outside the Cluster`),
     ],
+    endUnrelatedConnections: () => migrationsDisconnected([...nodes, ...former]),
     remains: () => connectionsTo([...nodes, ...former]),
     stop: async () => void (await Promise.all([name.close(), cluster.stop(), standalone.stop(), otherCluster.stop()])),
   };

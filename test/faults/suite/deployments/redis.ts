@@ -180,6 +180,15 @@ export async function immortalKeys(servers: readonly RedisServer[]): Promise<str
   return found;
 }
 
+/** A node keeps the connection that MIGRATE opened until it has been idle for ten seconds. Its peer lists it as a client. */
+export async function migrationsDisconnected(servers: readonly RedisServer[]): Promise<void> {
+  for (const server of servers) {
+    await until(`the node on port ${server.port} closes the connections of MIGRATE`, async () =>
+      /^migrate_cached_sockets:0\b/m.test(String(await server.command("INFO", "stats"))),
+    );
+  }
+}
+
 /** Connections of clients, after all have closed. */
 export async function connectionsTo(servers: readonly RedisServer[]): Promise<string[]> {
   const found: string[] = [];
