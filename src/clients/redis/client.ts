@@ -141,6 +141,11 @@ export class RedisClient {
     this.#check = check;
   }
 
+  /** Whether commands may go to another server than at first. Always false in a Cluster, where a replica redirects. */
+  get hasReconnected(): boolean {
+    return !this.cluster && this.#endpoint("").hasReconnected;
+  }
+
   /** Outside a Cluster, sends later commands through a duplicate of the user's client. Returns false if it cannot. */
   leaveUserClient(): boolean {
     return !this.cluster && this.#endpoint("").leaveUserClient();

@@ -86,6 +86,7 @@ export class Endpoint {
   #isOnUserClient = false;
   #hasLeftUserClient = false;
   #wasOpen = false;
+  #hasReconnected = false;
   /** The last attempt failed for a reason that waiting does not resolve. */
   #wasRefused = false;
   #closed = false;
@@ -103,6 +104,7 @@ export class Endpoint {
         return connection;
       },
       prepare: async (connection) => {
+        this.#hasReconnected = this.#wasOpen;
         await options.check(connection);
         // The address may lead to a new master now, while other connections are still on the former one.
         if (this.#wasOpen) options.abandoned();
@@ -117,6 +119,11 @@ export class Endpoint {
 
   get isOpen(): boolean {
     return this.#link.current !== undefined;
+  }
+
+  /** Whether a connection after the first has reached a server, even if its check is still running. */
+  get hasReconnected(): boolean {
+    return this.#hasReconnected;
   }
 
   /** Why there is no connection, if that is known. */

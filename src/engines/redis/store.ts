@@ -192,7 +192,12 @@ export class RedisStore implements LeaseStore {
       // Not awaited, because its commands may need this connection.
       protection.adapt([info]).catch(ignore);
     });
-    await protection.adapt(masters.map(({ info }) => info));
+    // A connection that replaced the first one until now was not checked, and it may lead to a writable replica.
+    if (redis.hasReconnected) {
+      server = await check();
+      for (const { info } of server.masters) requireMaster(info);
+    }
+    await protection.adapt(server.masters.map(({ info }) => info));
     if (wakeups.obstacle === "missing" && this.#options.minReplicas > 0) await redis.serverCommand(["wait", "0", "1"]);
     if (wakeups.obstacle !== undefined) {
       this.traits = { ...this.traits, wakeups: "recheck" };

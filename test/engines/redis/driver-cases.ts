@@ -53,6 +53,22 @@ export function driverCases(driver, serverOptions = {}) {
     assert.ok((await waiting).token > lock.token);
   });
 
+  scenario("connect refuses a writable replica that it reaches by reconnecting", async ({ t, relay }) => {
+    const master = await server(t, { ...serverOptions, settings: ["repl-diskless-sync-delay 600"] });
+    const replica = await server(t, { ...serverOptions, settings: ["replica-read-only no"] });
+    await replica.command("REPLICAOF", "127.0.0.1", master.port);
+    relay.target = master.port;
+    const client = typeof driver === "string" ? undefined : await driver.single(relay.url);
+    // The master lacks the script, so EVAL follows its reply to INFO.
+    relay.resetOn = /\r\neval\r\n/i;
+    relay.targetAfterReset = replica.port;
+    await assert.rejects(
+      client === undefined ? locksOn(t, `${relay.url}?client=${driver}`) : locksOver(t, client),
+      (error) => error.code === "CONFIG" && temporaryConditionOf(error) === "read-only",
+    );
+    assert.equal(relay.target, replica.port);
+  });
+
   if (typeof driver === "string") return;
   scenario("connects although the client has stayed on a former master", async ({ t, redis, relay }) => {
     const promoted = await server(t, { ...serverOptions, settings: ["repl-diskless-sync-delay 600"] });

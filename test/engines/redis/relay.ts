@@ -14,6 +14,8 @@ export async function startRelay(t, port) {
     sent: "",
     /** Ends the next connection to the current target that sends a match, and is then cleared. */
     resetOn: undefined,
+    /** If set, it becomes the target at that reset. */
+    targetAfterReset: undefined,
     /** Holds back all traffic of the connections whose commands so far match. */
     silence(pattern = /^/) {
       for (const pair of pairs) if (pattern.test(pair.sent)) pair.held ??= [];
@@ -51,6 +53,7 @@ export async function startRelay(t, port) {
       relay.sent += String(data);
       if (target === relay.target && relay.resetOn?.test(String(data))) {
         relay.resetOn = undefined;
+        relay.target = relay.targetAfterReset ?? target;
         end();
       }
     });
