@@ -8,12 +8,12 @@ import { redisScalingDeployment } from "./suite/deployments/redis-scaling.ts";
 import { SeededRandom } from "./suite/random.ts";
 import { NAMES } from "./suite/workloads/contention.ts";
 
-const MIGRATIONS = [
-  [redisClusterDeployment, "slots moved"],
-  [redisScalingDeployment, "replacements of every node"],
-];
+const MIGRATIONS = {
+  "slots moved": redisClusterDeployment,
+  "replacements of every node": redisScalingDeployment,
+};
 
-for (const [start, fault] of MIGRATIONS) {
+for (const [fault, start] of Object.entries(MIGRATIONS)) {
   test(`after ${fault}, only the connections of clients are reported`, async (t) => {
     const random = new SeededRandom(1);
     const deployment = await start(random, "crashes");
