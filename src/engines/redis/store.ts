@@ -192,7 +192,8 @@ export class RedisStore implements LeaseStore {
       // Not awaited, because its commands may need this connection.
       protection.adapt([info]).catch(ignore);
     });
-    // A connection that replaced the first one until now was not checked, and it may lead to a writable replica.
+    // The check above covers only connections that open from now on. If the first connection has already been
+    // replaced, nothing has checked its successor, which may lead to a writable replica.
     if (redis.hasReconnected) {
       server = await check();
       for (const { info } of server.masters) requireMaster(info);
