@@ -6,6 +6,7 @@ import { withCertificateAdvice } from "../../config/tls.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { parseJson } from "../../runtime/json.ts";
+import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { startTimeout, withTimeout } from "../../runtime/timeouts.ts";
 import { VERSION } from "../../runtime/version.ts";
 import type { Credentials } from "./credentials.ts";
@@ -46,12 +47,15 @@ export class Api {
   // limits concurrency by priority, whereas a limit on sockets would make renewals wait behind other calls.
   readonly #agent = new Agent({ keepAlive: true, timeout: 50_000 });
   readonly #throttle: Throttle;
+  /** While the server is unreachable, every request would open a connection of its own. */
+  readonly #reconnectLimit: ReconnectLimit;
   #credentials: (PromiseWithResolvers<Credentials> & { untilMs: number }) | undefined;
   #isClosed = false;
 
   constructor(settings: Settings) {
     this.#settings = settings;
     this.#throttle = new Throttle(settings.clock, settings.commandTimeoutMs);
+    this.#reconnectLimit = new ReconnectLimit(settings.clock, isConnectionFailure);
     this.leases = `/apis/coordination.k8s.io/v1/namespaces/${settings.namespace}/leases`;
   }
 
@@ -98,7 +102,7 @@ export class Api {
     for (let attempts = 1; ; attempts++) {
       if (pauseMs > 0) await sleep(clock, pauseMs, signal);
       const sentMs = clock.monotonicMs();
-      const response = await this.#sendWithCredentials(method, path, body, signal);
+      const response = await this.#reconnectLimit.attempt(() => this.#sendWithCredentials(method, path, body, signal));
       if (!asksToRetry(response)) return response;
       this.#throttle.noteRefusal(response);
       const status = await statusOf(response);
@@ -199,6 +203,11 @@ export class Api {
     }
     return this.#credentials.promise;
   }
+}
+
+/** An abort is the decision of one caller, so it must not fail the requests of others. */
+function isConnectionFailure(error: unknown): boolean {
+  return error instanceof EngineUnavailableError && (error.cause as Error | undefined)?.name !== "AbortError";
 }
 
 /** The body only adds detail to an error, and a server that is shutting down may cut it off. */
