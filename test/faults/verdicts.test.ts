@@ -11,7 +11,7 @@ import { CALIBRATION, intervalsFor } from "./suite/load.ts";
 import { PROBE } from "./suite/probe/probe.ts";
 import { emptyResult, exitCodeOf, verdictOf } from "./suite/result.ts";
 import { collectRuns, runAndSave, withRuns } from "./suite/saved-runs.ts";
-import { peakRequestsPerGrant } from "./suite/traffic.ts";
+import { excessRequests, trafficPeak } from "./suite/traffic.ts";
 
 const IDENTITY = { engine: "redis", scenario: "crashes", load: "full", seed: 1, minutes: 1, flags: "" } as const;
 const PASSED = emptyResult(IDENTITY);
@@ -84,7 +84,13 @@ void test("the grants of the rest of a run do not dilute a retry storm", () => {
     { atMs: 5_000, requests: 2_000 },
     { atMs: 25_000, requests: 90_000 },
   ];
-  assert.equal(peakRequestsPerGrant(samples, { operations, disturbances: [], startMs: 0 }), 90);
+  const disturbances = [
+    { what: "restart", fromMs: 4_000, toMs: 6_000 },
+    { what: "partition", fromMs: 19_000, toMs: 26_000 },
+  ];
+  assert.deepEqual(excessRequests(trafficPeak(samples, { operations, disturbances, startMs: 0 }), {}), [
+    "the clients sent 90 requests per grant from second 20 to 30 (partition); the bound is 25",
+  ]);
 });
 
 void test("the calibrated load is half of the measured one, and omits no workload", () => {

@@ -27,7 +27,7 @@ import { BUILD_VARIABLE, RELEASE_VARIABLE } from "./product.ts";
 import { Probe, PROBE } from "./probe/probe.ts";
 import { type RunResult, verdictOf } from "./result.ts";
 import { recordCpuWaits, recordDiskStalls, recordLateTimers } from "./stalls.ts";
-import { excessRequests, peakRequestsPerGrant, type TrafficSample } from "./traffic.ts";
+import { excessRequests, trafficPeak, type TrafficSample } from "./traffic.ts";
 import { NAMES } from "./workloads/contention.ts";
 import { CLI_WORKLOAD, WORKLOAD_NAMES } from "./workloads/index.ts";
 
@@ -277,13 +277,13 @@ class Run {
     const { quietPeriods } = this.#injector;
     const findings = findingsOf(events, { deployment, scenario, quietPeriods });
     const probe = await this.#probe?.stop();
-    const requestsPerGrant = probe && peakRequestsPerGrant(this.#traffic, history);
+    const peak = probe && trafficPeak(this.#traffic, history);
     const discounted = discountedPercent(history, period);
     const complaints = this.#allComplaints();
     const doubts = this.#shortfalls(findings.coverage);
     if (scenario === "blocked-loops") complaints.push(...needlessLosses(events));
     if (scenario !== "saturation") {
-      complaints.push(...excessRequests(requestsPerGrant ?? 0, deployment));
+      if (peak !== undefined) complaints.push(...excessRequests(peak, deployment));
       doubts.push(...(probe?.problems ?? []));
       if (discounted > MAX_DISCOUNTED_PERCENT)
         doubts.push(`stalls took ${discounted}% of the time without faults, more than ${MAX_DISCOUNTED_PERCENT}%`);
@@ -301,7 +301,7 @@ class Run {
       ...findings,
       discountedPercent: discounted,
       probe,
-      requestsPerGrant,
+      requestsPerGrant: peak?.requestsPerGrant,
       complaints,
       doubts,
     };

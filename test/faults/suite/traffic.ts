@@ -10,6 +10,15 @@ export interface TrafficSample {
   readonly requests: number;
 }
 
+/** The window with the most requests per grant. */
+export interface TrafficPeak {
+  readonly requestsPerGrant: number;
+  /** Since the start of the history. */
+  readonly fromMs: number;
+  /** The faults during the window. */
+  readonly faults: readonly string[];
+}
+
 /** An average over the run would hide a short storm. */
 const WINDOW_MS = 10_000;
 /** Renewals, keep-alives and reads continue while nothing is granted, so a window counts as at least this many grants. */
@@ -19,11 +28,11 @@ const BURST_TAIL_MS = 1_000;
 /** About twice what most deployments need. A Redis Cluster that is down comes close to it. */
 const MAX_REQUESTS_PER_GRANT = 25;
 
-/** The requests per grant in the worst window. Bursts are omitted, because the history does not record their grants. */
-export function peakRequestsPerGrant(
+/** Bursts are omitted, because the history does not record their grants. */
+export function trafficPeak(
   samples: readonly TrafficSample[],
   { operations, disturbances, startMs }: Pick<History, "operations" | "disturbances" | "startMs">,
-): number {
+): TrafficPeak {
   const bursts = new Timeline(disturbances.filter(({ what }) => what === MANY_REQUESTS));
   const byWindow = <T extends { atMs: number }>(events: readonly T[]): Map<string, T[]> =>
     groupBy(
@@ -31,17 +40,21 @@ export function peakRequestsPerGrant(
       ({ atMs }) => String(Math.floor((atMs - startMs) / WINDOW_MS)),
     );
   const grants = byWindow(operations.flatMap(({ grantedAtMs: atMs }) => (atMs === undefined ? [] : { atMs })));
-  let peak = 0;
+  let peak = { requestsPerGrant: 0, fromMs: 0 };
   for (const [window, reports] of byWindow(samples)) {
     const requests = reports.reduce((sum, each) => sum + each.requests, 0);
-    peak = Math.max(peak, requests / Math.max(MIN_GRANTS, grants.get(window)?.length ?? 0));
+    const requestsPerGrant = Math.ceil(requests / Math.max(MIN_GRANTS, grants.get(window)?.length ?? 0));
+    if (requestsPerGrant > peak.requestsPerGrant) peak = { requestsPerGrant, fromMs: Number(window) * WINDOW_MS };
   }
-  return Math.ceil(peak);
+  const faults = new Timeline(disturbances).allOverlapping(startMs + peak.fromMs, startMs + peak.fromMs + WINDOW_MS);
+  return { ...peak, faults: [...new Set([...faults].map(({ what }) => what))] };
 }
 
-/** A complaint if `requestsPerGrant` exceeds the deployment's bound. */
-export function excessRequests(requestsPerGrant: number, { fanOut = 1 }: Pick<Deployment, "fanOut">): string[] {
+/** A complaint if `peak` exceeds the deployment's bound. */
+export function excessRequests(peak: TrafficPeak, { fanOut = 1 }: Pick<Deployment, "fanOut">): string[] {
+  const { requestsPerGrant, fromMs, faults } = peak;
   const bound = MAX_REQUESTS_PER_GRANT * fanOut;
   if (requestsPerGrant <= bound) return [];
-  return [`the clients sent ${requestsPerGrant} requests per grant for ${WINDOW_MS / 1_000} s; the bound is ${bound}`];
+  const window = `from second ${fromMs / 1_000} to ${(fromMs + WINDOW_MS) / 1_000} (${faults.join(", ") || "no fault"})`;
+  return [`the clients sent ${requestsPerGrant} requests per grant ${window}; the bound is ${bound}`];
 }
