@@ -43,10 +43,11 @@ export class ReconnectLimit {
   /** Calls `connect`, or rejects with the last failure if the limit has been reached. */
   attempt<T>(connect: () => Promise<T>): Promise<T> {
     if (this.#isReached()) return this.#rejectSoon();
+    const beganAtMs = this.#clock.monotonicMs();
     const connecting = connect();
     connecting.then(
       () => (this.#levelAtFailureMs = 0),
-      (error: unknown) => this.#failed(error),
+      (error: unknown) => this.#failed(error, beganAtMs),
     );
     return connecting;
   }
@@ -63,8 +64,13 @@ export class ReconnectLimit {
     throw this.#lastError;
   }
 
-  #failed(error: unknown): void {
-    if (!this.#counts(error)) return;
+  /**
+   * A slow failure does not count, because it has already paused its caller. Reusing it would make a holder's renewals
+   * fail at once, so their backoff would grow sooner. That backoff plus one more slow failure can outlast the lease.
+   */
+  #failed(error: unknown, beganAtMs: number): void {
+    const isSlow = this.#clock.monotonicMs() - beganAtMs > INTERVAL_MS;
+    if (isSlow || !this.#counts(error)) return;
     const levelMs = this.#levelMs();
     this.#lastError = error;
     this.#failedAtMs = this.#clock.monotonicMs();

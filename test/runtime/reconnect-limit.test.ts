@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect as connectTo } from "../../src/index.ts";
-import { systemClock } from "../../src/runtime/clock.ts";
+import { sleep, systemClock } from "../../src/runtime/clock.ts";
 import { ReconnectLimit } from "../../src/runtime/reconnect-limit.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
 
@@ -71,6 +71,28 @@ test("concurrent failures do not delay the recovery beyond 100 ms, and a success
   Object.assign(server, { attempts: 0, isRefusing: true });
   await keepCalling(50);
   assert.equal(server.attempts, 50);
+});
+
+test("concurrent attempts are limited only if they fail within 100 ms", async () => {
+  for (const [failsAfterMs, isLimited] of [
+    [100, true],
+    [101, false],
+    [1_500, false],
+  ]) {
+    const clock = new ManualClock();
+    const limit = new ReconnectLimit(clock);
+    let attempts = 0;
+    async function connect() {
+      attempts++;
+      await sleep(clock, failsAfterMs);
+      throw new Error("refused");
+    }
+    for (let call = 0; call < 300; call++) {
+      limit.attempt(connect).catch(() => {});
+      await clock.advance(20);
+    }
+    assert.equal(attempts < 300, isLimited, `${attempts} attempts of ${failsAfterMs} ms`);
+  }
 });
 
 test("every call of a lazy manager opens its engine and gets its own error", async () => {
