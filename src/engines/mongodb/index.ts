@@ -13,7 +13,7 @@ export type { MongodbClientLike, MongodbOptions } from "./options.ts";
 export function mongodb(options: MongodbOptions): Engine {
   const resolved = resolveOptions(options);
   const { clock, commandTimeoutMs: timeoutMs } = resolved;
-  // Opening finds the primary and then creates the collections, each with its own timeout.
+  // Finding the primary and creating the collections can each take `connectTimeoutMs`.
   const connectTimeoutMs = 2 * resolved.connectTimeoutMs + timeoutMs;
   return recordEngine(new MongodbBackend(resolved), { clock, timeoutMs, connectTimeoutMs });
 }

@@ -22,7 +22,7 @@ export interface MongodbOptions {
   database?: string | undefined;
   /** The timeout for a command, from 100 to 60,000 ms. Default: 5,000. */
   commandTimeoutMs?: number | undefined;
-  /** The timeout for finding the primary, from 100 to 600,000 ms. Default: 10,000. */
+  /** The timeout for finding the primary and for creating a collection, from 100 to 600,000 ms. Default: 10,000. */
   connectTimeoutMs?: number | undefined;
   /** Default: the system clock. */
   clock?: Clock | undefined;

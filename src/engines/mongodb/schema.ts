@@ -67,17 +67,12 @@ export async function checkServer(connection: Connection): Promise<Hello> {
 
 /** Creates what is missing. Safety depends on none of it, so it does not wait for other members. */
 export async function createCollections(connection: Connection): Promise<void> {
-  const attempt = (command: object, timeoutMs: number): Promise<unknown> =>
-    connection.run({ ...command, writeConcern: { w: 1 } }, { timeoutMs });
-  // When clients create an index concurrently, the server can miss the end of the first build and wait for another one.
-  // The second attempt allows for a slow build. If that one is left waiting too, the third finds the finished index.
-  const change = (command: object): Promise<unknown> =>
-    attempt(command, SHORT_ATTEMPT_MS)
-      .catch(() => attempt(command, Math.ceil(connection.options.connectTimeoutMs)))
-      .catch((error: unknown) => attempt(command, SHORT_ATTEMPT_MS).catch(() => Promise.reject(error)));
-  await change({ createIndexes: RECORDS, indexes: INDEXES, ...(connection.isReplicated && { commitQuorum: 1 }) });
+  const records = await optionsOf(connection, RECORDS);
+  const quorum = connection.isReplicated && { commitQuorum: 1 };
+  await changeCollection(connection, records, { createIndexes: RECORDS, indexes: INDEXES, ...quorum });
   const existing = await optionsOf(connection, WAKEUPS);
   if (existing?.capped) return;
+  const change = (command: object): Promise<unknown> => changeCollection(connection, existing, command);
   if ((await connection.db()).client.options.serverApi?.strict) {
     // The strict Stable API cannot cap a collection. Notifications expire instead, until another client converts it.
     await change({ createIndexes: WAKEUPS, indexes: [{ name: "expiry", key: { sentAt: 1 }, expireAfterSeconds: 60 }] });
@@ -117,6 +112,27 @@ export async function findRecords<Document>(
 ): Promise<readonly Document[]> {
   const find = { find: RECORDS, ...query, batchSize: query.limit, singleBatch: true, readConcern: { level: "local" } };
   return (await connection.run<Batch<Document>>(find, { signal })).cursor.firstBatch;
+}
+
+/**
+ * When clients index an existing collection concurrently, a server can miss the end of the first build and wait for
+ * another one, so the first attempt is short. The second allows for a slow build. If that one is left waiting too, the
+ * third finds the finished index.
+ *
+ * For a missing collection, the first attempt is long. Every concurrent command creates its own files, even after its
+ * client has given up, and the server creates one file at a time. An early second attempt would delay all clients.
+ */
+function changeCollection(
+  connection: Connection,
+  existing: CollectionOptions | undefined,
+  command: object,
+): Promise<unknown> {
+  const longMs = Math.ceil(connection.options.connectTimeoutMs);
+  const attempt = (timeoutMs: number): Promise<unknown> =>
+    connection.run({ ...command, writeConcern: { w: 1 } }, { timeoutMs });
+  return attempt(existing === undefined ? Math.max(longMs, SHORT_ATTEMPT_MS) : SHORT_ATTEMPT_MS)
+    .catch(() => attempt(longMs))
+    .catch((error: unknown) => attempt(SHORT_ATTEMPT_MS).catch(() => Promise.reject(error)));
 }
 
 async function optionsOf(connection: Connection, name: string): Promise<CollectionOptions | undefined> {

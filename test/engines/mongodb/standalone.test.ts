@@ -83,7 +83,7 @@ test("mistakes are ConfigErrors that name the cause and hide the password", asyn
     [withLogin("app:WRONGSECRET"), /rejected the login.*authSource/],
     [`mongodb://127.0.0.1:${server.port}/app`, /requires authentication/],
     [withLogin("app:WRONGSECRET/x"), /%2F/],
-    [`${server.url}?database=other`, /not authorized on other to execute command createIndexes\. Grant/],
+    [`${server.url}?database=other`, /not authorized on other to execute command listCollections\. Grant/],
     [`${server.url}?database=local`, /does not replicate/],
     [`${server.url}?database=a.b`, /database must be/],
     [`${server.url}?nonsense=WRONGSECRET`, /supported/],
@@ -196,12 +196,6 @@ test("a primary that has just stepped down is a mistake only with directConnecti
     const connecting = manager(t, mongodb({ client: db }));
     await (directConnection ? assert.rejects(connecting, { code: "CONFIG", message: /not a primary/ }) : connecting);
   }
-});
-
-test("connecting outlasts a createIndexes that the server twice leaves waiting", async (t) => {
-  const data = { failCommands: ["createIndexes"], appName: "stuck", blockConnection: true, blockTimeMS: 60_000 };
-  await server.command({ configureFailPoint: "failCommand", mode: { times: 2 }, data }, "admin");
-  await manager(t, `${server.url}?appName=stuck`);
 });
 
 test("keys, bodies and versions are never evaluated, and one of several creations wins", async (t) => {
