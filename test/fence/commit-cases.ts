@@ -1,5 +1,6 @@
 /** What a fenced transaction reports when its commit fails, or the callback uses the library to end it. */
 import assert from "node:assert/strict";
+import { errorMonitor } from "node:events";
 import { test } from "node:test";
 import { sql } from "drizzle-orm";
 import { drizzle } from "drizzle-orm/node-postgres";
@@ -175,17 +176,23 @@ export function commitCases(url) {
       },
       { transaction: (body) => drizzle(pool).transaction(body), query: adapters.drizzle(drizzle.mock(), sql).query },
     ];
+    let disconnected;
+    pool.on("acquire", (connection) => {
+      // A monitor does not handle the error, which is still uncaught unless Holdfast listens for it.
+      disconnected = new Promise((resolve) => connection.once(errorMonitor, resolve));
+    });
     for (const { transaction, query } of forms) {
-      const terminated = fencedTransaction(
-        locks,
-        "plain",
-        { fence: sqlFence("postgres"), transaction, query },
-        async (tx) => {
-          const [{ pid }] = rowsOf(await query(tx, "SELECT pg_backend_pid() AS pid", []));
-          await admin.pool.query("SELECT pg_terminate_backend($1, 10000)", [pid]);
-        },
-      );
-      await assert.rejects(terminated, /not queryable|Failed query/);
+      const fenced = (work) =>
+        fencedTransaction(locks, "plain", { fence: sqlFence("postgres"), transaction, query }, work);
+      const whileIdle = fenced(async (tx) => {
+        const [{ pid }] = rowsOf(await query(tx, "SELECT pg_backend_pid() AS pid", []));
+        await admin.pool.query("SELECT pg_terminate_backend($1, 10000)", [pid]);
+        // Otherwise pg may read the server's last message as the response to the next statement.
+        await disconnected;
+      });
+      await assert.rejects(whileIdle, /not queryable|Failed query/);
+      const inStatement = fenced((tx) => query(tx, "SELECT pg_terminate_backend(pg_backend_pid())", []));
+      await assert.rejects(inStatement, /terminating connection due to administrator command|Failed query/);
     }
   });
 }
