@@ -25,7 +25,7 @@ export interface Source {
   readonly debian?: readonly string[];
   /** A Homebrew formula. Its keg is searched; it is never installed automatically. */
   readonly brew?: string;
-  /** A conda-forge package, installed into `.runtimes` when micromamba, mamba or conda is available. For long tests only. */
+  /** A conda-forge package, installed into `.runtimes` when micromamba, mamba or conda is available. */
   readonly conda?: string;
 }
 

@@ -113,8 +113,20 @@ async function collectEvents(file: string, execArgv: readonly string[], onFailur
   return events;
 }
 
-function describeFailure({ name, details: { error } }: EventData.TestFail): string {
-  return `${name} (${error.message.replaceAll(/\s+/g, " ").trim().slice(0, MAX_ERROR_LENGTH)})`;
+function describeFailure(failure: EventData.TestFail): string {
+  const { message, cause } = failure.details.error;
+  if (failureType(failure) !== "hookFailed") return `${failure.name} (${oneLine(message).slice(0, MAX_ERROR_LENGTH)})`;
+  // Node's message only names the hook. A server that did not start gives its reason at the end of its output.
+  return `${failure.name} (${message}: ${startAndEnd(oneLine(String(cause)))})`;
+}
+
+function oneLine(message: string): string {
+  return message.replaceAll(/\s+/g, " ").trim();
+}
+
+function startAndEnd(line: string): string {
+  if (line.length <= 2 * MAX_ERROR_LENGTH) return line;
+  return `${line.slice(0, MAX_ERROR_LENGTH)} ... ${line.slice(-MAX_ERROR_LENGTH)}`;
 }
 
 function failureType({ details }: EventData.TestFail): string | undefined {

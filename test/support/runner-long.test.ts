@@ -66,6 +66,17 @@ test("the closing lines give the start of each error on one line", async () => {
   assert.match(stdout, /^when test\/a.test.ts failed: load average .*; running test\/a.test.ts$/m);
 });
 
+test("the closing lines give the start and the end of a failed hook's error", async () => {
+  const failing = (message) =>
+    `describe("suite", () => { before(() => { throw new Error(${message}); }); test("a", () => {}); });`;
+  const { stdout } = await runProject({
+    short: failing(`"no server"`),
+    verbose: failing(`"start\\n" + "x".repeat(999) + "\\nend"`),
+  });
+  assert.match(stdout, /^failed: test\/short.test.ts: suite \(failed running before hook: Error: no server\)$/m);
+  assert.match(stdout, /^failed: test\/verbose.test.ts: suite \(.*: Error: start x{287} \.\.\. x{296} end\)$/m);
+});
+
 test("a retry on every engine, or in consecutive runs, is a failure", async () => {
   const a = `test("case", stallsOnce);`;
   const everywhere = await runProject({ a, b: a, c: a });
