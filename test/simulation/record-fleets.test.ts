@@ -7,7 +7,7 @@ import { election, ELECTION, Fleet, namesOf, STORES } from "./fleet.ts";
 const DEAD_WAITER_MS = 12_500;
 
 let warnings = [];
-process.removeAllListeners("warning").on("warning", ({ code }) => warnings.push(code));
+process.removeAllListeners("warning").on("warning", ({ code, message }) => warnings.push(`${code}: ${message}`));
 
 for (const [kind, store] of Object.entries(STORES)) {
   test(`${kind}: a leader survives 50 standbys at 200 ms, which cost little and are served in order`, async () => {
@@ -89,7 +89,10 @@ for (const [kind, store] of Object.entries(STORES)) {
     await add(7);
     assert.deepEqual(warnings, []);
     await add(3);
-    assert.deepEqual(warnings, ["HOLDFAST_RENEWAL_LOAD"]);
+    // Beyond the limit, a renewal can also conflict for long enough to cause its own warning.
+    const others = warnings.filter((warning) => !/^HOLDFAST_RENEWAL_LOAD: a renewal of lock .* is late/.test(warning));
+    assert.equal(others.length, 1, warnings.join("\n"));
+    assert.match(others[0], /^HOLDFAST_RENEWAL_LOAD: lock .* has too many holders/);
     assert.deepEqual(fleet.failures, []);
   });
 
@@ -153,6 +156,7 @@ test("a manager is warned before it holds more locks than it can renew", async (
     held = await Promise.all(Array.from({ length: 300 }, (_, n) => locks.acquire(`${n}`, { ttlMs: 3_000 })));
   });
   await fleet.run(18_000);
-  assert.deepEqual(warnings, ["HOLDFAST_RENEWAL_LOAD"]);
+  assert.equal(warnings.length, 1, warnings.join("\n"));
+  assert.match(warnings[0], /^HOLDFAST_RENEWAL_LOAD: this lock manager holds too many locks/);
   assert.ok(held.every((lock) => lock.isHeld()));
 });
