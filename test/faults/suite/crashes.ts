@@ -212,7 +212,10 @@ export class Crashes implements Injector {
 
   /** Resolves to false if the run has ended. */
   async #rested(random: SeededRandom, [least, most]: readonly [number, number], endMs: number): Promise<boolean> {
-    await sleep(Math.min(random.between(least, most) / this.#pace, Math.max(0, endMs - performance.now())));
-    return performance.now() < endMs;
+    const restMs = random.between(least, most) / this.#pace;
+    const leftMs = Math.max(0, endMs - performance.now());
+    await sleep(Math.min(restMs, leftMs));
+    // A timer can fire just before `endMs`, so the clock alone would allow a fault after a rest that was cut short.
+    return restMs < leftMs && performance.now() < endMs;
   }
 }
