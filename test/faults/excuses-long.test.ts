@@ -18,6 +18,12 @@ import { RELEASE_VARIABLE } from "./suite/product.ts";
 import { details } from "./suite/report.ts";
 import { runFaults, type RunOptions } from "./suite/run.ts";
 
+/**
+ * For a bug that a run exposes only a few times a minute. A seed does not fix how the clients interleave, so a shorter
+ * run can miss the bug.
+ */
+const RARE_BUG_MINUTES = 3;
+
 async function assertCaught(checks: readonly Check[], options: Partial<RunOptions>): Promise<void> {
   const result = await runFaults({ engine: "memory", seed: 1, minutes: 0.25, calmMs: 15_000, ...options });
   assert.deepEqual(
@@ -85,12 +91,20 @@ void test("bugs of the memory engine", { concurrency: true }, async (context) =>
             return super.close();
           }
         })(inner);
-      const start = () => memoryDeployment({ store });
+      const start = async () => {
+        const deployment = await memoryDeployment({ store });
+        const lost = deployment.faults.find(({ name }) => name === "replies lost");
+        // Few outages coincide with a handoff, so there are many. Each is much shorter than a lease.
+        const fault = { ...lost, essential: true, run: (_, random) => lost.run(1_000, random) };
+        return { ...deployment, faults: Array.from({ length: 24 }, () => fault) };
+      };
+      // At this pace every rest outlasts `minutes`, so only the essential faults occur. Killing or closing a client
+      // would end its stuck requests.
       return assertCaught(["L5"], {
         scenario: "long-leases",
         start,
         workloads: ["short-terms", "queues"],
-        only: ["replies lost"],
+        pace: 0.01,
       });
     },
 
@@ -124,7 +138,7 @@ void test("bugs of the memory engine", { concurrency: true }, async (context) =>
               if (spec.name.includes(":")) await sleep(5_000, undefined, { signal }).catch(() => {});
               return await inner.request(spec, signal);
             });
-          return assertCaught(["prompt-grant"], calm({ engine }, [workload]));
+          return assertCaught(["prompt-grant"], { ...calm({ engine }, [workload]), minutes: RARE_BUG_MINUTES });
         },
       ]),
     ),
@@ -132,12 +146,12 @@ void test("bugs of the memory engine", { concurrency: true }, async (context) =>
     "a steal waits for the holder"() {
       const engine = (inner) =>
         engineThrough(inner, (spec, signal) => inner.request({ ...spec, steal: false, wait: true }, signal));
-      return assertCaught(["prompt-grant"], { ...calm({ engine }, ["steals"]), minutes: 0.5 });
+      return assertCaught(["prompt-grant"], { ...calm({ engine }, ["steals"]), minutes: RARE_BUG_MINUTES });
     },
 
     "the victim of a steal is not notified"() {
       const engine = granting((grant) => grantThrough(grant, { onLoss() {} }));
-      return assertCaught(["eviction"], { ...calm({ engine }, ["steals"]), minutes: 0.5 });
+      return assertCaught(["eviction"], { ...calm({ engine }, ["steals"]), minutes: RARE_BUG_MINUTES });
     },
   };
   await Promise.all(Object.entries(tests).map(([bug, run]) => context.test(bug, run)));

@@ -93,7 +93,7 @@ const BUGS: Partial<Record<Check, Bug>> = {
   },
 };
 
-function run({ workloads, ttlMs = 30_000, ...alteration }: Omit<Bug, "what">) {
+function run({ workloads, ttlMs = 30_000, ...alteration }: Omit<Bug, "what">, minutes = 0.2) {
   // Without procedures, every check applies throughout.
   const start = async () => ({ ...(await memoryDeployment(alteration, "maintenance")), ttlMs, procedures: [] });
   return runFaults({
@@ -101,7 +101,7 @@ function run({ workloads, ttlMs = 30_000, ...alteration }: Omit<Bug, "what">) {
     scenario: "maintenance",
     start,
     seed: 1,
-    minutes: 0.2,
+    minutes,
     workloads,
     calmMs: 20_000,
   });
@@ -118,7 +118,8 @@ void test("the strict checks", { concurrency: true }, async (context) => {
 });
 
 void test("a late release is also reported for a name that nobody waits for", async () => {
-  const result = await run({ ...BUGS.release, workloads: ["attempts"] });
+  // With this workload the checker reports the bug only 5 to 12 times a minute, so a shorter run can miss it.
+  const result = await run({ ...BUGS.release, workloads: ["attempts"] }, 1);
   assert.ok("release" in result.violations, details(result));
 });
 
