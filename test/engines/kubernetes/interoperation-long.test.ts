@@ -12,6 +12,8 @@ import { stage, until } from "./stage.ts";
 
 /** The default of kube-scheduler. */
 const CLIENT_GO_LEASE_MS = 15_000;
+/** The `limit` of a list request in `src/engines/kubernetes/backend.ts`. */
+const LEASES_PER_PAGE = 100;
 const LEADS = /successfully acquired lease/i;
 
 test("a KubeConfig works with a token, a client certificate and a login plugin", async (t) => {
@@ -97,7 +99,7 @@ void describe("with other Kubernetes software", { concurrency: true }, () => {
 });
 
 test("requests succeed while API Priority and Fairness rejects some, and query() reads every page", async (t) => {
-  const { account, cluster, gateway, open } = await stage(t);
+  const { account, cluster, open, requestsWithStatus } = await stage(t);
   const { namespace } = account;
   const [api, metadata] = ["/apis/flowcontrol.apiserver.k8s.io/v1", { name: namespace }];
   const limited = { nominalConcurrencyShares: 1, borrowingLimitPercent: 0, limitResponse: { type: "Reject" } };
@@ -110,16 +112,21 @@ test("requests succeed while API Priority and Fairness rejects some, and query()
     metadata,
     spec: { priorityLevelConfiguration: metadata, rules: [rule] },
   });
-  let rejections = 0;
-  gateway.intercept = (_, response) => !response.on("close", () => response.statusCode === 429 && rejections++);
+  const rejected = requestsWithStatus(429);
   const locks = await open();
-  let count = 0;
-  const reserve = () => locks.request(`name-${count++}`, { minHoldMs: 600_000 }, () => {});
+  const reserved: string[] = [];
+  const reserve = () => {
+    const name = `name-${reserved.length}`;
+    reserved.push(name);
+    return locks.request(name, { minHoldMs: 600_000 }, () => {});
+  };
   const reserveFive = () => Promise.all(Array.from({ length: 5 }, reserve));
-  for (let round = 0; round < 21; round++) {
+  // The server rejects a request only if enough others overlap it, so some rounds have no rejection.
+  for (let round = 0; rejected.length < 5; round++) {
+    assert.ok(round < 40, `the server rejected only ${rejected.length} requests in ${round} rounds`);
     await reserveFive();
-    if (round === 3) await cluster.admin("DELETE", `${api}/flowschemas/${namespace}`);
   }
-  assert.ok(rejections > 0);
-  assert.equal((await locks.query()).held.length, count);
+  await cluster.admin("DELETE", `${api}/flowschemas/${namespace}`);
+  while (reserved.length <= LEASES_PER_PAGE) await reserveFive();
+  assert.equal((await locks.query()).held.length, reserved.length);
 });
