@@ -1,5 +1,6 @@
 /** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
 import { EndNotifier } from "../../clients/sql/connection.ts";
+import { setImmediate } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver, Values } from "./connection.ts";
 
@@ -27,8 +28,13 @@ class PgliteConnection extends EndNotifier implements Connection {
   }
 
   async run(text: string, values: Values = []): Promise<string | null> {
-    const { rows } = await this.#database.query(text, [...values]);
-    return (rows as { answer?: string | null }[])[0]?.answer ?? null;
+    try {
+      const { rows } = await this.#database.query(text, [...values]);
+      return (rows as { answer?: string | null }[])[0]?.answer ?? null;
+    } finally {
+      // PGlite responds without I/O. A program that locks in a loop must yield, or its other locks would not be renewed.
+      await new Promise<void>((resolve) => setImmediate(resolve));
+    }
   }
 
   async runScript(text: string): Promise<void> {
