@@ -1,6 +1,5 @@
 /** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
 import { EndNotifier } from "../../clients/sql/connection.ts";
-import { setImmediate } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver, Values } from "./connection.ts";
 
@@ -33,7 +32,8 @@ class PgliteConnection extends EndNotifier implements Connection {
       return (rows as { answer?: string | null }[])[0]?.answer ?? null;
     } finally {
       // PGlite responds without I/O. A program that locks in a loop must yield, or its other locks would not be renewed.
-      await new Promise<void>((resolve) => setImmediate(resolve));
+      // Unlike the global `setImmediate`, this function is not faked or removed by test runners.
+      await process.getBuiltinModule("node:timers/promises").scheduler.yield();
     }
   }
 
