@@ -3,7 +3,7 @@
  * `LocalQueue`; the first of them competes with other processes. See docs/engines/redlock.md.
  */
 import { Alarms } from "../../runtime/alarms.ts";
-import type { Clock } from "../../runtime/clock.ts";
+import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Engine, Grant, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
@@ -135,7 +135,11 @@ export class RedlockEngine implements Engine {
     checkTtl(spec.ttlMs, this.#settings);
     signal?.throwIfAborted();
     // A request that does not wait does not overtake those that do.
-    if (!spec.wait && this.#localQueues.has(spec.name)) return null;
+    if (!spec.wait && this.#localQueues.has(spec.name)) {
+      // This refusal needs no I/O, so a caller that retries in a loop would keep the waiters and renewals from running.
+      await new Promise<void>((resolve) => setImmediate(resolve));
+      return null;
+    }
     const ending = spec.isInner === true ? this.#closing.signal : this.#withdrawing.signal;
     ending.throwIfAborted();
     const stop = signal === undefined ? ending : AbortSignal.any([signal, ending]);

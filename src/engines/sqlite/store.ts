@@ -128,9 +128,11 @@ export class SqliteStore implements LeaseStore {
       const page = (await this.#open()).read("names", after, from, below) as { name: Uint8Array }[];
       for (const { name } of page) yield Buffer.from(name).toString();
       const last = page.at(-1);
-      if (last === undefined) return;
+      if (last === undefined) break;
       after = last.name;
     }
+    // These reads are synchronous and bypass `Transactions`, so a loop of them would never let renewals run.
+    await new Promise<void>((resolve) => setImmediate(resolve));
   }
 
   async diagnose(): Promise<readonly Finding[]> {

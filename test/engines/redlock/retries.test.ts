@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
 import { Attempt } from "../../../src/engines/redlock/acquire.ts";
 import { RedlockNode } from "../../../src/engines/redlock/node.ts";
+import { assertYields } from "../../support/event-loop.ts";
 import { threeNodes } from "./deployment.ts";
 
 /** Connects after the first `count` of three nodes have restarted, so they are quarantined for a minute. */
@@ -50,4 +51,16 @@ test("attempts that fail without I/O let the event loop run in between", async (
       .map(({ length }) => length),
   );
   assert.ok(longest < 10, `${longest} attempts in one turn of the event loop`);
+});
+
+test("a request that is refused because of a local waiter lets the event loop turn", async (t) => {
+  const locks = await (await threeNodes(t)).connect();
+  const lock = await locks.acquire("job");
+  const waiting = locks.request("job", () => {});
+  await eventually(30_000, "the waiter", async () => (await locks.query({ name: "job" })).pending.length === 1);
+
+  await assertYields("tryAcquire", async () => assert.equal(await locks.tryAcquire("job"), null));
+  await assertYields("waitMs: 0", () => rejectsWith("LOCK_TIMEOUT", locks.acquire("job", { waitMs: 0 })));
+  await lock.release();
+  await waiting;
 });

@@ -12,6 +12,7 @@ import { QUEUE_AFTER_MS, WriteQueue } from "../../../src/engines/sqlite/write-qu
 import { connect, EngineUnavailableError } from "../../../src/index.ts";
 import { PausableClock } from "../../../src/testing/pausable-clock.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
+import { assertYields } from "../../support/event-loop.ts";
 import { LockFile, renewOne, tokenOf } from "./stores.ts";
 import { monotonicMs, startProcess, temporaryFolder } from "./workers.ts";
 
@@ -167,6 +168,12 @@ test("a program that locks in a loop lets the event loop turn", async (t) => {
   const turned = new Promise((resolve) => setImmediate(() => resolve(cycles)));
   for (; cycles < 200; cycles++) await (await locks.acquire("x")).release();
   assert.ok((await turned) <= 64);
+  await locks.close();
+});
+
+test("a query that matches no name lets the event loop turn", async (t) => {
+  const locks = await connect(`sqlite:${join(temporaryFolder(t), "locks.db")}`);
+  await assertYields("query", () => locks.query({ prefix: "none" }));
   await locks.close();
 });
 
