@@ -74,6 +74,11 @@ function unfaked<Owner, Name extends keyof Owner & string>(owner: Owner, name: N
   return installed?.clock?.[`_${name}`] ?? owner[name];
 }
 
+/** Resolves in the next turn of the event loop, even if a test runner has removed `setImmediate` or Node has mocked it. */
+export function yieldToEventLoop(): Promise<void> {
+  return process.getBuiltinModule("node:timers/promises").scheduler.yield();
+}
+
 class SystemClock implements Clock {
   #pool: Buffer = Buffer.alloc(0);
   #poolUsed = RANDOM_POOL_BYTES;

@@ -1,5 +1,6 @@
 /** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
 import { EndNotifier } from "../../clients/sql/connection.ts";
+import { yieldToEventLoop } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver, Values } from "./connection.ts";
 
@@ -32,8 +33,7 @@ class PgliteConnection extends EndNotifier implements Connection {
       return (rows as { answer?: string | null }[])[0]?.answer ?? null;
     } finally {
       // PGlite responds without I/O. A program that locks in a loop must yield, or its other locks would not be renewed.
-      // Unlike the global `setImmediate`, this function is not faked or removed by test runners.
-      await process.getBuiltinModule("node:timers/promises").scheduler.yield();
+      await yieldToEventLoop();
     }
   }
 
