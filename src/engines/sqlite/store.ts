@@ -1,6 +1,6 @@
 /** The lock file as a lease store. Each operation runs in a write transaction. */
 import { resolve } from "node:path";
-import { type Instant, setImmediate } from "../../runtime/clock.ts";
+import { type Instant, setImmediate, yieldToEventLoop } from "../../runtime/clock.ts";
 import type { InspectOptions, OpenOptions, Queue, Traits } from "../../core/contract/engine.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -132,7 +132,7 @@ export class SqliteStore implements LeaseStore {
       after = last.name;
     }
     // These reads are synchronous and bypass `Transactions`, so a loop of them would never let renewals run.
-    await new Promise<void>((resolve) => setImmediate(resolve));
+    await yieldToEventLoop();
   }
 
   async diagnose(): Promise<readonly Finding[]> {

@@ -177,6 +177,19 @@ test("a query that matches no name lets the event loop turn", async (t) => {
   await locks.close();
 });
 
+test("a query settles if the timers were mocked before Holdfast was imported", (t) => {
+  const program = `
+    process.getBuiltinModule("node:test").mock.timers.enable();
+    const { connect } = await import("./src/index.ts");
+    const locks = await connect(process.argv[1]);
+    console.log(JSON.stringify(await locks.query()));
+    await locks.close();
+  `;
+  const args = ["--input-type=module", "--eval", program, `sqlite:${join(temporaryFolder(t), "locks.db")}`];
+  const run = spawnSync(process.execPath, args, { encoding: "utf8", timeout: 60_000 });
+  assert.equal(run.stdout, '{"held":[],"pending":[]}\n', run.stderr);
+});
+
 test("busy processes do not starve one another", async (t) => {
   const TURNS = 120;
   const path = join(temporaryFolder(t), "locks.db");
