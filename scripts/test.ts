@@ -30,7 +30,7 @@ import { schedule } from "./test-runner/schedule.ts";
 import { summary } from "./test-runner/summary.ts";
 
 const SLOW_FILES =
-  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|year-long/;
+  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-/;
 const FAST_FILES =
   /^test\/(core(?!\/jobs\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
 /** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */

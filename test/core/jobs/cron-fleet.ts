@@ -8,15 +8,6 @@ const MINUTE = 60_000;
 const NAMES = { "@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *" };
 const WORDS = { mon: 1, fri: 5, sat: 6, sun: 0, jan: 1, jul: 7 };
 
-export const ZONES = [
-  "UTC",
-  "Europe/Berlin",
-  "America/New_York",
-  "America/Havana", // changes at midnight
-  "Australia/Lord_Howe", // changes by 30 minutes
-  "Asia/Kolkata",
-];
-
 export const EXPRESSIONS = [
   "*/15 9-17 * * mon-fri",
   "*/45 * * * *",

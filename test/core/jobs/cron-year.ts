@@ -1,10 +1,13 @@
-/** A simulated year of common cron expressions, on three hosts with jitter and late starts. */
+/**
+ * A simulated year of common cron expressions, on three hosts with jitter and late starts. Each zone takes minutes of
+ * CPU time, so the zones are divided among files to stay well within the time limit of one file.
+ */
 import { test } from "node:test";
 import { ManualClock } from "../../../src/testing/index.ts";
 import { SEED } from "../../seed.ts";
-import { EXPRESSIONS, runFleet, ZONES } from "./cron-fleet.ts";
+import { EXPRESSIONS, runFleet } from "./cron-fleet.ts";
 
-for (const timeZone of ZONES) {
+export function testYear(timeZone: string): void {
   test(`no tick is dropped or repeated in ${timeZone}`, async (t) => {
     const clock = new ManualClock({ seed: SEED });
     let ticks = 0;
