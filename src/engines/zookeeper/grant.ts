@@ -51,10 +51,12 @@ export class NodeGrant implements Grant {
     return this.#session.lease();
   }
 
-  /** One round trip, which confirms both the node and the session. */
+  /** Confirms both the node and the session. */
   async renew(): Promise<void> {
     if (this.#loss === undefined) {
       try {
+        // A lagging follower still has the node after an eviction.
+        await this.#session.catchUp();
         if ((await this.#session.zk.exists(this.#node.path))?.czxid !== this.#node.czxid) this.#lose("evicted");
       } catch (error) {
         if (!isSessionOver(error)) throw engineError(error);

@@ -280,6 +280,7 @@ test("a grant that has ended leaves no alarm or listener, and ends once", async 
     const grant = new NodeGrant(session, { lockName: "x", czxid: 7n, onEnd, remove: calls.method("remove") });
     grant.onShortened(shortened);
     const outcomes = [0, 1].map(() => observe(ending === "remove" ? grant.release() : grant.renew()));
+    if (ending === "exists") await calls.answer("check");
     for (const call of await calls.expect(...(ending === "remove" ? [ending] : [ending, ending])))
       await call.answer(null);
     zk.shorten();

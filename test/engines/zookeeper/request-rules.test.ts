@@ -350,11 +350,25 @@ test("a renewal confirms only the node that was granted", async () => {
   ]) {
     const { calls, grant, losses } = granted();
     const renewal = observe(grant.renew());
+    await calls.answer("check");
     await calls.answer("exists", result);
     assert.deepEqual([renewal.state, losses[0]], [result === STAT ? "fulfilled" : "rejected", reason]);
     if (reason !== undefined) await assert.rejects(grant.renew(), { reason });
     void grant.release();
     await calls.expect(...(reason === undefined ? ["remove"] : []));
+  }
+});
+
+test("a renewal does not read the node unless the member has caught up", async () => {
+  for (const [error, code, reason] of [
+    [UNREACHABLE, "ENGINE_UNAVAILABLE"],
+    [failure("SESSION_EXPIRED"), "LOCK_LOST", "session"],
+  ]) {
+    const { calls, grant, losses } = granted();
+    const renewal = observe(grant.renew());
+    await calls.answer("check", error);
+    assert.deepEqual([renewal.error?.code, losses[0]], [code, reason]);
+    await calls.expect();
   }
 });
 
