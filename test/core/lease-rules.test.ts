@@ -265,7 +265,7 @@ test("renewals run one at a time, and only a confirmed one changes the lease or 
   const { clock, calls, grant } = await requested(HELD);
   await clock.advance(100);
   const renewals = [grant.renew(9_000), grant.renew()].map(observe);
-  await calls.answer("renew", [BUSY]);
+  for (const ttlMs of [9_000, 3_000]) assert.equal((await calls.answer("renew", [BUSY]))[0][0].ttlMs, ttlMs);
   for (const { error } of renewals) assert.ok(error instanceof EngineUnavailableError);
   assert.equal(startOf(grant), 0);
   void grant.renew();
@@ -273,6 +273,32 @@ test("renewals run one at a time, and only a confirmed one changes the lease or 
   for (const ttlMs of [3_000, 6_000, 6_000]) {
     const [[sent]] = await calls.answer("renew", [{ ...HELD, ttlMs }]);
     assert.deepEqual([sent.ttlMs, grant.lease().ttlMs], [ttlMs, ttlMs]);
+  }
+});
+
+test("calls during a renewal share the next one, because its response may predate an eviction", async () => {
+  const { calls, grant } = await requested(HELD);
+  const earlier = observe(grant.renew());
+  const [sent] = await calls.expect("renew");
+  const later = [grant.renew(), grant.renew()].map(observe);
+  await sent.answer([HELD]);
+  assert.deepEqual([earlier.state, ...later.map(({ state }) => state)], ["fulfilled", "pending", "pending"]);
+  assert.equal((await calls.answer("renew", [gone("evicted")]))[0].length, 1);
+  for (const { error } of later) assert.equal(error.reason, "evicted");
+});
+
+test("a renewal that has waited for another is not sent after a release or a loss", async () => {
+  for (const ttlMs of [undefined, 9_000]) {
+    for (const isReleased of [true, false]) {
+      const { calls, grant } = await requested(HELD);
+      observe(grant.renew());
+      const [sent] = await calls.expect("renew");
+      const waiting = observe(grant.renew(ttlMs));
+      if (isReleased) void grant.release();
+      await sent.answer([gone("stolen")]);
+      assert.equal(waiting.error?.reason ?? waiting.state, isReleased ? "fulfilled" : "stolen");
+      await calls.expect(...(isReleased ? ["release"] : []));
+    }
   }
 });
 

@@ -6,10 +6,10 @@ type LossListener = (reason: LossReason, detail?: string) => void;
 export abstract class BaseGrant {
   readonly name: string;
   readonly token: bigint;
-  protected renewing: Promise<void> | undefined;
   /** Set when the release or the transfer begins. */
   protected releasing: Promise<void> | undefined;
   protected loss: { readonly reason: LossReason; readonly detail: string | undefined } | undefined;
+  #renewing: Promise<void> | undefined;
   #lossListener: LossListener | undefined;
 
   constructor(name: string, token: bigint) {
@@ -23,15 +23,19 @@ export abstract class BaseGrant {
     return this.releasing === undefined ? "held" : "released";
   }
 
-  renew(ttlMs?: number): Promise<void> {
-    if (this.state !== "held") return Promise.reject(this.lossError());
-    if (ttlMs !== undefined && this.renewing !== undefined) {
-      // The renewal in flight may set another length.
-      const again = (): Promise<void> => this.renew(ttlMs);
-      return this.renewing.then(again, again);
+  /** Only a renewal that is sent after this call can answer it, because an earlier one may predate an eviction. */
+  async renew(ttlMs?: number): Promise<void> {
+    if (this.state !== "held") throw this.lossError();
+    if (this.#renewing !== undefined) await this.#renewing.catch(() => {});
+    // The calls that have waited share the next renewal, unless they set a length.
+    if (ttlMs !== undefined) {
+      while (this.#renewing !== undefined) await this.#renewing.catch(() => {});
     }
-    this.renewing ??= this.sendRenewal(ttlMs).finally(() => (this.renewing = undefined));
-    return this.renewing;
+    if (this.loss !== undefined) throw this.lossError();
+    // As for a renewal in flight, a release in the meantime is not a loss.
+    if (this.releasing !== undefined) return;
+    this.#renewing ??= this.sendRenewal(ttlMs).finally(() => (this.#renewing = undefined));
+    await this.#renewing;
   }
 
   onLoss(listener: LossListener): void {

@@ -62,10 +62,7 @@ export class LeaseGrant extends BaseGrant implements Grant {
       this.#probe().catch(() => {});
       return;
     }
-    // The reply to a renewal in flight may predate the change, so another renewal follows.
-    const underWay = this.renewing?.catch(() => {});
-    const renewed = underWay === undefined ? this.renew() : underWay.then(() => this.renew());
-    renewed.catch(() => {});
+    this.renew().catch(() => {});
   }
 
   stopRenewingAt(atMs: number): void {

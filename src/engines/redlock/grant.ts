@@ -64,12 +64,7 @@ export class RedlockGrant extends BaseGrant implements Grant {
   }
 
   override async renew(ttlMs?: number): Promise<void> {
-    if (ttlMs !== undefined && this.state === "held") {
-      checkTtl(ttlMs, this.#parts.group.settings);
-      while (this.renewing !== undefined) await this.renewing.catch(() => {});
-      // As for a renewal in flight, a release in the meantime is not a loss.
-      if (this.releasing !== undefined) return;
-    }
+    if (ttlMs !== undefined && this.state === "held") checkTtl(ttlMs, this.#parts.group.settings);
     await super.renew(ttlMs);
   }
 

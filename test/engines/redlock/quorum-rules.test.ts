@@ -160,6 +160,17 @@ for (const [afterMs, voters, rounds, expected] of [
   });
 }
 
+test("a call during a renewal has a round of its own, and so detects an eviction in between", async () => {
+  const { clock, grant, renewed } = granted();
+  const earlier = observe(grant.renew());
+  await clock.advance(1);
+  const later = observe(grant.renew());
+  await renewed("held held held");
+  assert.deepEqual([earlier.state, later.state], ["fulfilled", "pending"]);
+  await renewed("evicted evicted evicted");
+  assert.equal(later.error.reason, "evicted");
+});
+
 test("a verification extends nothing, and a lock that it may have restored does not count after expiry", async () => {
   for (const isAnswered of [true, false]) {
     const { clock, nodes, grant, renewed } = granted();

@@ -27,7 +27,8 @@ export interface HeldLock extends AsyncDisposable {
   /** Milliseconds to the deadline; 0 when not held. */
   remainingMs(): number;
   /**
-   * Renews the lease now. Renewal is automatic, so this is mainly for changing `ttlMs`.
+   * Renews the lease now. Renewal is automatic, so this is mainly for changing `ttlMs`, or for confirming with the
+   * store that the lock is still held.
    * Errors: `EngineUnavailableError`, `LockLostError`; with `ttlMs` also `ConfigError`, or `NotSupportedError` on a
    * session engine.
    */
