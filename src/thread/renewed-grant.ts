@@ -107,7 +107,8 @@ export class RenewedGrant {
   async #renewOnce(): Promise<void> {
     this.#isRenewing = true;
     try {
-      await this.renew();
+      await this.#grant.renew(undefined, { isAutomatic: true });
+      this.#renewed();
       if (this.#hasFailed) endEpisode(this.#rules.engine);
       this.#hasFailed = false;
     } catch (error) {

@@ -99,8 +99,12 @@ export interface Grant {
    * Renews the lease. Rejects with `EngineUnavailableError`, which may be retried, or with `LockLostError` after
    * calling the `onLoss` listener. If a renewal with `ttlMs` succeeds, later renewals use that length. Session engines
    * never receive `ttlMs`.
+   *
+   * It must detect every eviction that completed before the call, so neither a lagging replica nor a command that was
+   * sent earlier may answer it. With `isAutomatic`, the caller only needs a longer lease, and can share a renewal in
+   * flight.
    */
-  renew(ttlMs?: number): Promise<void>;
+  renew(ttlMs?: number, options?: { readonly isAutomatic?: boolean }): Promise<void>;
   /**
    * Releases the lock, subject to `minHoldMs`. Resolves when the store confirms, the lease expires or the engine
    * closes. Idempotent; never rejects.

@@ -23,10 +23,10 @@ export abstract class BaseGrant {
     return this.releasing === undefined ? "held" : "released";
   }
 
-  /** Only a renewal that is sent after this call can answer it, because an earlier one may predate an eviction. */
-  async renew(ttlMs?: number): Promise<void> {
+  async renew(ttlMs?: number, options?: { readonly isAutomatic?: boolean }): Promise<void> {
     if (this.state !== "held") throw this.lossError();
-    if (this.#renewing !== undefined) await this.#renewing.catch(() => {});
+    // The response to a renewal in flight may predate an eviction.
+    if (this.#renewing !== undefined && options?.isAutomatic !== true) await this.#renewing.catch(() => {});
     // The calls that have waited share the next renewal, unless they set a length.
     if (ttlMs !== undefined) {
       while (this.#renewing !== undefined) await this.#renewing.catch(() => {});

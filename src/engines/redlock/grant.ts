@@ -63,9 +63,9 @@ export class RedlockGrant extends BaseGrant implements Grant {
     return this.#lease;
   }
 
-  override async renew(ttlMs?: number): Promise<void> {
+  override async renew(ttlMs?: number, options?: { readonly isAutomatic?: boolean }): Promise<void> {
     if (ttlMs !== undefined && this.state === "held") checkTtl(ttlMs, this.#parts.group.settings);
-    await super.renew(ttlMs);
+    await super.renew(ttlMs, options);
   }
 
   /** Whether every node that may vote has accepted the token. */

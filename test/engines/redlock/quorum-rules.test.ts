@@ -160,13 +160,14 @@ for (const [afterMs, voters, rounds, expected] of [
   });
 }
 
-test("a call during a renewal has a round of its own, and so detects an eviction in between", async () => {
+test("an explicit call during a renewal has a round of its own, and so detects an eviction in between", async () => {
   const { clock, grant, renewed } = granted();
   const earlier = observe(grant.renew());
   await clock.advance(1);
   const later = observe(grant.renew());
+  const automatic = observe(grant.renew(undefined, { isAutomatic: true }));
   await renewed("held held held");
-  assert.deepEqual([earlier.state, later.state], ["fulfilled", "pending"]);
+  assert.deepEqual([earlier.state, automatic.state, later.state], ["fulfilled", "fulfilled", "pending"]);
   await renewed("evicted evicted evicted");
   assert.equal(later.error.reason, "evicted");
 });

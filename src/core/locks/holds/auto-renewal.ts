@@ -48,7 +48,7 @@ export class AutoRenewal {
     const { clock, engine } = this.#keeper;
     this.#notBeforeMs = Infinity;
     try {
-      await detached(() => this.#grant.renew());
+      await detached(() => this.#grant.renew(undefined, { isAutomatic: true }));
       if (this.#failure !== undefined) engine.endEpisode();
       this.#failure = undefined;
       this.#notBeforeMs = 0;
