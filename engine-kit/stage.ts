@@ -168,7 +168,8 @@ export class Stage {
   /** A directory that is removed after the case. */
   async directory(): Promise<string> {
     const path = await mkdtemp(join(tmpdir(), "holdfast-kit-"));
-    this.after(() => rm(path, { recursive: true, force: true }));
+    // After a failure, a peer may still be writing there. Deno ignores the `maxRetries` option of `rm`.
+    this.after(() => eventually(this.hangMs, "removing the directory", () => tryRemove(path)));
     return path;
   }
 
@@ -290,4 +291,15 @@ function withoutStrays(locks: LockManager): LockManager {
       };
     },
   });
+}
+
+/** Resolves to false if a file was created in `directory` during its removal. */
+async function tryRemove(directory: string): Promise<boolean> {
+  try {
+    await rm(directory, { recursive: true, force: true });
+    return true;
+  } catch (error) {
+    if (error instanceof Error && "code" in error && error.code === "ENOTEMPTY") return false;
+    throw error;
+  }
 }
