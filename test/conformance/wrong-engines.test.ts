@@ -15,6 +15,12 @@ const ALL = [...WRONG_ENGINES, ...WRONG_INCIDENTS, ...WRONG_COMBINATIONS];
 /** A faulty engine may hang where a correct one responds. */
 const PATIENCE_MS = 3_000;
 
+/**
+ * These cases miss their bugs if a timer is late. They run alone: the memory engine does no I/O, so consecutive short
+ * cases block the event loop.
+ */
+const NEED_PROMPT_TIMERS = ["loss/short-freeze", "L1/killed-holder-with-a-minimum-hold", "L2/no-polling"];
+
 /** The cases that an injected bug ends with an error of its own instead of a failed assertion. */
 const EXPECTED_ERRORS: Readonly<Record<string, RegExp>> = {
   "a release ignores the request id": /^LockLostError: .* it was evicted/,
@@ -40,19 +46,32 @@ async function catches(wrong: WrongEngine, id: string, scale: number): Promise<b
   );
 }
 
+function register(wrong: WrongEngine): void {
+  void test(
+    `${wrong.mistake}: ${wrong.caughtBy.join(", ")}`,
+    timingSensitive("a stall can keep an injected bug from taking effect", async (_, scale) => {
+      const stalls = new StallWatch();
+      const verdicts = await Promise.all(wrong.caughtBy.map((id) => catches(wrong, id, scale)));
+      const missed = wrong.caughtBy.filter((_, index) => !verdicts[index]);
+      assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall", 0);
+      assert.deepEqual(missed, [], "not caught");
+    }),
+  );
+}
+
+const needsPromptTimers = (wrong: WrongEngine): boolean => wrong.caughtBy.some((id) => NEED_PROMPT_TIMERS.includes(id));
+
 void describe("engines with injected bugs are caught", { concurrency: 12 }, () => {
-  for (const wrong of ALL) {
-    void test(
-      `${wrong.mistake}: ${wrong.caughtBy.join(", ")}`,
-      timingSensitive("a stall can keep an injected bug from taking effect", async (_, scale) => {
-        const stalls = new StallWatch();
-        const verdicts = await Promise.all(wrong.caughtBy.map((id) => catches(wrong, id, scale)));
-        const missed = wrong.caughtBy.filter((_, index) => !verdicts[index]);
-        assumeTiming(stalls.end() < 100 || missed.length === 0, "the event loop did not stall", 0);
-        assert.deepEqual(missed, [], "not caught");
-      }),
-    );
-  }
+  for (const wrong of ALL.filter((each) => !needsPromptTimers(each))) register(wrong);
+});
+
+void describe("engines with injected bugs are caught on an idle event loop", { concurrency: 1 }, () => {
+  for (const wrong of ALL.filter(needsPromptTimers)) register(wrong);
+});
+
+void test("every case that needs prompt timers catches an injected bug", () => {
+  const catching = new Set(ALL.flatMap((each) => each.caughtBy));
+  for (const id of NEED_PROMPT_TIMERS) assert.ok(catching.has(id), id);
 });
 
 void test("every guarantee has an injected bug that its cases catch", () => {
