@@ -76,7 +76,8 @@ jobs:
   publish:
     needs: [gate, check]
     runs-on: ubuntu-latest
-    timeout-minutes: 15
+    # npm may take an hour to list each package.
+    timeout-minutes: 135
     environment: npm
     # The dist-tag depends on the versions that are already published.
     concurrency: publish

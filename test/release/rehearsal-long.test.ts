@@ -1,10 +1,12 @@
 /** The owner's steps, in a copy of the checkout and against a private registry on loopback that has no upstream. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
+import { Worker } from "node:worker_threads";
 import manifest from "../../package.json" with { type: "json" };
 import { recordsOf } from "../../scripts/release/commit.ts";
 import { publishTarball } from "../../scripts/release/registry.ts";
@@ -25,6 +27,9 @@ const { path: home } = await temporaryDirectory("rehearsal");
 const address = `127.0.0.1:${await freePort()}`;
 const registry = `http://${address}/`;
 const repository = `${registry}rehearsal`;
+// Publishing blocks this thread, which then misses that the registry has closed an idle connection.
+const NO_KEEP_ALIVE = { connection: "close" };
+const get = (path) => fetch(registry + path, { headers: NO_KEEP_ALIVE });
 const config = {
   storage: join(home, "storage"),
   auth: { htpasswd: { file: join(home, "users") } },
@@ -36,12 +41,12 @@ const server = await startProcess({
   name: "verdaccio",
   command: verdaccio,
   args: ["--config", join(home, "config.yaml"), "--listen", address],
-  ready: async () => (await fetch(`${registry}-/ping`)).ok,
+  ready: async () => (await get("-/ping")).ok,
 });
 after(() => server.stop());
 const login = await fetch(`${registry}-/user/org.couchdb.user:owner`, {
   method: "PUT",
-  headers: { "content-type": "application/json" },
+  headers: { ...NO_KEEP_ALIVE, "content-type": "application/json" },
   body: JSON.stringify({ name: "owner", password: "rehearsal-password" }),
 });
 
@@ -54,14 +59,15 @@ await run(ROOT, "cp", "-R", "test", "servers", "bench", "package-lock.json", ".g
 unlinkSync(join(checkout, "node_modules"));
 await run(checkout, "npm", "ci", "--prefer-offline", "--no-audit");
 
+const { token } = await login.json();
 // From here on, no tool knows another registry or the user's credentials.
-const npmrc = `registry=${registry}\n//${address}/:_authToken=${(await login.json()).token}\nloglevel=error\nupdate-notifier=false\naudit=false\n`;
+const npmrc = `registry=${registry}\n//${address}/:_authToken=${token}\nloglevel=error\nupdate-notifier=false\naudit=false\n`;
 writeFileSync(join(home, ".npmrc"), npmrc);
 for (const name of Object.keys(process.env)) if (name !== "PATH") delete process.env[name];
 Object.assign(process.env, { HOME: home, npm_config_registry: registry, npm_config_userconfig: join(home, ".npmrc") });
 const destination = { repository, commit: "a".repeat(40), npmFlags: [`--registry=${registry}`] };
 
-const packument = async (name) => await (await fetch(registry + name)).json();
+const packument = async (name) => await (await get(name)).json();
 
 // Without an upstream, the registry needs its own copy of each dependency.
 for (const name of Object.keys(manifest.dependencies)) {
@@ -105,7 +111,7 @@ test("nothing is published without a complete release check", async () => {
   writeFileSync(join(checkout, "docs/unchecked.md"), "");
   await assert.rejects(publish(), /requires a clean checkout/);
   await run(checkout, "git", "clean", "-f", "docs");
-  assert.equal((await fetch(`${registry}holdfast`)).status, 404);
+  assert.equal((await get("holdfast")).status, 404);
 });
 
 test("nothing is published if the installed packages differ from the commit's", async (t) => {
@@ -114,7 +120,7 @@ test("nothing is published if the installed packages differ from the commit's", 
   renameSync(installed, removed);
   t.after(() => renameSync(removed, installed));
   await assert.rejects(publish(), /Run "npm ci"/);
-  assert.equal((await fetch(`${registry}holdfast`)).status, 404);
+  assert.equal((await get("holdfast")).status, 404);
 });
 
 test("a file that git ignores is not published", async (t) => {
@@ -123,7 +129,7 @@ test("a file that git ignores is not published", async (t) => {
   writeFileSync(stray, "");
   t.after(() => rmSync(stray));
   await assert.rejects(publish(), /not committed.*examples\/locks\.db/s);
-  assert.equal((await fetch(`${registry}holdfast`)).status, 404);
+  assert.equal((await get("holdfast")).status, 404);
 });
 
 test("a checked commit publishes both packages, with a README for npm", async () => {
@@ -161,12 +167,12 @@ for (const [name, installer, runtime] of [
 }
 
 /** Publishes an empty package. */
-async function publishEmpty(name, version, { commit = destination.commit, flags = [] } = {}) {
+async function publishEmpty(name, version, { commit = destination.commit, flags = [], listingTimeoutMs } = {}) {
   mkdirSync(join(home, "package"), { recursive: true });
   writeFileSync(join(home, "package/package.json"), JSON.stringify({ name, version }));
   await run(home, "tar", "-czf", "empty.tgz", "package");
   const npmFlags = [...destination.npmFlags, ...flags];
-  return await publishTarball(join(home, "empty.tgz"), { repository, commit, npmFlags });
+  return await publishTarball(join(home, "empty.tgz"), { repository, commit, npmFlags, listingTimeoutMs });
 }
 
 test("a prerelease, a backport or a repeated release does not move latest", async () => {
@@ -183,6 +189,28 @@ test("a backport does not move latest if npm is configured with another default 
   await publishEmpty("configured", "1.1.0");
   await publishEmpty("configured", "1.0.1", { flags: ["--tag=beta"] });
   assert.equal((await packument("configured"))["dist-tags"].latest, "1.1.0");
+});
+
+/** Resolves to the flags that make npm publish through the proxy. */
+async function startScanningProxy(t, hiddenReads) {
+  const proxy = new Worker(new URL("scanning-proxy.ts", import.meta.url), { workerData: { registry, hiddenReads } });
+  t.after(() => proxy.terminate());
+  const [port] = await once(proxy, "message");
+  return [`--registry=http://127.0.0.1:${port}/`, `--//127.0.0.1:${port}/:_authToken=${token}`];
+}
+
+test("a backport does not move latest if the registry was slow to list the preceding release", async (t) => {
+  const flags = await startScanningProxy(t, 1);
+  await publishEmpty("scanned", "1.1.0", { flags, listingTimeoutMs: 120_000 });
+  await publishEmpty("scanned", "1.0.1");
+  assert.deepEqual((await packument("scanned"))["dist-tags"], { latest: "1.1.0", "release-1.0": "1.0.1" });
+  await publishEmpty("scanned", "1.2.0", { flags, listingTimeoutMs: 120_000 });
+  assert.match(await publishEmpty("scanned", "1.1.1"), /--tag=release-1\.1/);
+});
+
+test("a release fails if the registry accepts it but never lists it", async (t) => {
+  const flags = await startScanningProxy(t, Infinity);
+  await assert.rejects(publishEmpty("blocked", "1.0.0", { flags, listingTimeoutMs: 1 }), /does not list it yet/);
 });
 
 test("only the same commit can complete a half-finished release", async () => {
