@@ -7,7 +7,8 @@ import { play } from "./play.ts";
 import { FAIR_WEATHER, type Program } from "./program.ts";
 import { zookeeperWorld } from "./worlds/zookeeper.ts";
 
-const SEEDS = scaled(35);
+/** Only one seed in four loses a lock, so a small sample can miss the required rate of losses by chance. */
+const SEEDS = scaled(250);
 
 test(`${SEEDS} seeds violate nothing`, async () => {
   const outcomes = await assertSeedsPass(zookeeperWorld(), SEEDS);
