@@ -8,6 +8,7 @@ type Argument =
   | "PERIOD"
   | "ZONE"
   | "KEY"
+  | "CHECK"
   | "N"
   | "NAME"
   | "URL"
@@ -308,6 +309,11 @@ export const COMMANDS: readonly CommandSpec[] = [
         help: "wait up to TIME until the store can grant locks and every Redlock node votes; exit with 0 if so, or else 69",
       },
       { long: "strict", help: "exit with 1 if any check is unknown or unsafe, also with --wait" },
+      {
+        long: "accept",
+        argument: "CHECK",
+        help: "accept the risk that CHECK reports, such as persistence: print it, but do not fail; repeatable",
+      },
     ),
   },
   {
