@@ -18,6 +18,11 @@ export interface LeaseRequest extends Pick<RequestSpec, StoredField> {
   readonly requestId: string;
   /** The lease to set while it is pending; at most `ttlMs`. */
   readonly pendingTtlMs: number;
+  /**
+   * Whether the store may drop the request if its client disconnects while it waits; see `queue.ts`. A store that
+   * cannot detect a disconnection ignores this. Default: false.
+   */
+  readonly isDroppable?: boolean | undefined;
 }
 
 type StoredField = "name" | "mode" | "limit" | "weight" | "ttlMs" | "minHoldMs" | "wait" | "steal" | "client" | "value";

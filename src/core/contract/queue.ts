@@ -11,6 +11,15 @@
  *
  * Counting holders is then exact. When a request leaves, the limits behind it are too low until they are derived again,
  * but never too high.
+ *
+ * A store that can detect a closed connection does not grant a waiter whose client has disconnected. When that waiter
+ * reaches the front, the store drops it as if its lease had expired. All of these conditions must hold:
+ *
+ * - The request is pending. A grant is never revoked, so a wrong verdict costs a place in the queue, but never a lock.
+ * - It is marked `isDroppable`. Its replacement is not, so a server that misjudges cannot starve the caller.
+ * - Its client provided evidence of its connection, such as a subscription, and that evidence is gone.
+ * - Another connection has been open since before the request's last keep-alive. A restart or failover closes all
+ *   connections, and must not empty the queue.
  */
 
 /** An exclusive lock has one holder. Shared holders run concurrently, but never together with an exclusive one. */
