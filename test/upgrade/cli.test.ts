@@ -25,6 +25,7 @@ const NEEDS_OPTION = {
   "--time-zone": ["--once-per", "1d"],
   "--retry-failed": ["--once-per", "1d"],
   "--at": ["--once-per", "1d"],
+  "--max-delay": ["--once-per", "1d"],
   "--weight": ["--permits", "2"],
 };
 const fixture = (name) => join(import.meta.dirname, "fixtures", name);
@@ -32,7 +33,7 @@ const { path } = await temporaryDirectory("cli-upgrade");
 const cli = cliAt(MAIN, path);
 const fields = jsonFields(cli, ["doctor"]);
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
   const { flags, exitCodes, json } = JSON.parse(readFileSync(fixture(`cli-${commit}.json`), "utf8"));
 
   test(`cli ${commit}: commands and flags are accepted`, () => {
@@ -64,7 +65,7 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
 }
 
 // The port is that of the fixture's Redis URL, which later releases store only as a hash.
-for (const [commit, port] of Object.entries({ a60aa81: 31_749, "4426d4f": 31_759 })) {
+for (const [commit, port] of Object.entries({ a60aa81: 31_749, "4426d4f": 31_759, "0aaa11d": 20_125 })) {
   test(`cli ${commit}: last-run records are read and appended to`, () => {
     const runs = join(path, "holdfast/runs.jsonl");
     cpSync(fixture(`cli-${commit}-runs.jsonl`), runs);

@@ -50,7 +50,7 @@ async function assertWhole(store) {
   ]);
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
   const open = async (t) => {
     const { mysql, names, url } = await load(commit);
     return { names, ...(await storeOn(t, mysql, { url })) };

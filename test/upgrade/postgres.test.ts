@@ -22,7 +22,13 @@ async function restore(t: TestContext, commit = "a60aa81") {
   return { running, owner, format, open: (options = {}) => locksOn(t, running, options) };
 }
 
-for (const [commit, version] of Object.entries({ a60aa81: 1, "2f4b707": 2, "68e6dee": 2, "4426d4f": 2 })) {
+for (const [commit, version] of Object.entries({
+  a60aa81: 1,
+  "2f4b707": 2,
+  "68e6dee": 2,
+  "4426d4f": 2,
+  "0aaa11d": 2,
+})) {
   test(`postgres ${commit}: opens`, async (t) => {
     const { open, format } = await restore(t, commit);
     assert.equal(await format(), `format version ${version}`);

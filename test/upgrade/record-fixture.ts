@@ -3,18 +3,24 @@ import assert from "node:assert/strict";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { buildRelease } from "../../scripts/releases.ts";
+import { describeJob } from "../../src/index.ts";
 
 const HOUR_MS = 3_600_000;
 const JOB = { period: "1d", runKey: "before the upgrade" };
+const DELAYED_JOB = { ...JOB, maxDelayMs: HOUR_MS };
+/** With this many connections and this long without a grant, the first waiters extend the leases of the others. */
+const STANDBYS = 9;
+const COVERED_AFTER_MS = 16_000;
 
 async function queuesOf(locks) {
   const { held, pending } = await locks.query();
   return [...held, ...pending].map(({ name, mode, token, label }) => [name, mode, token, label].join(" ")).sort();
 }
 
-/** Uses locks with the release `commit`. Returns the fixture, whose `records` are the result of `dump`. */
+/** Uses locks with the release `commit`, from 0aaa11d on. Returns the fixture, whose `records` are the result of `dump`. */
 export async function recordFixture(commit, url, dump) {
   os.hostname = () => "fixture";
   syncBuiltinESMExports();
@@ -23,19 +29,29 @@ export async function recordFixture(commit, url, dump) {
   const freeToken = await locks.request("free", ({ token }) => String(token));
   await locks.request("kept", { minHoldMs: HOUR_MS }, () => {});
   await locks.oncePer("job", JOB, () => {});
+  await locks.oncePer("delayed job", DELAYED_JOB, () => {});
   const transfer = await locks.request("transferred", (lock) => lock.handOver());
   const holds = [
     await locks.acquire("held é", { label: "import" }),
     await locks.semaphore("pool", { permits: 3 }).acquire({ weight: 2 }),
     await locks.acquire("queued", { mode: "shared" }),
   ];
-  const waiting = locks.request("queued", () => {});
-  while ((await locks.query()).pending.length === 0);
+  const standbys = await Promise.all(Array.from({ length: STANDBYS }, () => connect(url)));
+  const waiting = standbys.map((standby) => standby.request("queued", () => {}));
+  while ((await locks.query()).pending.length < STANDBYS);
+  await sleep(COVERED_AFTER_MS);
   const queues = await queuesOf(locks);
-  const fixture = { writtenAtMs: Date.now(), freeToken, transfer, queues, records: await dump() };
+  const fixture = {
+    writtenAtMs: Date.now(),
+    freeToken,
+    transfer,
+    delayedJob: DELAYED_JOB,
+    queues,
+    records: await dump(),
+  };
   for (const lock of holds) await lock.release();
-  await waiting;
-  await locks.close();
+  await Promise.all(waiting);
+  await Promise.all([locks, ...standbys].map((manager) => manager.close()));
   return fixture;
 }
 
@@ -60,6 +76,13 @@ export async function testRecordFixture(t, fixture, locks) {
   await t.test(`${t.name}: a completed job does not run again`, async () => {
     assert.equal((await locks.oncePer("job", JOB, () => {})).status, "done");
   });
+
+  if (fixture.delayedJob !== undefined) {
+    await t.test(`${t.name}: a job keeps its declared delay`, async () => {
+      assert.equal((await describeJob(locks, "delayed job")).schedule.maxDelayMs, fixture.delayedJob.maxDelayMs);
+      assert.equal((await locks.oncePer("delayed job", fixture.delayedJob, () => {})).status, "done");
+    });
+  }
 
   await t.test(`${t.name}: an ownership transfer completes`, async () => {
     const lock = await locks.takeOver(fixture.transfer);

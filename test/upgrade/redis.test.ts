@@ -6,32 +6,33 @@ import { Redis } from "ioredis";
 import { startFaultProxy } from "../../servers/fault-proxy.ts";
 import { REDIS_AUTH } from "../../servers/redis.ts";
 import { connect, diagnose } from "../../src/index.ts";
+import { VOLATILE } from "../engines/redis/eviction-stage.ts";
 import { eventually, incident, locksOn, scriptCalls, server } from "../engines/redis/stage.ts";
 
 const HOUR_MS = 3_600_000;
 
-async function restore(t, commit) {
+async function restore(t, commit, settings = {}) {
   const { writtenAtMs, tokens, keys } = JSON.parse(
     readFileSync(new URL(`fixtures/redis-${commit}.json`, import.meta.url), "utf8"),
   );
-  const redis = await server(t, { clock: true });
+  const redis = await server(t, { ...settings, clock: true });
   const moveTo = (hours) => redis.setClockOffset(writtenAtMs + hours * HOUR_MS - Date.now());
   // Earlier than the fixture, so that the clock alone does not produce a higher token.
   await moveTo(-0.25);
   const admin = new Redis(redis.adminUrl);
   for (const { key, type, ttlMs, values } of keys) {
     await admin.call(
-      { string: "set", hash: "hset", list: "rpush" }[type],
+      { string: "set", hash: "hset", list: "rpush", zset: "zadd" }[type],
       key,
       ...values.map((value) => Buffer.from(value, "base64")),
     );
-    await admin.pexpire(key, ttlMs);
+    if (ttlMs > 0) await admin.pexpire(key, ttlMs);
   }
   admin.disconnect();
   return { redis, moveTo, locks: await locksOn(t, redis), tokenOf: (name) => BigInt(tokens[name]) };
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
   test(
     `redis ${commit}: opens`,
     incident(async (t) => {
@@ -92,6 +93,23 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
     }),
   );
 }
+
+test(
+  "locks that 0aaa11d stored without an expiry are kept, and later cleaned up through its indexes",
+  incident(async (t) => {
+    const { redis, locks, moveTo, tokenOf } = await restore(t, "0aaa11d-volatile", VOLATILE);
+    await moveTo(0.9);
+    for (const name of ["held", "kept", "contended"]) assert.equal(await locks.tryAcquire(name), null, name);
+    await locks.close();
+    // No request names this lock, so only the stored index leads to it.
+    const untouched = "holdfast:{shared}";
+    assert.equal(await redis.command("PTTL", untouched), -1);
+    await moveTo(4);
+    const later = await locksOn(t, redis);
+    await eventually("the key can expire", async () => (await redis.command("PTTL", untouched)) !== -1);
+    assert.ok((await later.acquire("held")).token > tokenOf("held"));
+  }),
+);
 
 test(
   "a waiter leaves a held format 1 key unchanged and is served when the lease ends",

@@ -5,7 +5,15 @@ import { after, before, test } from "node:test";
 import { rejectsWith } from "../../engine-kit/expect.ts";
 import { startRedis } from "../../servers/redis.ts";
 import { redlock } from "../../src/engines/redlock/index.ts";
-import { lockKey, MIGRATE_1_TO_2, NODE_KEY, PREFIX, VOTE_KEY } from "../../src/engines/redlock/scripts.ts";
+import {
+  copyReservationKey,
+  lockKey,
+  MIGRATE_1_TO_2,
+  NODE_KEY,
+  PREFIX,
+  RESERVE_COPY,
+  VOTE_KEY,
+} from "../../src/engines/redlock/scripts.ts";
 import { connect, diagnose } from "../../src/index.ts";
 import { AdjustableClock } from "../../src/testing/pausable-clock.ts";
 
@@ -60,7 +68,7 @@ async function assertHeld(locks, fixture) {
   assert.ok(held[0].remainingMs > 3_000_000);
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
   test(`redlock ${commit}: opens`, async (t) => {
     const { engine, open } = await restore(t, commit);
     const { found } = (await diagnose(engine())).find(({ subject }) => subject === "format");
@@ -83,6 +91,15 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f"]) {
     assert.ok((await locks.acquire("held", WAIT)).token > BigInt(fixture.held));
   });
 }
+
+test("a copy of markers that 0aaa11d has reserved is not reserved again", async (t) => {
+  const { fixture } = await restore(t, "0aaa11d");
+  const key = copyReservationKey(fixture.nodes[0][NODE_KEY].id);
+  // The fixture records no expiries.
+  await servers[0].command("PEXPIRE", key, 60_000);
+  const [reserved] = await servers[0].command("EVAL", RESERVE_COPY.source, 1, key, 60_000);
+  assert.equal(reserved, 0);
+});
 
 test("a migration that was interrupted after any step is completed by the next client", async (t) => {
   for (let steps = 1, finished = 0; finished < servers.length; steps++) {

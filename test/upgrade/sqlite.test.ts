@@ -37,6 +37,7 @@ for (const [commit, format] of Object.entries({
   "2f4b707": 3,
   "68e6dee": 3,
   "4426d4f": 3,
+  "0aaa11d": 3,
 })) {
   test(`sqlite ${commit}: opens`, async (t) => {
     const file = copy(t, commit);

@@ -19,8 +19,17 @@ async function dump({ url }) {
   return keys;
 }
 
+/** A real reservation lasts a second, so the release's script writes one that outlasts the dump. */
+async function reserveCopy(checkout, server) {
+  const scripts = await import(pathToFileURL(join(checkout, "src/engines/redlock/scripts.ts")).href);
+  if (scripts.RESERVE_COPY === undefined) return;
+  const key = scripts.copyReservationKey(await server.command("HGET", scripts.NODE_KEY, "id"));
+  await server.command("EVAL", scripts.RESERVE_COPY.source, 1, key, 60_000);
+}
+
 for (const commit of process.argv.slice(2)) {
-  const { connect } = await import(pathToFileURL(join(await buildRelease(commit), "dist/index.js")).href);
+  const checkout = await buildRelease(commit);
+  const { connect } = await import(pathToFileURL(join(checkout, "dist/index.js")).href);
   const servers = await Promise.all([0, 1, 2].map(() => startRedis({ open: true })));
   const locks = await connect(
     `redlock:${servers.map(({ url }) => url).join()}?bootstrap=true&maxTtlMs=3600000&nodeTimeoutMs=3000`,
@@ -28,6 +37,7 @@ for (const commit of process.argv.slice(2)) {
   const released = await locks.request("released", ({ token }) => String(token));
   const held = await locks.acquire("held", { ttlMs: 3_600_000 });
   await held.renew();
+  await reserveCopy(checkout, servers[0]);
   const fixture = {
     writtenAtMs: Date.now(),
     released,
