@@ -30,6 +30,8 @@ export interface Clock {
   random(): number;
   /** Returns `size` cryptographically secure random bytes. */
   randomBytes(size: number): Uint8Array;
+  /** A simulated clock does not advance until `work` settles. For work that takes real time, such as an import. */
+  pauseDuring?(work: Promise<unknown>): void;
 }
 
 /** Node's longest timer. */

@@ -40,6 +40,7 @@ export class ManualClock implements Clock {
   #stayAlive = 0;
   /** In the order in which they were set: the first of those that are due earliest fires first. */
   readonly #timers = new Set<ManualTimer>();
+  readonly #realWork: Promise<unknown>[] = [];
 
   constructor(options: ManualClockOptions = {}) {
     this.#monotonicMs = options.monotonicMs ?? 0;
@@ -85,6 +86,14 @@ export class ManualClock implements Clock {
   /** Lets pending promises settle without advancing time. `advance(0)` also fires the timers that are due. */
   async settle(): Promise<void> {
     await new Promise((resolve) => setImmediate(resolve)); // The microtask queue is empty by then.
+    if (this.#realWork.length === 0) return;
+    await Promise.allSettled(this.#realWork.splice(0));
+    await this.settle();
+  }
+
+  /** Makes `advance` and `settle` wait for `work`, which must not depend on this clock. */
+  pauseDuring(work: Promise<unknown>): void {
+    this.#realWork.push(work);
   }
 
   /** Simulates an event loop that is blocked for `ms`: due timers fire late, at the end. */

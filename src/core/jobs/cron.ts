@@ -13,6 +13,15 @@ export interface TickSchedule {
   readonly runKey?: undefined;
 }
 
+/** The period that begins with one tick. */
+export interface Tick extends JobPeriod {
+  readonly startMs: number;
+  readonly endMs: number;
+}
+
+/** Returns the tick of an instant. Unless `isExact` is set, an instant just before a tick is an early timer for it. */
+export type Ticks = (atMs: number, options?: { readonly isExact: boolean }) => Tick;
+
 const MAX_EXPRESSION_LENGTH = 256;
 const MAX_CACHED_SCHEDULES = 256;
 /** February 29 can take 40 years to fall on the same weekday again. */
@@ -25,7 +34,7 @@ const REQUIREMENT =
 type Croner = Awaited<ReturnType<typeof loadParser>>;
 type Pattern = InstanceType<Croner["CronPattern"]>;
 
-const cache = new Map<string, (atMs: number) => JobPeriod>();
+const cache = new Map<string, Ticks>();
 
 /**
  * Checks what can be checked without the parser, and normalizes white space. `timeZone` comes from a prefix such as
@@ -49,7 +58,7 @@ export function expressionOf({ cron, written }: TickSchedule): string {
 }
 
 /** Resolves to a function that returns the period of an instant. Both fail with `ConfigError`. */
-export async function loadTicks(schedule: TickSchedule): Promise<(atMs: number) => JobPeriod> {
+export async function loadTicks(schedule: TickSchedule): Promise<Ticks> {
   const [expression, { timeZone }] = [expressionOf(schedule), schedule];
   const key = `${timeZone} ${expression}`;
   const ticks = cache.get(key) ?? compile(await loadParser(), expression, timeZone);
@@ -62,7 +71,7 @@ function loadParser() {
   return import("croner");
 }
 
-function compile(croner: Croner, expression: string, timeZone: string): (atMs: number) => JobPeriod {
+function compile(croner: Croner, expression: string, timeZone: string): Ticks {
   const search = tickSearch(croner, expression, timeZone);
   const toLocal = localClock(timeZone);
   const between = (ms: number): [startMs: number, endMs: number] => {
@@ -71,9 +80,10 @@ function compile(croner: Croner, expression: string, timeZone: string): (atMs: n
   };
   // The parser's time zone conversions cost more than the rest of an attempt.
   let [startMs, endMs] = [0, 0];
-  return (atMs) => {
+  return (atMs, options) => {
     if (atMs < startMs || atMs >= endMs) [startMs, endMs] = between(atMs);
-    if (endMs - atMs <= earlyToleranceMs(endMs - startMs)) [startMs, endMs] = between(endMs);
+    const isEarly = endMs - atMs <= earlyToleranceMs(endMs - startMs);
+    if (isEarly && !options?.isExact) [startMs, endMs] = between(endMs);
     return { key: withOffset(startMs, toLocal(startMs)), startMs, endMs };
   };
 }

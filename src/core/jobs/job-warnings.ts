@@ -1,4 +1,5 @@
 /** Detects and words the conditions under which a job would otherwise miss or repeat work silently. */
+import { inspect } from "node:util";
 import { printable } from "../../runtime/errors.ts";
 import { expressionOf } from "./cron.ts";
 import { ambiguityOf } from "./cron-dialects.ts";
@@ -18,6 +19,7 @@ export const JOB_WARNINGS = {
   ambiguous: "HOLDFAST_JOB_AMBIGUOUS",
   clock: "HOLDFAST_JOB_CLOCK",
   skipped: "HOLDFAST_JOB_SKIPPED",
+  failed: "HOLDFAST_JOB_FAILED",
   lockLost: "HOLDFAST_JOB_LOCK_LOST",
   notRecorded: "HOLDFAST_JOB_NOT_RECORDED",
 } as const;
@@ -32,6 +34,15 @@ export function skipped(name: string, { period, by, sinceMs }: JobRunning): JobW
   return warning("skipped", name, `${run} is skipped: ${cause}`);
 }
 
+export function failed(name: string, what: string, error: unknown): JobWarning {
+  return warning("failed", name, `${what} failed: ${messageOf(error)}`);
+}
+
+/** A callback can throw any value, including one that has no `toString`. */
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : inspect(error, { depth: 0 });
+}
+
 export function lockVanished(name: string): JobWarning {
   const advice = "Check for an eviction, or a flush, restart or failover of the store.";
   return warning(
@@ -42,7 +53,7 @@ export function lockVanished(name: string): JobWarning {
 }
 
 export function notRecorded(name: string, what: string, error: unknown): JobWarning {
-  const reason = error instanceof Error ? error.message : String(error);
+  const reason = messageOf(error);
   return warning("notRecorded", name, `${what} was not recorded, so its reported status may be wrong: ${reason}`);
 }
 

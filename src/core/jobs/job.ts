@@ -42,6 +42,31 @@ export interface CronSchedule {
 
 export interface CronJobOptions extends CronSchedule, Omit<JobOptions, keyof JobSchedule> {}
 
+export interface ScheduleJobOptions extends Omit<CronJobOptions, "at" | "backfill" | "period" | "runKey"> {
+  /** Ends the schedule on this replica. A run in progress continues, and its `lock.signal` does not abort. */
+  signal?: AbortSignal | undefined;
+  /**
+   * At the start, runs the latest tick if it was missed and is at most this many milliseconds old. It does not apply to
+   * a new job or a changed schedule. Default: 0, which makes up nothing.
+   */
+  catchUpMs?: number | undefined;
+  /**
+   * If true, a run that fails or crashes is retried until the next tick, with at most three runs on each replica. The
+   * work must be idempotent. Default: false, so a tick runs at most once.
+   */
+  retryFailed?: boolean | undefined;
+  /**
+   * How long a tick waits for the run of an earlier tick before it is skipped, in milliseconds. The next tick ends the
+   * wait. Default: a tenth of the period, up to 5 seconds.
+   */
+  waitMs?: number | undefined;
+  /**
+   * Receives the error of each failed run, and of a tick that could not start. Default: a warning with the code
+   * HOLDFAST_JOB_FAILED.
+   */
+  onError?: ((error: unknown, period: JobPeriod) => unknown) | undefined;
+}
+
 export interface JobOptions extends JobSchedule, Omit<LeaseOptions, "minHoldMs"> {
   /**
    * If true, only a successful run uses up its period. Default: false, so a run that starts uses it up (at most once).

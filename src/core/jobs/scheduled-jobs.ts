@@ -4,7 +4,7 @@ import { queueMicrotask } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { READ_BYTES } from "../locks/manager/backlog.ts";
-import { checkName, checkObject } from "../locks/options.ts";
+import { checkName, checkObject, flag, type ResolvedRequest } from "../locks/options.ts";
 import type { Requests } from "../locks/manager/requests.ts";
 import { bookkeepingRequest } from "./bookkeeping-request.ts";
 import { markersOf } from "./hold-markers.ts";
@@ -30,7 +30,8 @@ type GivenSchedule = JobSchedule | CronSchedule;
 
 const SCHEDULE_OPTIONS = ["period", "cron", "timeZone", "runKey", "at", "maxDelayMs"];
 const LOCK_OPTIONS = ["waitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
-const JOB_OPTIONS = [...SCHEDULE_OPTIONS, ...LOCK_OPTIONS, "retryFailed", "backfill", "onWarning"];
+export const RUN_OPTIONS: readonly string[] = [...LOCK_OPTIONS, "retryFailed", "onWarning"];
+const JOB_OPTIONS = [...SCHEDULE_OPTIONS, ...RUN_OPTIONS, "backfill"];
 
 const MAX_WARNED_JOBS = 256;
 
@@ -45,14 +46,9 @@ export async function oncePer<T>(
 ): Promise<JobResult<Awaited<T>>> {
   const options: JobOptions | CronJobOptions = typeof given === "object" && given !== null ? given : { period: given };
   checkObject(options, JOB_OPTIONS);
-  const { retryFailed = false, backfill = false, onWarning = processWarnings(name), waitMs = 0 } = options;
   if (typeof callback !== "function") throw new TypeError("oncePer takes a name, a period or options, and a callback");
-  if (typeof retryFailed !== "boolean") throw new TypeError("retryFailed must be true or false");
-  if (typeof backfill !== "boolean") throw new TypeError("backfill must be true or false");
-  if (typeof onWarning !== "function") throw new TypeError("onWarning must be a function");
-  const { signal, ttlMs, maxHoldMs, graceMs, label } = options;
-  // A minimum hold from the manager's defaults would block the next period.
-  const resolved = requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
+  const resolved = checkJobRequest(requests, name, options);
+  const { retryFailed = false, backfill = false, onWarning = processWarnings(name) } = options;
   const selected = occurrenceOf(requests, options);
   const occurrence = selected instanceof Promise ? await selected : selected;
   const run = new JobRun(requests, name, occurrence);
@@ -75,8 +71,22 @@ export async function oncePer<T>(
   }
 }
 
+/** Validates the options other than the schedule, and returns the request for the job's lock. */
+export function checkJobRequest(
+  requests: Requests,
+  name: string,
+  options: JobOptions | CronJobOptions,
+): ResolvedRequest {
+  flag("retryFailed", options.retryFailed);
+  flag("backfill", options.backfill);
+  const { onWarning, signal, ttlMs, maxHoldMs, graceMs, label, waitMs = 0 } = options;
+  if (onWarning !== undefined && typeof onWarning !== "function") throw new TypeError("onWarning must be a function");
+  // A minimum hold from the manager's defaults would block the next period.
+  return requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
+}
+
 /** A problem with the schedule or the clock recurs in every period, so it is reported once per job. */
-function processWarnings(name: string): (warning: JobWarning) => void {
+export function processWarnings(name: string): (warning: JobWarning) => void {
   return ({ code, message }) => {
     if (code === JOB_WARNINGS.schedule || code === JOB_WARNINGS.clock) {
       if (warnedJobs.has(`${code} ${name}`)) return;

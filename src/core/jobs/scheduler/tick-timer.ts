@@ -1,0 +1,57 @@
+/** Waits for the ticks of a schedule on a wall clock that may jump. */
+import { pause } from "../../locks/recipes/leader.ts";
+import type { Tick, Ticks } from "../cron.ts";
+import { warning } from "../job-warnings.ts";
+import { isoTime } from "../time-zone.ts";
+import type { ScheduledJob } from "./tick-run.ts";
+
+/** Timers follow the monotonic clock, so a clock step or a suspend is noticed only when one fires. */
+const CLOCK_CHECK_MS = 30_000;
+const MAX_SPANS = 1_000;
+
+/** Yields each tick after `latest` once, until the job stops. If several have passed, it yields only the last. */
+export async function* ticksAfter(job: ScheduledJob, ticks: Ticks, latest: Tick): AsyncIterable<Tick> {
+  const { clock, name, stop, warn } = job;
+  const yielded = new TickSet();
+  let current = latest;
+  while (!stop.aborted) {
+    const nowMs = clock.wallMs();
+    if (nowMs >= current.startMs && nowMs < current.endMs) {
+      await pause(clock, Math.min(current.endMs - nowMs, CLOCK_CHECK_MS), stop);
+      continue;
+    }
+    const previous = current;
+    current = ticks(nowMs, { isExact: true });
+    if (nowMs < previous.startMs) {
+      const step = `this host's clock went back to ${isoTime(nowMs)}, before period ${previous.key}`;
+      warn(warning("clock", name, `${step}. Ticks that have run are not repeated.`));
+      continue;
+    }
+    if (current.startMs > previous.endMs) {
+      const missed = `the ticks from ${ticks(previous.endMs).key} until before ${current.key}`;
+      warn(warning("skipped", name, `this process skipped ${missed}, because it was paused or its clock jumped`));
+    }
+    if (yielded.has(current)) continue;
+    yielded.add(current);
+    yield current;
+  }
+}
+
+/**
+ * A clock can go back further than the store keeps its records. Remembering only the highest tick would stop the job
+ * after a clock that was far ahead has been corrected. Consecutive ticks share one span.
+ */
+class TickSet {
+  readonly #spans: { readonly startMs: number; endMs: number }[] = [];
+
+  has({ startMs }: Tick): boolean {
+    return this.#spans.some((span) => startMs >= span.startMs && startMs < span.endMs);
+  }
+
+  add({ startMs, endMs }: Tick): void {
+    const last = this.#spans.at(-1);
+    if (last?.endMs === startMs) last.endMs = endMs;
+    else this.#spans.push({ startMs, endMs });
+    if (this.#spans.length > MAX_SPANS) this.#spans.shift();
+  }
+}
