@@ -57,7 +57,7 @@ for (const { engine, scenario, load } of runs) {
     const progress = (line: string): void => say(`  ${line}`);
     const { fault: only, keep } = values;
     const commit = testedCommit();
-    if (commit === undefined) progress("the code is not committed, so this run cannot be published");
+    if (commit === undefined) progress("the code is not committed, so this run does not count for a release");
     const identity = { engine, scenario, load, seed, minutes };
     const hang = AbortSignal.timeout(Math.ceil(minutes * 60_000) + OVERTIME_MS);
     const run = (): Promise<RunResult> =>

@@ -14,8 +14,9 @@ const plain = (text: string): string =>
 const missing = (file: string, quotation: string): string[] =>
   plain(read(file)).includes(plain(quotation)) ? [] : [`${file} does not contain: ${quotation}`];
 
-function problemsOfEvidence(page: string, line: string): string[] {
-  const [, file = page, quotation] = /^ {2}- (?:`([^`]+\.ts)`|Untested): (.+)$/.exec(line) ?? [];
+function problemsOfEvidence(line: string): string[] {
+  if (/^ {2}- Untested: ./.test(line)) return [];
+  const [, file, quotation] = /^ {2}- `([^`]+\.ts)`: (.+)$/.exec(line) ?? [];
   return quotation === undefined ? [`Neither a test nor "Untested": ${line}`] : missing(file, quotation);
 }
 
@@ -25,7 +26,7 @@ function problemsOfSection(section: string): string[] {
   return items.flatMap((item) => {
     const [sentence, ...evidence] = item.split(/\n+/);
     if (evidence.length === 0) return [`No test is named for: ${sentence}`];
-    return [...missing(page, sentence), ...evidence.flatMap((line) => problemsOfEvidence(page, line))];
+    return [...missing(page, sentence), ...evidence.flatMap(problemsOfEvidence)];
   });
 }
 

@@ -1,5 +1,6 @@
-/** The rules behind a verdict, on constructed histories, and the completeness of the published runs. */
+/** The rules behind a verdict, on constructed histories, and the completeness of the saved runs. */
 import assert from "node:assert/strict";
+import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { historyArray, HistoryRecorder } from "../../engine-kit/history/index.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
@@ -10,7 +11,7 @@ import { discountedPercent, findingsOf } from "./suite/findings.ts";
 import { CALIBRATION, intervalsFor } from "./suite/load.ts";
 import { PROBE } from "./suite/probe/probe.ts";
 import { emptyResult, exitCodeOf, verdictOf } from "./suite/result.ts";
-import { collectRuns, runAndSave, withRuns } from "./suite/saved-runs.ts";
+import { runAndSave } from "./suite/saved-runs.ts";
 import { excessRequests, trafficPeak } from "./suite/traffic.ts";
 
 const IDENTITY = { engine: "redis", scenario: "crashes", load: "full", seed: 1, minutes: 1, flags: "" } as const;
@@ -99,31 +100,21 @@ void test("the calibrated load is half of the measured one, and omits no workloa
   assert.deepEqual({ contention, sets, turns }, { contention: 200, sets: 30_000, turns: undefined });
 });
 
-void test("every run of a commit is published once, whichever way it ended", async (context) => {
-  const [here, there] = [await temporaryDirectory("faults"), await temporaryDirectory("faults")];
-  context.after(() => Promise.all([here.remove(), there.remove()]));
+void test("every run is saved once under its commit, whichever way it ended", async (context) => {
+  const checkout = await temporaryDirectory("faults");
+  context.after(() => checkout.remove());
   context.mock.method(console, "error", () => {});
-  const save = (commit, { path }, run) => runAndSave(IDENTITY, { commit, checkout: path }, run);
-  await save("a", there, async () => FAILED);
-  await save("a", here, async () => PASSED);
-  await save("a", here, () => Promise.reject(new Error("a server crashed")));
-  void save("a", here, () => new Promise(() => {}));
-  await save("b", here, async () => PASSED);
-  await save(undefined, here, async () => PASSED);
+  const save = (commit, run) => runAndSave(IDENTITY, { commit, checkout: checkout.path }, run);
+  await save("a", async () => FAILED);
+  await save("a", async () => PASSED);
+  await save("a", () => Promise.reject(new Error("a server crashed")));
+  void save("a", () => new Promise(() => {}));
+  await save("b", async () => PASSED);
+  await save(undefined, async () => PASSED);
 
-  const runs = collectRuns("a", [], [here.path, there.path]);
-  assert.deepEqual(runs.map(verdictOf).toSorted(), ["failed", "failed", "inconclusive", "passed"]);
-  assert.deepEqual(collectRuns("a", [{ commit: "a", runs }], [here.path]), runs);
-  assert.equal(collectRuns("b", [{ commit: "a", runs }], [here.path]).length, 1);
-});
-
-test("the runs of a commit stay published until another commit repeats them all", () => {
-  const maintenance = { ...PASSED, scenario: "maintenance" };
-  const earlier = { commit: "a", runs: [FAILED, maintenance] };
-  const partial = { commit: "b", runs: [PASSED, { ...maintenance, engine: "mysql" }] };
-  assert.deepEqual(withRuns([earlier], partial), [partial, earlier]);
-  const complete = { commit: "b", runs: [...partial.runs, maintenance] };
-  assert.deepEqual(withRuns([partial, earlier], complete), [complete]);
+  const files = globSync(`${checkout.path}/.runtimes/fault-runs/a/*.json`);
+  const verdicts = files.map((file) => verdictOf(JSON.parse(readFileSync(file, "utf8"))));
+  assert.deepEqual(verdicts.toSorted(), ["failed", "failed", "inconclusive", "passed"]);
 });
 
 test("with blocked loops, only the calibration explains a lost lock", () => {

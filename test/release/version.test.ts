@@ -24,8 +24,12 @@ const setVersion = (cwd, ...args) =>
   spawnSync(process.execPath, [join(ROOT, "scripts/version.ts"), ...args], { cwd, encoding: "utf8" });
 const contents = (directory) => FILES.map((file) => readFileSync(join(directory, file), "utf8"));
 
-test("every file and the changelog agree with package.json", () => {
-  const { stderr, status } = setVersion(ROOT, "--check", `v${manifest.version}`);
+test("every file and the changelog's latest release agree with package.json", async () => {
+  const { path } = await temporaryDirectory("version");
+  for (const file of FILES) cpSync(join(ROOT, file), join(path, file));
+  const changelog = readFileSync(join(ROOT, "CHANGELOG.md"), "utf8");
+  writeFileSync(join(path, "CHANGELOG.md"), changelog.replace(/^## Unreleased\n[^]*?(?=^## )/m, ""));
+  const { stderr, status } = setVersion(path, "--check", `v${manifest.version}`);
   assert.deepEqual([stderr, status], ["", 0]);
 });
 
@@ -37,6 +41,7 @@ test("a version is set everywhere, but only once the changelog describes it", as
     return setVersion(path, ...args).stderr;
   };
   assert.match(attempt("", "77.0.0-rc.1"), /must begin with "## 77.0.0-rc.1"/);
+  assert.match(attempt("## Unreleased\n\n## 77.0.0-rc.1\n\n- New.", "--check", "77.0.0-rc.1"), /must begin with/);
   assert.match(attempt("## 77.0.0-rc.1", "77.0.0-rc.1"), /lists no change/);
   assert.match(attempt("## 77.0.0-rc.1\n\n- New.", "--check", "77.0.0-rc.1"), /^Not at/);
   for (const invalid of ["next", "1.0.0-rc.01", "1.0.0-rc_1"])

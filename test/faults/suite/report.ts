@@ -1,10 +1,8 @@
-/** Formats results: a table, the details of a run, and internals/faults.md. */
+/** Formats results: tables of runs, and the details of one. */
 import { COUNTED_CHECKS } from "./coverage.ts";
 import { sum, type RunResult, verdictOf } from "./result.ts";
-import type { PublishedRuns } from "./saved-runs.ts";
 
 const right = (text: string | number): string => (typeof text === "number" ? text.toLocaleString("en-US") : text);
-const FIRST_STRICT = COUNTED_CHECKS.indexOf("prompt-grant");
 
 const COLUMNS: Readonly<Record<string, (result: RunResult) => string | number>> = {
   deployment: ({ engine }) => engine,
@@ -35,10 +33,10 @@ function counted(counts: Readonly<Record<string, number>>): string {
 }
 
 /** For each run and check, "judged / waived". */
-export function coverageTable(results: readonly RunResult[], checks = COUNTED_CHECKS): string {
+export function coverageTable(results: readonly RunResult[]): string {
   const rows = results.flatMap(({ engine, scenario, seed, coverage }) => {
     if (coverage === undefined) return [];
-    const counts = checks.map((check) => coverage[check]);
+    const counts = COUNTED_CHECKS.map((check) => coverage[check]);
     return [
       [
         engine,
@@ -48,7 +46,7 @@ export function coverageTable(results: readonly RunResult[], checks = COUNTED_CH
       ],
     ];
   });
-  return markdown(["deployment", "scenario", "seed", ...checks], rows);
+  return markdown(["deployment", "scenario", "seed", ...COUNTED_CHECKS], rows);
 }
 
 function markdown(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
@@ -84,31 +82,4 @@ function remarks({ undecided, explainedByProbe, complaints, doubts }: RunResult)
     ...(sum(undecided) > 0 ? [`undecided, because a server was overloaded: ${counted(undecided)}`] : []),
     ...(sum(explainedByProbe) > 0 ? [`the probe's lateness explains ${counted(explainedByProbe)}`] : []),
   ];
-}
-
-/** Replaces the section "Results", which ends internals/faults.md. */
-export function page(current: string, published: readonly PublishedRuns[]): string {
-  return [
-    `${current.slice(0, current.indexOf("## Results"))}## Results`,
-    "A deployment or scenario without a row was not run on that commit. `faults.json` counts the faults by kind.",
-    ...published.map(section),
-  ].join("\n\n");
-}
-
-function section({ commit, runs }: PublishedRuns): string {
-  const machines = [...new Set(runs.map(({ machine }) => machine))].join("; ");
-  const notes = runs.flatMap((run) => {
-    const flags = run.flags === "" ? [] : [`run with \`${run.flags}\``];
-    const lines = [...flags, ...remarks(run).map((remark) => remark.split("\n")[0])];
-    return lines.length === 0 ? [] : `- \`${run.engine}\`, \`${run.scenario}\`, seed ${run.seed}: ${lines.join("; ")}.`;
-  });
-  return [
-    `### Commit ${commit.slice(0, 8)}`,
-    `Every run of this commit, oldest first, on ${machines}.`,
-    table(runs),
-    notes.join("\n"),
-    "The cases that each check [judged / waived](#coverage):",
-    coverageTable(runs, COUNTED_CHECKS.slice(0, FIRST_STRICT)),
-    coverageTable(runs, COUNTED_CHECKS.slice(FIRST_STRICT)),
-  ].join("\n\n");
 }

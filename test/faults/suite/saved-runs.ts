@@ -1,7 +1,7 @@
-/** Every run is saved under its commit, so that the published results cannot omit one. */
+/** Every run is saved under its commit, so that a release's artifacts cannot omit one. */
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
-import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { emptyResult, type RunIdentity, type RunResult } from "./result.ts";
@@ -18,12 +18,6 @@ export interface SavedRun extends RunResult {
   readonly flags: string;
 }
 
-/** Every run of one commit. internals/faults.json is a list of these. */
-export interface PublishedRuns {
-  readonly commit: string;
-  readonly runs: readonly SavedRun[];
-}
-
 /** The commit of this checkout, or undefined if it has none or its code differs from it. */
 export function testedCommit(): string | undefined {
   if (!existsSync(join(ROOT, ".git"))) return undefined;
@@ -38,11 +32,7 @@ export function testedCommit(): string | undefined {
     "test",
     "package*.json",
   );
-  return changes === "" ? resolveCommit("HEAD") : undefined;
-}
-
-export function resolveCommit(revision: string): string {
-  return git("rev-parse", "--verify", "--end-of-options", `${revision}^{commit}`);
+  return changes === "" ? git("rev-parse", "HEAD") : undefined;
 }
 
 /** Saves a run before it starts and again when it ends, so that one that is interrupted or throws is listed too. */
@@ -68,31 +58,6 @@ export async function runAndSave(
   });
   save(result);
   return result;
-}
-
-/** Every run of `commit` that is already published or saved in one of `checkouts`, oldest first. */
-export function collectRuns(
-  commit: string,
-  published: readonly PublishedRuns[],
-  checkouts: readonly string[],
-): SavedRun[] {
-  const saved = checkouts.flatMap((checkout) => {
-    const cwd = join(checkout, DIRECTORY, commit);
-    return globSync("*.json", { cwd }).map((file) => JSON.parse(readFileSync(join(cwd, file), "utf8")) as SavedRun);
-  });
-  const known = published.find((entry) => entry.commit === commit)?.runs ?? [];
-  const byId = new Map([...known, ...saved].map((run) => [run.id, run]));
-  return [...byId.values()].toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
-}
-
-/**
- * Puts `added` first. Another commit is dropped only if `added` repeats all of its deployments and scenarios, so
- * repeating just the runs that failed does not remove them.
- */
-export function withRuns(published: readonly PublishedRuns[], added: PublishedRuns): PublishedRuns[] {
-  const isRepeated = ({ engine, scenario }: SavedRun): boolean =>
-    added.runs.some((run) => run.engine === engine && run.scenario === scenario);
-  return [added, ...published.filter(({ runs }) => !runs.every(isRepeated))];
 }
 
 function git(...args: string[]): string {
