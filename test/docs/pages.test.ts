@@ -109,5 +109,6 @@ test("engine pages have the same sections, with ordinary use first", () => {
     const sections = Array.from(read(page).matchAll(/^## (.+)$/gm), ([, title]) => title);
     const expected = [...common, "Advanced configuration", "Rare cases"];
     assert.deepEqual(sections, expected, page);
+    assert.match(read(page).split("\n## ")[0], /^\| URL .*\n\| Permissions .*\n\| Locks survive /m, page);
   }
 });
