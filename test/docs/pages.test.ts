@@ -18,6 +18,7 @@ const NAMED_IN_MESSAGES = {
   "docs/engines/redis.md": [/^ACL SETUSER /m], // since 0.1.0
   "docs/engines/redlock.md": [/^ACL SETUSER /m, /^## Requirements/m], // since 0.2.0
   "docs/guide/blocked-event-loop.md": [/lock-thread\.js/], // since 0.2.0
+  "docs/guide/fencing.md": [/fencing token/], // since 1.0.0
 };
 
 test("the pages that error messages of any release name still answer them", () => {
