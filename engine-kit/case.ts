@@ -8,7 +8,7 @@ import type { HookName, Subject } from "./subject.ts";
 export const PROMISES = ["S1", "S2", "S3", "S4", "S5", "L1", "L2", "L3", "L4", "L5"] as const;
 
 /** The released type `Covered` gains no variants, so the cases of later options are listed under "request". */
-type Option = Exclude<keyof RequestOptions, "onDeadlock">;
+type Option = Exclude<keyof RequestOptions, "onDeadlock" | "storeWaitMs">;
 
 /** Every option of `request` and `acquire`. Adding an option to the library without a case here is a compile error. */
 const OPTION_LIST: Record<Option, true> = {

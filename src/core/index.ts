@@ -54,4 +54,4 @@ export { hideSecret, redact } from "../runtime/secrets.ts";
 export { checkClock, checkRoundTrips, checkWakeups, examine } from "./diagnostics/examination.ts";
 export type { RecordBackend, RecordChange, StoredRecord, SwapResult } from "./record/backend.ts";
 export { recordEngine, type RecordOptions } from "./record/engine.ts";
-export { temporaryError } from "../runtime/temporary-condition.ts";
+export { type TemporaryCondition, temporaryError } from "../runtime/temporary-condition.ts";

@@ -3,7 +3,8 @@ import { unlessAborted } from "../runtime/abort.ts";
 import { warn } from "../runtime/warning.ts";
 import { instant, systemClock, type Clock, type Timer } from "../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, Obstacle, Queue, RequestSpec, Traits } from "../core/contract/engine.ts";
-import { ClosedError, EngineUnavailableError, NOT_ANSWERED, NotSupportedError } from "../runtime/errors.ts";
+import { noteUnanswered } from "../core/contract/obstacle.ts";
+import { ClosedError, EngineUnavailableError, NotSupportedError } from "../runtime/errors.ts";
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { remainingMs } from "../core/contract/lease.ts";
 import type { Granted, Opened } from "./messages.ts";
@@ -231,7 +232,7 @@ export class ThreadedEngine implements Engine {
       };
       signal?.addEventListener("abort", onAbort, { once: true });
       if (spec.obstacle !== undefined) {
-        if (spec.wait) spec.obstacle.reason = NOT_ANSWERED;
+        if (spec.wait) noteUnanswered(spec.obstacle);
         this.#obstacles.set(request, spec.obstacle);
       }
       thread

@@ -222,7 +222,7 @@ for (const [outageMs, moreDelays] of [
     for (const delayMs of [480, ...moreDelays]) {
       await quietFor(delayMs);
       await calls.answer("renew", DOWN);
-      assert.deepEqual(obstacle, { isOutage: true, reason: "down" });
+      assert.deepEqual(obstacle, { isOutage: true, reason: "down", failure: "unavailable" });
     }
     assert.equal(outcome.error.cause, DOWN);
   });
@@ -235,7 +235,7 @@ test("a response replaces the explanation for a timeout", async () => {
   await adding.answer({ ...PENDING, holder: "rival" });
   events.checkAll();
   await calls.answer("renew", [PENDING]);
-  assert.deepEqual(obstacle, { isOutage: false, reason: undefined, holder: "rival" });
+  assert.deepEqual(obstacle, { isOutage: false, reason: undefined, failure: undefined, holder: "rival" });
 });
 
 for (const [what, answer, reason, message, cleanup] of [
@@ -423,12 +423,15 @@ test("the store sees each state of a request, and a second wake-up can complete 
   const request = events.active.get(id);
   assert.equal(request.state, "adding");
   await adding.answer(HELD);
-  assert.deepEqual([request.state, obstacle], ["confirming", { reason: NOT_ANSWERED }]);
+  assert.deepEqual([request.state, obstacle], ["confirming", { reason: NOT_ANSWERED, failure: undefined }]);
   events.granted(id, 7n, { from: instant(clock), ttlMs: 30_000 });
   await calls.answer("renew", DOWN);
   await clock.advance(60_000);
   await calls.expect();
-  assert.deepEqual([request.state, outcome.value.token, obstacle], ["ended", 7n, { reason: NOT_ANSWERED }]);
+  assert.deepEqual(
+    [request.state, outcome.value.token, obstacle],
+    ["ended", 7n, { reason: NOT_ANSWERED, failure: undefined }],
+  );
 });
 
 test("a late response to an aborted request changes nothing", async () => {

@@ -53,9 +53,15 @@ const respondToAbort = (obstacle, signal) => untilAborted(signal).finally(() => 
  */
 const RETRIES = [
   ["is refused again", refuse, "CONFIG", REPLICA],
+  ["is refused in other words", report({ reason: "READONLY", failure: "read-only" }), "CONFIG", REPLICA],
   ["is unanswered", report({}), "CONFIG", REPLICA],
   ["is queued", report({ holder: other, reason: undefined }), "LOCK_TIMEOUT", "held by web-1:7"],
-  ["meets an outage", report({ reason: "refused", isOutage: true }), "ENGINE_UNAVAILABLE", "refused"],
+  [
+    "meets an outage",
+    report({ reason: "refused", failure: "unavailable", isOutage: true }),
+    "ENGINE_UNAVAILABLE",
+    "refused",
+  ],
   ["is unanswered during an outage", report({ isOutage: true }), "ENGINE_UNAVAILABLE", REPLICA],
   ["is answered as it is withdrawn", respondToAbort, "LOCK_TIMEOUT", REPLICA],
 ] as const;

@@ -47,6 +47,6 @@ test("an engine receives exactly the fields of RequestSpec", async (t) => {
     Object.keys(request.mock.calls[0]?.arguments[0] ?? {})
       .sort()
       .join(" "),
-    "client graceMs isInner limit maxHoldMs minHoldMs mode name obstacle outageMs steal ttlMs value wait weight",
+    "client graceMs isInner limit maxHoldMs minHoldMs mode name obstacle outageMs steal storeWaitMs ttlMs value wait weight",
   );
 });

@@ -1,6 +1,7 @@
 /** The contract between the lock manager and an engine, which stores the queues. */
 import type { Clock, Instant } from "../../runtime/clock.ts";
 import type { ClosedError, LossReason } from "../../runtime/errors.ts";
+import type { TemporaryCondition } from "../../runtime/temporary-condition.ts";
 import type { Finding } from "../diagnostics/finding.ts";
 import type { Client } from "./client.ts";
 import type { Markers } from "./markers.ts";
@@ -40,12 +41,17 @@ export interface Traits {
   readonly survivesClockJump: boolean;
 }
 
-/** Why a request is waiting, as far as the engine knows. Used for the timeout error. */
+/** Why a request is waiting, as far as the engine knows. Used for the timeout error and for `storeWaitMs`. */
 export interface Obstacle {
   /** One of the current holders. */
   holder?: Client | undefined;
-  /** A cause other than contention, such as a connection error. */
+  /**
+   * A cause other than contention, such as a connection error. The lock manager can set it too. Set it to undefined
+   * when the store tells the request to wait, because `storeWaitMs` runs for as long as there is a reason.
+   */
   reason?: string | undefined;
+  /** The kind of error that `reason` quotes. Undefined if the store has merely not responded yet. */
+  failure?: TemporaryCondition | "unavailable" | undefined;
   /** The store has been unavailable for a while, so a wait that ends now fails with `EngineUnavailableError`. */
   isOutage?: boolean | undefined;
 }
@@ -70,6 +76,12 @@ export interface RequestSpec {
    * and queues again if necessary. `Infinity` if the signal bounds the wait. Default: 0.
    */
   readonly outageMs?: number | undefined;
+  /**
+   * The caller's `storeWaitMs`, which the lock manager enforces through the signal. If it is set, an engine should retry
+   * even a new request until the signal aborts. Otherwise the manager repeats the request, and the repetition can find
+   * the lock held by an attempt whose response was lost.
+   */
+  readonly storeWaitMs?: number | undefined;
   /** Revokes all holders and goes to the front of the queue. */
   readonly steal: boolean;
   readonly client: Client;

@@ -16,6 +16,8 @@ export interface Wait {
   readonly failingForMs: number;
   /** See `RequestSpec.outageMs`. */
   readonly outageMs: number | undefined;
+  /** With it, even a new request outlasts an outage, until the lock manager ends the wait. */
+  readonly storeWaitMs?: number | undefined;
   /** The request still has its place in the queue, whatever the error. */
   readonly isStillQueued?: boolean;
   /** Too few attempts have failed to tell an outage from a lost connection. */
@@ -41,7 +43,13 @@ export function afterFailure(error: unknown, wait: Wait): Decision {
   if (wait.hasAttemptsLeft) return "retry";
   if (wait.isPatient && temporaryConditionOf(error) !== undefined) return "outlast-condition";
   if (wait.restarts !== undefined) return wait.restarts < MAX_RESTARTS ? "restart" : "fail";
+  if (wait.storeWaitMs !== undefined) return "outlast-outage";
   return wait.isEstablished && wait.failingForMs < (wait.outageMs ?? 0) ? "outlast-outage" : "fail";
+}
+
+/** The longest pause between attempts. A request must not sleep through the end of its `storeWaitMs`. */
+export function maxPauseMs(usualMs: number, storeWaitMs: number = Infinity): number {
+  return Math.min(usualMs, storeWaitMs / 5);
 }
 
 /** An eviction or a steal is deliberate, and ends the request. */

@@ -7,7 +7,7 @@ import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
 import { endEpisode, markTemporary, temporaryConditionOf, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Lease, RequestSpec } from "../contract/engine.ts";
-import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import {
   isFresh,
   keepAliveDueMs,
@@ -22,7 +22,8 @@ import type { LeaseConnection } from "./lease-connection.ts";
 import { LeaseGrant } from "./lease-grant.ts";
 import type { Answer, LeaseRequest } from "../contract/lease-store.ts";
 import { newRequestId } from "../contract/name.ts";
-import { afterFailure, type Decision, type Wait } from "../contract/wait-policy.ts";
+import { noteFailure, noteResponse, noteUnanswered } from "../contract/obstacle.ts";
+import { afterFailure, type Decision, maxPauseMs, type Wait } from "../contract/wait-policy.ts";
 import { busyError } from "./renewal-batches.ts";
 
 /** "lapsed": the store dropped the request, which must queue again. */
@@ -60,11 +61,11 @@ const FIRST_RETRY_MS = 20;
 const STEAL_WITHDRAWAL_MS = 15 * 60_000;
 
 /** The request as the store receives it, with a new request id. */
-export function leaseRequestOf(spec: RequestSpec, clock: Clock): LeaseRequest {
+export function leaseRequestOf(spec: RequestSpec, clock: Clock, isDroppable: boolean = false): LeaseRequest {
   const { name, mode, limit, weight, ttlMs, minHoldMs, wait, steal, client, value } = spec;
   const requestId = newRequestId(clock);
   // oxfmt-ignore
-  return { name, requestId, mode, limit, weight, ttlMs, pendingTtlMs: pendingTtlMs(ttlMs), minHoldMs, wait, steal, client, value };
+  return { name, requestId, mode, limit, weight, ttlMs, pendingTtlMs: pendingTtlMs(ttlMs), minHoldMs, wait, steal, client, value, isDroppable };
 }
 
 export class PendingRequest {
@@ -93,13 +94,14 @@ export class PendingRequest {
   #refreshes = 0;
   /** The time of the store's last answer, or of the first command. An outage cannot have begun earlier. */
   #heardAtMs: number;
-  /** Whether this request, or the lapsed one that it replaces, has been queued. Only then does it outlast an outage. */
+  /** Whether this request, or the lapsed one that it replaces, has been queued. */
   #wasQueued: boolean;
   #failures: Failures | undefined;
   #alarm: Alarm | undefined;
 
   constructor(connection: LeaseConnection, spec: RequestSpec, wasQueued: boolean, signal: AbortSignal | undefined) {
-    this.request = leaseRequestOf(spec, connection.clock);
+    // A caller is dropped at most once; see queue.ts.
+    this.request = leaseRequestOf(spec, connection.clock, spec.wait && !spec.steal && !wasQueued);
     this.spec = spec;
     this.#connection = connection;
     this.#signal = signal;
@@ -117,7 +119,7 @@ export class PendingRequest {
   wait(): Promise<Outcome> {
     // Sent first, so that the store works while the rest is set up.
     this.#add(1, this.#lease.from);
-    this.#explain(NOT_ANSWERED);
+    noteUnanswered(this.spec.obstacle);
     this.#signal?.addEventListener("abort", this, { once: true });
     this.#connection.requests.set(this.request.requestId, this);
     return this.#outcome.promise;
@@ -199,7 +201,7 @@ export class PendingRequest {
     const { obstacle } = this.spec;
     if (obstacle?.isOutage === true) obstacle.isOutage = false;
     if (obstacle !== undefined && "holder" in answer) obstacle.holder = answer.holder;
-    if (answer.state !== "held") this.#explain(undefined);
+    if (answer.state !== "held") noteResponse(obstacle);
     if (answer.state === "busy" || answer.state === "gone") {
       this.#enter("ended");
       // SQLite keeps an expired request while its guarded command runs, which would block this process's next request.
@@ -285,14 +287,15 @@ export class PendingRequest {
 
   #noteFailure(error: unknown): Failures {
     const { clock, engine } = this.#connection;
+    const pauseMs = maxPauseMs(this.request.pendingTtlMs / 6, this.spec.storeWaitMs);
     this.#failures ??= {
       sinceMs: clock.monotonicMs(),
-      backoff: new Backoff(clock, FIRST_RETRY_MS, Math.max(FIRST_RETRY_MS, this.request.pendingTtlMs / 6)),
+      backoff: new Backoff(clock, FIRST_RETRY_MS, Math.max(FIRST_RETRY_MS, pauseMs)),
       areRefusals: true,
     };
     if (temporaryConditionOf(error) === undefined) this.#failures.areRefusals = false;
-    if (this.#wasQueued) warnOfRetry(engine, error);
-    this.#explain(error instanceof Error ? error.message : String(error));
+    if (this.#wasQueued || this.spec.storeWaitMs !== undefined) warnOfRetry(engine, error);
+    noteFailure(this.spec.obstacle, error);
     if (this.spec.obstacle !== undefined) this.spec.obstacle.isOutage = this.#untilOutageMs() <= 0;
     return this.#failures;
   }
@@ -306,14 +309,10 @@ export class PendingRequest {
     return afterFailure(error, {
       ...facts,
       isEstablished: this.#wasQueued,
+      storeWaitMs: this.spec.storeWaitMs,
       failingForMs,
       outageMs: this.spec.outageMs,
     });
-  }
-
-  /** Records the explanation for a timeout error. */
-  #explain(reason: string | undefined): void {
-    if (this.spec.obstacle !== undefined) this.spec.obstacle.reason = reason;
   }
 
   #isFresh(now: Instant): boolean {

@@ -1,11 +1,13 @@
 /** Public options and their validation. */
-import { ConfigError, type DeadlockMember, NotSupportedError } from "../../runtime/errors.ts";
-import type { Client, Obstacle, RequestSpec, Traits } from "../contract/engine.ts";
+import { ConfigError, NotSupportedError } from "../../runtime/errors.ts";
+import type { Client, RequestSpec, Traits } from "../contract/engine.ts";
 import { checkKnown } from "../../config/known-options.ts";
 import { MAX_LABEL_LENGTH } from "../contract/client.ts";
 import { nameProblem } from "../contract/name.ts";
 import type { LockMode } from "../contract/queue.ts";
 import { withLabel } from "./codec.ts";
+import { MIN_SILENCE_MS } from "./manager/store-contact.ts";
+import type { WatchedObstacle } from "./manager/watched-obstacle.ts";
 
 export interface LeaseOptions {
   /**
@@ -30,6 +32,13 @@ export interface LeaseOptions {
    * environment variable HOLDFAST_LABEL, or host and pid.
    */
   label?: string | undefined;
+  /**
+   * How long a call waits for an unavailable store, in milliseconds. A request retries for this long, and then rejects
+   * with `EngineUnavailableError`. A release is awaited for this long, and then continues in the background. It does
+   * not limit the wait for a busy lock, a holder's renewals or `lead`. Values below 250 count as 250. Default: a new
+   * request fails after a few attempts, and a release is awaited until the lease expires.
+   */
+  storeWaitMs?: number | undefined;
 }
 
 export interface DeadlockOptions {
@@ -105,6 +114,9 @@ export interface RenewOptions {
 export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | "outageMs"> {
   readonly maxHoldMs: number;
   readonly waitMs: number;
+  readonly storeWaitMs: number | undefined;
+  /** How long the caller waits for the store to confirm the release. */
+  readonly releaseWaitMs: number;
   /** Whether the caller asked to wait, with `waitMs` or by campaigning, so that temporary conditions are retried. */
   readonly isPatient: boolean;
   readonly signal: AbortSignal | undefined;
@@ -115,10 +127,10 @@ export interface ResolvedRequest extends Omit<RequestSpec, "wait" | "isInner" | 
   readonly isUnbounded?: boolean;
   readonly onDeadlock: "warn" | "reject";
   /** Filled by the engine and the deadlock detector while the request waits. Undefined for an unbounded wait. */
-  readonly obstacle: (Obstacle & { cycle?: readonly DeadlockMember[] | undefined }) | undefined;
+  readonly obstacle: WatchedObstacle | undefined;
 }
 
-export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label"];
+export const LEASE_OPTIONS: readonly string[] = ["ttlMs", "minHoldMs", "maxHoldMs", "graceMs", "label", "storeWaitMs"];
 const TRY_OPTIONS: readonly string[] = [...LEASE_OPTIONS, "mode"];
 export const ACQUIRE_OPTIONS: readonly string[] = [...TRY_OPTIONS, "waitMs", "signal", "onDeadlock"];
 const REQUEST_OPTIONS: readonly string[] = [...ACQUIRE_OPTIONS, "ifAvailable", "steal"];
@@ -167,11 +179,12 @@ export function checkRequest(
   const { ttlMs, minHoldMs, maxHoldMs, graceMs, label } = checkLease(given, defaults, traits);
   const onDeadlock = checkOnDeadlock(given.onDeadlock === undefined ? defaults.onDeadlock : given.onDeadlock);
   const isPatient = given.waitMs !== undefined && waitMs > 0;
-  const obstacle = waitMs === Infinity ? undefined : {};
+  const storeWaitMs = checkStoreWait(given.storeWaitMs === undefined ? defaults.storeWaitMs : given.storeWaitMs);
   // oxfmt-ignore
   return {
     name, mode, limit, weight: undefined, ttlMs, minHoldMs, maxHoldMs, graceMs, steal, client: withLabel(client, label),
-    value: undefined, waitMs, isPatient, signal, ifAvailable, isElection: false, onDeadlock, obstacle,
+    value: undefined, waitMs, isPatient, signal, ifAvailable, isElection: false, onDeadlock, obstacle: undefined,
+    storeWaitMs, releaseWaitMs: storeWaitMs ?? Infinity,
   };
 }
 
@@ -183,8 +196,9 @@ export function specOf(
   outageMs: number,
 ): RequestSpec & Record<keyof RequestSpec, unknown> {
   const { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle } = request;
+  const { storeWaitMs } = request;
   // oxfmt-ignore
-  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, outageMs };
+  return { name, mode, limit, weight, ttlMs, graceMs, minHoldMs, maxHoldMs, steal, client, value, obstacle, wait, isInner, outageMs, storeWaitMs };
 }
 
 function checkCombination(given: RequestOptions, mode: LockMode, ifAvailable: boolean, steal: boolean): void {
@@ -339,6 +353,11 @@ export function checkSignal(signal: unknown): void {
 
 export function checkWait(waitMs: number | undefined): number {
   return waitMs === undefined ? Infinity : between("waitMs", waitMs, 0, Infinity);
+}
+
+export function checkStoreWait(storeWaitMs: number | undefined): number | undefined {
+  if (storeWaitMs === undefined) return undefined;
+  return Math.max(MIN_SILENCE_MS, Math.ceil(between("storeWaitMs", storeWaitMs, 0, Infinity)));
 }
 
 export function flag(option: string, value: unknown): boolean {

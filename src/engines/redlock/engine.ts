@@ -2,6 +2,7 @@
  * Locks that a majority of independent Redis servers agree on. Requests of one process for one name wait in its
  * `LocalQueue`; the first of them competes with other processes. See docs/engines/redlock.md.
  */
+import { unlessAborted } from "../../runtime/abort.ts";
 import { Alarms } from "../../runtime/alarms.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
@@ -136,6 +137,9 @@ export class RedlockEngine implements Engine {
     signal?.throwIfAborted();
     // A request that does not wait does not overtake those that do.
     if (!spec.wait && this.#localQueues.has(spec.name)) {
+      // The waiters may be waiting for the nodes rather than for a holder. The read then fails.
+      if (this.#localQueues.get(spec.name)?.isResponding === false)
+        await unlessAborted(this.inspect(spec.name), signal);
       // This refusal needs no I/O, so a caller that retries in a loop would keep the waiters and renewals from running.
       await new Promise<void>((resolve) => setImmediate(resolve));
       return null;

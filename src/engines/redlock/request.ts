@@ -2,10 +2,11 @@
 import { Backoff } from "../../runtime/backoff.ts";
 import { instant, sleep } from "../../runtime/clock.ts";
 import type { Client, Engine, RequestSpec } from "../../core/contract/engine.ts";
-import { EngineUnavailableError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { endEpisode, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import { remainingMs } from "../../core/contract/lease.ts";
 import { newRequestId } from "../../core/contract/name.ts";
+import { noteFailure, noteResponse } from "../../core/contract/obstacle.ts";
 import { afterFailure } from "../../core/contract/wait-policy.ts";
 import { AskedNodes } from "./asked-nodes.ts";
 import { Attempt, type AttemptResult } from "./acquire.ts";
@@ -121,8 +122,6 @@ export class Acquisition {
    * process.
    */
   async wait(queue: LocalQueue, request: LocalRequest, first: boolean): Promise<RedlockGrant> {
-    const { obstacle } = this.#spec;
-    if (obstacle !== undefined && first) obstacle.reason = NOT_ANSWERED;
     if (!first) {
       this.#contended = true;
       await this.#turn(queue, request);
@@ -136,9 +135,7 @@ export class Acquisition {
         continue;
       }
       if (queue.outageSinceMs !== undefined) endEpisode(this.#parts.engine);
-      queue.isConfirmed = true;
-      queue.outageSinceMs = undefined;
-      queue.setOutage(undefined);
+      queue.confirm();
       if (outcome instanceof RedlockGrant) return outcome;
       this.#silentTries = 0;
       this.#silentBackoff = undefined;
@@ -256,8 +253,8 @@ export class Acquisition {
   #note(failure: Failure): void {
     const { obstacle } = this.#spec;
     if (obstacle === undefined) return;
-    const outage = failure.state === "silent" ? this.#parts.group.outage(failure.why) : undefined;
-    obstacle.reason = outage?.message;
+    if (failure.state === "busy") noteResponse(obstacle);
+    else noteFailure(obstacle, this.#parts.group.outage(failure.why).message);
     const holder = failure.state === "busy" ? failure.holder : undefined;
     obstacle.holder = holder ? (JSON.parse(holder) as Client) : undefined;
   }
@@ -266,8 +263,9 @@ export class Acquisition {
   async #afterSilence({ why, outdated }: Failure & { state: "silent" }, queue?: LocalQueue): Promise<void> {
     const { group } = this.#parts;
     const configError = await this.#orAborted(group.configError());
+    const { storeWaitMs } = this.#spec;
     // The length of the outage is considered below, once the quick attempts are used up.
-    const wait = { isEstablished: queue?.isConfirmed === true, failingForMs: 0, outageMs: Infinity };
+    const wait = { isEstablished: queue?.isConfirmed === true, storeWaitMs, failingForMs: 0, outageMs: Infinity };
     if (configError !== undefined && afterFailure(configError, wait) === "fail") throw configError;
     if (outdated && configError === undefined) {
       this.#withoutVotesSinceMs ??= this.#now();
@@ -289,7 +287,7 @@ export class Acquisition {
       const outage = { ...wait, failingForMs: this.#now() - sinceMs, outageMs: this.#spec.outageMs };
       if (afterFailure(error, outage) === "fail") throw error;
       warnOfRetry(this.#parts.engine, error);
-      queue?.setOutage(error.message);
+      queue?.setOutage(error);
     }
     this.#silentBackoff ??= new Backoff(group.clock, FIRST_SILENT_PAUSE_MS, 1_000);
     const delayMs = this.#silentBackoff.next();

@@ -6,6 +6,7 @@ import type { Alarm } from "../../runtime/alarms.ts";
 import type { ReleaseRetries } from "../../core/lease/release-retries.ts";
 import type { Client, Obstacle } from "../../core/contract/engine.ts";
 import { waitAfterReplyMs } from "../../core/contract/lease.ts";
+import { noteFailure, noteResponse, noteUnanswered } from "../../core/contract/obstacle.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
 import type { Claim } from "./reserve.ts";
 import type { NodeGroup } from "./node-group.ts";
@@ -68,7 +69,9 @@ export class LocalQueue {
   isConfirmed = false;
   /** The outage that the first request has met. It applies to those behind it as well. */
   outageSinceMs: number | undefined;
-  #outage: string | undefined;
+  #outage: Error | undefined;
+  /** Whether `confirm` has obstacles to clear. */
+  #isFailureNoted = false;
 
   constructor(parts: LocalQueueParts, name: string, client: Client) {
     this.#parts = parts;
@@ -85,24 +88,39 @@ export class LocalQueue {
     return this.#wokenProcesses;
   }
 
+  /** Whether a majority responded to the latest attempt. Otherwise the requests here may be waiting for a free lock. */
+  get isResponding(): boolean {
+    return this.isConfirmed && this.outageSinceMs === undefined && this.#outage === undefined;
+  }
+
   join(request: LocalRequest): void {
     this.#requests.push(request);
-    if (this.#outage !== undefined) this.#reportOutage(request);
+    if (!this.isResponding) this.#noteFailure(request);
     const rank = request.value === undefined ? this.#requests.length : this.#withValue.add(request).size;
     if (this.#isAnnounced && rank <= MAX_SHOWN) void this.#announce();
   }
 
-  /** While there is a `reason`, a request that times out reports an outage instead of a busy lock. */
-  setOutage(reason: string | undefined): void {
-    if (reason === this.#outage) return;
-    this.#outage = reason;
-    for (const request of this.#requests) this.#reportOutage(request);
+  /** A majority has responded to the first request. */
+  confirm(): void {
+    if (this.#isFailureNoted) for (const { obstacle } of this.#requests) noteResponse(obstacle);
+    this.#isFailureNoted = false;
+    this.isConfirmed = true;
+    this.outageSinceMs = undefined;
+    this.#outage = undefined;
   }
 
-  #reportOutage({ obstacle }: LocalRequest): void {
+  /** Until `confirm`, a request that times out reports an outage instead of a busy lock. */
+  setOutage(error: Error): void {
+    this.#outage = error;
+    for (const request of this.#requests) this.#noteFailure(request);
+  }
+
+  #noteFailure({ obstacle }: LocalRequest): void {
     if (obstacle === undefined) return;
+    this.#isFailureNoted = true;
     obstacle.isOutage = this.#outage !== undefined;
-    obstacle.reason = this.#outage;
+    if (this.#outage === undefined) noteUnanswered(obstacle);
+    else noteFailure(obstacle, this.#outage);
   }
 
   leave(request: LocalRequest): void {

@@ -7,8 +7,9 @@ import { Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec, Traits } from "../../core/contract/engine.ts";
+import { noteFailure, noteUnanswered } from "../../core/contract/obstacle.ts";
 import { afterFailure } from "../../core/contract/wait-policy.ts";
-import { ClosedError, ConfigError, NOT_ANSWERED } from "../../runtime/errors.ts";
+import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import { isRetryable, warnOfRetry } from "../../runtime/temporary-condition.ts";
 import type { Markers } from "../../core/contract/markers.ts";
 import type { Finding } from "../../core/diagnostics/finding.ts";
@@ -77,7 +78,7 @@ export class ZooKeeperEngine implements Engine {
       if (this.#closing !== undefined) throw new ClosedError();
       signal?.throwIfAborted();
       if (!spec.isInner) this.#withdrawing.signal.throwIfAborted();
-      if (spec.wait && outage === undefined) obstacle.reason = NOT_ANSWERED;
+      if (spec.wait && outage === undefined) noteUnanswered(obstacle);
       const session = this.#sessions.current;
       const request = session && this.#begin(session, spec);
       let failure: Error | undefined;
@@ -105,7 +106,7 @@ export class ZooKeeperEngine implements Engine {
       if (afterFailure(failure, wait) === "fail") throw failure;
       warnOfRetry(this, failure);
       obstacle.isOutage = true;
-      obstacle.reason = failure.message;
+      noteFailure(obstacle, failure);
       await sleep(this.clock, outage.backoff.next(), this.#ending(spec, signal));
     }
   }

@@ -3,6 +3,7 @@
  * are deleted afterwards.
  */
 import type { Client, Grant, RequestSpec } from "../../core/contract/engine.ts";
+import { noteResponse } from "../../core/contract/obstacle.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { hasCode, isSessionOver } from "./errors.ts";
 import type { LockSession } from "./lock-session.ts";
@@ -50,8 +51,7 @@ export abstract class LockRequest {
     const { obstacle } = this.spec;
     if (obstacle === undefined) return;
     obstacle.holder = data === undefined ? undefined : parseClient(data);
-    obstacle.reason = undefined;
-    obstacle.isOutage = false;
+    noteResponse(obstacle);
   }
 
   /** Resolves to null if the lock is busy and the request must not wait. Rejects with the signal's reason on abort. */

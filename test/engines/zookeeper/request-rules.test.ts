@@ -119,7 +119,7 @@ test("a waiter whose predecessor leaves checks the rest, unless an exclusive hol
     const own = await created(3, [other(1), predecessor]);
     let [read] = await calls.expect("getData");
     await read.answer({ data: clientData(SPEC) });
-    assert.deepEqual(obstacle, { isOutage: false, reason: undefined, holder: undefined });
+    assert.deepEqual(obstacle, { isOutage: false, reason: undefined, failure: undefined, holder: undefined });
     notify(read, event);
     if (!isGranted) {
       await calls.answer("getChildren", listing(other(1), own));

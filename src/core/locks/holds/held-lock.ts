@@ -42,8 +42,8 @@ export interface HeldLock extends AsyncDisposable {
    */
   handOver(options?: RenewOptions): Promise<string>;
   /**
-   * Releases the lock. Resolves when the store confirms, the lease expires or the manager closes. Idempotent, and does
-   * not throw for a lost lock.
+   * Releases the lock. Resolves when the store confirms, the lease expires or the manager closes. After
+   * `storeWaitMs`, it resolves while the release continues. Idempotent, and does not throw for a lost lock.
    */
   release(): Promise<void>;
   toJSON(): { name: string; mode: LockMode; token: string };

@@ -54,6 +54,15 @@ export class HoldKeeper {
     return work;
   }
 
+  /** Settles like `work`, or resolves after `limitMs` while it continues. */
+  awaitAtMost(limitMs: number, work: Promise<void>): Promise<void> {
+    if (limitMs === Infinity) return work;
+    return new Promise((resolve, reject) => {
+      const alarm = this.alarms.set(this.clock.monotonicMs() + limitMs, resolve);
+      work.finally(() => alarm.cancel()).then(resolve, reject);
+    });
+  }
+
   /** Keeps the process alive until the returned function is called, which must happen once. */
   stayAlive(): () => void {
     if (this.#operations++ === 0) this.#alive = this.clock.stayAlive();

@@ -53,10 +53,11 @@ export class Hold {
   readonly #renewal: AutoRenewal;
   readonly #weight: number | undefined;
   readonly #maxHoldMs: number;
+  readonly #releaseWaitMs: number;
   #state: State = "held";
   /** Set on the way to `expiring`. */
   #loss: LockLostError | undefined;
-  /** Set on the way to `released`. Resolves when the store has confirmed it. */
+  /** Set on the way to `released`. Resolves when the store has confirmed it, or after `releaseWaitMs`. */
   #release: Promise<void> | undefined;
   #transfer: { readonly succeeded: Promise<boolean>; readonly endWork: () => void } | undefined;
   /** Whether the caller has received the lock. Otherwise it leaves no minimum hold. */
@@ -84,6 +85,7 @@ export class Hold {
     this.limit = resolved.limit;
     this.#weight = resolved.weight;
     this.#maxHoldMs = resolved.maxHoldMs;
+    this.#releaseWaitMs = resolved.releaseWaitMs;
     lifecycle.add(this);
     if (held.hasSubscribers) held.publish(this.event);
     grant.onLoss((reason, detail) => this.#lose(reason === "expired" ? this.#expiry() : reason, detail));
@@ -293,12 +295,13 @@ export class Hold {
 
   /** To `released`. */
   #leave(confirmed: Promise<void>): Promise<void> {
-    this.#release = this.#keeper.during(confirmed);
+    const release = this.#keeper.awaitAtMost(this.#releaseWaitMs, this.#keeper.during(confirmed));
+    this.#release = release;
     const hasExpired = lost.hasSubscribers && this.remainingMs() === 0 && this.#state === "held";
-    if (!this.#enter("released")) return confirmed;
+    if (!this.#enter("released")) return release;
     if (hasExpired) this.#publishLoss(this.#lossFor(this.#expiry()));
     if (released.hasSubscribers) released.publish(this.event);
-    return confirmed;
+    return release;
   }
 
   #hasEnded(): boolean {

@@ -23,7 +23,7 @@ export async function reenter<T>(
   const { hold, handle } = scope;
   resolved.signal?.throwIfAborted();
   if (resolved.ifAvailable && scope.branches.busy) return await run(null);
-  if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout(resolved);
+  if (resolved.waitMs === 0 && scope.branches.busy) throw requests.timeout({ ...resolved, storeWaitMs: undefined });
   const hasToWait = scope.branches.busy;
   const untilMs = hasToWait ? requests.clock.monotonicMs() + resolved.waitMs : Infinity;
   const turn = requests.backlog.run(requestBytes(resolved), () => requests.turn(resolved, scope, untilMs));

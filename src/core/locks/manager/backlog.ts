@@ -17,9 +17,9 @@ export const SET_BYTES = 16_000;
 const MIN_CALLS = 10_000;
 const MAX_CALLS = 1_000_000;
 
-/** A nested request is recognized by its published value. */
-export function requestBytes({ waitMs, value }: ResolvedRequest): number {
-  return REQUEST_BYTES + (waitMs === Infinity ? 0 : TIMEOUT_BYTES) + (value === undefined ? 0 : NESTED_BYTES);
+/** A request with a time limit is recognized by its obstacle, and a nested one by its published value. */
+export function requestBytes({ obstacle, value }: ResolvedRequest): number {
+  return REQUEST_BYTES + (obstacle === undefined ? 0 : TIMEOUT_BYTES) + (value === undefined ? 0 : NESTED_BYTES);
 }
 
 export class Backlog {

@@ -13,6 +13,7 @@ import type { HeldLock } from "../holds/held-lock.ts";
 import { internals } from "./internals.ts";
 import { acquireSet, inByteOrder, type LockSet } from "../recipes/lock-set.ts";
 import { ManagedEngine } from "./managed-engine.ts";
+import { openEngine } from "./open-engine.ts";
 import { type Mutex, type MutexOptions, type RecipeOptions, RecipeLock } from "../recipes/named-lock.ts";
 import { checkFilter, type QueryFilter, type QueryResult } from "./query.ts";
 import { readWriteLock, type ReadWriteLock } from "../recipes/read-write-lock.ts";
@@ -27,6 +28,7 @@ import {
   checkName,
   checkObject,
   checkOnDeadlock,
+  checkStoreWait,
   checkWeight,
   type CloseOptions,
   type ConnectOptions,
@@ -357,8 +359,9 @@ export async function openLockManager(
   checkObject(options, [...LEASE_OPTIONS, "lazy", "onDeadlock"]);
   const { lazy, ...defaults } = options;
   checkOnDeadlock(defaults.onDeadlock);
+  const storeWaitMs = checkStoreWait(defaults.storeWaitMs);
   const engine = new ManagedEngine(given);
-  await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : engine.open());
+  await (flag("lazy", lazy) ? detached(() => given.prepare?.()) : openEngine(engine, storeWaitMs));
   try {
     checkLease({}, defaults, engine.traits);
     return new EngineLockManager(engine, defaults, jobs);

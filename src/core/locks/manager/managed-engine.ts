@@ -4,10 +4,11 @@
  */
 import type { Clock } from "../../../runtime/clock.ts";
 import { detached } from "../../../runtime/context.ts";
-import { ClosedError, NOT_ANSWERED } from "../../../runtime/errors.ts";
+import { ClosedError } from "../../../runtime/errors.ts";
 import { endEpisode, warnOfRetry } from "../../../runtime/temporary-condition.ts";
 import type { Engine, Grant, InspectOptions, Queue, RequestSpec } from "../../contract/engine.ts";
 import type { Markers } from "../../contract/markers.ts";
+import { noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
 import { type CompleteTraits, completeTraits, type CompatibleEngine as GivenEngine } from "../deprecated.ts";
 
 /** A call that waits for the engine to open. */
@@ -82,8 +83,13 @@ export class ManagedEngine implements Engine {
 
   request(spec: RequestSpec, signal?: AbortSignal): Promise<Grant | null> {
     if (this.#state === "open") return detached(() => this.#engine.request(spec, signal));
-    if (spec.wait && spec.obstacle !== undefined) spec.obstacle.reason = NOT_ANSWERED;
-    return this.#defer(() => this.#engine.request(spec, signal), spec.isInner !== true, signal);
+    noteUnanswered(spec.obstacle);
+    const request = (): Promise<Grant | null> => {
+      // An engine need not write to the obstacle, and its waiter must not seem to be connecting still.
+      if (spec.wait) noteResponse(spec.obstacle);
+      return this.#engine.request(spec, signal);
+    };
+    return this.#defer(request, spec.isInner !== true, signal);
   }
 
   takeOver(spec: RequestSpec, token: bigint): Promise<Grant | null> {

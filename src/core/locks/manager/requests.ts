@@ -1,13 +1,14 @@
 /** How a request becomes a held lock: validation, waiting and delivery. The manager and every recipe use it. */
 import { hostname } from "node:os";
-import { isCausedBy } from "../../../runtime/abort.ts";
-import type { Clock } from "../../../runtime/clock.ts";
-import type { Client, Grant, Obstacle, RequestSpec } from "../../contract/engine.ts";
-import { LockLostError, LockTimeoutError, NOT_ANSWERED } from "../../../runtime/errors.ts";
+import { isCausedBy, unlessAborted } from "../../../runtime/abort.ts";
+import type { Clock, Timer } from "../../../runtime/clock.ts";
+import type { Client, Grant, RequestSpec } from "../../contract/engine.ts";
+import { LockLostError, LockTimeoutError } from "../../../runtime/errors.ts";
 import { isBackpressure, isRetryable } from "../../../runtime/temporary-condition.ts";
 import { VERSION } from "../../../runtime/version.ts";
 import { slowStoreError } from "../../contract/lease.ts";
 import { newRequestId } from "../../contract/name.ts";
+import { noteResponse, noteUnanswered } from "../../contract/obstacle.ts";
 import { Backlog, requestBytes } from "./backlog.ts";
 import { type AcquireEvent, acquiring, running, traced } from "../channels.ts";
 import { canDeadlock, DeadlockDetector } from "../deadlocks/deadlocks.ts";
@@ -30,7 +31,10 @@ import {
 } from "../options.ts";
 import { Reads } from "./reads.ts";
 import { MAX_OUTAGE_MS, Restarts } from "./restarts.ts";
+import { StoreContact } from "./store-contact.ts";
+import { watchStore } from "./store-wait.ts";
 import { timeoutError } from "./timeout-error.ts";
+import { WatchedObstacle } from "./watched-obstacle.ts";
 
 /**
  * The key of an observer in the options of a call. It includes the version, because internals change between versions.
@@ -47,7 +51,7 @@ export interface ObservedRequest {
   readonly name: string;
   readonly isNested: boolean;
   /**
-   * The `LockTimeoutError` of a timeout at this moment, which quotes any failure of the store. A caller that only
+   * The error of a timeout at this moment, which quotes any failure of the store. A caller that only
    * shares the request is not part of its deadlock.
    */
   explain(name: string, waitMs: number, isOwn: boolean): Error;
@@ -68,8 +72,7 @@ export class Requests {
   readonly defaults: RequestDefaults;
   readonly client: Client;
   readonly #deadlocks: DeadlockDetector;
-  /** The latest error of each request that is being retried. */
-  readonly #refusals = new WeakMap<Obstacle, unknown>();
+  readonly #contact: StoreContact;
 
   constructor(engine: ManagedEngine, defaults: RequestDefaults, onClosed: () => void) {
     this.engine = engine;
@@ -79,6 +82,7 @@ export class Requests {
     this.client = withLabel(client, checkLabel(process.env["HOLDFAST_LABEL"] || undefined));
     this.keeper = new HoldKeeper(engine);
     this.reads = new Reads(engine, this.backlog);
+    this.#contact = new StoreContact(engine);
     this.#deadlocks = new DeadlockDetector(this.keeper);
     this.nesting = new Scopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
@@ -88,15 +92,18 @@ export class Requests {
   check(name: string, options: RequestOptions & Observed, defaults: RequestDefaults = this.defaults): ResolvedRequest {
     const resolved = checkRequest(name, options, defaults, this.engine.traits, this.client);
     this.lifecycle.checkOpen();
-    if (options[OBSERVER] === undefined) return resolved;
-    const obstacle: ResolvedRequest["obstacle"] = {};
+    const isUnbounded = resolved.waitMs === Infinity && resolved.storeWaitMs === undefined;
+    if (isUnbounded && options[OBSERVER] === undefined) return resolved;
+    const watched = { ...resolved, obstacle: new WatchedObstacle(this.#contact), isUnbounded };
     const explain: ObservedRequest["explain"] = (shownName, waitMs, isOwn) => {
-      const { holder, cycle } = obstacle;
-      const reason = (this.#standingRefusal(obstacle) as Error | undefined)?.message ?? obstacle.reason;
-      return this.timeout({ name: shownName, waitMs, obstacle: { holder, reason, cycle: isOwn ? cycle : undefined } });
+      const obstacle = watched.obstacle.atTimeout(resolved);
+      if (!isOwn) obstacle.cycle = undefined;
+      // Released programs catch the `LockTimeoutError` of `singleFlight` to serve a fallback during an outage.
+      if (resolved.storeWaitMs === undefined) obstacle.isOutage = false;
+      return timeoutError({ name: shownName, waitMs, obstacle }, this.client.clientId);
     };
-    options[OBSERVER]({ requests: this, name, isNested: this.nesting.isInside, explain });
-    return { ...resolved, obstacle, isUnbounded: resolved.obstacle === undefined };
+    options[OBSERVER]?.({ requests: this, name, isNested: this.nesting.isInside, explain });
+    return watched;
   }
 
   /** Waits for the lock. Errors: `LockTimeoutError` and those of the engine. */
@@ -148,7 +155,11 @@ export class Requests {
     // A text works only once, so a graceful shutdown treats a takeover in flight as running work.
     const endWork = this.lifecycle.beginWork();
     try {
-      const grant = await this.keeper.during(this.engine.takeOver(this.#specOf(resolved), token));
+      const grant = await this.withStore(resolved, async (signal) => {
+        const taken = await this.engine.takeOver(this.#specOf(resolved), token);
+        if (signal?.aborted) await taken?.discard();
+        return taken;
+      });
       if (grant === null) return null;
       const hold = this.#holdOf(grant, resolved, !this.lifecycle.isClosed);
       return await this.#deliver(hold, resolved, Infinity, asHandle);
@@ -187,7 +198,8 @@ export class Requests {
   /** Waits for the earlier branches of `turn`, and returns the function that ends this one. */
   turn(resolved: ResolvedRequest, turn: Scope, untilMs: number): Promise<() => void> {
     const wait = (it: ResolvedRequest): Promise<() => void> =>
-      this.inTime(it, (signal) => turn.branches.turn(signal), untilMs);
+      // This wait does not involve the store.
+      this.inTime({ ...it, storeWaitMs: undefined }, (signal) => turn.branches.turn(signal), untilMs);
     const scope = this.nesting.current;
     // Directly inside `turn`, the caller holds nothing that the running branch could need.
     if (!turn.branches.busy || scope === turn) return wait(resolved);
@@ -231,12 +243,20 @@ export class Requests {
       resolved.signal?.throwIfAborted();
       this.lifecycle.checkOpen();
       const spec = this.#specOf(resolved);
+      const hasStoreWait = resolved.storeWaitMs !== undefined;
       const request = (signal: AbortSignal | undefined): Promise<Grant | null> =>
         this.engine.request(spec, signal).catch((error: unknown) => {
-          if (!spec.wait || !(resolved.isPatient || isBackpressure(error))) throw error;
-          return this.#retry(spec, resolved, signal, error);
+          const mayRetry = hasStoreWait || (spec.wait && (resolved.isPatient || isBackpressure(error)));
+          if (!mayRetry) throw error;
+          return this.#retry(resolved, signal, error, () => this.engine.request(spec, signal));
         });
-      const grant = await (spec.wait && resolved.isPatient ? this.inTime(resolved, request) : request(resolved.signal));
+      // Engines report only on requests that wait.
+      if (!spec.wait) noteUnanswered(resolved.obstacle);
+      // A set enforces the limits for all its names together.
+      const isLimited = !resolved.isInSet && (resolved.isPatient || hasStoreWait);
+      const grant = await (isLimited ? this.inTime(resolved, request) : request(resolved.signal));
+      if (resolved.obstacle === undefined) this.#contact.noteResponse();
+      else noteResponse(resolved.obstacle);
       return grant && this.#holdOf(grant, resolved, this.lifecycle.admitsCaller);
     } finally {
       leaveBacklog?.();
@@ -246,7 +266,29 @@ export class Requests {
 
   /** One speculative attempt, which telemetry does not see. The caller passes the grant to `hold` or discards it. */
   attempt(resolved: ResolvedRequest): Promise<Grant | null> {
-    return this.keeper.during(this.engine.request({ ...this.#specOf(resolved), wait: false, obstacle: undefined }));
+    const spec = { ...this.#specOf(resolved), wait: false, obstacle: undefined };
+    // With `storeWaitMs`, only the signal ends the retries.
+    return this.keeper.during(this.engine.request(spec, spec.storeWaitMs === undefined ? undefined : resolved.signal));
+  }
+
+  /**
+   * Runs a short, repeatable operation on the store within the limits of `inTime`. With `storeWaitMs`, it is retried
+   * while the store is unavailable. The operation may still take effect after this has rejected.
+   */
+  async withStore<T>(
+    resolved: ResolvedRequest,
+    operation: (signal: AbortSignal | undefined) => Promise<T>,
+    untilMs?: number,
+  ): Promise<T> {
+    const run = (signal: AbortSignal | undefined): Promise<T> => {
+      const attempt = (): Promise<T> => unlessAborted(operation(signal), signal);
+      if (resolved.storeWaitMs === undefined) return attempt();
+      return attempt().catch((error: unknown) => this.#retry(resolved, signal, error, attempt));
+    };
+    noteUnanswered(resolved.obstacle);
+    const result = await this.keeper.during(this.inTime(resolved, run, untilMs));
+    noteResponse(resolved.obstacle);
+    return result;
   }
 
   #specOf(resolved: ResolvedRequest): RequestSpec {
@@ -292,25 +334,31 @@ export class Requests {
   }
 
   /**
-   * Starts `work` with a signal that aborts with the caller's, or with `LockTimeoutError` after `waitMs`. A `waitMs` of
-   * 0 allows one attempt, however long the engine takes to reply.
+   * Starts `work` with a signal that aborts with the caller's, after `waitMs`, or when the store has been unavailable
+   * for `storeWaitMs`. A `waitMs` of 0 allows one attempt, and does not limit the time that the engine takes to reply.
    */
   async inTime<T>(
     resolved: ResolvedRequest,
     work: (signal: AbortSignal | undefined) => Promise<T>,
     untilMs: number = this.#waitEnd(resolved),
   ): Promise<T> {
-    const { signal } = resolved;
+    const { name, signal, obstacle, storeWaitMs = Infinity } = resolved;
+    const { alarms } = this.keeper;
     signal?.throwIfAborted();
-    if (untilMs === Infinity) return await work(signal);
+    if (untilMs === Infinity && storeWaitMs === Infinity) return await work(signal);
     const controller = new AbortController();
-    const alarm = this.keeper.alarms.set(untilMs, () => controller.abort(this.timeout(resolved)));
+    const limits: Timer[] = [];
+    if (untilMs !== Infinity) limits.push(alarms.set(untilMs, () => controller.abort(this.timeout(resolved))));
+    if (storeWaitMs !== Infinity && obstacle !== undefined)
+      limits.push(
+        watchStore({ name, storeWaitMs, obstacle }, this.#contact, alarms, (error) => controller.abort(error)),
+      );
     const onAbort = (): void => controller.abort(signal?.reason);
     signal?.addEventListener("abort", onAbort, { once: true });
     try {
       return await work(controller.signal);
     } finally {
-      alarm.cancel();
+      for (const limit of limits) limit.cancel();
       signal?.removeEventListener("abort", onAbort);
     }
   }
@@ -320,43 +368,30 @@ export class Requests {
     return waitMs === Infinity || waitMs === 0 ? Infinity : this.clock.monotonicMs() + waitMs;
   }
 
-  /** Repeats a request that failed with `error`, if that is a temporary condition. */
-  #retry(
-    spec: RequestSpec,
+  /** Repeats an attempt that failed with `error`, for as long as the wait policy allows. */
+  #retry<T>(
     resolved: ResolvedRequest,
     signal: AbortSignal | undefined,
     error: unknown,
-  ): Promise<Grant | null> {
-    const { obstacle = {} } = resolved;
-    const request = (): Promise<Grant | null> => {
+    attempt: () => Promise<T>,
+  ): Promise<T> {
+    const { obstacle } = resolved;
+    const again = (): Promise<T> => {
       this.lifecycle.checkOpen();
-      return this.engine.request(spec, signal);
-    };
-    const refused = (refusal: unknown): void => {
-      obstacle.reason = NOT_ANSWERED;
-      this.#refusals.set(obstacle, refusal);
+      return attempt();
     };
     return new Restarts(this, resolved)
-      .retry(error, request, signal, refused)
+      .retry(error, again, signal, (refusal) => obstacle?.beginRetry(refusal as Error))
       .catch((next: unknown) => {
-        throw next instanceof LockTimeoutError ? (this.#standingRefusal(obstacle) ?? next) : next;
+        // The refusal explains a timeout better than `LockTimeoutError` does.
+        throw next instanceof LockTimeoutError ? (obstacle?.standingRefusal ?? next) : next;
       })
-      .finally(() => this.#refusals.delete(obstacle));
-  }
-
-  /**
-   * The error that ended the last attempt, if the store has not responded since, or only with the same error. It
-   * explains a timeout better than `LockTimeoutError` does. Replacing the reason is the only way in which the engine
-   * contract reports a response.
-   */
-  #standingRefusal(obstacle: Obstacle): unknown {
-    const refusal = this.#refusals.get(obstacle);
-    const isRepeated = refusal instanceof Error && obstacle.reason === refusal.message;
-    return obstacle.reason === NOT_ANSWERED || isRepeated ? refusal : undefined;
+      .finally(() => obstacle?.endRetries());
   }
 
   /** Creates the error for a timeout at this moment. */
-  timeout(wait: Pick<ResolvedRequest, "name" | "waitMs" | "obstacle">): Error {
-    return timeoutError(wait, this.client.clientId);
+  timeout(resolved: ResolvedRequest): Error {
+    const { name, waitMs, obstacle } = resolved;
+    return timeoutError({ name, waitMs, obstacle: obstacle?.atTimeout(resolved) }, this.client.clientId);
   }
 }

@@ -1,10 +1,20 @@
-/** Chooses the error of a wait that has timed out. What an engine writes to an `Obstacle` affects only this choice. */
-import { EngineUnavailableError, LockTimeoutError } from "../../../runtime/errors.ts";
+/** Chooses the error of a wait that has timed out. */
+import { type DeadlockMember, EngineUnavailableError, LockTimeoutError } from "../../../runtime/errors.ts";
+import type { Obstacle } from "../../contract/engine.ts";
 import { labelled } from "../codec.ts";
-import type { ResolvedRequest } from "../options.ts";
+
+export interface TimeoutFacts extends Obstacle {
+  cycle?: readonly DeadlockMember[] | undefined;
+}
+
+interface EndedWait {
+  readonly name: string;
+  readonly waitMs: number;
+  readonly obstacle?: TimeoutFacts | undefined;
+}
 
 export function timeoutError(
-  { name, waitMs, obstacle = {} }: Pick<ResolvedRequest, "name" | "waitMs" | "obstacle">,
+  { name, waitMs, obstacle = {} }: EndedWait,
   ownClientId: string,
 ): LockTimeoutError | EngineUnavailableError {
   if (obstacle.isOutage === true) {

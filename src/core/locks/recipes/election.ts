@@ -19,6 +19,8 @@ export interface CampaignOptions {
   signal?: AbortSignal | undefined;
   /** Published with leadership, for example the leader's address: at most 4 KiB of UTF-8. Default: none. */
   value?: string | undefined;
+  /** See `LeaseOptions.storeWaitMs`. For `lead`, it limits only the wait for the release of a term. */
+  storeWaitMs?: number | undefined;
 }
 
 export interface LeadOptions extends CampaignOptions {
@@ -55,6 +57,7 @@ type TermCallback = (term: HeldLock) => unknown;
 /** "refused" means that a fence rejected the token of a term that the store still confirmed. */
 type TermEnd = { readonly kind: "done" | "lost" } | { readonly kind: "refused"; readonly error: unknown };
 
+const OPTIONS: readonly string[] = ["signal", "value", "storeWaitMs"];
 const DONE: TermEnd = { kind: "done" };
 const LOST: TermEnd = { kind: "lost" };
 const FIRST_RETRY_MS = 100;
@@ -75,17 +78,18 @@ export class QueueElection implements Election {
   }
 
   async campaign(options: CampaignOptions = {}): Promise<HeldLock> {
-    checkObject(options, ["signal", "value"]);
+    checkObject(options, OPTIONS);
     return await this.#requests.handle(this.#check(options ?? {}));
   }
 
   async lead(callback: (term: HeldLock) => unknown, options: LeadOptions): Promise<void> {
     if (typeof callback !== "function") throw new TypeError("lead requires a callback");
-    checkObject(options ?? {}, ["signal", "value"]);
-    const { signal, value } = options ?? {};
+    checkObject(options ?? {}, OPTIONS);
+    const { signal } = options ?? {};
     if (!(signal instanceof AbortSignal))
       throw new TypeError("lead requires the signal option, which ends the candidacy");
-    const resolved = this.#check({ signal, value });
+    // A candidate keeps its place through an outage, whatever `storeWaitMs` is.
+    const resolved = { ...this.#check(options), storeWaitMs: undefined, isUnbounded: true };
     let previous: TermEnd | undefined;
     while (!signal.aborted && previous?.kind !== "done") {
       const end = await this.#leadOnce(resolved, callback, signal);
@@ -159,14 +163,14 @@ export class QueueElection implements Election {
     }
   }
 
-  #check({ signal, value }: CampaignOptions): ResolvedRequest {
+  #check({ signal, value, storeWaitMs }: CampaignOptions): ResolvedRequest {
     if (value !== undefined) {
       if (typeof value !== "string") throw new TypeError("value must be a string");
       const problem = valueProblem(value);
       if (problem !== undefined) throw new ConfigError(problem);
     }
     return {
-      ...this.#requests.check(this.#name, { signal }, this.#defaults),
+      ...this.#requests.check(this.#name, { signal, storeWaitMs }, this.#defaults),
       isElection: true,
       isPatient: true,
       value,

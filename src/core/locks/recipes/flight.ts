@@ -9,7 +9,7 @@ import type { HeldLock } from "../holds/held-lock.ts";
 import { disableStorage } from "../holds/nesting.ts";
 import type { LeaseOptions, RequestOptions } from "../options.ts";
 import { type Observed, OBSERVER, type ObservedRequest } from "../manager/requests.ts";
-import { type LockRequester, waiterMode } from "./wait-until-free.ts";
+import { type LockRequester, storeWaitOf, waiterMode } from "./wait-until-free.ts";
 
 export interface Caller {
   readonly locks: LockRequester;
@@ -34,7 +34,7 @@ export type Outcome = { value: unknown; source: "read" | "waited" | "loaded" } |
  * instead.
  */
 const MAX_ATTEMPTS = 3;
-/** The flights that new callers can join, by `STEP:NAME`. */
+/** The flights that new callers can join, by `STEP:STORE_WAIT:NAME`. */
 const flights = new WeakMap<LockRequester, Map<string, Flight>>();
 /** The flights whose `read` or `load` the current async context belongs to. */
 const enclosing = new AsyncLocalStorage<readonly Flight[]>();
@@ -43,7 +43,7 @@ let runningFlights = 0;
 export class Flight {
   readonly owner: Caller;
   state: "new" | "reading" | "trying" | "waiting" | "loading" = "new";
-  /** The request of a waiting flight, if it has reached a manager. */
+  /** The request of a flight that is trying or waiting, if it has reached a manager. */
   request: ObservedRequest | undefined;
   readonly #key: string;
   readonly #callers = new Map<Caller, PromiseWithResolvers<Outcome>>();
@@ -57,7 +57,8 @@ export class Flight {
   /** The flight in progress, or a new one that `caller` owns. */
   static of(step: Step, caller: Caller): Flight {
     const byKey = flights.get(caller.locks) ?? new Map<string, Flight>();
-    const flight = byKey.get(`${step}:${caller.name}`) ?? new Flight(`${step}:${caller.name}`, caller);
+    const key = `${step}:${caller.lease.storeWaitMs}:${caller.name}`;
+    const flight = byKey.get(key) ?? new Flight(key, caller);
     if (step !== "load alone") flights.set(caller.locks, byKey.set(flight.#key, flight));
     return flight;
   }
@@ -80,7 +81,7 @@ export class Flight {
     this.#callers.get(caller)?.reject(error);
     if (!this.#callers.delete(caller) || this.#callers.has(this.owner) || this.state === "loading") return;
     // A read may never return, and a nested request tells other clients that the owner is waiting.
-    if (this.request?.isNested === false && this.#callers.size > 0) return;
+    if (this.state === "waiting" && this.request?.isNested === false && this.#callers.size > 0) return;
     this.#withdrawal.abort(error);
     // The latest caller becomes the owner. Otherwise equal timeouts would replace the owner once per caller.
     this.#settle(this.state === "waiting" ? "load" : "read", [...this.#callers.keys()].toReversed());
@@ -115,10 +116,15 @@ export class Flight {
 
   async #obtain(): Promise<Outcome> {
     const { locks, name, lease, patience, mayWait } = this.owner;
-    const passing = { ttlMs: lease.ttlMs, label: lease.label, mode: waiterMode(locks), minHoldMs: 0 };
+    const passing = {
+      ttlMs: lease.ttlMs,
+      label: lease.label,
+      mode: waiterMode(locks),
+      minHoldMs: 0,
+      ...storeWaitOf(lease),
+    };
     for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
-      this.#enter("trying");
-      const outcome = await this.#lockAndLoad({ ifAvailable: true }).catch((error: unknown) => {
+      const outcome = await this.#lockAndLoad(this.#beginAttempt()).catch((error: unknown) => {
         const isPatient = patience.waitMs !== undefined || (mayWait && isBackpressure(error));
         if (this.state !== "trying" || !isPatient || temporaryConditionOf(error) === undefined) throw error;
       });
@@ -129,6 +135,12 @@ export class Flight {
     }
     // Only a mock or a wrapper reports a busy lock to a request that waits.
     return (await this.#lockAndLoad(this.#beginWait())) ?? { error: new LockTimeoutError(name, 0) };
+  }
+
+  /** Returns the options of the request. */
+  #beginAttempt(): RequestOptions & Observed {
+    this.#enter("trying");
+    return { ifAvailable: true, [OBSERVER]: (request) => (this.request = request) };
   }
 
   /** Returns the options of the request. Each caller enforces its own `waitMs`. */

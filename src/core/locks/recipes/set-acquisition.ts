@@ -43,15 +43,16 @@ export class SetAcquisition {
   /** Resolves to one hold per name. On failure it releases everything, without a minimum hold. */
   async run(): Promise<readonly Hold[]> {
     try {
-      await this.#requests.inTime({ ...this.#resolved, name: "" }, (signal) => this.#acquireThroughOutages(signal));
+      await this.#requests.inTime(this.#resolved, (signal) => this.#acquireThroughOutages(signal));
       return this.#holds;
     } catch (error) {
       if (error === this.#resolved.signal?.reason) throw error;
-      if (!(error instanceof LockTimeoutError && error.lockName === "")) throw closedInstead(error);
+      if (!(error instanceof LockTimeoutError)) throw closedInstead(error);
       const { obstacle } = this.#resolved;
       // A request that was made during an outage does not know how long it has lasted.
       if (this.#restarts.wasInterrupted && this.#holds.length === 0 && obstacle?.reason !== undefined)
         obstacle.isOutage = true;
+      // The error must name the lock for which the set was waiting.
       throw this.#requests.timeout({ ...this.#resolved, name: this.#names[this.#holds.length] ?? this.#resolved.name });
     }
   }
@@ -91,6 +92,7 @@ export class SetAcquisition {
       // The first locks have aged while the set waited for the last.
       await refresh(this.#requests.keeper, holds, signal);
     } catch (error) {
+      stop.abort(error);
       // Not awaited: the caller gets its error in time, however slow the store is.
       for (const hold of holds) void hold.release();
       throw error;

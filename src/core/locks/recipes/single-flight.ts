@@ -9,9 +9,18 @@ import { singleFlights, type SingleFlightEvent } from "../channels.ts";
 import { type Caller, Flight, type Outcome, type Step } from "./flight.ts";
 import type { HeldLock } from "../holds/held-lock.ts";
 import { internals } from "../manager/internals.ts";
-import { checkName, checkObject, checkSignal, checkWait, LEASE_OPTIONS, type LeaseOptions } from "../options.ts";
+import {
+  checkName,
+  checkObject,
+  checkSignal,
+  checkStoreWait,
+  checkWait,
+  LEASE_OPTIONS,
+  type LeaseOptions,
+} from "../options.ts";
 import { MAX_OUTAGE_MS } from "../manager/restarts.ts";
-import { checkRequester, type LockRequester } from "./wait-until-free.ts";
+import { expiredStoreWaitMs } from "../manager/store-wait.ts";
+import { checkRequester, type LockRequester, storeWaitOf } from "./wait-until-free.ts";
 
 export interface SingleFlightOptions<T> extends LeaseOptions {
   /**
@@ -61,6 +70,7 @@ export async function singleFlight<T>(locks: LockRequester, name: string, option
   checkObject(options, OPTIONS);
   checkSignal(options.signal);
   checkWait(options.waitMs);
+  checkStoreWait(options.storeWaitMs);
   if (Flight.isInside(locks, name)) {
     throw new NotSupportedError(
       `singleFlight was called for ${JSON.stringify(name)} inside its own read or load, which would deadlock. Use another name.`,
@@ -94,7 +104,7 @@ async function call(locks: LockRequester, name: string, options: SingleFlightOpt
     name,
     read: () => options.read(),
     load: (lock) => (timer?.cancel(), internals.get(locks)?.nesting.awaitedUntil(lock, signal), options.load(lock)),
-    lease: { ttlMs, minHoldMs, maxHoldMs, graceMs, label },
+    lease: { ttlMs, minHoldMs, maxHoldMs, graceMs, label, ...storeWaitOf(options) },
     patience: options.waitMs ? { waitMs: Math.max(waitMs, MAX_OUTAGE_MS) } : {},
     mayWait: waitMs !== 0,
     onBusy: () => waitMs === 0 && timeOut(),
@@ -114,11 +124,17 @@ async function call(locks: LockRequester, name: string, options: SingleFlightOpt
       flight = Flight.of(step, caller);
       // A read that began before this call can miss a value that was already stored.
       const isLate: boolean = step === "read" && flight.state !== "new";
+      const joinedAtMs = clock.monotonicMs();
       const outcome: Outcome = await flight.join(caller, step);
       step = typeof outcome === "string" && !isLate ? outcome : "read";
       if (typeof outcome === "string") continue;
       if ("value" in outcome) return flight.owner === caller ? outcome : { value: outcome.value, source: "merged" };
       if (flight.owner === caller || ++failures === MAX_FAILURES) throw outcome.error;
+      const storeWaitMs = flight.request && expiredStoreWaitMs(outcome.error);
+      if (storeWaitMs === undefined) continue;
+      // This caller has shared the owner's wait for the store, so only the rest of its own remains.
+      caller.lease.storeWaitMs = storeWaitMs - (clock.monotonicMs() - joinedAtMs);
+      if (caller.lease.storeWaitMs <= 0) throw outcome.error;
     }
   } finally {
     timer?.cancel();
