@@ -24,7 +24,7 @@ export interface Example {
 
 const DOCUMENTS = ["README.md", "docs/**/*.md", "examples/*.md", "internals/**/*.md"];
 const MARK = /^<!-- example: (types only|text only): (.+) -->$/;
-const SCRIPT = /^#!|^(\w+=\S+ )*npx holdfast /;
+const SCRIPT = /^#!|^(\w+=\S+ )*npx holdfast |^(\w+=\S+ )+holdfast /;
 
 export function examplesOf(document: string): Example[] {
   const lines = readFileSync(join(ROOT, document), "utf8").split("\n");
