@@ -89,6 +89,8 @@ export interface Subject {
   readonly roundingMs?: number;
   /** Whether a confirmed release survives `restartServer`. Otherwise the lock may return for the rest of its lease. Default: false. */
   readonly durableReleases?: boolean;
+  /** Whether the store never grants a waiter whose process has exited. Enables the cases for that. Default: false. */
+  readonly dropsDisconnectedWaiters?: boolean;
   /** How long an operation may take before it counts as hung, in milliseconds. Default: 20,000. */
   readonly patienceMs?: number;
 }
