@@ -176,7 +176,7 @@ async function runCommand(holding: Holding, run: Run): Promise<number | Failure>
 }
 
 function requestOptions({ options, signals, launched }: Run): Omit<AcquireOptions, "mode" | "minHoldMs"> {
-  const { waitMs, ttlMs, killAfterMs, slackMs } = options;
+  const { waitMs, ttlMs, killAfterMs, slackMs, headStartMs } = options;
   const endedEarly = new AbortController();
   void launched.ended.then((ended) => endedEarly.abort(new EndedEarly(ended)));
   return {
@@ -184,7 +184,7 @@ function requestOptions({ options, signals, launched }: Run): Omit<AcquireOption
     ttlMs,
     label: labelFor(launched.pid),
     // The time for SIGTERM and SIGKILL before the lease expires. It starts shortly before the watchdog would act.
-    graceMs: killAfterMs + 2 * slackMs,
+    graceMs: headStartMs + killAfterMs + slackMs,
     signal: AbortSignal.any([signals.waiting, endedEarly.signal]),
   };
 }

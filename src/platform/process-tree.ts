@@ -58,10 +58,12 @@ export class ProcessTree implements CommandProcesses {
   readonly #pid: number;
   /** Maps process ids to start times. */
   readonly #known = new Map<number, string>();
+  readonly #beforeSignal: (processes: readonly ProcessEntry[]) => void;
   #variable: string | undefined;
 
-  constructor(pid: number) {
+  constructor(pid: number, beforeSignal: (processes: readonly ProcessEntry[]) => void = () => {}) {
     this.#pid = pid;
+    this.#beforeSignal = beforeSignal;
   }
 
   /**
@@ -73,7 +75,9 @@ export class ProcessTree implements CommandProcesses {
   }
 
   signal(signal: NodeJS.Signals): void {
-    for (const { pid } of this.runningIn(allProcesses())) kill(pid, signal);
+    const running = this.runningIn(allProcesses());
+    this.#beforeSignal(running);
+    for (const { pid } of running) kill(pid, signal);
   }
 
   haveExited(): boolean {

@@ -142,6 +142,16 @@ for (const [how, act] of [
   });
 }
 
+test("--foreground: if holdfast is killed while it stops COMMAND, the watchdog stops the orphans", async () => {
+  const line = `sh -c 'trap "" TERM; echo $$ $PPID; exec sleep 90' & wait`;
+  const first = run(["orphans", "--foreground", "-k", "1s", "-c", line]);
+  const [orphan, command] = await pids(first);
+  first.child.kill("SIGTERM");
+  await until(() => !lives(command), "COMMAND has exited");
+  first.child.kill("SIGKILL");
+  await until(() => !lives(orphan), "the orphan is gone", 20_000);
+});
+
 test("a lost lock stops the whole group: TERM, then KILL; exit code 70", async () => {
   const first = run(["lost", "-k", "500ms", "-c", two("trap '' TERM; ")]);
   const [child, command] = await pids(first);

@@ -26,10 +26,10 @@ interface Guarded {
 }
 
 /** Starts a command in its own process group, and its watchdog, under the given shell. */
-function guarded(shell: readonly string[], kind: "group" | "tree", line: string, tenths = "10"): Guarded {
+function guarded(shell: readonly string[], kind: "group" | "tree", line: string, killAfter = "1"): Guarded {
   const command = new Running(spawn("/bin/sh", ["-c", line], { detached: true, stdio: ["ignore", "pipe", "inherit"] }));
   const [path = "", ...words] = shell;
-  const args = [...words, "-c", script("watchdog.sh"), "guard", kind, String(command.pid), tenths];
+  const args = [...words, "-c", script("watchdog.sh"), "guard", kind, String(command.pid), killAfter];
   const guard = new Running(spawn(path, args, { detached: true, stdio: ["pipe", "pipe", "pipe"] }));
   return { command, guard };
 }
@@ -51,7 +51,7 @@ for (const shell of SHELLS) {
   const name = shell.join(" ");
 
   test(`watchdog under ${name}: end of input stops the group, with SIGKILL if SIGTERM is ignored`, async () => {
-    const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM, "3");
+    const { command, guard } = guarded(shell, "group", TWO_THAT_IGNORE_TERM, "0.3");
     const [, child] = await command.shows(/^(\d+)\n\d+\n/);
     input(guard.child).end();
     const { signal } = await command.finished;
@@ -61,7 +61,7 @@ for (const shell of SHELLS) {
   });
 
   test(`watchdog under ${name}: end of input stops a process tree, but no other process in its group`, async () => {
-    const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "3");
+    const { command, guard } = guarded(shell, "tree", "sleep 90 & echo $!; sh -c 'sleep 90 & echo $!; wait'", "0.3");
     const [, first, second] = await command.shows(/^(\d+)\n(\d+)\n/);
     input(guard.child).end();
     await command.finished;
@@ -89,6 +89,26 @@ for (const shell of SHELLS) {
     input(guard.child).write("0.2 0.4\n");
     assert.equal((await command.finished).signal, "SIGKILL");
     input(guard.child).end();
+    await guard.finished;
+  });
+
+  for (const kind of ["group", "tree"] as const) {
+    test(`watchdog under ${name}: end of input does not let a ${kind} outlive the countdown`, async () => {
+      const { command, guard } = guarded(shell, kind, TWO_THAT_IGNORE_TERM, "3600");
+      await command.shows(/^\d+\n\d+\n/);
+      input(guard.child).end("0.1 0.1\n");
+      assert.equal((await command.finished).signal, "SIGKILL");
+      assert.equal((await guard.finished).stderr, "");
+    });
+  }
+
+  test(`watchdog under ${name}: end of input does not spare a process that the countdown has orphaned`, async () => {
+    const { command, guard } = guarded(shell, "tree", `sh -c 'trap "" TERM; echo $$; exec sleep 90' & wait`, "3600");
+    const orphan = await command.commandPid();
+    input(guard.child).write("0 0.5\n");
+    await until(() => !lives(command.pid), "its parent has exited");
+    input(guard.child).end();
+    await until(() => !lives(orphan), "the orphan is gone", 20_000);
     await guard.finished;
   });
 

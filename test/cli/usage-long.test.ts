@@ -43,7 +43,8 @@ test("default options", () => {
     waitMs: undefined,
     busyCode: 75,
     storeWaitMs: 0,
-    slackMs: 250,
+    slackMs: 350,
+    headStartMs: 150,
     ttlMs: 30_000,
     atLeastMs: 0,
     maxHoldMs: undefined,
@@ -96,8 +97,8 @@ test("--once TIME equals -n --at-least TIME -E 0, and is silent when busy", () =
 });
 
 test("-k is at most half of --ttl, less the time that the watchdog needs", () => {
-  assert.equal(options(["x", "--ttl", "4s", "--", "c"]).killAfterMs, 1_840);
-  assert.equal(options(["x", "--ttl", "4s", "-k", "2s", "--", "c"]).killAfterMs, 1_840);
+  assert.equal(options(["x", "--ttl", "4s", "--", "c"]).killAfterMs, 1_600);
+  assert.equal(options(["x", "--ttl", "4s", "-k", "2s", "--", "c"]).killAfterMs, 1_600);
 });
 
 test("durations and flock's options are accepted as people type them", () => {

@@ -31,6 +31,8 @@ export interface RunOptions {
   readonly killAfterMs: number;
   /** How long before the lease expires COMMAND must have exited. */
   readonly slackMs: number;
+  /** How much earlier than the watchdog Holdfast stops COMMAND. A renewal must reach the watchdog in this time. */
+  readonly headStartMs: number;
   /** Stay in the terminal's process group. */
   readonly foreground: boolean;
   /** Suppresses the message that NAME is busy. */
@@ -44,10 +46,14 @@ const MIN_TTL_MS = 100;
 const MAX_TTL_MS = 86_400_000;
 const MAX_PERMITS = 1_000_000;
 const DEFAULT_KILL_AFTER_MS = 5_000;
-/** `slackMs` is this fraction of the lease, within bounds. */
-const SLACK_SHARE = 0.02;
-const MIN_SLACK_MS = 5;
-const MAX_SLACK_MS = 250;
+/**
+ * This fraction of the lease is reserved for `slackMs` and `headStartMs`. The maximum is part of the request's
+ * `graceMs`, so raising it would make ZooKeeper refuse sessions that it accepts now.
+ */
+const RESERVE_SHARE = 0.1;
+const MAX_RESERVE_MS = 500;
+/** The slack gets most of the reserve, because mutual exclusion depends on it. */
+const SLACK_SHARE_OF_RESERVE = 0.7;
 
 /** Throws `UsageError`. */
 export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunOptions {
@@ -56,7 +62,8 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
   const schedule = readSchedule(given);
   const ttlMs = given.time("ttl") ?? DEFAULT_TTL_MS;
   if (ttlMs < MIN_TTL_MS || ttlMs > MAX_TTL_MS) throw given.invalid("ttl", "must be between 100ms and 24h");
-  const slackMs = Math.min(MAX_SLACK_MS, Math.max(MIN_SLACK_MS, ttlMs * SLACK_SHARE));
+  const reserveMs = Math.min(MAX_RESERVE_MS, Math.round(ttlMs * RESERVE_SHARE));
+  const slackMs = Math.round(reserveMs * SLACK_SHARE_OF_RESERVE);
   const isScheduled = given.has("once") || schedule !== undefined;
   const busyCode = given.integer("busy-code", 0, 255);
   const permits = given.integer("permits", 1, MAX_PERMITS);
@@ -73,8 +80,9 @@ export function readRunOptions(given: Arguments, stdinIsTerminal: boolean): RunO
     ttlMs,
     storeWaitMs: given.time("store-wait") ?? 0,
     maxHoldMs: readMaxHold(given),
-    killAfterMs: readKillAfter(given, ttlMs, slackMs),
+    killAfterMs: readKillAfter(given, ttlMs, reserveMs),
     slackMs,
+    headStartMs: reserveMs - slackMs,
     foreground: given.has("foreground") || stdinIsTerminal,
     quiet: given.has("quiet"),
     verbose: given.has("verbose"),
@@ -148,12 +156,12 @@ function readMaxHold(given: Arguments): number | undefined {
 }
 
 /** By default 5 s, or half of a shorter lease. */
-function readKillAfter(given: Arguments, ttlMs: number, slackMs: number): number {
+function readKillAfter(given: Arguments, ttlMs: number, reserveMs: number): number {
   const killAfterMs = given.time("kill-after") ?? Math.min(DEFAULT_KILL_AFTER_MS, ttlMs / 2);
   if (killAfterMs > ttlMs / 2) {
     const limit = `must be at most half of --ttl (${describeMs(ttlMs / 2)}), to leave time for renewal`;
     throw given.invalid("kill-after", limit);
   }
   // Holdfast stops COMMAND a little before the watchdog would, and COMMAND exits shortly before the lease expires.
-  return Math.min(killAfterMs, ttlMs / 2 - 2 * slackMs);
+  return Math.min(killAfterMs, ttlMs / 2 - reserveMs);
 }

@@ -12,9 +12,8 @@ import type { SignalListener } from "./signals.ts";
 const POLL_MS = 20;
 /** How long to wait after SIGKILL. A process that is still listed then is an unreaped zombie. */
 const AFTER_KILL_MS = 1_000;
-/** How many times per lease the watchdog receives the deadline. */
-const UPDATES_PER_LEASE = 12;
-const MIN_INTERVAL_MS = 10;
+/** A deadline that moves by less than this was not renewed: the clocks were only read at different times. */
+const MIN_EXTENSION_MS = 5;
 
 export type Outcome = Ended & {
   readonly maxHoldReached: boolean;
@@ -81,15 +80,17 @@ export class Supervisor implements SignalListener {
 
   #watchLease(): void {
     this.#updateWatchdog();
-    const everyMs = Math.max(MIN_INTERVAL_MS, this.#options.ttlMs / UPDATES_PER_LEASE);
-    this.#leaseTimer = setInterval(() => this.#updateWatchdog(), everyMs);
+    // A renewal that succeeds at the last moment must still reach the watchdog before its countdown ends.
+    this.#leaseTimer = setInterval(() => this.#updateWatchdog(), this.#options.headStartMs / 2);
   }
 
   #updateWatchdog(): void {
     const remainingMs = this.#lock.remainingMs();
     const untilMs = systemClock.monotonicMs() + remainingMs;
-    // The watchdog keeps its own countdown, so it needs an update only after a renewal.
-    if (untilMs < this.#watchdogKnowsUntilMs + 5) return;
+    const changeMs = untilMs - this.#watchdogKnowsUntilMs;
+    // ZooKeeper can shorten a session. An eviction or a jump of the wall clock leaves the countdown as it is.
+    const isShortened = changeMs < -this.#options.headStartMs && this.#lock.isHeld();
+    if (changeMs < MIN_EXTENSION_MS && !isShortened) return;
     this.#watchdogKnowsUntilMs = untilMs;
     this.#launched.watchdog.setRemainingLease(remainingMs);
   }

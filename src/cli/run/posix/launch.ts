@@ -29,21 +29,23 @@ export async function launchPosix(options: LaunchOptions): Promise<Launched> {
   if (pid === undefined) return await notStarted(child, shell);
   const toShell = child.stdio[channel] as Writable;
   toShell.on("error", () => {}); // EPIPE: the shell has exited, which `ended` reports
-  const tree = foreground ? new ProcessTree(pid) : undefined;
   let hasBegun = false;
   const cancel = (): void => {
     if (hasBegun) return;
     toShell.destroy();
     child.kill("SIGKILL");
   };
+  const ended = new Promise<Ended>((resolve) => child.once("exit", (code, signal) => resolve({ code, signal })));
+  const watchdog = await ShellWatchdog.start({ ...options, pid }).catch((error: unknown) => {
+    cancel();
+    throw error;
+  });
+  const tree = foreground ? new ProcessTree(pid, (processes) => watchdog.remember(processes)) : undefined;
   return {
     pid,
     processes: tree ?? new ProcessSession(pid),
-    ended: new Promise<Ended>((resolve) => child.once("exit", (code, signal) => resolve({ code, signal }))),
-    watchdog: await ShellWatchdog.start({ ...options, pid }).catch((error: unknown) => {
-      cancel();
-      throw error;
-    }),
+    ended,
+    watchdog,
     get hasBegun() {
       return hasBegun;
     },

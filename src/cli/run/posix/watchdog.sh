@@ -1,9 +1,9 @@
 # Stops COMMAND when holdfast exits or stops renewing the lease, so that no work continues without the lock.
 # $1: "group" (COMMAND leads its own session and process group) or "tree" (COMMAND and its descendants, one by one)
 # $2: the process id of COMMAND
-# $3: tenths of a second from TERM to KILL
-# Input: a line for each renewed lease: the seconds until TERM, and from TERM until KILL. holdfast is its only writer, so the end of
-# the input means that holdfast has ended.
+# $3: the seconds from TERM to KILL
+# Input: a line for each renewed lease: the seconds until TERM, the seconds from TERM until KILL, and for a tree "pid/start" of
+# the processes that holdfast has signaled. holdfast is its only writer, so the end of the input means that holdfast has ended.
 # Output: a line when the countdown has run out.
 # This process leads a session of its own, so neither Ctrl-Z nor a signal for COMMAND's group reaches it.
 trap '' HUP INT QUIT TERM TSTP TTIN TTOU PIPE
@@ -83,7 +83,9 @@ countdown() {
     terminate &
     nap "$2"
   else
-    # KILL needs the descendants that are found here, so only the pause can run concurrently.
+    # TERM can orphan descendants, which only this process then knows. It therefore cannot be disarmed any more, and only the
+    # pause can run concurrently.
+    trap '' USR1
     sleep "$2" &
     terminate
     wait "$!"
@@ -98,17 +100,21 @@ disarm() {
   timer=
 } 2>/dev/null
 
-while read -r until_term until_kill; do
+while read -r until_term until_kill signaled; do
+  known=$signaled
   disarm
   countdown "$until_term" "$until_kill" &
   timer=$!
 done
 
-disarm
+# The countdown continues meanwhile, because the lease may expire before the grace period ends.
+sleep "$3" &
+grace=$!
 terminate
-tenths=$3
-while [ "$tenths" -gt 0 ] && ! gone; do
-  sleep 0.1
-  tenths=$((tenths - 1))
-done
+while kill -0 "$grace" 2>/dev/null && ! gone; do sleep 0.1; done
 gone || send KILL
+{
+  kill -KILL "$grace"
+  wait "$grace"
+} 2>/dev/null
+disarm

@@ -5,6 +5,7 @@
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { readFileSync } from "node:fs";
+import type { ProcessEntry } from "../../../platform/process-list.ts";
 import { kill } from "../../../platform/process-tree.ts";
 import { systemClock } from "../../../runtime/clock.ts";
 import { type LaunchOptions, notStarted, type Watchdog } from "../launched.ts";
@@ -21,6 +22,8 @@ export class ShellWatchdog implements Watchdog {
   readonly #script = readFileSync(new URL("./watchdog.sh", import.meta.url), "utf8");
   #child: ChildProcess | undefined;
   #leaseEndsMs: number | undefined;
+  /** "pid/start" of each process, as the script writes it. */
+  #signaled: readonly string[] = [];
   #dismissed = false;
   #pauseMs = 0;
 
@@ -29,7 +32,7 @@ export class ShellWatchdog implements Watchdog {
   }
 
   /** Rejects with `Failure`. */
-  static async start(options: WatchdogOptions): Promise<Watchdog> {
+  static async start(options: WatchdogOptions): Promise<ShellWatchdog> {
     const watchdog = new ShellWatchdog(options);
     const child = watchdog.#start();
     if (child.pid !== undefined) return watchdog;
@@ -42,6 +45,14 @@ export class ShellWatchdog implements Watchdog {
     this.#sendCountdown();
   }
 
+  /** Names the processes of a tree before they are signaled. The script could not find those that become orphans. */
+  remember(processes: readonly ProcessEntry[]): void {
+    const signaled = processes.map(({ pid, start }) => `${pid}/${start.trim().replaceAll(/\s+/g, "_")}`);
+    if (signaled.every((each) => this.#signaled.includes(each))) return;
+    this.#signaled = signaled;
+    this.#sendCountdown();
+  }
+
   dismiss(): void {
     if (this.#dismissed) return;
     this.#dismissed = true;
@@ -51,10 +62,10 @@ export class ShellWatchdog implements Watchdog {
   #start(): ChildProcess {
     const { pid, foreground, killAfterMs } = this.#options;
     const kind = foreground ? "tree" : "group";
-    const tenths = String(Math.ceil(killAfterMs / 100));
+    const grace = seconds(killAfterMs);
     // The script's path contains "holdfast", so passing it as an argument would let `pkill -f holdfast` kill the
     // watchdog.
-    const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$WATCHDOG"', "watchdog", kind, String(pid), tenths], {
+    const child: ChildProcess = spawn(SHELL, ["-c", 'eval "$WATCHDOG"', "watchdog", kind, String(pid), grace], {
       stdio: ["pipe", "pipe", "ignore"],
       detached: true,
       env: { WATCHDOG: this.#script, PATH: `${process.env["PATH"] ?? ""}:/usr/bin:/bin` },
@@ -86,7 +97,7 @@ export class ShellWatchdog implements Watchdog {
     // A suspended watchdog does not read, so updates are dropped instead of buffered. It receives the next one when it
     // resumes.
     if (this.#leaseEndsMs === undefined || !pipe?.writable || pipe.writableNeedDrain) return;
-    pipe.write(countdownLine(this.#leaseEndsMs - systemClock.monotonicMs(), this.#options));
+    pipe.write(countdownLine(this.#leaseEndsMs - systemClock.monotonicMs(), this.#options, this.#signaled));
   }
 
   /** The watchdog and its countdown are a process group of their own. */
@@ -96,11 +107,15 @@ export class ShellWatchdog implements Watchdog {
   }
 }
 
-/** The script's input: the seconds until SIGTERM, and from then until SIGKILL. */
-export function countdownLine(remainingMs: number, { killAfterMs, slackMs }: WatchdogOptions): string {
+/** The script's input: the seconds until SIGTERM, the seconds from then until SIGKILL, and the known processes. */
+export function countdownLine(
+  remainingMs: number,
+  { killAfterMs, slackMs }: WatchdogOptions,
+  signaled: readonly string[] = [],
+): string {
   const untilKill = Math.max(0, remainingMs - slackMs);
   const untilTerm = Math.max(0, untilKill - killAfterMs);
-  return `${seconds(untilTerm)} ${seconds(untilKill - untilTerm)}\n`;
+  return `${[seconds(untilTerm), seconds(untilKill - untilTerm), ...signaled].join(" ")}\n`;
 }
 
 function seconds(ms: number): string {
