@@ -25,6 +25,9 @@ const MIN_VERSION = [6, 2] as const;
 /** scripts/queue/storage.lua describes it. */
 const FORMAT = 2;
 
+/** Stands for an INFO that the server has not refused, but that could not be sent, as under a test's fake timers. */
+export const UNREAD_INFO: ServerInfo = new Map();
+
 export interface ServerCheck {
   /** One entry per master. The INFO has at most the role if that command is unavailable. */
   readonly masters: readonly { readonly address: string; readonly info: ServerInfo }[];
@@ -101,7 +104,8 @@ async function readInfo(send: (command: Command) => Promise<unknown>): Promise<S
   try {
     return parseInfo(String(await send(["info"])));
   } catch (error) {
-    if (error instanceof ProxyRefusalError || error instanceof NoSpareConnectionError) return new Map();
+    if (error instanceof NoSpareConnectionError) return UNREAD_INFO;
+    if (error instanceof ProxyRefusalError) return new Map();
     if (!isUnavailableCommand(error)) throw error;
   }
   // A writable replica runs every script, but refuses WAIT.

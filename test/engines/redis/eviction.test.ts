@@ -22,7 +22,8 @@ describe("volatile-lru", { concurrency: 3 }, () => {
 for (const [policy, privileges, query, isProtected, verdict, warning] of [
   ["volatile-ttl", "", "", true, "good"],
   ["volatile-lfu", "-info", "?evictionProtection=true", true, "unknown"],
-  ["volatile-lfu", "-info", "", false, "unknown"],
+  ["volatile-lfu", "-info", "", false, "unknown", /unknown.*evictionProtection/],
+  ["noeviction", "-info", "?evictionProtection=false", false, "unknown"],
   ["volatile-random", "", "?evictionProtection=false", false, "unsafe", /remove evictionProtection=false/],
   ["volatile-lru", "-zscore", "", false, "unsafe", /grant .*\+zscore/],
   ["volatile-lru", "resetkeys ~holdfast:{*", "", false, "unsafe", /holdfast:cleanup-index/],

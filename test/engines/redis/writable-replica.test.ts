@@ -14,8 +14,8 @@ test("it is refused, or causes a warning where INFO is denied", async (t) => {
   const warn = t.mock.method(process, "emitWarning", () => {});
   const codes = () => warn.mock.calls.map((call) => call.arguments[1].code);
   for (const server of [group.master, replica]) await server.command("ACL", "SETUSER", REDIS_LOGIN.username, "-info");
-  await (await connect(group.master.url)).close();
+  await (await connect(`${group.master.url}?evictionProtection=false`)).close();
   assert.deepEqual(codes(), []);
-  await (await connect(replica.url)).close();
+  await (await connect(`${replica.url}?evictionProtection=false`)).close();
   assert.deepEqual(codes(), ["HOLDFAST_REDIS_REPLICA"]);
 });

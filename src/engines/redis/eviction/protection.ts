@@ -5,9 +5,11 @@
 import { parseInfo, type RedisClient, type ServerInfo } from "../../../clients/redis/index.ts";
 import { enforce } from "../../../core/diagnostics/finding.ts";
 import { withTimeout } from "../../../runtime/timeouts.ts";
+import { warn } from "../../../runtime/warning.ts";
 import type { RedisStoreOptions } from "../options.ts";
 import type { ScriptRunner } from "../script-runner.ts";
 import type { Protection } from "../scripts.ts";
+import { UNREAD_INFO } from "../server-check.ts";
 import { CLEANUP } from "./cleanup-index.ts";
 import { Cleanup } from "./cleanup.ts";
 import type { ExpireKeys } from "./index-sweeper.ts";
@@ -15,6 +17,9 @@ import { isIndexDenied, judgeEviction, needsProtection } from "./policy.ts";
 
 /** How long connecting and closing wait for an index, whose shard may be unavailable. */
 const PATIENCE_MS = 1_000;
+const HIDDEN_POLICY =
+  "Redis may evict held locks: its maxmemory-policy is unknown, because INFO is unavailable or does not report it. " +
+  "Grant +info, or set evictionProtection to true for a volatile-* policy and to false for noeviction.";
 
 export class EvictionProtection {
   readonly #redis: RedisClient;
@@ -33,11 +38,15 @@ export class EvictionProtection {
   }
 
   /**
-   * Starts the protection if one of the servers needs it, and warns of unsafe policies. Rejects with `ConfigError` if
-   * the options require a protection that the server denies.
+   * Starts the protection if one of the servers needs it, and warns of unsafe or hidden policies. Rejects with
+   * `ConfigError` if the options require a protection that the server denies.
    */
   async adapt(servers: readonly ServerInfo[]): Promise<void> {
-    if (this.#state !== "unused" || !this.#isNeededOn(servers)) return this.#report(servers, false);
+    if (this.#state !== "unused") return this.#report(servers, false);
+    if (!this.#isNeededOn(servers)) {
+      this.#warnOfHiddenPolicy(servers);
+      return this.#report(servers, false);
+    }
     this.#state = "starting";
     const checking = isIndexDenied(this.#redis, this.#options, servers);
     const isDenied = (await (this.#redis.cluster ? this.#awaitBriefly(checking) : checking)) ?? false;
@@ -95,6 +104,13 @@ export class EvictionProtection {
       if (!this.#reported.has(finding.found)) enforce([finding], "HOLDFAST_REDIS_EVICTION");
       this.#reported.add(finding.found);
     }
+  }
+
+  #warnOfHiddenPolicy(servers: readonly ServerInfo[]): void {
+    if (this.#options.evictionProtection !== undefined || this.#reported.has(HIDDEN_POLICY)) return;
+    if (servers.every((info) => info.has("maxmemory_policy") || info === UNREAD_INFO)) return;
+    this.#reported.add(HIDDEN_POLICY);
+    warn("HOLDFAST_REDIS_EVICTION", HIDDEN_POLICY);
   }
 
   /** Resolves to undefined after `PATIENCE_MS`. Keeps the process alive meanwhile. */
