@@ -40,6 +40,8 @@ export interface Options extends Overrides {
    * 60,000.
    */
   readonly maxTtlMs?: number | undefined;
+  /** With one client: `evictionProtection` of the Redis engine. Default: true if `INFO` reports a `volatile-*` policy. */
+  readonly evictionProtection?: boolean | undefined;
 }
 
 const DEFAULTS: Required<Settings> = {

@@ -13,6 +13,7 @@ import {
   type LockManager,
 } from "../../index.ts";
 import { type ExecutionResult, type ExecutionStats, noQuorum, resourceLocked, ResourceLockedError } from "./errors.ts";
+import { FailureStreak } from "./failure-streak.ts";
 import {
   checkDatabase,
   checkDuration,
@@ -76,10 +77,12 @@ export class Locker {
       );
     }
     checkDatabase(options, this.clients);
-    const { legacyKeys = true, maxTtlMs } = options ?? {};
+    const { legacyKeys = true, maxTtlMs, evictionProtection } = options ?? {};
     if (typeof legacyKeys !== "boolean")
       throw new TypeError(`legacyKeys must be true or false; received ${typeof legacyKeys}.`);
-    this.#source = ClientSource.for([first, ...others], legacyKeys, maxTtlMs);
+    if (evictionProtection !== undefined && typeof evictionProtection !== "boolean")
+      throw new TypeError(`evictionProtection must be true or false; received ${typeof evictionProtection}.`);
+    this.#source = ClientSource.for([first, ...others], { legacyKeys, maxTtlMs, evictionProtection });
     if (!legacyKeys) return;
     this.#legacy = { ...hooks, clients: this.clients };
     this.#reservations = new Reservations(this.#legacy);
@@ -100,14 +103,18 @@ export class Locker {
     const claim: Claim = { keys: keysOf(resources), value: Buffer.from(systemClock.randomBytes(16)).toString("hex") };
     const { retryDelay, retryJitter } = settings;
     const window = new RetryWindow(settings, this.clients.length > 0 ? retryDelay : retryDelay + retryJitter);
+    const failures = new FailureStreak();
     try {
       for (;;) {
-        const outcome = await this.#attempt(claim, duration, settings, window);
+        const outcome = await this.#attempt(claim, duration, settings, window, failures);
         if (typeof outcome === "number") {
           const expiration = isScoped ? outcome : this.#expire(claim, duration, outcome);
           return { claim, expiration, attempts: window.attempts };
         }
-        await window.retry(outcome);
+        const turnMs = this.#remainingTurnMs(failures);
+        const keepsTurn = claim.timed !== undefined && turnMs > 0;
+        if (!keepsTurn) void claim.timed?.release();
+        await window.retry(outcome, keepsTurn ? turnMs : Infinity);
       }
     } catch (error) {
       // The caller may retry at once, and must not find its own lock in the way.
@@ -176,8 +183,19 @@ export class Locker {
     return await Promise.all(this.clients.map(async (client) => await (client as Client & { quit(): unknown }).quit()));
   }
 
-  /** Resolves to the expiration, or to the reason for a retry. The Holdfast layer is kept while the keys are busy. */
-  async #attempt(claim: Claim, duration: number, settings: Resolved, window: RetryWindow): Promise<number | Error> {
+  /** The clients' streak counts too. Otherwise each new call on failing clients would delay the queue again. */
+  #remainingTurnMs({ toleratedMs }: FailureStreak): number {
+    return toleratedMs === Infinity ? Infinity : Math.min(toleratedMs, this.#source.failures.toleratedMs);
+  }
+
+  /** Resolves to the expiration, or to the reason for a retry. It reuses a Holdfast layer that is still held. */
+  async #attempt(
+    claim: Claim,
+    duration: number,
+    settings: Resolved,
+    window: RetryWindow,
+    failures: FailureStreak,
+  ): Promise<number | Error> {
     const { keys, value } = claim;
     try {
       if (!claim.timed?.held.isHeld()) {
@@ -207,11 +225,11 @@ export class Locker {
     if (refusal !== undefined) this.#report(refusal);
     window.record(refusal === undefined ? voted.stats : this.#stats(refusal));
     const error = voted.error ?? refusal;
+    failures.record(error);
+    this.#source.failures.record(error);
     if (error === undefined && expiration > systemClock.wallMs() && claim.timed?.held.isHeld() !== false)
       return expiration;
     void this.#removeKeys(claim);
-    // Clients that fail, such as one on a former master, must not keep other processes waiting.
-    if (error !== undefined && !(error instanceof ResourceLockedError)) void claim.timed?.release();
     return error ?? new Error(`the lock expired while it was being acquired; its duration is ${duration} ms`);
   }
 

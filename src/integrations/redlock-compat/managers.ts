@@ -3,6 +3,7 @@
  * does.
  */
 import type { EventEmitter } from "node:events";
+import { isDeepStrictEqual } from "node:util";
 import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { temporaryConditionOf } from "../../runtime/temporary-condition.ts";
 import { warnOnce } from "../../runtime/warning.ts";
@@ -11,6 +12,7 @@ import { redis } from "../../engines/redis/index.ts";
 import { RedlockEngine } from "../../engines/redlock/engine.ts";
 import { redlock } from "../../engines/redlock/index.ts";
 import { ClosedError, ConfigError, connect, type Engine, type LockManager } from "../../index.ts";
+import { FailureStreak } from "./failure-streak.ts";
 import type { Client } from "./input.ts";
 
 const IDLE_MS = 60_000;
@@ -21,6 +23,8 @@ const NODE_TIMEOUT_MS = 1_000;
 
 /** Opens a manager on demand and counts its users. */
 export abstract class ManagerSource {
+  /** The failed writes of legacy keys by all of its users. */
+  readonly failures: FailureStreak = new FailureStreak();
   protected opened: Promise<LockManager> | undefined;
   protected users = 0;
   protected timer: Timer | undefined;
@@ -129,36 +133,40 @@ export class FunctionSource extends ManagerSource {
   }
 }
 
+interface ClientSettings {
+  readonly legacyKeys: boolean;
+  readonly maxTtlMs: number | undefined;
+  readonly evictionProtection: boolean | undefined;
+}
+
 /** By first client. */
 const clientSources = new WeakMap<Client, ClientSource[]>();
 
 /** One manager for all instances with the same clients. */
 export class ClientSource extends ManagerSource {
   readonly #clients: readonly Client[];
-  readonly #legacyKeys: boolean;
-  readonly #maxTtlMs: number | undefined;
+  readonly #settings: ClientSettings;
   #engine: Engine | undefined;
   #refusal: { readonly error: unknown; readonly untilMs: number } | undefined;
   #hasEnded = false;
 
-  static for(clients: readonly [Client, ...Client[]], legacyKeys: boolean, maxTtlMs: number | undefined): ClientSource {
+  static for(clients: readonly [Client, ...Client[]], settings: ClientSettings): ClientSource {
     const sources = clientSources.get(clients[0]) ?? [];
     const known = sources.find((source) => {
       const isSame =
         source.#clients.length === clients.length && clients.every((each) => source.#clients.includes(each));
-      return isSame && source.#legacyKeys === legacyKeys && source.#maxTtlMs === maxTtlMs;
+      return isSame && isDeepStrictEqual(source.#settings, settings);
     });
     if (known !== undefined) return known;
-    const source = new ClientSource(clients, legacyKeys, maxTtlMs);
+    const source = new ClientSource(clients, settings);
     clientSources.set(clients[0], [source, ...sources.slice(0, 15)]);
     return source;
   }
 
-  private constructor(clients: readonly Client[], legacyKeys: boolean, maxTtlMs: number | undefined) {
+  private constructor(clients: readonly Client[], settings: ClientSettings) {
     super();
     this.#clients = clients;
-    this.#legacyKeys = legacyKeys;
-    this.#maxTtlMs = maxTtlMs;
+    this.#settings = settings;
   }
 
   override get maxLeaseMs(): number {
@@ -178,11 +186,12 @@ export class ClientSource extends ManagerSource {
   protected async open(): Promise<LockManager> {
     if (this.#refusal !== undefined && systemClock.monotonicMs() < this.#refusal.untilMs) throw this.#refusal.error;
     const clients = this.#clients as unknown as AnyRedisClient[];
+    const { legacyKeys, maxTtlMs, evictionProtection } = this.#settings;
     this.#hasEnded = false;
     try {
       // The legacy keys protect the first minute on new nodes as well as `redlock` does, so there is no need to wait.
-      const quorum = { clients, bootstrap: this.#legacyKeys, maxTtlMs: this.#maxTtlMs, nodeTimeoutMs: NODE_TIMEOUT_MS };
-      this.#engine = clients.length === 1 ? redis({ client: clients[0] }) : redlock(quorum);
+      const quorum = { clients, bootstrap: legacyKeys, maxTtlMs, nodeTimeoutMs: NODE_TIMEOUT_MS };
+      this.#engine = clients.length === 1 ? redis({ client: clients[0], evictionProtection }) : redlock(quorum);
       const locks = await connect(this.#engine);
       (clients[0] as Partial<EventEmitter>).on?.("end", this.#ended);
       return locks;
@@ -190,7 +199,7 @@ export class ClientSource extends ManagerSource {
       // Checking several nodes costs a connection to each, so the error is reused. Without the legacy keys as a
       // fallback, that would prolong an outage, unless the error is permanent.
       const isPermanent = error instanceof ConfigError && temporaryConditionOf(error) === undefined;
-      if (clients.length > 1 && (isPermanent || this.#legacyKeys))
+      if (clients.length > 1 && (isPermanent || legacyKeys))
         this.#refusal = { error, untilMs: systemClock.monotonicMs() + 5_000 };
       throw error;
     }

@@ -34,12 +34,18 @@ export class RetryWindow {
     for (let n = 0; n < Math.min(retries, MAX_RECORDED_ATTEMPTS); n++) this.record(stats());
   }
 
-  /** Waits for the next retry, or throws `ExecutionError` if none is left. */
-  async retry(cause: unknown): Promise<void> {
-    if (this.#retries-- <= 0) throw noQuorum(this.attempts, cause);
+  /**
+   * Waits for the next retry, or throws `ExecutionError` if none is left. A retry that `maxDelayMs` brings forward is
+   * not counted, so that the caller does not give up sooner.
+   */
+  async retry(cause: unknown, maxDelayMs: number = Infinity): Promise<void> {
+    if (this.#retries <= 0) throw noQuorum(this.attempts, cause);
     const { retryDelay, retryJitter } = this.#settings;
+    const delayMs = retryDelay + (systemClock.random() * 2 - 1) * retryJitter;
+    const isEarly = maxDelayMs < delayMs;
+    if (!isEarly) this.#retries--;
     const alive = systemClock.stayAlive();
-    await sleep(systemClock, retryDelay + (systemClock.random() * 2 - 1) * retryJitter);
+    await sleep(systemClock, Math.min(delayMs, maxDelayMs));
     alive.cancel();
   }
 }

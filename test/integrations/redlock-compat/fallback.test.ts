@@ -7,6 +7,7 @@ import { Redis } from "ioredis";
 import { eventually, rejection } from "../../../engine-kit/expect.ts";
 import { startRedis } from "../../../servers/redis.ts";
 import { Redlock, ResourceLockedError } from "../../../src/integrations/redlock-compat/index.ts";
+import { evictionWarnings, VOLATILE } from "../../engines/redis/eviction-stage.ts";
 
 const LONG = 50_000;
 const ONCE = { retryCount: 0 };
@@ -179,4 +180,17 @@ void describe("fallback", { concurrency: 3 }, () => {
       await new Redlock(clients, ONCE).using(["app:a"], LONG, async () => {});
     }
   });
+});
+
+void test("an account without INFO is warned of eviction on one server, and falls back on several", async (t) => {
+  const warnings = evictionWarnings(t);
+  const { servers } = await onRedis(t, 3, { ...VOLATILE, privileges: "-info allkeys" });
+  const clients = servers.map(({ url }) => new Redis(url, { enableReadyCheck: false }).on("error", () => {}));
+  for (const client of clients) t.after(() => client.disconnect());
+  await new Redlock([clients[0]], { evictionProtection: true }).acquire(["protected"], LONG);
+  assert.deepEqual([await servers[0].command("PTTL", "holdfast:{protected}"), warnings], [-1, []]);
+  await new Redlock([clients[0]]).acquire(["evictable"], LONG);
+  assert.match(warnings.join(), /evictionProtection/);
+  assert.equal((await new Redlock(clients).acquire(["several"], LONG)).tokens.size, 0);
+  await assert.rejects(new Redlock(clients, { legacyKeys: false }).acquire(["refused"], LONG), /info/i);
 });
