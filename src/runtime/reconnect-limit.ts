@@ -6,6 +6,7 @@
  * its timeout would hide the failure.
  */
 import { type Clock, sleep } from "./clock.ts";
+import { maxErrorReuseMs } from "./renewal-budget.ts";
 
 /** The longest time between attempts once the limit is reached. A reused error is therefore at most this old. */
 const INTERVAL_MS = 100;
@@ -14,11 +15,6 @@ const INTERVAL_MS = 100;
  * retries, so that only a busy client gets an earlier attempt's error.
  */
 const CAPACITY_MS = 50 * INTERVAL_MS;
-/**
- * A reused error is also younger than this fraction of the outage. A lease may be as short as twice the outage, and
- * `renewalBackoff` then leaves only about an eighth of the outage for this delay and for connecting.
- */
-const MAX_FRACTION_OF_OUTAGE = 1 / 20;
 /** A limited call waits this long before it fails. Otherwise a loop that retries at once would block the event loop. */
 const REJECTION_DELAY_MS = 1;
 
@@ -53,7 +49,7 @@ export class ReconnectLimit {
   }
 
   #isReached(): boolean {
-    const maxAgeMs = (this.#failedAtMs - this.#failingSinceMs) * MAX_FRACTION_OF_OUTAGE;
+    const maxAgeMs = maxErrorReuseMs(this.#failedAtMs - this.#failingSinceMs);
     return this.#levelMs() > CAPACITY_MS && this.#errorAgeMs() < maxAgeMs;
   }
 

@@ -4,17 +4,13 @@ import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
 import { detached } from "../../runtime/context.ts";
 import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
+import { maxReconnectPauseMs } from "../../runtime/renewal-budget.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
 import { RedisOutcomeUnknownError, timeoutError } from "./errors.ts";
 
 const FIRST_PAUSE_MS = 40;
 const MAX_PAUSE_MS = 1_000;
-/**
- * A pause is at most this fraction of the outage so far. A renewal waits for the pause, and if its lease is twice the
- * outage, only a third of the outage is left for that and for connecting.
- */
-const MAX_FRACTION_OF_OUTAGE = 1 / 5;
 
 class AttemptTimeoutError extends RedisOutcomeUnknownError {}
 
@@ -194,7 +190,7 @@ export class Link {
     const { clock, isNeeded } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#backoff === undefined) this.#failingSinceMs = nowMs;
-    const limitMs = Math.max(FIRST_PAUSE_MS, (nowMs - this.#failingSinceMs) * MAX_FRACTION_OF_OUTAGE);
+    const limitMs = Math.max(FIRST_PAUSE_MS, maxReconnectPauseMs(nowMs - this.#failingSinceMs));
     const pauseMs = error instanceof AttemptTimeoutError ? 0 : Math.min(this.#backoff?.next() ?? 0, limitMs);
     this.#backoff ??= new Backoff(clock, FIRST_PAUSE_MS, MAX_PAUSE_MS);
     this.#timer?.cancel();

@@ -1,18 +1,16 @@
 /** The automatic renewal of one grant: when the next one is due, with backoff after failures. `Hold` owns the timer. */
 import { Backoff } from "../../../runtime/backoff.ts";
 import { detached } from "../../../runtime/context.ts";
+import { maxRenewalPauseMs } from "../../../runtime/renewal-budget.ts";
 import type { Grant, Lease } from "../../contract/engine.ts";
 import { renewalDueMs } from "../../contract/lease.ts";
 import type { HoldKeeper } from "./hold-keeper.ts";
 
 const FIRST_RETRY_MS = 20;
 
-/**
- * The backoff between attempts to renew `lease`. An outage of half a lease can end with only a sixth of the lease left,
- * and the longest pause must leave time to reconnect within that.
- */
+/** The backoff between attempts to renew `lease`. */
 export function renewalBackoff({ clock }: HoldKeeper, { ttlMs }: Lease): Backoff {
-  return new Backoff(clock, FIRST_RETRY_MS, Math.max(FIRST_RETRY_MS, ttlMs / 10));
+  return new Backoff(clock, FIRST_RETRY_MS, Math.max(FIRST_RETRY_MS, maxRenewalPauseMs(ttlMs)));
 }
 
 export class AutoRenewal {
