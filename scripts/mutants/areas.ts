@@ -27,6 +27,25 @@ export const AREAS: Readonly<Record<string, Area>> = {
       "thread/thread",
     ],
   },
+  manager: {
+    sources: ["core/locks/manager/*.ts"],
+    tests: [
+      "core/*-rules",
+      "core/{waiting,close,lazy,arguments}",
+      "core/*",
+      "core/recipes/*",
+      "conformance/{memory,web-locks}",
+      "simulation/{lease-engine,recipes}",
+    ],
+  },
+  jobs: {
+    sources: ["core/jobs/**/*.ts"],
+    tests: ["core/jobs/!(engines)", "core/jobs/engines", "conformance/memory", "cli/jobs"],
+  },
+  reconnection: {
+    sources: ["clients/redis/link.ts", "runtime/{backoff,reconnect-limit,renewal-budget}.ts"],
+    tests: ["clients/redis/link", "runtime/{reconnect-limit,renewal-budget}", "clients/redis/*", "engines/redis/*"],
+  },
   record: {
     // The omitted files only schedule calls.
     sources: ["core/record/!(contention|keep-alives|lanes|turns|version-poller).ts"],

@@ -11,7 +11,7 @@ import { RedisStore } from "../../src/engines/redis/store.ts";
 import { SqliteStore } from "../../src/engines/sqlite/store.ts";
 import { systemClock } from "../../src/runtime/clock.ts";
 import { startStore } from "../support/stores.ts";
-import { leaseRequest } from "./store-model.ts";
+import { leaseRequest, renewMixedBatch } from "./store-model.ts";
 
 const space = new MemorySpace();
 const STORES = {
@@ -103,6 +103,10 @@ for (const [engine, create] of Object.entries(STORES)) {
       await assertTold(first, waiter);
       await pause(100);
       assert.deepEqual(second.checked, []);
+    });
+
+    test("each request in a batch of renewals gets its own lease", async (t) => {
+      await renewMixedBatch((await open(t)).store);
     });
 
     // SQLite runs in the client's process, so no command can be delayed on its way.

@@ -172,3 +172,33 @@ export async function repeatTakeOver(store: LeaseStore): Promise<void> {
     assert.ok((await leftMs()) > HOUR_MS / 2, `${name}: a late copy has made the lease shorter`);
   }
 }
+
+/** Renews holders and waiters of several names in one batch. Each must get its own lease, in its response and stored. */
+export async function renewMixedBatch(store: LeaseStore): Promise<void> {
+  const reader = { mode: "shared", limit: Infinity } as const;
+  const queues = { alone: [{}], "with a waiter": [{}, {}], readers: [reader, reader, {}, reader], last: [{}] };
+  const requests = Object.entries(queues).flatMap(([name, queue]) =>
+    queue.map((terms) => leaseRequest(`batch, ${name}`, { ...terms, ttlMs: HOUR_MS, pendingTtlMs: HOUR_MS })),
+  );
+  const states: string[] = [];
+  for (const request of requests) states.push((await store.request(request)).state);
+  const hours = [9, 3, 15, 5, 17, 11, 7, 13];
+  const batch = requests.map((each, n) => ({
+    ...each,
+    ttlMs: hours[n] * HOUR_MS,
+    pendingTtlMs: (hours[n] - 1) * HOUR_MS,
+  }));
+  const leasesMs = batch.map((each, n) => (states[n] === "held" ? each.ttlMs : each.pendingTtlMs));
+
+  const [unknown, ...answers] = await store.renew([leaseRequest("batch, unknown"), ...batch]);
+  assert.equal(unknown.state, "gone");
+  assert.deepEqual(
+    answers.map(shape),
+    states.map((state, n) => `${state}, ${leasesMs[n]}`),
+  );
+  const stored = await Promise.all(Object.keys(queues).map((name) => store.inspect(`batch, ${name}`)));
+  assert.deepEqual(
+    stored.flat().map(({ remainingMs }) => Math.round(remainingMs / HOUR_MS) * HOUR_MS),
+    leasesMs,
+  );
+}

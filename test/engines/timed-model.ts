@@ -238,9 +238,13 @@ class Name {
 
   async #compareStates() {
     for (const connection of this.connections) {
-      const renewals = this.#renewals(connection);
+      const renewals = this.#renewals(connection).map((each) =>
+        this.random(2) === 0 ? each : { ...each, ...this.#leases() },
+      );
       if (renewals.length === 0) continue;
       const [actual, expected] = [await connection.store.renew(renewals), await this.model.renew(renewals)];
+      this.#history.push("renew a batch with different leases");
+      await this.#compareQueues();
       for (const [index, { client }] of renewals.entries()) {
         this.#compareAnswers(actual[index], expected[index]);
         if (this.#queue[1]?.client === client && expected[index].state === "pending") {

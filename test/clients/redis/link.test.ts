@@ -74,3 +74,25 @@ test("an attempt that times out says why it was delayed", async () => {
   await Promise.all([failed, clock.advance(200)]);
   link.close();
 });
+
+test("a second outage starts with the same short pauses as the first", async () => {
+  const clock = Object.assign(new ManualClock({ monotonicMs: 0 }), { random: () => 1 });
+  const server = { isDown: false, attempts: [], reset: undefined };
+  const ready = async () => {
+    server.attempts.push(clock.monotonicMs());
+    if (server.isDown) throw new Error("refused");
+  };
+  const onEnd = (listener) => (server.reset = listener);
+  const link = new Link({ clock, openTimeoutMs: 100, open: () => ({ ready, onEnd, close() {} }) });
+  await link.open();
+  async function attemptsInOutage() {
+    const beganMs = clock.monotonicMs();
+    Object.assign(server, { isDown: true, attempts: [] }).reset(new Error("reset"));
+    await clock.advance(10_000);
+    server.isDown = false;
+    await clock.advance(2_000);
+    return server.attempts.slice(0, 4).map((atMs) => Math.round(atMs - beganMs));
+  }
+  for (const outage of ["first", "second"]) assert.deepEqual(await attemptsInOutage(), [0, 40, 80, 120], outage);
+  link.close();
+});

@@ -7,7 +7,7 @@ import { RecordStore } from "../../../src/core/record/engine.ts";
 import { connect } from "../../../src/index.ts";
 import { isRetryable } from "../../../src/runtime/temporary-condition.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
-import { compareWithModel, leaseRequest, repeatTakeOver } from "../../engines/store-model.ts";
+import { compareWithModel, leaseRequest, renewMixedBatch, repeatTakeOver } from "../../engines/store-model.ts";
 import { RecordServer } from "./memory-backend.ts";
 
 const KEY = "lock/a";
@@ -28,6 +28,7 @@ test("agrees with the model", async () => {
   const store = await setUp(systemClock).open();
   for (let seed = 1; seed <= 6; seed++) await compareWithModel(store, seed, 150, seed % 2 === 0);
   await repeatTakeOver(store);
+  await renewMixedBatch(store);
   await store.close();
 });
 
