@@ -64,6 +64,7 @@ export const CONFLICTS: Readonly<Record<string, readonly string[]>> = {
   exclusive: ["shared", "permits"],
   permits: ["shared", "also"],
   url: ["url-file"],
+  "store-env": ["env-file"],
   watch: ["json"],
   format: ["json"],
 };
@@ -78,7 +79,12 @@ const STORE: OptionGroup = {
   options: [
     { long: "url", argument: "URL", help: "URL of the store" },
     { long: "url-file", argument: "FILE", help: "read the URL from FILE, which hides it from ps" },
-    { long: "env-file", argument: "FILE", help: "load HOLDFAST_URL and other variables from a .env file; repeatable" },
+    {
+      long: "store-env",
+      argument: "FILE",
+      help: "read only Holdfast's variables, such as HOLDFAST_URL, from a .env file; repeatable",
+    },
+    { long: "env-file", argument: "FILE", help: "load all variables of a .env file, also for COMMAND; repeatable" },
     { long: "kubeconfig", argument: "FILE", help: "use the Kubernetes cluster that this kubeconfig selects" },
     { long: "context", argument: "NAME", help: "use this context of --kubeconfig, KUBECONFIG or ~/.kube/config" },
     { long: "import", argument: "MODULE", help: "load a module that registers a third-party engine" },

@@ -11,7 +11,7 @@ Example
   export HOLDFAST_URL=redis://localhost:6379
   holdfast run backup --wait 10min -- ./backup.sh
 
-HOLDFAST_URL, --url or --env-file selects the store. Without them, locks cover
+HOLDFAST_URL, --url or --store-env selects the store. Without them, locks cover
 only this user on this machine.
 
 Run 'holdfast help COMMAND' for details.

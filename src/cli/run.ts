@@ -10,6 +10,7 @@ import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
+import { withheldVariables } from "./env-file.ts";
 import { Failure } from "./exit-codes.ts";
 import { exitProcess } from "./exit-signal.ts";
 import { recordRun } from "./last-runs.ts";
@@ -82,7 +83,7 @@ export async function runOnce(prepared: Prepared, signals: Signals): Promise<num
   keepStderrBlocking();
   const { options, resolved, descriptors } = prepared;
   const launch = process.platform === "win32" ? launchWindows : launchPosix;
-  const variables = { HOLDFAST_NAME: options.name, ...prepared.job?.variables };
+  const variables = { ...withheldVariables(), HOLDFAST_NAME: options.name, ...prepared.job?.variables };
   const launched = await launch({ ...options, ...resolved, descriptors, variables });
   try {
     return await retryWhileUnavailable({ ...prepared, signals, launched });

@@ -2,7 +2,7 @@
 import { existsSync, mkdirSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { followLogins } from "../config/rotated-login.ts";
-import { readSmallFile } from "../config/small-file.ts";
+import { readSmallText } from "../config/small-file.ts";
 import { urlText } from "../config/url.ts";
 import { explainMissingSqlite } from "../engines/registry.ts";
 import type { SqliteOptions } from "../engines/sqlite/index.ts";
@@ -32,7 +32,7 @@ export interface Store {
 }
 
 export const DEFAULT_STORE_SCOPE = "no URL is set, and the default store covers only this user on this machine";
-export const DEFAULT_STORE_ADVICE = "set HOLDFAST_URL, or pass --url or --env-file";
+export const DEFAULT_STORE_ADVICE = "set HOLDFAST_URL, or pass --url or --store-env";
 
 const ELSEWHERE = "Set XDG_STATE_HOME, or select a store with --url.";
 const MAX_URL_FILE_BYTES = 65_536;
@@ -98,14 +98,14 @@ function currentUrl({ url, file }: Store): string {
 function readUrlFile(file: string): string {
   let text: string;
   try {
-    text = readSmallFile(file, MAX_URL_FILE_BYTES)?.toString().trim() ?? "";
+    text = readSmallText(file, MAX_URL_FILE_BYTES)?.trim() ?? "";
   } catch (cause) {
     const advice = file.includes("://") ? ". Use --url to pass a URL." : "";
     throw new Failure(EXIT.config, `cannot read --url-file ${quoted(file)} (${codeOf(cause)})${advice}`);
   }
   const hasAssignment = /^(export )?\w+ *=/m.test(text);
   if (/^\S+$/.test(text) && !hasAssignment) return text;
-  const advice = hasAssignment ? ". For a file that sets HOLDFAST_URL, use --env-file." : "";
+  const advice = hasAssignment ? ". For a file that sets HOLDFAST_URL, use --store-env." : "";
   throw new Failure(EXIT.config, `--url-file ${quoted(file)} must contain one URL and nothing else${advice}`);
 }
 

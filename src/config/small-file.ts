@@ -2,6 +2,8 @@
 import { closeSync, openSync, readSync } from "node:fs";
 
 const CHUNK_BYTES = 16_384;
+/** By byte order mark. */
+const ENCODINGS: Readonly<Record<string, string>> = { fffe: "utf-16le", feff: "utf-16be" };
 
 /** Returns undefined if the file has more than `maxBytes`. Also reads a pipe. Throws the errors of `node:fs`. */
 export function readSmallFile(path: string, maxBytes: number): Buffer | undefined {
@@ -20,4 +22,13 @@ export function readSmallFile(path: string, maxBytes: number): Buffer | undefine
   } finally {
     closeSync(descriptor);
   }
+}
+
+/**
+ * Like `readSmallFile`, for UTF-8, or for UTF-16 with a byte order mark, which Windows PowerShell writes. The mark is
+ * removed.
+ */
+export function readSmallText(path: string, maxBytes: number): string | undefined {
+  const content = readSmallFile(path, maxBytes);
+  return content && new TextDecoder(ENCODINGS[content.toString("hex", 0, 2)] ?? "utf-8").decode(content);
 }

@@ -1,4 +1,4 @@
-/** `--env-file`, and the warning about a .env file whose store is not used. */
+/** `--store-env`, `--env-file`, and the warning about a .env file whose store is not used. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
@@ -32,8 +32,55 @@ test("--env-file reaches the application's lock, and a run without it is warned"
   t.after(() => application.close());
   await application.acquire("a");
   assert.match(await call([...RUN, ...LOAD]), /^75 holdfast: a is busy/);
-  assert.match(await call([...RUN, "-q"]), /^0 ran\nholdfast: HOLDFAST_URL in .env is not used.*--env-file .env\.$/);
+  assert.match(await call([...RUN, "-q"]), /^0 ran\nholdfast: HOLDFAST_URL in .env is not used.*--store-env .env\.$/);
   assert.equal(await call(["__names", "zsh"], { HOLDFAST_LINE: "holdfast show --env-file .env " }), "0 a");
+});
+
+test("--store-env selects the store, and leaves the command's environment unchanged", async () => {
+  const { call } = await project({ ".env": "HOLDFAST_URL=sqlite:app.db\nHOLDFAST_LABEL=web\nA=1\nB=${A}" });
+  const job = ["run", "a", "--run-key", "1", "-c", "echo ran $A $B $HOLDFAST_URL $HOLDFAST_LABEL"];
+  assert.equal(await call([...job, "--store-env", ".env"]), "0 ran");
+  assert.match(await call(["show", "a", "--url", "sqlite:app.db"]), /already done \(web:/);
+});
+
+longTest("--env-file names the variables whose references it does not expand", async () => {
+  const { call } = await project({ ".env": "HOLDFAST_URL=memory:\nA=$2b$10$N9qo\nB=${X}\nC=x$A\nD=${X}" });
+  assert.match(await call([...RUN, ...LOAD], { D: "set" }), /^0 ran \S+ \$\{X\} x\$A\n.* passes B, C to .*--store-env/);
+});
+
+longTest("UTF-16 is decoded by its byte order mark, and named without one", async () => {
+  const utf16 = (text) => Buffer.from(text, "utf16le");
+  const line = "HOLDFAST_URL=memory:é\r\n";
+  const { call } = await project({
+    ".env": utf16(`\ufeff${line}`),
+    big: utf16(`\ufeff${line}`).swap16(),
+    url: utf16("\ufeffmemory:é\r\n"),
+    unmarked: utf16(line),
+  });
+  for (const option of ["--env-file=.env", "--store-env=big", "--url-file=url"]) {
+    assert.equal(await call(["ls", option]), "0 holdfast: no locks in memory:é");
+  }
+  assert.match(await call(["ls"]), /is not used/);
+  assert.match(await call(["ls", "--store-env=unmarked"]), /^78 .*UTF-16/);
+});
+
+longTest("a # or $ that damages the URL is named, without the password", async () => {
+  for (const [url, expected, inherited] of [
+    ["redis://:s3cret#s3cret@127.0.0.1:1", /^78 .*unquoted #.*%23/],
+    ["redis://:s3cret#s3cret@127.0.0.1:1", /^78 .*unquoted #/, "redis://:s3cret"],
+    ["memory:a#b", /^0 ran\n.*unquoted #/],
+    ["memory:a # ask me@example.com", /^0 ran$/],
+    ['"memory:a"#b', /^0 ran$/],
+    ["redis://:$PASSWORD@127.0.0.1:1", /not expanded.*%24/],
+    ["redis://:s3cret\\$x@127.0.0.1:1", /backslash.*%24/],
+    ["redis://:s3cret$x@127.0.0.1:1", /expanded to nothing.*%24/, "redis://:s3cret@127.0.0.1:1"],
+    ["memory:pa$word", /^0 ran$/],
+  ] as const) {
+    const { call } = await project({ ".env": `HOLDFAST_URL=${url}\n` });
+    const result = await call([...RUN, "--store-env", ".env"], { HOLDFAST_URL: inherited });
+    assert.match(result, expected);
+    assert.doesNotMatch(result, /s3cret/);
+  }
 });
 
 longTest("the environment overrides a later file, which overrides an earlier one", async () => {
@@ -63,7 +110,7 @@ longTest("an unusable --env-file never selects the default store", async () => {
   })) {
     assert.match(await call([...RUN, "--env-file", file]), expected);
   }
-  assert.match(await call([...RUN, "--url-file", "reference"]), /^78 .*use --env-file/);
+  assert.match(await call([...RUN, "--url-file", "reference"]), /^78 .*use --store-env/);
   assert.equal(existsSync(join(cwd, "holdfast")), false);
 });
 
@@ -78,11 +125,15 @@ longTest("a relative SQLite path in another directory's file is warned of", asyn
   assert.match(await run(), /has a relative path/);
 });
 
-longTest("every command that uses a store warns of an unused URL, and accepts --env-file", async () => {
+longTest("every command that uses a store warns of an unused URL, and accepts --store-env", async () => {
   const { call } = await project({ ".env.local": "HOLDFAST_URL=sqlite:app.db", ".env": "HOLDFAST_URL=memory:" });
   for (const line of ["lead a -c true", "ls", "jobs", "show a", "clear a", "evict a 1", "doctor"]) {
-    assert.match(await call(line.split(" ")), /--env-file \.env\.local/, line);
-    assert.doesNotMatch(await call([...line.split(" "), "--env-file", ".env.local"]), /default store|--env-file/, line);
+    assert.match(await call(line.split(" ")), /--store-env \.env\.local/, line);
+    assert.doesNotMatch(
+      await call([...line.split(" "), "--store-env", ".env.local"]),
+      /default store|--store-env/,
+      line,
+    );
   }
   assert.match(await call(RUN, { HOLDFAST_URL: "memory:" }), /environment sets it to another URL/);
   assert.equal(await call([...RUN, "-q"], { HOLDFAST_URL: "memory:" }), "0 ran");

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { type AddressInfo, createConnection, type Socket } from "node:net";
@@ -72,6 +72,16 @@ for (const version of ["1.4.0", "2.0.2"]) {
     );
     await locks.close();
     await until("the tunnels are closed", async () => proxy.tunnels.size === 0, 20_000);
+  });
+
+  test(`client ${version}: a kubeconfig may be UTF-16, but not larger than 16 MiB`, async (t) => {
+    const { file, run } = await stageWithClient(t, version);
+    writeFileSync(file, `\ufeff${readFileSync(file, "utf8")}`, "utf16le");
+    assert.equal((await run(["--kubeconfig", file])).stdout, "ran\n");
+    truncateSync(file, 2 ** 30);
+    for (const option of [`--kubeconfig=${file}`, "--context=test"]) {
+      await assert.rejects(run([option]), { code: 78, stderr: /at most 16 MiB/ });
+    }
   });
 
   test(`client ${version}: only insecure-skip-tls-verify accepts an unknown CA, with a warning`, async (t) => {
