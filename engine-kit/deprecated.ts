@@ -1,28 +1,30 @@
 /** The exports that moved from `holdfast/testing` to `holdfast-engine-kit`. The build adds this module to `holdfast/testing`. */
 import * as kit from "./index.ts";
 
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const PROMISES: typeof kit.PROMISES = kit.PROMISES;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const OPTIONS: typeof kit.OPTIONS = kit.OPTIONS;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const SURFACE: typeof kit.SURFACE = kit.SURFACE;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const FaultyStore: typeof kit.FaultyStore = kit.FaultyStore;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const checkHistory: typeof kit.checkHistory = kit.checkHistory;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const countByPromise: typeof kit.countByPromise = kit.countByPromise;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const historyArray: typeof kit.historyArray = kit.historyArray;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const historyFile: typeof kit.historyFile = kit.historyFile;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const HistoryRecorder: typeof kit.HistoryRecorder = kit.HistoryRecorder;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const readHistory: typeof kit.readHistory = kit.readHistory;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export const RecordedRequest: typeof kit.RecordedRequest = kit.RecordedRequest;
+export {
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  PROMISES,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  OPTIONS,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  SURFACE,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  FaultyStore,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  checkHistory,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  countByPromise,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  historyArray,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  historyFile,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  HistoryRecorder,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  readHistory,
+  /** @deprecated Import it from `holdfast-engine-kit`. */
+  RecordedRequest,
+} from "./index.ts";
 
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type Case = kit.Case;
@@ -31,13 +33,9 @@ export type ConformanceOptions = kit.ConformanceOptions;
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type Covered = kit.Covered;
 /** @deprecated Import it from `holdfast-engine-kit`. */
-export type FaultyStore = kit.FaultyStore;
-/** @deprecated Import it from `holdfast-engine-kit`. */
 export type HistoryEvent = kit.HistoryEvent;
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type HistoryOptions = kit.HistoryOptions;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export type HistoryRecorder = kit.HistoryRecorder;
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type HistoryReport = kit.HistoryReport;
 /** @deprecated Import it from `holdfast-engine-kit`. */
@@ -52,8 +50,6 @@ export type Needs = kit.Needs;
 export type Operation = kit.Operation;
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type RecordedGrant = kit.RecordedGrant;
-/** @deprecated Import it from `holdfast-engine-kit`. */
-export type RecordedRequest = kit.RecordedRequest;
 /** @deprecated Import it from `holdfast-engine-kit`. */
 export type RecordedWish = kit.RecordedWish;
 /** @deprecated Import it from `holdfast-engine-kit`. */

@@ -52,3 +52,6 @@ export const threaded: Mockable<(engine: string | URL | undefined, options: Thre
   warnUnknown(options, ["maxBlockedMs"], "threaded");
   return new ThreadedEngine(urlText(engine), maxBlockedMs);
 };
+
+// A program's declarations name it if they contain the type of `threaded`.
+export type { Engine };

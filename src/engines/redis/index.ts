@@ -40,3 +40,6 @@ export const builtinRedis: Mockable<(options: WithUncheckedUrl<BuiltinRedisOptio
 export function fromUrl(url: string | URL): Engine {
   return redis({ url });
 }
+
+// A program's declarations name these if they contain the type of a factory.
+export type { Engine, WithUncheckedUrl };

@@ -29,3 +29,6 @@ export const sqlite: Mockable<(options: SqliteOptions | WithUncheckedUrl<SqliteU
 export function fromUrl(url: string | URL, options: Omit<SqliteOptions, "path"> = {}): Engine {
   return sqlite({ ...options, url });
 }
+
+// A program's declarations name these if they contain the type of a factory.
+export type { Engine, WithUncheckedUrl };

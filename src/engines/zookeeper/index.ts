@@ -75,3 +75,6 @@ export function zookeeperEngine(options: ZooKeeperOptions | WithUncheckedUrl<Zoo
 export function fromUrl(url: string | URL): Engine {
   return zookeeper({ url });
 }
+
+// A program's declarations name these if they contain the type of a factory.
+export type { Engine, WithUncheckedUrl };
