@@ -48,7 +48,8 @@ for (const [engine, layers, factor, outagesMs] of [
 ] as const) {
   test(`${engine}: a lease of ${factor} times an outage from ${outagesMs[0]} ms outlasts the delays`, async () => {
     for (const outageMs of outagesMs) {
-      const lease = { from: { monoMs: 0, wallMs: 0 }, ttlMs: factor * outageMs };
+      // At 0, a rounding error could make the renewal due a step earlier.
+      const lease = { from: { monoMs: 0.001, wallMs: 0 }, ttlMs: factor * outageMs };
       let renewedAtMs = renewalDueMs(lease) + outageMs;
       for (const layer of layers)
         renewedAtMs += await longestDelayMs(outageMs, (clock, attempt) => LAYERS[layer](clock, attempt, lease));
