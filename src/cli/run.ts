@@ -7,6 +7,7 @@ import { systemClock } from "../runtime/clock.ts";
 import { LockLostError } from "../runtime/errors.ts";
 import { isRetryable, temporaryConditionOf } from "../runtime/temporary-condition.ts";
 import { MAX_LABEL_LENGTH } from "../core/contract/client.ts";
+import { FAILS_FAST } from "../core/jobs/scheduled-jobs.ts";
 import type { AcquireOptions, LockManager } from "../index.ts";
 import type { Arguments } from "./arguments.ts";
 import { describeMs } from "./duration.ts";
@@ -136,7 +137,8 @@ async function runHolding(locks: LockManager, run: Run): Promise<number> {
   try {
     for (const name of [options.name, ...options.also]) await checkNotHeld(locks, run.outer, name);
     const request = requestOptions(run);
-    if (run.job !== undefined) return await runJob(locks, options, store, { ...request, ...run.job.call }, work);
+    const job = run.job && { ...request, ...run.job.call, [FAILS_FAST]: true };
+    if (job !== undefined) return await runJob(locks, options, store, job, work);
     const mode = shared ? "shared" : "exclusive";
     const end = await holdWhile(locks, options, { ...request, mode, minHoldMs: atLeastMs }, work);
     if (options.verbose) say(`released ${options.name}`);

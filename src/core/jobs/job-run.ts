@@ -2,10 +2,12 @@
  * One period of one job. The job's lock prevents overlap; a record that is written under the lock prevents a second
  * run.
  */
+import { unlessAborted } from "../../runtime/abort.ts";
+import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
 import { ConfigError, EngineUnavailableError, LockLostError, LockTimeoutError } from "../../runtime/errors.ts";
-import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
+import { isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Client } from "../contract/engine.ts";
 import { type Marker, MAX_MARKER_TTL_MS } from "../contract/markers.ts";
 import { isStoreFailure } from "../contract/wait-policy.ts";
@@ -17,16 +19,19 @@ import type { Requests } from "../locks/manager/requests.ts";
 import { Restarts } from "../locks/manager/restarts.ts";
 import { recordOutOfTime, tokenTimeMs, wrongClock } from "./clock-check.ts";
 import { markersOf } from "./hold-markers.ts";
-import type { JobCallback, JobDone, JobResult, JobStatus, JobWarning } from "./job.ts";
+import type { JobCallback, JobDone, JobResult, JobRunning, JobStatus, JobWarning } from "./job.ts";
 import { registerJob } from "./job-directory.ts";
 import { afterEnd, afterStart, exitCodeOf, historyTtlMs, type JobHistory, type RunEnd } from "./job-history.ts";
 import { JobRecords, type JobState, mayHaveExpired, retentionMs, type RunOutcome } from "./job-records.ts";
 import * as warnings from "./job-warnings.ts";
 import { offTick } from "./off-tick.ts";
 import type { JobPeriod } from "./period.ts";
+import { persist, type Retries } from "./persist.ts";
 import type { Occurrence } from "./schedule.ts";
 
 const MAX_ATTEMPTS = 12;
+/** A short or elapsed `waitMs` must not make a healthy store look unavailable. */
+const MIN_READ_MS = 1_000;
 /** Losses that this process causes. They do not let another run overlap a callback that has ended. */
 const OWN_ENDINGS = new Set(["closing", "closed", "max-hold"]);
 
@@ -35,11 +40,13 @@ export interface Attempt<T> {
   readonly callback: JobCallback<T>;
   readonly retryFailed: boolean;
   readonly backfill: boolean;
+  /** See `FAILS_FAST`. */
+  readonly failsFast: boolean;
   readonly warn: (warning: JobWarning | undefined) => void;
 }
 
 /** A run that holds the job's lock. */
-interface Locked extends Pick<Attempt<unknown>, "warn"> {
+interface Locked extends Pick<Attempt<unknown>, "warn">, Retries {
   readonly lock: HeldLock;
   readonly hold: Hold;
   readonly client: Client;
@@ -49,6 +56,11 @@ interface Locked extends Pick<Attempt<unknown>, "warn"> {
 interface Started {
   readonly version: number;
   readonly history: JobHistory;
+}
+
+interface Prepared {
+  readonly state: JobState;
+  readonly started: Started;
 }
 
 export class JobRun {
@@ -67,8 +79,14 @@ export class JobRun {
   #isFinal = false;
   /** This host's time before it requested the lock. */
   #requestedAtMs = 0;
-  /** From "committed" on, the record may exist or the callback may have run, so the run must not start again. */
-  #phase: "unlocked" | "locked" | "committed" = "unlocked";
+  /**
+   * From "recording" on, the record may exist. The run must not start again once the callback has "started", or once
+   * it is "abandoned" because the call has rejected.
+   */
+  #phase: "unlocked" | "locked" | "recording" | "started" | "abandoned" = "unlocked";
+  /** Settles the call when `storeWaitMs` ends, while the cleanup continues. */
+  readonly #early = Promise.withResolvers<JobResult<unknown>>();
+  #earlyAlarm: Alarm | undefined;
   /** Whether the caller is still willing to wait. */
   #mayWait: () => boolean = () => false;
 
@@ -100,14 +118,28 @@ export class JobRun {
   }
 
   async attempt<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+    const { keeper } = this.#requests;
     const { warn, backfill } = attempt;
     if (!backfill) warn(warnings.unsafeZone(this.#name, this.#occurrence));
-    const result = await this.#outlastOutages(resolved, attempt);
+    const complete = keeper.during(this.#outlastOutages(resolved, attempt));
+    const result = await Promise.race([complete, this.#early.promise as typeof complete]).finally(() =>
+      this.#earlyAlarm?.cancel(),
+    );
     if (result.status === "running" && result.skipped) warn(warnings.skipped(this.#name, result));
     if (result.status === "ran" || this.period.startMs === null || backfill) return result;
+    await keeper.awaitAtMost(resolved.storeWaitMs ?? Infinity, this.#checkUnrun(result, attempt, resolved.signal));
+    return result;
+  }
+
+  /** Warns if the schedule or a clock may be the reason why this attempt did not run. */
+  async #checkUnrun<T>(
+    result: JobDone | JobRunning,
+    attempt: Attempt<T>,
+    signal: AbortSignal | undefined,
+  ): Promise<void> {
+    const { warn } = attempt;
     // The result stands even if this read fails.
-    const reading = this.#requests.lifecycle.interruptible(this.#records.readState(), resolved.signal);
-    const state = await reading.catch(() => null);
+    const state = await this.#requests.lifecycle.interruptible(this.#records.readState(), signal).catch(() => null);
     const isUsedUp = result.status === "done";
     warn(await this.#checkSchedule(attempt, state, isUsedUp));
     if (isUsedUp) {
@@ -118,7 +150,6 @@ export class JobRun {
       const usedAtMs = run?.id === this.#id ? run.startMs : result.sinceMs;
       warn(warnings.usedUpEarlier(this.#name, this.#occurrence, usedAtMs, nowMs));
     }
-    return result;
   }
 
   async #checkSchedule<T>(
@@ -133,37 +164,60 @@ export class JobRun {
   }
 
   async #outlastOutages<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
-    const { clock } = this.#requests;
-    const untilMs = clock.monotonicMs() + resolved.waitMs;
+    const { clock, lifecycle } = this.#requests;
+    const { signal, storeWaitMs, client } = resolved;
+    const untilMs = clock.monotonicMs() + (resolved.waitMs > 0 ? resolved.waitMs : (storeWaitMs ?? 0));
     const leftMs = (): number => Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-    const restarts = new Restarts(this.#requests, resolved);
-    this.#mayWait = () => leftMs() > 0 && !resolved.signal?.aborted && !this.#requests.lifecycle.closing.aborted;
+    // Unlike a request, a job outlasts an outage from its start, because its scheduler will not call again.
+    const limits = attempt.failsFast ? resolved : { ...resolved, storeWaitMs: storeWaitMs ?? resolved.waitMs };
+    const restarts = new Restarts(this.#requests, limits);
+    this.#mayWait = () => leftMs() > 0 && !signal?.aborted && !lifecycle.closing.aborted;
+    let recordError: unknown;
+    // A restart waits for the lock even without `waitMs`, because the store may still have this run's earlier hold.
     for (let { waitMs } = resolved; ; waitMs = leftMs()) {
       try {
-        return await this.#lockAndRun({ ...resolved, waitMs }, attempt);
+        const result = await this.#lockAndRun({ ...resolved, waitMs }, attempt);
+        if (recordError === undefined || result.status !== "done" || !isClient(result.by, client)) return result;
+        break;
       } catch (error) {
-        if (this.#phase === "committed") throw error;
-        if (leftMs() === 0 || !restarts.allows(error, this.#phase === "locked")) throw beforeStart(error);
+        if (this.#phase === "started" || this.#phase === "abandoned") throw error;
+        if (this.#phase === "recording") recordError = error;
+        const mayRestart = leftMs() > 0 && restarts.allows(error, this.#phase !== "unlocked");
+        if (!mayRestart) throw recordError ?? beforeStart(error);
       }
       this.#phase = "unlocked";
-      await restarts.pause(resolved.signal, leftMs());
+      await restarts.pause(signal, leftMs());
     }
+    // The interrupted write took effect. A later holder may have missed it and run the job, so this call must not.
+    throw recordError;
+  }
+
+  /** Applies `storeWaitMs` to a read that precedes the lock. */
+  #readInTime<T>(resolved: ResolvedRequest, untilMs: number, read: () => Promise<T>): Promise<T> {
+    if (resolved.storeWaitMs === undefined) return read();
+    return this.#requests.withStore(
+      resolved,
+      read,
+      Math.max(untilMs, this.#requests.clock.monotonicMs() + MIN_READ_MS),
+    );
   }
 
   async #lockAndRun<T>(resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
     const { clock } = this.#requests;
     const backoff = new Backoff(clock, 10, 1_000);
+    const untilMs = resolved.waitMs === 0 ? Infinity : clock.monotonicMs() + resolved.waitMs;
     for (let attempts = 1; ; attempts++) {
       const waitMs = attempts === 1 ? resolved.waitMs : 0;
       // Checked before locking, so that a late host does not hold the lock when the next period's run needs it.
-      const status = await this.#requests.lifecycle.interruptible(this.#state(), resolved.signal);
+      const reading = this.#readInTime(resolved, untilMs, () => this.#state());
+      const status = await this.#requests.lifecycle.interruptible(reading, resolved.signal);
       if (status.status === "done" || (status.status === "running" && waitMs === 0)) return status;
       let result: Promise<JobResult<Awaited<T>>> | undefined;
       try {
         this.#requests.lifecycle.checkOpen();
         this.#requestedAtMs = clock.wallMs();
         return await this.#requests.scoped({ ...resolved, waitMs, value: this.#id }, (lock) => {
-          result = this.#run(lock as HeldLock, resolved.client, attempt);
+          result = this.#run(lock as HeldLock, resolved, attempt);
           return result;
         });
       } catch (error) {
@@ -184,37 +238,35 @@ export class JobRun {
     return this.period;
   }
 
-  async #run<T>(lock: HeldLock, client: Client, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
-    const { callback, retryFailed, backfill, warn } = attempt;
+  async #run<T>(lock: HeldLock, resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobResult<Awaited<T>>> {
+    const { callback, retryFailed, warn } = attempt;
+    const { client, storeWaitMs } = resolved;
     const { period } = this;
-    const { clock, nesting } = this.#requests;
+    const { clock, engine, nesting } = this.#requests;
     const hold = nesting.holding(this.#name)?.hold as Hold;
-    const locked = { lock, hold, client, warn };
+    const minMs = storeWaitMs === undefined ? 0 : hold.lease().ttlMs;
+    const locked = { lock, hold, client, warn, engine, lockSignal: lock.signal, mayWait: this.#mayWait, minMs };
+    // The record of the period is retried for as long as the lock can last, whatever the caller's limits.
+    const recording = { ...locked, minMs: hold.lease().ttlMs };
     this.#phase = "locked";
-    const record = await this.#persist(lock, () => this.#records.findRun(this.#occurrence));
-    this.#isFinal = record !== null;
-    if (record !== null) return { status: "done", ...this.#describe(record.marker) };
-    if (mayHaveExpired(this.#occurrence, clock.wallMs())) {
-      if (!backfill) throw tooOld(period);
-      warn(warnings.uncheckedBackfill(this.#name, this.#occurrence));
+    const prepared = await this.#prepareInTime(locked, resolved, attempt);
+    if ("status" in prepared) {
+      this.#isFinal = true;
+      return prepared;
     }
-    const state = await this.#persist(lock, () => this.#records.readState());
-    if (!backfill) warn(await this.#checkSchedule(attempt, state, false));
-    warn(warnings.excessiveDelay(this.#name, this.#occurrence));
-    warn(warnings.ambiguous(this.#name, this.#occurrence, state));
-    warn(warnings.aheadOfTime(this.#name, this.#occurrence, clock.wallMs()));
-    const started = await this.#recordStart(locked, state);
+    const { state, started } = prepared;
     // A run that has lost its lock by now must leave the period to another.
     await hold.refresh(undefined);
     lock.assertHeld();
-    this.#phase = "committed";
     if (!retryFailed) {
-      await this.#useUp(locked, state);
+      this.#phase = "recording";
+      await this.#useUp(recording, state);
       // The store must confirm the lock after the write: only then has every later holder seen the record.
-      await this.#persist(lock, () => lock.renew());
+      await persist(recording, () => lock.renew());
       await hold.refresh(undefined);
       lock.assertHeld();
     }
+    this.#phase = "started";
     const startMs = clock.monotonicMs();
     let ending: { readonly value: Awaited<T> } | { readonly error: unknown };
     try {
@@ -228,18 +280,63 @@ export class JobRun {
     const abort = lock.signal.reason as LockLostError | undefined;
     const isInterrupted = abort !== undefined && abort.reason !== "handed-over";
     if ("error" in ending) {
-      await this.#recordEnd(locked, started, { outcome: "failed", durationMs, exitCode: exitCodeOf(ending.error) });
-      throw ending.error;
+      const { error } = ending;
+      this.#limitCleanup(resolved, hold, () => this.#early.reject(error));
+      await this.#recordEnd(locked, started, { outcome: "failed", durationMs, exitCode: exitCodeOf(error) });
+      throw error;
     }
     if (retryFailed && !isInterrupted) {
-      await this.#useUp(locked, state);
+      // A caller that had its result might close the manager before this write, and the job would run again.
+      await this.#useUp(recording, state);
       // A rejection would promise a retry.
       this.#isFinal = true;
     }
+    const result = { status: "ran", period, value: ending.value } as const;
+    const isRejected = retryFailed && isInterrupted;
+    this.#limitCleanup(resolved, hold, () => (isRejected ? this.#early.reject(abort) : this.#early.resolve(result)));
     const outcome = isInterrupted ? "unknown" : "succeeded";
     await this.#recordEnd(locked, started, { outcome, durationMs, exitCode: exitCodeOf(ending.value) });
-    if (retryFailed && isInterrupted) throw abort;
-    return { status: "ran", period, value: ending.value };
+    if (isRejected) throw abort;
+    return result;
+  }
+
+  /** The history and the release share one `storeWaitMs`. A lost lock has only its release, and rejects the call. */
+  #limitCleanup({ releaseWaitMs }: ResolvedRequest, hold: Hold, settle: () => void): void {
+    if (releaseWaitMs === Infinity || !(hold.isHeld() || hold.wasReleasedByCaller)) return;
+    const { clock, keeper } = this.#requests;
+    this.#earlyAlarm = keeper.alarms.set(clock.monotonicMs() + releaseWaitMs, settle);
+  }
+
+  async #prepareInTime<T>(locked: Locked, resolved: ResolvedRequest, attempt: Attempt<T>): Promise<JobDone | Prepared> {
+    const { storeWaitMs: ms, obstacle } = resolved;
+    if (ms === undefined) return await this.#prepare(locked, attempt);
+    const prepare = (signal: AbortSignal | undefined): Promise<JobDone | Prepared> => {
+      // The caller must not wait a second time, for the release.
+      signal?.addEventListener("abort", () => {
+        this.#phase = "abandoned";
+        this.#early.reject(signal.reason);
+      });
+      return unlessAborted(this.#prepare({ ...locked, storeWait: { ms, signal, obstacle } }, attempt), signal);
+    };
+    return await this.#requests.inTime({ ...resolved, signal: undefined }, prepare, Infinity);
+  }
+
+  /** The steps under the lock that leave the period due if they fail. */
+  async #prepare<T>(locked: Locked, attempt: Attempt<T>): Promise<JobDone | Prepared> {
+    const { backfill, warn } = attempt;
+    const { clock } = this.#requests;
+    const record = await persist(locked, () => this.#records.findRun(this.#occurrence));
+    if (record !== null) return { status: "done", ...this.#describe(record.marker) };
+    if (mayHaveExpired(this.#occurrence, clock.wallMs())) {
+      if (!backfill) throw tooOld(this.period);
+      warn(warnings.uncheckedBackfill(this.#name, this.#occurrence));
+    }
+    const state = await persist(locked, () => this.#records.readState());
+    if (!backfill) warn(await this.#checkSchedule(attempt, state, false));
+    warn(warnings.excessiveDelay(this.#name, this.#occurrence));
+    warn(warnings.ambiguous(this.#name, this.#occurrence, state));
+    warn(warnings.aheadOfTime(this.#name, this.#occurrence, clock.wallMs()));
+    return { state, started: await this.#recordStart(locked, state) };
   }
 
   /** Precedes the record of the period, so that an outage here leaves the period due. */
@@ -256,13 +353,13 @@ export class JobRun {
     }
     const { schedule } = history;
     if (schedule.cron === undefined && schedule === this.#occurrence.schedule) {
-      await this.#persist(lock, () => this.#records.writeWindow(state.window, schedule, client, nowMs));
+      await persist(locked, () => this.#records.writeWindow(state.window, schedule, client, nowMs));
     }
     const started = { version: (state.history?.version ?? 0) + 1, history };
     try {
       await this.#writeHistory(locked, started);
       // Concurrent, so that the check adds no round trip.
-      await Promise.all([this.#persist(lock, () => registerJob(this.#requests, this.#name)), this.#checkClock(locked)]);
+      await Promise.all([persist(locked, () => registerJob(this.#requests, this.#name)), this.#checkClock(locked)]);
     } catch (error) {
       if (isRetryable(error) || lock.signal.aborted) throw error;
       warn(warnings.notRecorded(this.#name, "the start of the run", error));
@@ -287,7 +384,7 @@ export class JobRun {
       if (lock.isHeld()) {
         if (!lock.signal.aborted) this.#isFinal = true;
         // A release does not report a missing lock, and a short run ends before its first renewal.
-        await this.#persist(lock, () => lock.renew());
+        await persist(locked, () => lock.renew());
         if (end.outcome !== "unknown") await this.#recordOutcome(locked, end.outcome);
       } else if (hold.loss === undefined || hold.loss.reason === "handed-over") {
         // The callback gave up the lock, so another run may have started.
@@ -304,9 +401,9 @@ export class JobRun {
     }
   }
 
-  #writeHistory({ lock, client }: Locked, { version, history }: Started): Promise<void> {
+  #writeHistory(locked: Locked, { version, history }: Started): Promise<void> {
     const ttlMs = historyTtlMs(history, this.#occurrence);
-    return this.#persist(lock, () => this.#records.history.write(version, history, ttlMs, client));
+    return persist(locked, () => this.#records.history.write(version, history, ttlMs, locked.client));
   }
 
   /** Makes one attempt, because only status reports depend on it. The outcome expires with the record of its run. */
@@ -316,28 +413,15 @@ export class JobRun {
     if (ttlMs > 0) await this.#records.writeOutcome(this.#id, outcome, ttlMs, client).catch(() => {});
   }
 
-  async #useUp({ lock, client }: Locked, state: JobState): Promise<void> {
+  async #useUp(locked: Locked, state: JobState): Promise<void> {
+    const { client } = locked;
     const occurrence = this.#occurrence;
     const remainingMs = (this.period.endMs ?? 0) - this.#requests.clock.wallMs();
     const ttlMs = Math.min(Math.max(remainingMs, occurrence.lengthMs) + retentionMs(occurrence), MAX_MARKER_TTL_MS);
     this.#recordExpiresAtMs = this.#requests.clock.monotonicMs() + ttlMs;
-    await this.#persist(lock, () => this.#records.writeRun(this.#id, ttlMs, client));
+    await persist(locked, () => this.#records.writeRun(this.#id, ttlMs, client));
     if (occurrence.schedule.cron === undefined) return;
-    await this.#persist(lock, () => this.#records.useUpWindow(state, occurrence, client));
-  }
-
-  /** Retries through a short outage, because giving up here would drop the period or run it again. */
-  async #persist<T>(lock: HeldLock, operation: () => Promise<T>): Promise<T> {
-    const backoff = new Backoff(this.#requests.clock, 50, 2_000);
-    for (let attempts = 1; ; attempts++) {
-      try {
-        return await operation();
-      } catch (error) {
-        if (isBackpressure(error) && this.#mayWait()) this.#requests.engine.warnOfRetry(error);
-        else if (!isRetryable(error) || attempts >= MAX_ATTEMPTS) throw error;
-      }
-      await sleep(this.#requests.clock, backoff.next(), lock.signal);
-    }
+    await persist(locked, () => this.#records.useUpWindow(state, occurrence, client));
   }
 
   #describe({ client, sinceMs }: Marker): Omit<JobDone, "status"> {
@@ -353,6 +437,10 @@ export class JobRun {
 function beforeStart(error: unknown): unknown {
   if (!(error instanceof LockLostError && isStoreFailure(error))) return closedInstead(error);
   return new EngineUnavailableError("the job's lock expired before the job could start", { cause: error });
+}
+
+function isClient({ host, pid }: JobDone["by"], client: Client): boolean {
+  return host === labelled(client).host && pid === client.pid;
 }
 
 function tooOld({ key }: JobPeriod): ConfigError {

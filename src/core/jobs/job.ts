@@ -72,7 +72,7 @@ export interface JobOptions extends JobSchedule, Omit<LeaseOptions, "minHoldMs">
    * If true, only a successful run uses up its period. Default: false, so a run that starts uses it up (at most once).
    */
   retryFailed?: boolean | undefined;
-  /** How long to wait for a run in progress, in milliseconds. Default: 0. */
+  /** How long to wait for a run in progress or an unavailable store, in milliseconds. Default: 0. */
   waitMs?: number | undefined;
   /** Cancels the attempt until the job's lock is acquired. */
   signal?: AbortSignal | undefined;

@@ -29,9 +29,15 @@ import { DAY_MS } from "./time-zone.ts";
 type GivenSchedule = JobSchedule | CronSchedule;
 
 const SCHEDULE_OPTIONS = ["period", "cron", "timeZone", "runKey", "at", "maxDelayMs"];
-const LOCK_OPTIONS = ["waitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
+const LOCK_OPTIONS = ["waitMs", "storeWaitMs", "signal", "ttlMs", "maxHoldMs", "graceMs", "label"];
 export const RUN_OPTIONS: readonly string[] = [...LOCK_OPTIONS, "retryFailed", "onWarning"];
 const JOB_OPTIONS = [...SCHEDULE_OPTIONS, ...RUN_OPTIONS, "backfill"];
+
+/**
+ * An option for the CLI, where only `--store-wait` retries a store that is unavailable from the start. Its `waitMs` can
+ * default to a whole period.
+ */
+export const FAILS_FAST: unique symbol = Symbol("fails fast");
 
 const MAX_WARNED_JOBS = 256;
 
@@ -58,7 +64,8 @@ export async function oncePer<T>(
   const warn = (warning: JobWarning | undefined): void => warning && queueMicrotask(() => onWarning(warning));
   let outcome: JobEvent["outcome"] = "failed";
   try {
-    const result = await requests.keeper.during(run.attempt(resolved, { callback, retryFailed, backfill, warn }));
+    const attempt = { callback, retryFailed, backfill, warn, failsFast: FAILS_FAST in options };
+    const result = await requests.keeper.during(run.attempt(resolved, attempt));
     outcome = result.status === "running" && result.skipped ? "skipped" : result.status;
     return result;
   } finally {
@@ -79,10 +86,10 @@ export function checkJobRequest(
 ): ResolvedRequest {
   flag("retryFailed", options.retryFailed);
   flag("backfill", options.backfill);
-  const { onWarning, signal, ttlMs, maxHoldMs, graceMs, label, waitMs = 0 } = options;
+  const { onWarning, signal, ttlMs, maxHoldMs, graceMs, label, storeWaitMs, waitMs = 0 } = options;
   if (onWarning !== undefined && typeof onWarning !== "function") throw new TypeError("onWarning must be a function");
   // A minimum hold from the manager's defaults would block the next period.
-  return requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, minHoldMs: 0 });
+  return requests.check(name, { signal, ttlMs, maxHoldMs, graceMs, label, waitMs, storeWaitMs, minHoldMs: 0 });
 }
 
 /** A problem with the schedule or the clock recurs in every period, so it is reported once per job. */

@@ -6,7 +6,7 @@ import { createWorld, track, watchWarnings } from "../unreliable-store.ts";
 const FAILURES = { unreachable: { isDown: true }, "read-only": { condition: "read-only" } };
 
 for (const [state, failure] of Object.entries(FAILURES)) {
-  for (const outageMs of [1_000, 6_000]) {
+  for (const outageMs of [1_000, 6_000, 15_000]) {
     test(`a job runs once if the store is ${state} for ${outageMs} ms from its end`, async (t) => {
       watchWarnings(t, "HOLDFAST_RETRYING");
       const { clock, join } = createWorld();

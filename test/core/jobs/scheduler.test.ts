@@ -71,7 +71,7 @@ test("an abort or a shutdown ends the schedule after the run in progress", async
 
 test("an outage is retried until the next tick, and then reported", async () => {
   const { clock, start, times, reports } = createFleet();
-  const { link } = await start();
+  const { link } = await start({}, undefined, { storeWaitMs: 500 });
   link.isDown = true;
   await clock.advance(3 * HOUR - MINUTE);
   link.isDown = false;

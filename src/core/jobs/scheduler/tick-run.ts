@@ -112,9 +112,11 @@ export class TickRun {
   /** Rejects only if the callback has not started. */
   async #attempt(): Promise<Next> {
     const { locks, name, options, callback, fail } = this.#job;
+    // The manager's default suits its HTTP handlers rather than a job.
+    const limits = { waitMs: 0, storeWaitMs: options.storeWaitMs ?? this.#leftMs() };
     let progress = "not started" as "not started" | "started" | "completed";
     try {
-      const result = await locks.oncePer(name, { ...this.#options, waitMs: 0 }, async (lock, period) => {
+      const result = await locks.oncePer(name, { ...this.#options, ...limits }, async (lock, period) => {
         progress = "started";
         this.#runs++;
         const value = await callback(lock, period);

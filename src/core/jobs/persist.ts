@@ -1,0 +1,47 @@
+/** Retries one step of a run that holds the job's lock, because giving up would drop the period or run it again. */
+import { Backoff } from "../../runtime/backoff.ts";
+import { sleep } from "../../runtime/clock.ts";
+import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
+import type { Obstacle } from "../contract/engine.ts";
+import { noteFailure, noteResponse } from "../contract/obstacle.ts";
+import { maxPauseMs } from "../contract/wait-policy.ts";
+import type { ManagedEngine } from "../locks/manager/managed-engine.ts";
+
+const MIN_ATTEMPTS = 12;
+
+export interface Retries {
+  readonly engine: ManagedEngine;
+  /** Ends the retries, but still allows a first attempt. */
+  readonly lockSignal: AbortSignal;
+  /** Whether the caller is still willing to wait for a store that lacks capacity. */
+  readonly mayWait: () => boolean;
+  /** How long to retry, if that is longer than `MIN_ATTEMPTS` take. */
+  readonly minMs: number;
+  /** Present while `storeWaitMs` applies. Once its signal has aborted, the lock is released and nothing may be sent. */
+  readonly storeWait?: {
+    readonly ms: number;
+    readonly signal: AbortSignal | undefined;
+    readonly obstacle: Obstacle | undefined;
+  };
+}
+
+export async function persist<T>(retries: Retries, operation: () => Promise<T>): Promise<T> {
+  const { engine, lockSignal, mayWait, minMs, storeWait } = retries;
+  const { clock } = engine;
+  const untilMs = clock.monotonicMs() + minMs;
+  const backoff = new Backoff(clock, 50, maxPauseMs(2_000, storeWait?.ms));
+  for (let attempts = 1; ; attempts++) {
+    storeWait?.signal?.throwIfAborted();
+    try {
+      const result = await operation();
+      noteResponse(storeWait?.obstacle);
+      return result;
+    } catch (error) {
+      const isExhausted = attempts >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
+      if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
+      else if (!isRetryable(error) || isExhausted) throw error;
+      noteFailure(storeWait?.obstacle, error);
+    }
+    await sleep(clock, backoff.next(), lockSignal);
+  }
+}
