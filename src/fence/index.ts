@@ -3,7 +3,7 @@
  * the token with every write, and use exclusive locks.
  */
 export { StaleTokenError } from "../runtime/errors.ts";
-export { adapters, type SqlAdapter } from "./adapters.ts";
+export { adapters, type SqlAdapter } from "./adapters/adapters.ts";
 export { FENCING_HEADER, fencingHeaders, httpFence, type HttpFence, type HttpFenceOptions } from "./http.ts";
 export type { FenceOptions, Fencing, Mark } from "./mark.ts";
 export { memoryFence, type MemoryFence, type MemoryFenceOptions } from "./memory.ts";
@@ -15,15 +15,15 @@ export {
   type RedisFenceOptions,
 } from "./redis.ts";
 export { sqlFence, type SqlFence, type SqlFenceOptions } from "./sql.ts";
-export type { SqlDialect, SqlQuery } from "./sql-statements.ts";
+export type { SqlDialect, SqlQuery } from "./sql/statements.ts";
 export {
   fencedTransaction,
   type FencedTransactionOptions,
   type TransactionBody,
   type TransactionEvent,
   type TransactionResult,
-} from "./transaction.ts";
-export { lockForTransaction, type TransactionLockOptions } from "./transaction-lock.ts";
+} from "./transaction/fenced-transaction.ts";
+export { lockForTransaction, type TransactionLockOptions } from "./transaction/lock.ts";
 export {
   zookeeperFence,
   type ZooKeeperEntry,

@@ -16,11 +16,11 @@ import {
   type Mark,
   markOf,
 } from "./mark.ts";
-import { StreamFlag } from "./mysql-stream-flag.ts";
-import { passLegacyKey } from "./sql-legacy-key.ts";
-import { readMark, unreadableRowError } from "./sql-result.ts";
-import { checkStallTimeout, FenceRow, stallTimeoutFor } from "./sql-row.ts";
-import { type SqlDialect, type SqlQuery, Statements } from "./sql-statements.ts";
+import { StreamFlag } from "./mysql/stream-flag.ts";
+import { passLegacyKey } from "./sql/legacy-key.ts";
+import { readMark, unreadableRowError } from "./sql/result.ts";
+import { checkStallTimeout, FenceRow, stallTimeoutFor } from "./sql/row.ts";
+import { type SqlDialect, type SqlQuery, Statements } from "./sql/statements.ts";
 
 export interface SqlFenceOptions extends FenceOptions {
   /** The fence's table, `schema.table` or `table`. Default "holdfast_fence". */

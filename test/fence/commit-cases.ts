@@ -7,7 +7,7 @@ import { drizzle } from "drizzle-orm/node-postgres";
 import { Pool } from "pg";
 import { startFaultProxy } from "../../servers/fault-proxy.ts";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
-import { isUncommitted } from "../../src/fence/transaction-ambient.ts";
+import { isUncommitted } from "../../src/fence/transaction/ambient.ts";
 import { connect } from "../../src/index.ts";
 import { driver, rowsOf } from "./drivers.ts";
 import { LIBRARIES } from "./libraries.ts";

@@ -15,8 +15,8 @@ import {
   zookeeperFence,
 } from "../../src/fence/index.ts";
 import { isSame, isStale, markOf } from "../../src/fence/mark.ts";
-import { readMark } from "../../src/fence/sql-result.ts";
-import { stallTimeoutFor } from "../../src/fence/sql-row.ts";
+import { readMark } from "../../src/fence/sql/result.ts";
+import { stallTimeoutFor } from "../../src/fence/sql/row.ts";
 import { observe, ScriptedCalls } from "../core/scripted-calls.ts";
 
 const MARK = { epoch: 12, token: 34n };

@@ -4,8 +4,8 @@ import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { createConnection } from "mysql2/promise";
-import { readMark } from "../../src/fence/sql-result.ts";
-import { Statements } from "../../src/fence/sql-statements.ts";
+import { readMark } from "../../src/fence/sql/result.ts";
+import { Statements } from "../../src/fence/sql/statements.ts";
 import { database as mysqlDatabase } from "../engines/mysql/database.ts";
 import { clientOn, database as postgresDatabase } from "../engines/postgres/database.ts";
 

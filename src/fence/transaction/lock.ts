@@ -1,10 +1,10 @@
 /** A lock that the database releases when the caller's transaction ends. */
-import { checkKnown } from "../config/known-options.ts";
-import { describe } from "../core/locks/options.ts";
-import { ConfigError } from "../runtime/errors.ts";
-import { openRow, type SqlFence } from "./sql.ts";
-import { MAX_TIMEOUT_MS } from "./sql-row.ts";
-import type { SqlQuery } from "./sql-statements.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { describe } from "../../core/locks/options.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { openRow, type SqlFence } from "../sql.ts";
+import { MAX_TIMEOUT_MS } from "../sql/row.ts";
+import type { SqlQuery } from "../sql/statements.ts";
 
 export interface TransactionLockOptions {
   /**

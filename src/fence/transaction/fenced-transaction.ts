@@ -1,31 +1,24 @@
 /** A lock, a database transaction and a fence, nested in the only order that is safe. */
 import { tracingChannel } from "node:diagnostics_channel";
-import { traced } from "../core/locks/channels.ts";
-import type { HeldLock } from "../core/locks/holds/held-lock.ts";
-import type { LockManager } from "../core/locks/manager/lock-manager.ts";
-import { inByteOrder, type LockSet } from "../core/locks/recipes/lock-set.ts";
-import { ACQUIRE_OPTIONS, type AcquireOptions } from "../core/locks/options.ts";
-import { checkKnown } from "../config/known-options.ts";
-import { ConfigError, LockLostError } from "../runtime/errors.ts";
-import type { SqlAdapter } from "./adapters.ts";
-import { checkResource } from "./mark.ts";
-import { isDisconnection } from "./mysql-streams.ts";
-import { confinedToSession, runReturnedQueries } from "./postgres-js-session.ts";
-import { ignoreSessionErrors } from "./session-errors.ts";
-import { enteredRows, legacyCheckOf, openRow, type SqlFence, streamFlagOf } from "./sql.ts";
-import type { FenceRow } from "./sql-row.ts";
-import type { SqlQuery } from "./sql-statements.ts";
-import { isUncommitted, warnOfAmbientTransaction } from "./transaction-ambient.ts";
-import { runInTransaction, warnIfNested } from "./transaction-nesting.ts";
-import {
-  hookless,
-  isAfterCommit,
-  isConflict,
-  isPostgresError,
-  isRefusal,
-  withCommitNotice,
-} from "./transaction-outcome.ts";
-import { requestAll } from "./transaction-set.ts";
+import { traced } from "../../core/locks/channels.ts";
+import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
+import type { LockManager } from "../../core/locks/manager/lock-manager.ts";
+import { inByteOrder, type LockSet } from "../../core/locks/recipes/lock-set.ts";
+import { ACQUIRE_OPTIONS, type AcquireOptions } from "../../core/locks/options.ts";
+import { checkKnown } from "../../config/known-options.ts";
+import { ConfigError, LockLostError } from "../../runtime/errors.ts";
+import type { SqlAdapter } from "../adapters/adapters.ts";
+import { checkResource } from "../mark.ts";
+import { isDisconnection } from "../mysql/streams.ts";
+import { confinedToSession, runReturnedQueries } from "../adapters/postgres-js-session.ts";
+import { ignoreSessionErrors } from "../adapters/session-errors.ts";
+import { enteredRows, legacyCheckOf, openRow, type SqlFence, streamFlagOf } from "../sql.ts";
+import type { FenceRow } from "../sql/row.ts";
+import type { SqlQuery } from "../sql/statements.ts";
+import { isUncommitted, warnOfAmbientTransaction } from "./ambient.ts";
+import { runInTransaction, warnIfNested } from "./nesting.ts";
+import { hookless, isAfterCommit, isConflict, isPostgresError, isRefusal, withCommitNotice } from "./outcome.ts";
+import { requestAll } from "./set.ts";
 
 /**
  * Return it from `transaction` unchanged. It carries the type of your transaction object to `query` and the callback.

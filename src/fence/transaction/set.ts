@@ -1,11 +1,11 @@
 /** Runs a callback under several locks, with the semantics of `locks.request`. */
-import type { HeldLock } from "../core/locks/holds/held-lock.ts";
-import type { LockManager } from "../core/locks/manager/lock-manager.ts";
-import { HeldLockSet, type LockSet } from "../core/locks/recipes/lock-set.ts";
-import type { AcquireOptions } from "../core/locks/options.ts";
-import { isCausedBy } from "../runtime/abort.ts";
-import { systemClock } from "../runtime/clock.ts";
-import { LockLostError } from "../runtime/errors.ts";
+import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
+import type { LockManager } from "../../core/locks/manager/lock-manager.ts";
+import { HeldLockSet, type LockSet } from "../../core/locks/recipes/lock-set.ts";
+import type { AcquireOptions } from "../../core/locks/options.ts";
+import { isCausedBy } from "../../runtime/abort.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import { LockLostError } from "../../runtime/errors.ts";
 
 /** Makes a graceful shutdown wait for the callback, and lets deadlock detection see it. */
 const RUN_INSIDE = Symbol.for("holdfast.runInside");

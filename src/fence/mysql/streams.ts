@@ -5,9 +5,9 @@
  */
 import type { EventEmitter } from "node:events";
 import type { Readable } from "node:stream";
-import { systemClock } from "../runtime/clock.ts";
-import { asKyselyQuery } from "./sql-forms.ts";
-import { isConflict } from "./transaction-outcome.ts";
+import { systemClock } from "../../runtime/clock.ts";
+import { asKyselyQuery } from "../adapters/statement-forms.ts";
+import { isConflict } from "../transaction/outcome.ts";
 
 /** How long a stream of Kysely may yield nothing before its connection is checked. */
 const SILENCE_MS = 1_000;

@@ -7,11 +7,11 @@
  * therefore has a lock for each range of higher tokens, and a successor looks up the ranges that contain its own token.
  */
 import { createHash } from "node:crypto";
-import type { HeldLock } from "../core/locks/holds/held-lock.ts";
-import { sleep, systemClock } from "../runtime/clock.ts";
-import type { Mark } from "./mark.ts";
-import { readId } from "./sql-result.ts";
-import type { SqlQuery, Statements } from "./sql-statements.ts";
+import type { HeldLock } from "../../core/locks/holds/held-lock.ts";
+import { sleep, systemClock } from "../../runtime/clock.ts";
+import type { Mark } from "../mark.ts";
+import { readId } from "../sql/result.ts";
+import type { SqlQuery, Statements } from "../sql/statements.ts";
 
 const POLL_INTERVAL_MS = 100;
 const TOKEN_BITS = 63;

@@ -3,10 +3,10 @@
  * name. internals/design/fence.md explains how the two exclude each other.
  */
 import { createHash } from "node:crypto";
-import { StaleTokenError } from "../runtime/errors.ts";
-import { warnOnce } from "../runtime/warning.ts";
-import { isSame, isStale, type Mark, NO_MARK } from "./mark.ts";
-import type { FenceRow } from "./sql-row.ts";
+import { StaleTokenError } from "../../runtime/errors.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+import { isSame, isStale, type Mark, NO_MARK } from "../mark.ts";
+import type { FenceRow } from "./row.ts";
 
 /**
  * Locks the row of `key` and raises its mark, so that 0.4.0 rejects older tokens. Throws `StaleTokenError` if 0.4.0 or

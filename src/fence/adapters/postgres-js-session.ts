@@ -3,7 +3,7 @@
  * ROLLBACK. On the closed connection that is an uncaught exception. After a reconnect they run outside the fence, or in
  * another caller's transaction.
  */
-import { nextTick } from "../runtime/clock.ts";
+import { nextTick } from "../../runtime/clock.ts";
 
 interface Query extends Promise<unknown> {
   /** Sends the query, when it is first awaited. */

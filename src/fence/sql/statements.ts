@@ -1,6 +1,6 @@
 /** The statements of the SQL fence, written for one dialect, table and style of placeholders. */
 import { readFileSync } from "node:fs";
-import { ConfigError } from "../runtime/errors.ts";
+import { ConfigError } from "../../runtime/errors.ts";
 
 export type SqlDialect = "postgres" | "mysql" | "mariadb" | "sqlite";
 
@@ -20,12 +20,12 @@ interface Statement {
 }
 
 const PLAIN_TABLE = /^[A-Za-z_][A-Za-z0-9_]*(\.[A-Za-z_][A-Za-z0-9_]*)?$/;
-const MYSQL = readFileSync(new URL("./sql/mysql.sql", import.meta.url), "utf8");
+const MYSQL = readFileSync(new URL("./mysql.sql", import.meta.url), "utf8");
 const TEXTS: Readonly<Record<SqlDialect, string>> = {
-  postgres: readFileSync(new URL("./sql/postgres.sql", import.meta.url), "utf8"),
+  postgres: readFileSync(new URL("./postgres.sql", import.meta.url), "utf8"),
   mysql: MYSQL,
   mariadb: MYSQL,
-  sqlite: readFileSync(new URL("./sql/sqlite.sql", import.meta.url), "utf8"),
+  sqlite: readFileSync(new URL("./sqlite.sql", import.meta.url), "utf8"),
 };
 
 export class Statements {

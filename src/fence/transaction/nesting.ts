@@ -1,7 +1,7 @@
 /** Tracks the fenced transaction whose callback is running. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { disableStorage } from "../core/locks/holds/nesting.ts";
-import { warnOnce } from "../runtime/warning.ts";
+import { disableStorage } from "../../core/locks/holds/nesting.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 
 const scopes = new AsyncLocalStorage<{ tx: unknown; isOpen: boolean }>();
 let running = 0;

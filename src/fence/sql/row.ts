@@ -3,14 +3,14 @@
  * wait for it needs a bound. internals/design/fence.md explains why that differs between the servers.
  */
 import { createHash } from "node:crypto";
-import { systemClock, type Timer } from "../runtime/clock.ts";
-import { ConfigError } from "../runtime/errors.ts";
-import { type Fencing, isSame, type Mark, NO_MARK } from "./mark.ts";
-import type { StreamFlag } from "./mysql-stream-flag.ts";
-import { assertNotRolledBack, hookStreams, type StreamHooks } from "./mysql-streams.ts";
-import { readMark, unreadableRowError } from "./sql-result.ts";
-import type { Arguments, SqlQuery, Statements } from "./sql-statements.ts";
-import { isConflict } from "./transaction-outcome.ts";
+import { systemClock, type Timer } from "../../runtime/clock.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { type Fencing, isSame, type Mark, NO_MARK } from "../mark.ts";
+import type { StreamFlag } from "../mysql/stream-flag.ts";
+import { assertNotRolledBack, hookStreams, type StreamHooks } from "../mysql/streams.ts";
+import { readMark, unreadableRowError } from "./result.ts";
+import type { Arguments, SqlQuery, Statements } from "./statements.ts";
+import { isConflict } from "../transaction/outcome.ts";
 
 const LEASE_MS = Symbol.for("holdfast.leaseMs");
 const MIN_STALL_MS = 1_000;

@@ -1,5 +1,5 @@
 /** Detects a fenced transaction that starts within a transaction of the application. */
-import { warnOnce } from "../runtime/warning.ts";
+import { warnOnce } from "../../runtime/warning.ts";
 
 interface Transaction {
   /** Knex. */

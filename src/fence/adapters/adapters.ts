@@ -1,14 +1,14 @@
 /** The `transaction` and `query` options of `fencedTransaction` for common libraries. No library is imported. */
-import { warnUnknown } from "../config/known-options.ts";
-import { describe } from "../core/locks/options.ts";
-import { ConfigError } from "../runtime/errors.ts";
-import { isPrisma8, prismaLimits, queryPrisma8, warnOfConnectionLeak } from "./adapter-prisma.ts";
+import { warnUnknown } from "../../config/known-options.ts";
+import { describe } from "../../core/locks/options.ts";
+import { ConfigError } from "../../runtime/errors.ts";
+import { isPrisma8, prismaLimits, queryPrisma8, warnOfConnectionLeak } from "./prisma.ts";
 import { confinedToSession } from "./postgres-js-session.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
-import { asKyselyQuery, asPositional, asTemplate } from "./sql-forms.ts";
-import { hasAmbientTransaction, warnOfAmbientTransaction } from "./transaction-ambient.ts";
-import { isInTransaction } from "./transaction-nesting.ts";
-import { hookless } from "./transaction-outcome.ts";
+import { asKyselyQuery, asPositional, asTemplate } from "./statement-forms.ts";
+import { hasAmbientTransaction, warnOfAmbientTransaction } from "../transaction/ambient.ts";
+import { isInTransaction } from "../transaction/nesting.ts";
+import { hookless } from "../transaction/outcome.ts";
 
 type Values = (string | Buffer)[];
 type Body<Tx> = (tx: Tx) => Promise<unknown>;

@@ -1,6 +1,6 @@
 /** The two APIs of Prisma: that of versions 6 and 7, and that of version 8. */
-import { warnOnce } from "../runtime/warning.ts";
-import { asTemplate } from "./sql-forms.ts";
+import { warnOnce } from "../../runtime/warning.ts";
+import { asTemplate } from "./statement-forms.ts";
 
 /** Prisma's defaults would end a transaction that is waiting for a stalled predecessor. */
 const LIMITS = {
