@@ -31,7 +31,7 @@ export interface SqlFenceOptions extends FenceOptions {
    * How long a stalled transaction may block the next holder, in milliseconds. On PostgreSQL, the next holder then
    * terminates it. On MySQL and MariaDB, `enter` fails after twice this time. Default: the lock's lease, but at least
    * 1,000 and at most 30,000; without a `HeldLock`, 30,000. Range: 1,000 to 86,400,000, or `Infinity` to wait as long
-   * as the server allows.
+   * as the server allows. A MySQL stream in `fencedTransaction` may be silent six times as long, and at least 15,000.
    */
   stallTimeoutMs?: number | undefined;
   /**

@@ -1,4 +1,4 @@
-/** Runs each callback of the corpus in the library's own transaction and in a fenced one, and compares the outcomes. */
+/** Runs each callback of the corpus in the library's own transaction, the adapter's and a fenced one. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";
@@ -121,6 +121,10 @@ export function differentialCases(server, url, dialect, libraries, names = Objec
     if (cause !== undefined) assert.match(await plain.catch((error) => inspect(error, { depth: 4 })), cause);
     if (rows !== undefined) assert.deepEqual(own.rows, rows, own.error);
     if (result !== undefined) assert.equal(own.result, inspect(result));
+
+    // The adapter's transaction has no stall timeout, so the gate spares itself that wait.
+    if (!isSlow || names.length === Object.keys(CORPUS).length)
+      assert.deepEqual(await outcomeOf(adapter.transaction(work), admin, table), own);
 
     const manager = isRenamed ? { request: (each, ...rest) => locks.request(`north:${each}`, ...rest) } : locks;
     const fence = sqlFence(dialect, { stallTimeoutMs: isSlow ? STALL_MS : undefined });

@@ -5,6 +5,7 @@ import { startPostgres } from "../../servers/postgres.ts";
 import { commitCases } from "./commit-cases.ts";
 import { differentialCases } from "./differential-cases.ts";
 import { POSTGRES_SETUP } from "./differential-corpus.ts";
+import { deadlockCases, endCases } from "./end-cases.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables, libraryCases } from "./library-cases.ts";
 import { streamCases } from "./stream-cases.ts";
@@ -19,6 +20,9 @@ for (const [dialect, { url }] of Object.entries({ postgres, mysql })) {
     libraryCases(`${name} on ${dialect}`, open, url, dialect);
 }
 commitCases(postgres.url);
+endCases("PostgreSQL", postgres.url, "postgres", LIBRARIES.postgres);
+endCases("MariaDB", mysql.url, "mysql", LIBRARIES.mysql);
+deadlockCases("MariaDB", mysql.url, LIBRARIES.mysql);
 
 // differential-long.test.ts runs the whole corpus.
 differentialCases("PostgreSQL", postgres.url, "postgres", LIBRARIES.postgres, [

@@ -1,7 +1,6 @@
 /** Which statements the SQL fence sends for each dialect and timeout, and what it concludes from their results. */
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";
-import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { StreamFlag } from "../../src/fence/mysql/stream-flag.ts";
 import { hookStreams } from "../../src/fence/mysql/streams.ts";
@@ -25,7 +24,7 @@ function driver() {
     sent.push({ sql, callback });
     return Object.assign(new EventEmitter(), { stream() {} });
   }
-  const members = { addCommand() {}, execute: query, query, stream: new PassThrough() };
+  const members = { addCommand() {}, execute: query, query };
   return { connection: Object.assign(new EventEmitter(), members), sent };
 }
 
@@ -192,10 +191,10 @@ test("heartbeats run one at a time while the lock is held, and end before the ti
   assert.deepEqual([outcome.value, clock.timers], ["result", 0]);
 });
 
-test("a flag replaces the idle timeout during a stream, but only while the lock is held", async (t) => {
+test("a flag and a longer idle timeout apply during a stream, but only while the lock is held", async (t) => {
   replaceSystemClock(t);
   for (const [isHeld, error, expected] of [
-    [true, DOWN, "set restore-idle-timeout stream lower-idle-timeout clear later"],
+    [true, DOWN, "set lower-idle-timeout stream lower-idle-timeout clear later"],
     [false, DOWN, "stream lower-idle-timeout clear later"],
     [true, DEADLOCK, "later"],
   ]) {
@@ -214,26 +213,6 @@ test("a flag replaces the idle timeout during a stream, but only while the lock 
     await calls.answer("end", error);
     connection.query("later");
     assert.equal(sent.map(({ sql }) => sql).join(" "), expected);
-  }
-});
-
-test("a rollback that only the fence's own statement sees closes the connection and fails the transaction", async (t) => {
-  replaceSystemClock(t);
-  for (const [args, error, isClosed] of [
-    [["stream"], DEADLOCK, true],
-    [[{ sql: "heartbeat" }, () => {}], DEADLOCK, true],
-    [["heartbeat", () => {}], DOWN, false],
-    [["application", () => {}], DEADLOCK, false],
-  ] as const) {
-    const { open, play } = stage("mysql");
-    const { connection, sent } = driver();
-    function work() {
-      connection.query(...args);
-      sent[0].callback(error);
-    }
-    const outcome = observe(open().whileHeld(() => true, work, connection));
-    await play("lower-idle-timeout restore-idle-timeout");
-    assert.deepEqual([connection.stream.destroyed, outcome.error], [isClosed, isClosed ? DEADLOCK : undefined]);
   }
 });
 
@@ -262,11 +241,8 @@ async function kysely() {
       yield await calls.method("row")();
     },
   };
-  const unhook = await hookStreams(
-    { getExecutor: () => ({ provideConnection: (use) => use(connection) }) },
-    newHooks(),
-  );
-  return { calls, connection, unhook, read: () => observe(Array.fromAsync(connection.streamQuery())) };
+  await hookStreams({ getExecutor: () => ({ provideConnection: (use) => use(connection) }) }, newHooks());
+  return { calls, read: () => observe(Array.fromAsync(connection.streamQuery())) };
 }
 
 test("a silent stream of Kysely fails only if a probe finds its connection closed", async (t) => {
@@ -282,21 +258,6 @@ test("a silent stream of Kysely fails only if a probe finds its connection close
     await calls.answer("after", DOWN);
     assert.deepEqual([outcome.error ?? outcome.value, clock.timers], [error === CLOSED ? CLOSED : ["row"], 0]);
   }
-});
-
-test("after a heartbeat has seen a rollback, Kysely sends nothing of the application until the transaction ends", async () => {
-  const { calls, connection, unhook, read } = await kysely();
-  for (const sql of ["application", "heartbeat"]) {
-    observe(connection.executeQuery({ sql }));
-    await calls.answer(sql, DEADLOCK);
-  }
-  const refused = [observe(connection.executeQuery({ sql: "application" })), read()];
-  for (const name of ["before", "after"]) await calls.answer(name);
-  for (const { error } of refused) assert.equal(error, DEADLOCK);
-  unhook();
-  void connection.executeQuery({ sql: "application" });
-  read();
-  await calls.expect("application", "row");
 });
 
 test("a streaming session is ended after stallMs, and only by the current holder", async (t) => {

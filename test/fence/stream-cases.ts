@@ -1,9 +1,10 @@
-/** A MySQL transaction that stops in the middle of a stream, where no heartbeat and no idle timeout applies. */
+/** A MySQL transaction that stops in the middle of a stream, which no heartbeat can pass. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sql } from "kysely";
 import { fencedTransaction, sqlFence } from "../../src/fence/index.ts";
+import { longRows } from "../support/extent.ts";
 import { isLockTimeout } from "./drivers.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { openClient, timeout } from "./stall-cases.ts";
@@ -61,6 +62,31 @@ export function streamCases(title, url) {
         const query = t.mock.fn(options.query);
         await fencedTransaction(locks, t.name, { ...options, query }, () => {});
         assert.equal(query.mock.calls.filter(({ arguments: [, text] }) => text.includes("IS_USED_LOCK")).length, 1);
+      });
+    }
+
+    test("has a finite idle timeout, which follows the stall timeout", async (t) => {
+      const { locks, transaction, query, pool } = await openClient(t, url, "mysql");
+      await pool.query("SET wait_timeout = 1000");
+      for (const [stallTimeoutMs, seconds] of [
+        [undefined, 180],
+        [2_000, 15],
+        [100_000, 600],
+        [200_000, 1_000],
+        [Infinity, 1_000],
+      ]) {
+        const options = { fence: sqlFence("mysql", { stallTimeoutMs }), transaction, query };
+        const read = (tx) => STREAMS.driver(tx, "SELECT @@wait_timeout AS seconds").toArray();
+        assert.deepEqual(await fencedTransaction(locks, t.name, options, read), [{ seconds }]);
+      }
+    });
+
+    for (const library of longRows(Object.keys(STREAMS))) {
+      test(`of ${library} is closed by the server if no successor ends it`, async (t) => {
+        const { held, resume } = await stopInStream(t, { library });
+        const writer = await openClient(t, url, "mysql", { stallTimeoutMs: Infinity });
+        await writer.enter(t.name, held.locks[0].token + 1n);
+        await assert.rejects(resume());
       });
     }
 

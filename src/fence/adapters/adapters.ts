@@ -3,7 +3,7 @@ import { warnUnknown } from "../../config/known-options.ts";
 import { describe } from "../../core/locks/options.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { isPrisma8, prismaLimits, queryPrisma8, warnOfConnectionLeak } from "./prisma.ts";
-import { confinedToSession } from "./postgres-js-session.ts";
+import { guardedTransaction } from "../guards/guarded-transaction.ts";
 import { ignoreSessionErrors } from "./session-errors.ts";
 import { asKyselyQuery, asPositional, asTemplate } from "./statement-forms.ts";
 import { hasAmbientTransaction, warnOfAmbientTransaction } from "../transaction/ambient.ts";
@@ -17,7 +17,7 @@ type Uninferred<T> = [T][T extends unknown ? 0 : never];
 
 /** Spread it into the options of `fencedTransaction`. */
 export interface SqlAdapter<Tx> {
-  /** Runs `body` in a new transaction. Commits if it resolves, and otherwise rolls back. */
+  /** Runs `body` in a new transaction. Commits if it resolves, and otherwise rolls back. `tx` ends with it. */
   readonly transaction: <T>(body: (tx: Tx) => Promise<T>) => Promise<T>;
   /** Runs a statement of the fence in `tx`. */
   readonly query: (tx: Tx, sql: string, values: Values) => unknown;
@@ -300,8 +300,8 @@ function sharedSessionError(library: string): TypeError {
 
 function adapter<Tx>(run: (body: Body<Tx>) => PromiseLike<unknown>, query: SqlAdapter<Tx>["query"]): SqlAdapter<Tx> {
   async function transaction<T>(body: (tx: Tx) => Promise<T>): Promise<T> {
-    let result: T | undefined;
-    await confinedToSession(run, async (tx: Tx) => void (result = await body(tx)));
+    let result: unknown;
+    await guardedTransaction(run, async (attempt) => void (result = await attempt.run(body)));
     return result as T;
   }
   return { transaction, query };

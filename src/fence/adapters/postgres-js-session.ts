@@ -4,13 +4,14 @@
  * another caller's transaction.
  */
 import { nextTick } from "../../runtime/clock.ts";
+import type { Method } from "../guards/intercept.ts";
+import type { Guard, Scope } from "../guards/scope.ts";
 
 interface Query extends Promise<unknown> {
   /** Sends the query, when it is first awaited. */
   handler?: (query: Query) => void;
   reject(error: unknown): void;
 }
-type Method = (...parameters: unknown[]) => unknown;
 type Sql = Method & Record<"unsafe" | "file" | "savepoint", Method>;
 
 /** Calls `transaction` with `body`, and sends nothing more once it has rejected. Has no effect on other libraries. */
@@ -31,6 +32,13 @@ export async function confinedToSession<Tx, T>(
     session.end(error);
     throw error;
   }
+}
+
+/** Version 3 also sends statements after a COMMIT. Returns undefined for version 4, which refuses them. */
+export function guardPostgresJs(tx: unknown, scope: Scope): Guard | undefined {
+  if (!isVersion3(tx)) return undefined;
+  const session = new Session();
+  return { tx: session.confine(tx), drain: async () => session.end(scope.refusal()) };
 }
 
 /** postgres.js runs an array of queries that a callback returns, but not the promise of such an array. */

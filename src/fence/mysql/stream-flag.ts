@@ -1,6 +1,6 @@
 /**
- * No heartbeat can pass a MySQL stream, so no idle timeout can end a holder that freezes while it reads one. Its
- * successor ends the session instead. It finds the session by a flag: named locks that the holder has only during the
+ * No heartbeat can pass a MySQL stream, so a holder has a long idle timeout while it reads one. If it freezes, its
+ * successor ends the session sooner. It finds the session by a flag: named locks that the holder has only during the
  * stream.
  *
  * A stale holder must not end its successor, but the server can only look up a named lock by its exact name. The flag

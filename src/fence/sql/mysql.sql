@@ -60,14 +60,18 @@ SET SESSION innodb_lock_wait_timeout =
     @holdfast_innodb_lock_wait_timeout = NULL
 
 -- name: lower-idle-timeout
--- In a transaction, MariaDB's two timeouts replace wait_timeout unless they are 0.
+-- In a transaction, MariaDB's two timeouts replace wait_timeout unless they are 0. The limit is the original value,
+-- so a later call can raise a timeout again. Without the inner CAST, MySQL compares a new variable as a string.
 SET @holdfast_wait_timeout = COALESCE(@holdfast_wait_timeout, @@SESSION.wait_timeout),
-    SESSION wait_timeout = CAST(LEAST(@@SESSION.wait_timeout, {seconds}) AS UNSIGNED)
+    SESSION wait_timeout =
+      CAST(LEAST(CAST(COALESCE(@holdfast_wait_timeout, @@SESSION.wait_timeout) AS UNSIGNED), {seconds}) AS UNSIGNED)
 /*M! ,
     @holdfast_idle_transaction_timeout = COALESCE(@holdfast_idle_transaction_timeout, @@SESSION.idle_transaction_timeout),
-    SESSION idle_transaction_timeout = CAST(LEAST(@@SESSION.idle_transaction_timeout, {seconds}) AS UNSIGNED),
+    SESSION idle_transaction_timeout =
+      CAST(LEAST(CAST(COALESCE(@holdfast_idle_transaction_timeout, @@SESSION.idle_transaction_timeout) AS UNSIGNED), {seconds}) AS UNSIGNED),
     @holdfast_idle_write_transaction_timeout = COALESCE(@holdfast_idle_write_transaction_timeout, @@SESSION.idle_write_transaction_timeout),
-    SESSION idle_write_transaction_timeout = CAST(LEAST(@@SESSION.idle_write_transaction_timeout, {seconds}) AS UNSIGNED)
+    SESSION idle_write_transaction_timeout =
+      CAST(LEAST(CAST(COALESCE(@holdfast_idle_write_transaction_timeout, @@SESSION.idle_write_transaction_timeout) AS UNSIGNED), {seconds}) AS UNSIGNED)
 */
 
 -- name: restore-idle-timeout

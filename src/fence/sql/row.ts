@@ -7,7 +7,8 @@ import { systemClock, type Timer } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type Fencing, isSame, type Mark, NO_MARK } from "../mark.ts";
 import type { StreamFlag } from "../mysql/stream-flag.ts";
-import { assertNotRolledBack, hookStreams, type StreamHooks } from "../mysql/streams.ts";
+import { releasesEarly } from "../mysql/connection.ts";
+import { hookStreams, type StreamHooks } from "../mysql/streams.ts";
 import { readMark, unreadableRowError } from "./result.ts";
 import type { Arguments, SqlQuery, Statements } from "./statements.ts";
 import { isConflict } from "../transaction/outcome.ts";
@@ -15,6 +16,9 @@ import { isConflict } from "../transaction/outcome.ts";
 const LEASE_MS = Symbol.for("holdfast.leaseMs");
 const MIN_STALL_MS = 1_000;
 const DEFAULT_STALL_MS = 30_000;
+/** A slow stream cannot send heartbeats, so the server allows it this many stall timeouts of silence. */
+const STREAM_STALLS = 6;
+const MIN_STREAM_STALL_MS = 15_000;
 export const MAX_TIMEOUT_MS = 86_400_000;
 const MAX_INT4 = 2 ** 31 - 1;
 /** The default of `innodb_lock_wait_timeout`. */
@@ -180,7 +184,7 @@ export class FenceRow {
   /**
    * A waiter on MySQL cannot find the session that blocks it. During `work`, the server therefore closes this session
    * when it is idle, and a heartbeat prevents that while `isHeld` returns true. During a stream of `tx`, `flags`
-   * replace both.
+   * and a longer timeout replace the heartbeat.
    */
   async whileHeld<T>(
     isHeld: () => boolean,
@@ -190,7 +194,7 @@ export class FenceRow {
   ): Promise<T> {
     if (this.#statements.dialect !== "mysql" || this.#stallMs === Infinity) return await work();
     return await this.#withTimeout("idle", this.#stallMs, async () => {
-      const hooks = this.#streamHooks(isHeld, flags);
+      const hooks = this.#streamHooks(tx, isHeld, flags);
       const unhook = await hookStreams(tx, hooks);
       let inFlight: Promise<void> | undefined;
       const beat = async (): Promise<unknown> => await this.run("heartbeat");
@@ -216,18 +220,20 @@ export class FenceRow {
         timer?.cancel();
         await inFlight;
         unhook?.();
-        assertNotRolledBack(hooks);
       }
     });
   }
 
-  #streamHooks(isHeld: () => boolean, flags: readonly StreamFlag[]): StreamHooks {
-    const text = (name: string): string => this.#statements.format(name, { seconds: toSeconds(this.#stallMs) });
+  #streamHooks(tx: unknown, isHeld: () => boolean, flags: readonly StreamFlag[]): StreamHooks {
+    const text = (name: string, timeoutMs = this.#stallMs): string =>
+      this.#statements.format(name, { seconds: toSeconds(timeoutMs) });
+    const streamMs = Math.max(STREAM_STALLS * this.#stallMs, MIN_STREAM_STALL_MS);
     return {
       // After the lock is lost, a successor may already have looked for the flags, so the timeout must stay.
-      before: () => (isHeld() ? [...flags.map((flag) => flag.setStatement), text("restore-idle-timeout")] : []),
+      before: () => (isHeld() ? [...flags.map((flag) => flag.setStatement), text("lower-idle-timeout", streamMs)] : []),
       after: () => [text("lower-idle-timeout"), ...flags.map((flag) => flag.clearStatement)],
       heartbeat: text("heartbeat"),
+      beforeRelease: releasesEarly(tx) ? text("restore-idle-timeout") : undefined,
     };
   }
 

@@ -9,13 +9,13 @@ import { checkKnown } from "../../config/known-options.ts";
 import { ConfigError, LockLostError } from "../../runtime/errors.ts";
 import type { SqlAdapter } from "../adapters/adapters.ts";
 import { checkResource } from "../mark.ts";
-import { isDisconnection } from "../mysql/streams.ts";
-import { confinedToSession, runReturnedQueries } from "../adapters/postgres-js-session.ts";
+import { type Attempt, guardedTransaction } from "../guards/guarded-transaction.ts";
 import { ignoreSessionErrors } from "../adapters/session-errors.ts";
-import { enteredRows, legacyCheckOf, openRow, type SqlFence, streamFlagOf } from "../sql.ts";
+import { enteredRows, openRow, type SqlFence, streamFlagOf } from "../sql.ts";
 import type { FenceRow } from "../sql/row.ts";
 import type { SqlQuery } from "../sql/statements.ts";
 import { isUncommitted, warnOfAmbientTransaction } from "./ambient.ts";
+import { type Entry, entryOf, hasLegacyKeys, passLegacyKeys, withLegacyKeys } from "./entries.ts";
 import { runInTransaction, warnIfNested } from "./nesting.ts";
 import { hookless, isAfterCommit, isConflict, isPostgresError, isRefusal, withCommitNotice } from "./outcome.ts";
 import { requestAll } from "./set.ts";
@@ -69,13 +69,6 @@ type Held = HeldLock | LockSet;
 type Options = FencedTransactionOptions<unknown>;
 type Callback = (tx: unknown, held: never) => unknown;
 
-interface Entry {
-  readonly lock: HeldLock;
-  readonly resource: string;
-  /** The caller's name for the lock, if a wrapper has renamed it. */
-  readonly legacyKey: string | undefined;
-}
-
 /** One call of the body. `transaction` may make several, as after a serialization failure. */
 interface BodyCall {
   readonly tx: unknown;
@@ -86,7 +79,14 @@ interface BodyCall {
   outcome?: unknown;
 }
 
-type Work = (tx: unknown, query: SqlQuery, row?: FenceRow) => Promise<unknown>;
+interface OpenTransaction {
+  readonly attempt: Attempt<unknown>;
+  readonly query: SqlQuery;
+  /** Undefined if the fence is a mock or a wrapper. */
+  readonly row: FenceRow | undefined;
+}
+
+type Work = (open: OpenTransaction) => Promise<unknown>;
 
 /**
  * Like the form with one name, for a transfer: acquires all `names` as `acquireAll` does, and enters their fences in
@@ -107,7 +107,8 @@ export function fencedTransaction<Tx, T, Lock extends HeldLock | LockSet>(
 /**
  * Acquires the exclusive lock `name`, begins a transaction, enters the fence, runs `callback`, checks that the lock is
  * still held, commits, and releases the lock. Resolves to the callback's result if the commit succeeded, even if the
- * lock was lost during the commit, because the fence has kept other holders out.
+ * lock was lost during the commit, because the fence has kept other holders out. `tx` refuses statements after
+ * the transaction has ended, so await them all in the callback.
  * Errors: those of `locks.request`, `fence.enter`, `transaction` and the callback. On PostgreSQL and MariaDB it also
  * rejects if `query` runs outside the transaction, or an error that the callback caught has ended the transaction. The
  * error has `mayHaveCommitted: true` if the outcome of the commit is unknown, a hook failed after it, or the callback
@@ -166,16 +167,6 @@ export async function fencedTransaction(first: LockManager | Held, ...rest: unkn
   }
 }
 
-/**
- * A prefix keeps the order of a set, so the position tells which name became which. The lock of a mock may have no
- * name.
- */
-function entryOf(lock: HeldLock, names: readonly string[], index: number, resource: string | undefined): Entry {
-  const name = (lock as Partial<HeldLock>).name ?? names[index] ?? "";
-  const isRenamed = resource === undefined && !names.includes(name);
-  return { lock, resource: resource ?? name, legacyKey: isRenamed ? names[index] : undefined };
-}
-
 /** The database's part of one call. */
 class FencedCall {
   committed: { readonly result: unknown } | undefined;
@@ -197,12 +188,13 @@ class FencedCall {
   }
 
   async #attempt(held: Held, entries: readonly Entry[]): Promise<unknown> {
+    const { fence } = this.#options;
     // A transaction of its own, so that other tenants do not wait for the callback.
-    if (this.#hasLegacyKeys(entries))
-      await this.#transaction(held, entries, (_, query) => this.#passLegacyKeys(query, entries), []);
+    if (hasLegacyKeys(fence, entries))
+      await this.#transaction(held, entries, ({ query }) => passLegacyKeys(fence, entries, query), []);
     const calls: BodyCall[] = [];
     try {
-      const result = await this.#transaction(held, entries, (...args) => this.#fenced(held, entries, ...args), calls);
+      const result = await this.#transaction(held, entries, (open) => this.#fenced(held, entries, open), calls);
       this.committed = { result };
       this.mayHaveCommitted = true;
       return result;
@@ -212,18 +204,29 @@ class FencedCall {
     }
   }
 
-  async #fenced(held: Held, entries: readonly Entry[], tx: unknown, query: SqlQuery, row?: FenceRow): Promise<unknown> {
-    const { fence } = this.#options;
-    // A wrapper of the fence offers only `enter`, so there the legacy key stays locked until the commit.
-    for (const { lock, legacyKey } of legacyCheckOf(fence) === undefined ? entries : [])
-      if (legacyKey !== undefined) await fence.enter(query, legacyKey, lock);
-    for (const { lock, resource } of entries) await fence.enter(query, resource, lock);
-    await (row ?? enteredRows.get(query))?.assertLocked();
-    const restoreAccess = this.#hasLegacyKeys(entries) ? await row?.saveAccess?.("fence") : undefined;
+  #fenced(held: Held, entries: readonly Entry[], open: OpenTransaction): Promise<unknown> {
+    return withLegacyKeys(this.#options.fence, entries, open, {
+      enter: async () => {
+        await this.#enter(entries, open.query);
+        await (open.row ?? enteredRows.get(open.query))?.assertLocked();
+      },
+      work: () => this.#runCallback(held, entries, open),
+    });
+  }
+
+  async #enter(entries: readonly Entry[], query: SqlQuery): Promise<void> {
+    for (const { lock, resource } of entries) await this.#options.fence.enter(query, resource, lock);
+  }
+
+  async #runCallback(
+    held: Held,
+    entries: readonly Entry[],
+    { attempt, query, row }: OpenTransaction,
+  ): Promise<unknown> {
     // The wait for a connection or for the row may have outlasted the lock.
     held.assertHeld();
     try {
-      const result = await runInTransaction(tx, () => runReturnedQueries(tx, this.#callback(tx, held as never)));
+      const result = await runInTransaction(attempt.tx, () => attempt.run((tx) => this.#callback(tx, held as never)));
       held.assertHeld();
       // An error that the callback caught may have ended the transaction, and PostgreSQL answers its COMMIT without an
       // error.
@@ -231,32 +234,15 @@ class FencedCall {
       if (row?.hasRestarted === true) {
         // The callback has unlocked the rows by ending its first transaction, so a successor may have entered.
         this.mayHaveCommitted = true;
-        for (const { lock, resource } of entries) await fence.enter(query, resource, lock);
+        await this.#enter(entries, query);
       }
-      // The callback's role and search_path may hide the fence's table, but deferred triggers must run with them.
-      const restoreCallbackAccess = restoreAccess && (await row?.saveAccess("callback"));
-      await restoreAccess?.();
-      await this.#passLegacyKeys(query, entries);
-      await restoreCallbackAccess?.();
       return result;
     } catch (error) {
-      const { isTransaction, inTransaction = isTransaction } = Object(tx) as Record<string, unknown>;
-      const isEndedByServer = isConflict(error) && row?.endsAtConflict !== false;
+      const { isTransaction, inTransaction = isTransaction } = Object(attempt.tx) as Record<string, unknown>;
+      const isEndedByServer = attempt.isRolledBack || (isConflict(error) && row?.endsAtConflict !== false);
       if (!isEndedByServer && (inTransaction === false || (await row?.hasEnded?.().catch(isAfterCommit))))
         this.mayHaveCommitted = true;
       throw error;
-    }
-  }
-
-  #hasLegacyKeys(entries: readonly Entry[]): boolean {
-    return Boolean(legacyCheckOf(this.#options.fence)) && entries.some(({ legacyKey }) => legacyKey !== undefined);
-  }
-
-  async #passLegacyKeys(query: SqlQuery, entries: readonly Entry[]): Promise<void> {
-    const check = legacyCheckOf(this.#options.fence);
-    for (const { lock, legacyKey } of entries) {
-      // Tokens of different locks can be equal, so another tenant's mark could hide that of a successor.
-      if (check && legacyKey !== undefined && !(await check(query, legacyKey, lock))) await lock.renew();
     }
   }
 
@@ -264,12 +250,13 @@ class FencedCall {
   async #transaction(held: Held, entries: readonly Entry[], work: Work, calls: BodyCall[]): Promise<unknown> {
     const [{ lock, resource }] = entries as [Entry];
     const flags = entries.flatMap((entry) => streamFlagOf(this.#options.fence, entry.resource, entry.lock) ?? []);
-    await this.#begin(async (tx, query) => {
+    await this.#begin(async (attempt, query) => {
+      const { tx } = attempt;
       const row = openRow(this.#options.fence, query, resource, lock);
       const call: BodyCall = { tx, state: "running" };
       calls.push(call);
       try {
-        const start = (): Promise<unknown> => work(tx, query, row);
+        const start = (): Promise<unknown> => work({ attempt, query, row });
         call.outcome = await (row?.whileHeld(() => held.isHeld(), start, tx, flags) ?? start());
         held.assertHeld();
         call.row = row ?? enteredRows.get(query);
@@ -279,10 +266,6 @@ class FencedCall {
         call.state = "failed";
         throw error;
       }
-    }).catch((error: unknown) => {
-      // The fence can close the connection after a deadlock. Knex and Drizzle then report only their failed ROLLBACK.
-      const { state, outcome } = calls.at(-1) ?? {};
-      throw state === "failed" && isConflict(outcome) && isDisconnection(error) ? outcome : error;
     });
     const last = calls.at(-1);
     // `transaction` has rolled back without rethrowing the error.
@@ -297,12 +280,13 @@ class FencedCall {
     return last.outcome;
   }
 
-  async #begin(body: (tx: unknown, query: SqlQuery) => Promise<void>): Promise<void> {
+  async #begin(body: (attempt: Attempt<unknown>, query: SqlQuery) => Promise<void>): Promise<void> {
     const { transaction, query } = this.#options;
-    await confinedToSession(transaction as SqlAdapter<unknown>["transaction"], async (tx) => {
+    await guardedTransaction(transaction as SqlAdapter<unknown>["transaction"], async (attempt) => {
+      const { tx } = attempt;
       // The fence may terminate this session. Drizzle keeps its client in `session`.
       ignoreSessionErrors((tx as { session?: { client?: unknown } } | undefined)?.session?.client ?? tx);
-      await body(tx, (sql, values) => {
+      await body(attempt, (sql, values) => {
         this.#hasQueried = true;
         return query(tx, sql, values);
       });

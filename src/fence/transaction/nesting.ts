@@ -2,12 +2,13 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { disableStorage } from "../../core/locks/holds/nesting.ts";
 import { warnOnce } from "../../runtime/warning.ts";
+import { originalOf } from "../guards/intercept.ts";
 
 const scopes = new AsyncLocalStorage<{ tx: unknown; isOpen: boolean }>();
 let running = 0;
 
 export async function runInTransaction<T>(tx: unknown, callback: () => T): Promise<Awaited<T>> {
-  const scope = { tx, isOpen: true };
+  const scope = { tx: originalOf(tx), isOpen: true };
   running++;
   try {
     return await scopes.run(scope, callback);
@@ -19,7 +20,7 @@ export async function runInTransaction<T>(tx: unknown, callback: () => T): Promi
 
 /** Whether the caller runs in the callback that received `tx`. */
 export function isInTransaction(tx: object): boolean {
-  return scopes.getStore()?.tx === tx;
+  return scopes.getStore()?.tx === originalOf(tx);
 }
 
 export function warnIfNested(): void {

@@ -3,6 +3,8 @@
  * twice.
  */
 
+/** Part of the message of each statement that is refused after a rollback by the database. */
+export const ROLLED_BACK = "the database has rolled it back";
 const NOTICE = "The transaction may have been committed, so check before retrying.";
 /** SQLSTATE class 40 except "completion unknown", and Prisma's code for that class. */
 const CONFLICT = /^(40(?!003)\w{3}|P2034)$/;
@@ -32,6 +34,11 @@ function matches(error: unknown, code: RegExp, message: RegExp): boolean {
   return unwrap(error).some(
     (each) => code.test(String(each.sqlState ?? each.originalCode ?? each.code)) || message.test(String(each.message)),
   );
+}
+
+/** Whether the message of `error`, or of an error that it wraps, contains `text`. */
+export function mentions(error: unknown, text: string): boolean {
+  return unwrap(error).some(({ message }) => String(message).includes(text));
 }
 
 /** Whether PostgreSQL sent `error` without ending the session. */

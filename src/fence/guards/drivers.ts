@@ -1,0 +1,117 @@
+/** A driver's transaction is a connection that outlives it, so the callback receives a view that ends with its scope. */
+import { EventEmitter } from "node:events";
+import { Readable } from "node:stream";
+import { nextTick } from "../../runtime/clock.ts";
+import { guardPostgresJs } from "../adapters/postgres-js-session.ts";
+import { isMysql2 } from "../mysql/connection.ts";
+import { intercepted, type Interceptor, type Method, originalOf, viewOf } from "./intercept.ts";
+import { callerScopeOn, type Guard, type Scope } from "./scope.ts";
+
+const MYSQL_METHODS = ["query", "execute", "beginTransaction", "commit", "rollback", "changeUser", "reset"];
+
+/** Returns undefined for an object of any other library, and for a mock. */
+export function guardDriver(tx: object, scope: Scope): Guard | undefined {
+  if ("connectionParameters" in tx) return { tx: pgView(tx, scope) };
+  if (isMysql2(tx)) return { tx: mysql2View(tx, scope) };
+  if ("execute" in tx && "connection" in tx && isMysql2(tx.connection))
+    return { tx: viewOf(tx, { connection: mysql2View(tx.connection, scope) }, "view") };
+  if ("exec" in tx && "loadExtension" in tx) return { tx: sqliteView(tx, scope) };
+  return guardPostgresJs(tx, scope);
+}
+
+/** `fail` reports the refusal as the driver would report an error of the statement. */
+function whileOpen(scope: Scope, fail: (error: Error, parameters: unknown[]) => unknown): Interceptor {
+  return (proceed, parameters) => {
+    const refusal = scope.refusal();
+    return refusal === undefined ? proceed() : fail(refusal, parameters);
+  };
+}
+
+function callbackIn(parameters: unknown[]): Method | undefined {
+  return parameters.find((each): each is Method => typeof each === "function");
+}
+
+function pgView(client: object, scope: Scope): object {
+  return viewOf(client, intercepted(client, ["query"], whileOpen(scope, failPgQuery)));
+}
+
+function failPgQuery(error: Error, parameters: unknown[]): unknown {
+  const query = Object(parameters[0]) as Partial<Record<"callback" | "handleError", Method | undefined>>;
+  const callback = callbackIn(parameters) ?? query.callback;
+  if (!("submit" in query)) return callback === undefined ? Promise.reject(error) : nextTick(() => callback(error));
+  // A cursor or a stream. It must not receive the real connection.
+  query.callback ??= callback;
+  nextTick(() => query.handleError?.(error, { sync() {} }));
+  return query;
+}
+
+/** The callback API, on which mysql2/promise is built. */
+function mysql2View(connection: object, scope: Scope): object {
+  const guard = whileOpen(scope, failMysql2Command);
+  const prepare: Interceptor = (proceed, parameters) => {
+    const callback = callbackIn(parameters);
+    parameters[1] = (error: unknown, statement?: object) =>
+      callback?.(error, statement && viewOf(statement, intercepted(statement, ["execute"], guard)));
+    return guard(proceed, parameters);
+  };
+  const view: object = viewOf(connection, {
+    ...intercepted(connection, MYSQL_METHODS, guard),
+    ...intercepted(connection, ["prepare"], prepare),
+    ...intercepted(connection, ["promise"], (proceed) => Object.assign(proceed() as object, { connection: view })),
+  });
+  return view;
+}
+
+function failMysql2Command(error: Error, parameters: unknown[]): unknown {
+  const command = new EventEmitter();
+  const callback = callbackIn(parameters);
+  nextTick(() => {
+    if (callback === undefined) command.emit("error", error);
+    else callback(error);
+    command.emit("end");
+  });
+  function stream(): Readable {
+    command.on("error", () => {});
+    const rows: Readable = new Readable({ read: () => void rows.destroy(error) });
+    return rows;
+  }
+  return Object.assign(command, { stream });
+}
+
+/** node:sqlite and better-sqlite3. */
+function sqliteView(database: object, scope: Scope): object {
+  function isInTransaction(): unknown {
+    const { isTransaction, inTransaction = isTransaction } = database as Record<string, unknown>;
+    return inTransaction;
+  }
+  function runIn(current: Scope, proceed: () => unknown): unknown {
+    current.assertOpen();
+    current.refuseAfterRollback();
+    const wasInTransaction = isInTransaction();
+    try {
+      return proceed();
+    } catch (error) {
+      // RAISE(ROLLBACK), OR ROLLBACK and a full disk end the transaction. Later statements would commit separately.
+      if (wasInTransaction === true && isInTransaction() === false) current.rollbackError = error;
+      throw error;
+    }
+  }
+  const run: Interceptor = (proceed) => runIn(scope, proceed);
+  // Programs cache prepared statements, so a later transaction on the database may use one too.
+  const runPrepared: Interceptor = (proceed) => runIn(callerScopeOn(database) ?? scope, proceed);
+  const iterate: Interceptor = (proceed) => {
+    const rows = runPrepared(proceed, []) as object;
+    return viewOf(rows, intercepted(rows, ["next"], runPrepared));
+  };
+  const prepare: Interceptor = (proceed) => {
+    const statement = originalOf(runIn(scope, proceed) as object);
+    return viewOf(statement, {
+      ...intercepted(statement, ["run", "get", "all"], runPrepared),
+      ...intercepted(statement, ["iterate"], iterate),
+    });
+  };
+  return viewOf(database, {
+    ...intercepted(database, ["exec", "pragma", "applyChangeset"], run),
+    ...intercepted(database, ["prepare", "createTagStore"], prepare),
+  });
+}

@@ -1,0 +1,89 @@
+/** The end of `tx` on SQLite, where it is a view of a connection that stays open. */
+import assert from "node:assert/strict";
+import { DatabaseSync, StatementSync } from "node:sqlite";
+import { test } from "node:test";
+import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
+import { connect } from "../../src/index.ts";
+
+const INSERT = "INSERT INTO note VALUES (NULL) RETURNING n";
+
+async function setUp(t) {
+  const locks = await connect("memory:");
+  t.after(() => locks.close());
+  const database = new DatabaseSync(":memory:");
+  const options = { fence: sqlFence("sqlite"), ...adapters.sqlite(database) };
+  database.exec(`${options.fence.schema}; CREATE TABLE note (n INTEGER PRIMARY KEY)`);
+  const fenced = (work, changes?) => fencedTransaction(locks, "note", { ...options, ...changes }, work);
+  const count = () => database.prepare("SELECT n FROM note").all().length;
+  return { database, fenced, "the adapter": options.transaction, fencedTransaction: fenced, count };
+}
+
+for (const name of ["fencedTransaction", "the adapter"]) {
+  test(`${name}: a late statement is refused with the cause`, async (t) => {
+    const { [name]: form, count } = await setUp(t);
+    for (const cause of [undefined, new Error("down")]) {
+      let writers;
+      await form((tx) => {
+        const [{ exec }, statement, rows] = [tx, tx.prepare(INSERT), tx.prepare(INSERT).iterate()];
+        assert.ok(tx instanceof DatabaseSync && statement instanceof StatementSync);
+        writers = [() => exec(INSERT), () => tx.prepare(INSERT), () => statement.all(), () => [...rows]];
+        if (cause) throw cause;
+      }).catch((error) => assert.equal(error, cause));
+      const expected = cause ? { message: /callback has failed/, cause } : { message: /callback has returned/ };
+      for (const write of writers) assert.throws(write, { code: "CONFIG", ...expected });
+    }
+    assert.equal(count(), 0);
+  });
+
+  test(`${name}: a cached statement serves the next transaction, but not a branch of the last one`, async (t) => {
+    const { [name]: form, count } = await setUp(t);
+    const next = Promise.withResolvers();
+    const { statement, late } = await form((tx) => {
+      const prepared = tx.prepare(INSERT);
+      return { statement: prepared, late: next.promise.then(() => prepared.all()) };
+    });
+    await form(async () => {
+      next.resolve();
+      await assert.rejects(late, /transaction has ended/);
+      statement.all();
+    });
+    assert.equal(count(), 1);
+  });
+
+  test(`${name}: nothing is stored after SQLite has rolled back`, async (t) => {
+    const { [name]: form, database, count } = await setUp(t);
+    if (database.isTransaction === undefined) return t.skip("requires Node.js 22.16");
+    const statements = ["INSERT OR ROLLBACK INTO note VALUES (1), (1)", INSERT];
+    const error = await form((tx) => Promise.allSettled(statements.map(async (text) => tx.exec(text)))).catch(
+      (each) => each,
+    );
+    assert.deepEqual([error.code, error.mayHaveCommitted, count()], ["ERR_SQLITE_ERROR", undefined, 0]);
+  });
+
+  test(`${name}: a method that the callback has wrapped does not reach the connection's next user`, async (t) => {
+    const { [name]: form, database, count } = await setUp(t);
+    await form((tx) => {
+      const { exec } = tx;
+      tx.exec = (text) => exec(`${text}; ${text}`);
+      tx.exec(INSERT);
+    });
+    database.exec(INSERT);
+    assert.equal(count(), 3);
+  });
+}
+
+test("the end of a fenced transaction does not end the ambient one that it has joined", async (t) => {
+  const { "the adapter": transaction, fenced, count } = await setUp(t);
+  await transaction(async (outer) => {
+    const inner = await fenced((tx) => tx, { transaction: (body) => body(outer) });
+    assert.throws(() => inner.exec(INSERT), /transaction has ended/);
+    outer.exec(INSERT);
+  });
+  assert.equal(count(), 1);
+});
+
+test("a mock of tx reaches the callback unchanged", async (t) => {
+  const { fenced } = await setUp(t);
+  const mock = { query() {} };
+  assert.equal(await fenced((tx) => tx, { fence: { enter() {} }, transaction: (body) => body(mock) }), mock);
+});
