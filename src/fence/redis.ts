@@ -171,7 +171,7 @@ class ScriptedFence implements RedisFence {
       server.latestDetection = this.#send(DETECTING.around(body), keys, args);
       const result = await server.latestDetection;
       postponeCheck(server);
-      return result;
+      return resultOfDetection(result);
     } catch (error) {
       if (VOLATILE.test(messageOf(error))) return await this.#runProtected(body, keys, args);
       if (REFUSED.test(messageOf(error))) postponeCheck(server);
@@ -207,6 +207,17 @@ class ScriptedFence implements RedisFence {
         : client[isCached ? "evalsha" : "eval"](text, keys.length, ...keys, ...args);
     return runScript(([name, text = ""]) => reply(send(name === "evalsha", text)), script, keys, args);
   }
+}
+
+/** Returns the body's result, and warns if the script could not read the policy. */
+function resultOfDetection(response: unknown): unknown {
+  if (!Array.isArray(response) || String(response[0]) !== "HOLDFAST_HIDDEN_POLICY") return response;
+  warnOnce(
+    "HOLDFAST_REDIS_EVICTION",
+    "Redis may evict the marks of a fence with rememberMs: its maxmemory-policy is unknown, because scripts cannot read it from INFO. " +
+      "Grant +info, or set the fence's evictionProtection to true for a volatile-* policy and to false for noeviction.",
+  );
+  return response[1] ?? null;
 }
 
 function postponeCheck(server: Server): void {

@@ -61,10 +61,34 @@ test("without the permissions, the fence warns, unless the protection is require
   await assert.rejects(required.enter("name", 1n), { code: "CONFIG" });
 });
 
-test("an account that may not run INFO keeps its expiring marks", async (t) => {
+test("an account that may not run INFO keeps its expiring marks, with a warning", async (t) => {
+  const warnings = evictionWarnings(t);
   const client = closing(t, new Redis((await server(t, { privileges: "-info" })).url, { enableReadyCheck: false }));
+  await redisFence(client, { rememberMs: HOUR_MS, evictionProtection: false }).enter("name", 1n);
+  await redisFence(client).enter("name", 1n);
+  await client.ping();
+  assert.deepEqual(warnings, []);
   await redisFence(client, { rememberMs: HOUR_MS }).enter("name", 1n);
   assert.ok((await client.pttl("holdfast:fence:{name}")) > 0);
+  assert.match(warnings.join(), /unknown.*evictionProtection/);
+});
+
+test("a hidden policy changes no result", async (t) => {
+  const { url } = await server(t, { privileges: "-info" });
+  const drivers = [
+    () => closing(t, new Redis(url, { enableReadyCheck: false })),
+    () => closing(t, createClient({ url, RESP: 3 })).connect(),
+  ];
+  for (const open of drivers) {
+    for (const value of ["nil", "false", "true", "0", "''", "{}", "{1, {'a'}}", "{ok = 'OK'}", "{err = 'ERR own'}"]) {
+      const client = await open();
+      const run = (options) =>
+        redisFence(client, options)
+          .eval("name", 1n, `return ${value}`)
+          .then((result) => ({ result }), String);
+      assert.deepEqual(await run({ rememberMs: HOUR_MS }), await run({}), value);
+    }
+  }
 });
 
 test("a lower token is accepted after rememberMs, unless an unprotected fence has used the mark since", async (t) => {

@@ -7,6 +7,7 @@ const STORE_MARK = readFileSync(new URL("./store-mark.lua", import.meta.url), "u
 const STORE_PROTECTED_MARK = readFileSync(new URL("./store-protected-mark.lua", import.meta.url), "utf8");
 const OUTDATED_MARK = readFileSync(new URL("./outdated-mark.lua", import.meta.url), "utf8");
 const DETECT_POLICY = readFileSync(new URL("./detect-policy.lua", import.meta.url), "utf8");
+const REPORT_HIDDEN_POLICY = readFileSync(new URL("./report-hidden-policy.lua", import.meta.url), "utf8");
 
 /** Scripts whose text is kept, with its digest. */
 const MAX_SCRIPTS = 100;
@@ -15,9 +16,10 @@ class Template {
   readonly #text: string;
   readonly #scripts = new Map<string, Script>();
 
-  constructor(beforeCheck: string, storeMark: string) {
-    const text = GUARDED.replace(/^-- include: before-check$/m, () => beforeCheck);
-    this.#text = text.replace(/^-- include: store-mark$/m, () => storeMark);
+  constructor(beforeCheck: string, storeMark: string, afterBody = "") {
+    this.#text = GUARDED.replace(/^-- include: before-check$/m, () => beforeCheck)
+      .replace(/^-- include: store-mark$/m, () => storeMark)
+      .replace(/^-- include: after-body$/m, () => afterBody);
   }
 
   /** The script that checks the token and then runs `body`. */
@@ -32,6 +34,6 @@ class Template {
 }
 
 export const PLAIN: Template = new Template("", STORE_MARK);
-export const DETECTING: Template = new Template(DETECT_POLICY, STORE_MARK);
+export const DETECTING: Template = new Template(DETECT_POLICY, STORE_MARK, REPORT_HIDDEN_POLICY);
 /** Takes the index as an additional last key. */
 export const PROTECTED: Template = new Template(OUTDATED_MARK, STORE_PROTECTED_MARK);
