@@ -23,39 +23,40 @@ export interface SqlAdapter<Tx> {
   readonly query: (tx: Tx, sql: string, values: Values) => unknown;
 }
 
+// Unexported aliases, because a program's own declarations can spell out an alias but not an interface.
 type IsolationLevel = "read uncommitted" | "read committed" | "repeatable read" | "serializable";
 
-interface DriverOptions {
+type DriverOptions = {
   /** Default: that of the session. */
   readonly isolationLevel?: IsolationLevel | Uppercase<IsolationLevel> | undefined;
-}
+};
 
-interface Queryable {
+type Queryable = {
   query(sql: string, values?: Values): PromiseLike<unknown>;
-}
+};
 
-interface KyselyBuilder<Tx, Level> {
+type KyselyBuilder<Tx, Level> = {
   setIsolationLevel(level: Level): KyselyBuilder<Tx, Level>;
   execute(body: Body<Tx>): PromiseLike<unknown>;
-}
+};
 
-interface SqliteDatabase {
+type SqliteDatabase = {
   exec(sql: string): unknown;
   prepare(sql: string): { all(...values: Values): unknown };
-}
+};
 
-interface PrismaTransaction {
+type PrismaTransaction = {
   $queryRawUnsafe(sql: string, ...values: Values): unknown;
-}
+};
 
-interface PrismaClient<Tx, Options> {
+type PrismaClient<Tx, Options> = {
   $transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>;
-}
+};
 
-interface Prisma8Client<Tx, Options> {
+type Prisma8Client<Tx, Options> = {
   readonly contract: { readonly target: string };
   transaction(body: Body<Tx>, options?: Options): PromiseLike<unknown>;
-}
+};
 
 const ISOLATION_LEVELS = ["read uncommitted", "read committed", "repeatable read", "serializable"];
 /** The end of the last transaction that was started on each SQLite connection. */
