@@ -76,6 +76,7 @@ const SAVEPOINTS = {
   "postgres.js": (tx, work) => tx.savepoint(work),
 };
 
+const withoutSavepoint = (tx, work) => work(tx);
 const entryFor = (entries, library) => Object.entries(entries).find(([name]) => library.startsWith(name))?.[1];
 const assertRefused = (start) =>
   assert.rejects(
@@ -147,7 +148,7 @@ export function endCases(server, url, dialect, libraries) {
     test(`${title}: a branch that writes throughout the rollback stores nothing`, { timeout }, async (t) => {
       const { forms, insert, take } = await stage(t);
       for (const form of forms) {
-        for (const nest of [(tx, work) => work(tx), entryFor(SAVEPOINTS, library)].filter(Boolean)) {
+        for (const nest of [withoutSavepoint, entryFor(SAVEPOINTS, library)].filter(Boolean)) {
           const [started, finished] = [Promise.withResolvers(), Promise.withResolvers()];
           const state = { hasEnded: false };
           async function keepWriting(tx) {
@@ -195,6 +196,7 @@ const STYLES = {
   queued: (update) => Promise.all([2, 3, 4].map(update)),
   settled: (update) => Promise.allSettled([2, 3, 4].map(update)),
   caught: (update) => update(2).catch(() => update(3)),
+  nested: (_, inSavepoint) => inSavepoint(STYLES.queued),
 };
 
 /** `onTimeout` says whether a lock wait timeout rolls back the "statement" or the "transaction" on this server. */
@@ -214,7 +216,9 @@ export function deadlockCases(server, url, libraries, onTimeout?) {
           await run(tx, text(1));
           if (isDeadlock) rival = admin.query(text(1));
           else await run(tx, "SET innodb_lock_wait_timeout = 1");
-          await style((id) => run(tx, text(id)));
+          const updaterOn = (on) => (id) => run(on, text(id));
+          const nest = entryFor(SAVEPOINTS, library) ?? withoutSavepoint;
+          await style(updaterOn(tx), (work) => nest(tx, (inner) => work(updaterOn(inner))));
         }).catch((each) => each);
         await rival;
         await admin.query("ROLLBACK");
@@ -229,6 +233,8 @@ export function deadlockCases(server, url, libraries, onTimeout?) {
       `${library} on ${server}: a deadlock commits nothing and leaves the session as it was`,
       { timeout },
       async (t) => {
+        // Sequelize logs its failure to return to a savepoint.
+        t.mock.method(console, "warn", () => {});
         const { forms, collide, before } = await stage(t);
         for (const form of forms) {
           for (const [name, style] of Object.entries(STYLES)) {

@@ -35,13 +35,13 @@ function pgView(client: object, scope: Scope): object {
   return viewOf(client, intercepted(client, ["query"], whileOpen(scope, failPgQuery)));
 }
 
-function failPgQuery(error: Error, parameters: unknown[]): unknown {
+function failPgQuery(refusal: Error, parameters: unknown[]): unknown {
   const query = Object(parameters[0]) as Partial<Record<"callback" | "handleError", Method | undefined>>;
   const callback = callbackIn(parameters) ?? query.callback;
-  if (!("submit" in query)) return callback === undefined ? Promise.reject(error) : nextTick(() => callback(error));
+  if (!("submit" in query)) return callback === undefined ? Promise.reject(refusal) : nextTick(() => callback(refusal));
   // A cursor or a stream. It must not receive the real connection.
   query.callback ??= callback;
-  nextTick(() => query.handleError?.(error, { sync() {} }));
+  nextTick(() => query.handleError?.(refusal, { sync() {} }));
   return query;
 }
 

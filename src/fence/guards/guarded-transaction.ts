@@ -8,8 +8,8 @@ import { guardOrm } from "./orms.ts";
 import { guardPrisma } from "./prisma.ts";
 import { descendFrom, type Guard, leave, Scope } from "./scope.ts";
 
-/** How a statement fails after a rollback by the database. The second is the message of Sequelize. */
-const CONSEQUENCES = [ROLLED_BACK, "rollback has been called"];
+/** How a statement fails after a rollback by the database: with our refusal, that of Sequelize, or a lost savepoint. */
+const CONSEQUENCES = [ROLLED_BACK, "rollback has been called", "SAVEPOINT"];
 
 /** Calls `transaction`. `body` uses `attempt.tx` for its own statements, and `attempt.run` for the application's. */
 export async function guardedTransaction<Tx>(

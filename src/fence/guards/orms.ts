@@ -88,7 +88,8 @@ function guardTypeorm(tx: object, runner: QueryRunner, scope: Scope): Guard {
     async drain() {
       await Promise.allSettled(pending);
       // Otherwise TypeORM would end only an unfinished savepoint, and return an open transaction to the pool.
-      if (runner.transactionDepth > depth) runner.transactionDepth = depth;
+      const remaining = scope.rollbackError === undefined ? depth : 1;
+      if (runner.transactionDepth > remaining) runner.transactionDepth = remaining;
     },
     remove() {
       for (const remove of removers) remove();

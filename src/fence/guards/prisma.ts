@@ -10,6 +10,7 @@ import type { Guard, Scope } from "./scope.ts";
 interface PrismaTransaction {
   readonly _activeProvider?: unknown;
   readonly _requestHandler: object;
+  readonly _engine: object;
   _createPrismaPromise(run: (transaction?: { id: unknown }) => Promise<unknown>): PromiseLike<unknown>;
   $queryRawUnsafe(sql: string): Promise<unknown>;
 }
@@ -45,7 +46,7 @@ export async function guardPrisma(transaction: object, scope: Scope): Promise<Gu
   }
   let allSettled: Promise<unknown> = Promise.resolve();
   let unbatchedSettled = allSettled;
-  const remove = intercept(handler, "request", (proceed, parameters) => {
+  const removeFromHandler = intercept(handler, "request", (proceed, parameters) => {
     const operation = parameters[0] as Operation;
     if (operation.transaction?.id !== id) return proceed();
     if (scope.refusal() !== undefined) return scope.isCalledByOwner() ? proceed() : Promise.reject(scope.refusal());
@@ -56,7 +57,19 @@ export async function guardPrisma(transaction: object, scope: Scope): Promise<Gu
     if (!isBatched) unbatchedSettled = allSettled;
     return result;
   });
-  return { tx, drain: () => allSettled, remove };
+  // The beginning or end of a savepoint must not overtake the operations that wait.
+  const removeFromEngine = intercept(tx["_engine"], "transaction", (proceed, [, , details]) => {
+    const { id: ending, newTxId: beginning } = Object(details) as Record<string, unknown>;
+    return ending === id || beginning === id ? allSettled.then(proceed) : proceed();
+  });
+  return {
+    tx,
+    drain: () => allSettled,
+    remove() {
+      removeFromHandler();
+      removeFromEngine();
+    },
+  };
 }
 
 /** The fence and the callback must be able to restore the session's settings before it returns to the pool. */

@@ -33,7 +33,7 @@ type Connection = Mysql2Connection | KyselyConnection;
 /** Resolves to undefined for an unknown library. A connection of Kysely may belong to any server. */
 export async function connectionOf(transaction: unknown): Promise<Connection | undefined> {
   const tx = Object(transaction) as Transaction;
-  if (tx.getExecutor !== undefined) return await tx.getExecutor()?.provideConnection(async (connection) => connection);
+  if ("getExecutor" in tx) return await tx.getExecutor?.()?.provideConnection(async (connection) => connection);
   const inner =
     tx.client?.transacting === true
       ? await tx.client.acquireConnection()
