@@ -36,7 +36,7 @@ type Queryable = {
 };
 
 type KyselyBuilder<Tx, Level> = {
-  setIsolationLevel(level: Level): KyselyBuilder<Tx, Level>;
+  setIsolationLevel(level: Level): { execute(body: Body<Tx>): PromiseLike<unknown> };
   execute(body: Body<Tx>): PromiseLike<unknown>;
 };
 
