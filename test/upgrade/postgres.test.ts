@@ -260,7 +260,7 @@ test("a migration does not grant an eviction that was withheld", async (t) => {
 test("the next connection of the owner repairs the privileges that an earlier migration omitted", async (t) => {
   const { running, url, worker, clients, urls } = await hardened(t);
   const withoutPrivileges = schemaSql()
-    .replace(/-- Gives the routines.*?END \$\$;/s, "")
+    .replace(/-- Gives the routines.*?END \$\$;/gs, "")
     .replace(/, revision \d+/, "");
   await clients.owner.query(withoutPrivileges);
   await assert.rejects(callFormat1(worker), { code: "42501" });
