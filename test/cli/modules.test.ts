@@ -18,6 +18,9 @@ writeFileSync(
     if (attempts++ === 0) throw new EngineUnavailableError("cannot reach " + url + " with " + new URL(url).password);
     return memory();
   });
+  registerEngine("unreadable", () => Object.assign(memory(), {
+    inspect: () => Promise.reject(new EngineUnavailableError("cannot read")),
+  }));
   registerEngine("slow", () => Object.assign(memory(), {
     async *names() { await setTimeout(200); },
     diagnose: async () => [{ subject: "persistence", found: "access denied", verdict: "unknown", advice: "" }],
@@ -31,6 +34,15 @@ test("--import registers an engine, whose errors are recognized and redacted", a
   assert.match(stderr, /cannot reach flaky:\/\/\*\*\*@store with \*\*\*; retrying/);
   assert.equal((await holdfast(["ls", "--import", "./missing.mjs"], { cwd }).finished).code, 78);
 });
+
+test(
+  "without --store-wait, a job does not retry a store that fails after connecting",
+  { timeout: 60_000 },
+  async () => {
+    const options = ["--import", "./engine.mjs", "--url", "unreadable:", "--once-per", "1d", "--retry-failed"];
+    assert.equal((await holdfast(["run", "a", ...options, "-c", "echo ran"], { cwd }).finished).code, 69);
+  },
+);
 
 test("a package of the current project is loaded, unless another user put it in a shared directory", async () => {
   requireFacility("root");
