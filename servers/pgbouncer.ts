@@ -19,6 +19,7 @@ export async function startPgbouncer(
   server: { readonly port: number },
   poolSize = 10,
   mode = "transaction",
+  loginRetrySeconds = 0,
 ): Promise<PgbouncerServer> {
   const program = await requireProgram("pgbouncer", { what: "PgBouncer", debian: ["pgbouncer"], brew: "pgbouncer" });
   const directory = await temporaryDirectory("pgbouncer");
@@ -37,7 +38,7 @@ export async function startPgbouncer(
     `pool_mode = ${mode}`,
     `default_pool_size = ${poolSize}`,
     // By default, PgBouncer rejects clients for 15 s after the server has restarted.
-    "server_login_retry = 0",
+    `server_login_retry = ${loginRetrySeconds}`,
     "max_client_conn = 500",
     "ignore_startup_parameters = extra_float_digits",
   ];

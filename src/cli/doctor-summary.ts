@@ -1,6 +1,7 @@
 /** The last line of `holdfast doctor`: the verdict, and which failures the locks survive. */
 import type { Finding } from "../core/diagnostics/finding.ts";
 import { type ServerFailure, type Survival, survivalOf } from "../core/diagnostics/survival.ts";
+import type { ReviewedFinding } from "./doctor-accept.ts";
 
 const ANSWERS: Record<Survival, string> = {
   yes: "yes",
@@ -9,17 +10,25 @@ const ANSWERS: Record<Survival, string> = {
   "not-applicable": "not applicable",
 };
 
-export function summaryOf(findings: readonly Finding[], isDefaultStore = false): string {
-  const has = (wanted: Finding["verdict"]): boolean => findings.some(({ verdict }) => verdict === wanted);
-  if (has("broken")) return "Locks do not work here.";
+export function summaryOf(findings: readonly ReviewedFinding[], isDefaultStore = false): string {
+  if (findings.some(({ verdict }) => verdict === "broken")) return "Locks do not work here.";
   const restart = answerFor(findings, "restart");
   const failover = answerFor(findings, "failover");
+  // A server that loses locks in a crash may still keep them in a clean restart.
+  const restartName = restart === ANSWERS.no ? "a restart after a crash" : "a restart";
   // Every engine frees the locks of a crashed client, whatever the server's settings.
-  const survived = `Survives a client crash: yes; a restart: ${restart}; a failover: ${failover}.`;
-  if (has("unsafe")) return `Locks work here, but they are not safe. ${survived}`;
-  if (isDefaultStore) return `Locks work here, but only for this user on this machine. ${survived}`;
-  if (has("unknown")) return `Locks work here, but some settings could not be checked. ${survived}`;
-  return `Locks are safe here. ${survived}`;
+  const survived = `Survives a client crash: yes; ${restartName}: ${restart}; a failover: ${failover}.`;
+  const risks = new Set(findings.filter(({ accepted }) => accepted).map(({ subject }) => subject));
+  const acceptance = risks.size === 0 ? "" : ` Accepted risks: ${[...risks].join(", ")}.`;
+  return `${verdictOf(findings, isDefaultStore)}${acceptance} ${survived}`;
+}
+
+function verdictOf(findings: readonly ReviewedFinding[], isDefaultStore: boolean): string {
+  const open = new Set(findings.filter(({ accepted }) => !accepted).map(({ verdict }) => verdict));
+  if (open.has("unsafe")) return "Locks work here, but they are not safe.";
+  if (isDefaultStore) return "Locks work here, but only for this user on this machine.";
+  if (open.has("unknown")) return "Locks work here, but some settings could not be checked.";
+  return findings.some(({ accepted }) => accepted) ? "Locks work here." : "Locks are safe here.";
 }
 
 function answerFor(findings: readonly Finding[], failure: ServerFailure): string {

@@ -1,11 +1,13 @@
 /** `holdfast doctor`: checks whether the store is configured safely, and prints advice. */
 import { Readable } from "node:stream";
 import { unknown } from "../core/diagnostics/finding.ts";
+import { partsOf } from "../core/diagnostics/remedy.ts";
 import { requireEvidence, withSurvival } from "../core/diagnostics/survival.ts";
 import { connect, diagnose, type Finding, type LockManager } from "../index.ts";
 import { sleep, systemClock } from "../runtime/clock.ts";
 import { VERSION } from "../runtime/version.ts";
 import type { Arguments } from "./arguments.ts";
+import { markAccepted, requireKnownChecks, type ReviewedFinding } from "./doctor-accept.ts";
 import { summaryOf } from "./doctor-summary.ts";
 import { EXIT, Failure } from "./exit-codes.ts";
 import { outputStyleOf, print, printJson } from "./output.ts";
@@ -17,18 +19,23 @@ import { chooseStore, DEFAULT_STORE_ADVICE, DEFAULT_STORE_SCOPE, engineOf, type 
 const MARKS = { good: "ok    ", unknown: "unknown", unsafe: "UNSAFE", broken: "BROKEN" } as const;
 const COLORS = { good: "\x1b[32m", unknown: "\x1b[36m", unsafe: "\x1b[33m", broken: "\x1b[31m" } as const;
 const PLAIN = "\x1b[0m";
+const INDENT = " ".repeat(21);
 const POLL_INTERVAL_MS = 500;
 
 export async function doctor(given: Arguments): Promise<number> {
   const store = chooseStore(given, process.env);
   const waitMs = given.time("wait");
+  const accepted = given.texts("accept");
+  // The checks of a third-party engine are known only from a complete examination.
+  if (store.imports.length === 0) requireKnownChecks(accepted);
   const findings = (await examineUntilReady(store, waitMs ?? 0)).map(withoutPasswords);
+  if (!findings.some(({ verdict }) => verdict === "broken")) requireKnownChecks(accepted, findings);
   // Nothing shows that the application uses this store.
   if (store.isDefault) findings.push(withSurvival(unknown("store", DEFAULT_STORE_SCOPE, DEFAULT_STORE_ADVICE), {}));
   // A third-party engine may approve a store without examining restarts or failovers. Its JSON is passed on unchanged.
-  const judged = await withMissingEvidence(findings);
+  const judged = markAccepted(await withMissingEvidence(findings), accepted);
   const heading = `${printable(store.shown)} (holdfast ${VERSION})`;
-  if (given.has("json")) await printJson(findings);
+  if (given.has("json")) await printJson(markAccepted(findings, accepted));
   else await print(`${heading}\n${judged.map(linesOf).join("")}${summaryOf(judged, store.isDefault)}\n`);
   return exitCodeFor(judged, given);
 }
@@ -40,8 +47,8 @@ async function withMissingEvidence(findings: readonly Finding[]): Promise<Findin
 }
 
 /** Throws `Failure` if --strict is not satisfied. */
-function exitCodeFor(findings: readonly Finding[], given: Arguments): number {
-  const problems = findings.filter(({ verdict }) => verdict !== "good");
+function exitCodeFor(findings: readonly ReviewedFinding[], given: Arguments): number {
+  const problems = findings.filter(({ verdict, accepted }) => verdict !== "good" && !accepted);
   if (problems.some(({ verdict }) => verdict === "broken")) return EXIT.unreachable;
   if (given.has("wait") && findings.some(isNotReady)) return EXIT.unreachable;
   if (given.has("strict") && problems.length > 0) {
@@ -98,8 +105,8 @@ function withoutPasswords({ subject, found, verdict, advice, pending, survives, 
   };
 }
 
-function linesOf({ subject, found, verdict, advice }: Finding): string {
+function linesOf({ subject, found, verdict, advice, accepted }: ReviewedFinding): string {
   const mark = outputStyleOf(process.env).color ? COLORS[verdict] + MARKS[verdict] + PLAIN : MARKS[verdict];
-  const todo = advice === "" ? "" : `${" ".repeat(21)}-> ${printable(advice)}\n`;
-  return `${mark} ${subject.padEnd(19 - MARKS[verdict].length)} ${printable(found)}\n${todo}`;
+  const todo = advice === "" ? "" : `${INDENT}-> ${partsOf(printable(advice)).join(`\n${INDENT}   `)}\n`;
+  return `${mark} ${subject.padEnd(19 - MARKS[verdict].length)} ${accepted ? "(accepted) " : ""}${printable(found)}\n${todo}`;
 }

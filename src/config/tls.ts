@@ -70,7 +70,8 @@ export function serverName(host: string): { servername?: string } {
   return /^[\d.]+$|:/.test(host) ? {} : { servername: host };
 }
 
-const UNTRUSTED = /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/;
+const UNTRUSTED =
+  /self.signed certificate|certificate signature failure|unable to (verify the first|get (local )?issuer) certificate/;
 
 /** The fix for a rejected certificate. It matches the message, because some drivers replace the error code. */
 export function certificateAdvice(message: string): string | undefined {

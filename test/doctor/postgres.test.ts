@@ -38,7 +38,10 @@ test("a healthy server before and after first use, and then each fault in turn",
   await set("synchronous_commit = off");
   await set("fsync = off");
   const persistence = ["unsafe", /fsync or full_page_writes off/] as const;
-  await expectFaults(server.url, { persistence, replicas: ["unsafe", /1 connected.*synchronous_standby_names/] });
+  await expectFaults(server.url, {
+    persistence,
+    replicas: ["unsafe", /1 connected.*synchronous_standby_names.*Cost: .*every write hangs.*Fencing/],
+  });
   await expectFaults(replica.url, { writes: ["broken", /read-only/] });
   await replica.kill();
   await replicas(0);
@@ -47,6 +50,7 @@ test("a healthy server before and after first use, and then each fault in turn",
   t.after(() => pooler.stop());
   const found = (await diagnose(pooler.url)).map(({ found: text }) => text).join("\n");
   assert.match(found, /^connected through a pooler/);
+  assert.match(found, /server_login_retry.*15 s outage/);
   assert.match(found, /^synchronous_commit is off, but Holdfast turns it on for grants/m);
   assert.match(found, /^notifications do not arrive, so waiters poll/m);
 

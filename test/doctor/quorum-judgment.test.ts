@@ -87,7 +87,7 @@ testTable("ZooKeeper", [
 ]);
 
 test("ZooKeeper: the advised session leaves a lease of twice the failover", () => {
-  assert.match(ensemble().at(-1).advice, /at least 36000$/);
+  assert.match(ensemble().at(-1).advice, /at least 36000\. Cost: /);
   assert.match(ensemble().at(-1).keptOnlyIf.failover, /at least 36000$/);
 });
 

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { startReplicatedRedis } from "../../servers/redis-topologies.ts";
 import { startRedis } from "../../servers/redis.ts";
+import { connect, diagnose } from "../../src/index.ts";
 import { expectFaults, expectGood } from "./expect.ts";
 import { documentedRules } from "./redis-stage.ts";
 
@@ -40,7 +41,10 @@ test("each fault of a misconfigured master is named, and a replica is refused", 
     eviction: ["unsafe", /allkeys-lru.*records of scheduled jobs.*noeviction/],
     persistence: ["unsafe", /no append-only file.*appendonly yes/],
   } as const;
-  await expectFaults(master.url, { ...faults, replicas: ["unsafe", /failover.*minReplicas=1/] });
+  await expectFaults(master.url, {
+    ...faults,
+    replicas: ["unsafe", /failover.*minReplicas=1.*Cost: while a replica is down.*Fencing/],
+  });
   await expectFaults(`${master.url}?client=redis&minReplicas=1`, faults);
   await expectFaults(`${master.url}?minReplicas=2`, {
     ...faults,
@@ -69,4 +73,47 @@ test("full memory is reported", async (t) => {
   await expectGood(server.url);
   await server.command("CONFIG", "SET", "maxmemory", 1);
   await expectFaults(server.url, { memory: ["broken", /reached maxmemory.*free memory/] });
+});
+
+test("a cache in the database and unprotected clients are reported only where they exist, and pass", async (t) => {
+  const server = await startRedis({
+    durable: true,
+    privileges: "+config|get",
+    settings: ["maxmemory-policy volatile-lru"],
+  });
+  t.after(() => server.stop());
+  const report = async (suffix = ""): Promise<string> => {
+    const findings = await diagnose(server.url + suffix);
+    assert.deepEqual(
+      findings.filter(({ verdict }) => verdict !== "good"),
+      [],
+    );
+    return JSON.stringify(findings);
+  };
+  const locks = await connect(server.url);
+  await locks.request("free", () => {});
+  await locks.acquire("held");
+  assert.doesNotMatch(await report(), /other keys|0\.5\.0|version 1/);
+
+  await server.command("SET", "session:private", "");
+  const unprotected = await connect(`${server.url}?evictionProtection=false`);
+  await unprotected.acquire("evictable");
+  for (const client of ["builtin", "ioredis", "redis"]) {
+    const text = await report(`?client=${client}`);
+    assert.match(text, /other keys.*FLUSHDB.*separate database.*Cost: .*can evict.*0\.5\.0/);
+    assert.doesNotMatch(text, /session:private/);
+  }
+  assert.doesNotMatch(await report("/1"), /other keys/);
+  await server.command("ACL", "SETUSER", "holdfast", "-scan");
+  assert.match(await report(), /FLUSHDB/);
+  await Promise.all([locks.close(), unprotected.close()]);
+});
+
+test("without an append-only file, the snapshot settings decide what a clean restart keeps", async (t) => {
+  const server = await startRedis();
+  t.after(() => server.stop());
+  await expectFaults(server.adminUrl, { persistence: ["unsafe", /both a crash and a clean restart lose/] });
+  await expectFaults(server.url, { persistence: ["unsafe", /keeps them only if snapshots are enabled/] });
+  await server.command("CONFIG", "SET", "save", "3600 1");
+  await expectFaults(server.adminUrl, { persistence: ["unsafe", /a clean restart keeps them in a snapshot/] });
 });

@@ -16,7 +16,9 @@ export interface Persistence {
   readonly advice?: string;
 }
 
-export const ENABLE_PERSISTENCE = "set appendonly yes and appendfsync always, in the configuration file too";
+/** A server that restarts with `appendonly yes` before it has written that file ignores its snapshot. */
+export const ENABLE_PERSISTENCE =
+  "set appendonly yes and appendfsync always, first with CONFIG SET and then in the configuration file";
 const FIRST_FILE_POLLS = 10;
 const POLL_INTERVAL_MS = 100;
 
@@ -33,7 +35,7 @@ export async function readPersistence(
   }
   const enabled = info.get("aof_enabled");
   if (enabled === undefined) return { level: "unknown", found: "unknown: INFO does not report persistence" };
-  if (enabled !== "1") return { level: "none", found: "no append-only file, so a restart loses held locks" };
+  if (enabled !== "1") return { level: "none", found: describeSnapshots(await readSetting(send, "save")) };
   // If the rewrite was to create the file, the server acknowledges writes without having one.
   if (info.get("aof_last_write_status") === "err" || info.get("aof_last_bgrewrite_status") === "err") {
     const found = "the server failed to write or rewrite its append-only file";
@@ -45,10 +47,18 @@ export async function readPersistence(
   ]);
   if (policy === undefined) {
     const found = "append-only file; appendfsync is unknown because CONFIG GET is unavailable";
-    return { level: "unknown", found, advice: "grant +config|get, or confirm that appendfsync is always" };
+    return {
+      level: "unknown",
+      found,
+      advice: "grant +config|get, which also reveals passwords, or confirm that appendfsync is always",
+    };
   }
   const found = `append-only file with appendfsync ${policy}`;
-  if (policy !== "always") return { level: "delayed", found: `${found}, so a host crash loses the most recent locks` };
+  if (policy !== "always")
+    return {
+      level: "delayed",
+      found: `${found}, so a host crash loses the most recent locks; a clean restart keeps them`,
+    };
   if (mayBeWritingFirstFile(info)) {
     const advice = "a crash loses locks until the file is complete; run doctor again when aof_rewrite_in_progress is 0";
     return { level: "unknown", found: "the server may still be writing its first append-only file", advice };
@@ -59,6 +69,13 @@ export async function readPersistence(
     found: `${found}, but a host crash during a rewrite or snapshot loses the most recent locks`,
     advice: "set no-appendfsync-on-rewrite no",
   };
+}
+
+/** A server with at least one `save` rule writes a snapshot when it shuts down. */
+function describeSnapshots(save: string | undefined): string {
+  if (save === "") return "no append-only file and no snapshots, so both a crash and a clean restart lose held locks";
+  const condition = save === undefined ? "only if snapshots are enabled" : "in a snapshot";
+  return `no append-only file, so a crash loses held locks; a clean restart keeps them ${condition}`;
 }
 
 /** INFO reports `aof_enabled:1` as soon as the setting changes. Until a first rewrite ends, the base size is 0. */

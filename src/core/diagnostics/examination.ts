@@ -4,6 +4,7 @@ import type { Clock } from "../../runtime/clock.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { redact } from "../../runtime/secrets.ts";
 import { broken, type Finding, good, unsafe } from "./finding.ts";
+import { LONGER_LEASE_COST, withCost } from "./remedy.ts";
 
 /**
  * Collects `findings` for `diagnose`, with secrets redacted, and keeps the process alive meanwhile. Never rejects: an
@@ -103,9 +104,10 @@ export function judgeRoundTrips(
   if (failover?.ms !== undefined) {
     const lease = `to outlast a failover of ${failover.ms} ms, leases (ttlMs) must be at least ${leaseMs} ms`;
     const advice = `the default lease of ${DEFAULT_LEASE_MS} ms is too short for that: raise ttlMs, or make failovers faster`;
+    const cost = `${LONGER_LEASE_COST}, or a brief stall causes a failover`;
     const finding = good("round trip", `${found}; ${lease}`);
     if (leaseMs <= DEFAULT_LEASE_MS) return finding;
-    return { ...finding, advice, keptOnlyIf: { failover: `ttlMs is at least ${leaseMs}` } };
+    return { ...finding, advice: withCost(advice, cost), keptOnlyIf: { failover: `ttlMs is at least ${leaseMs}` } };
   }
   const outage = failover === undefined ? "restart" : "failover";
   const lease = `leases (ttlMs) may be as short as ${leaseMs} ms, plus twice the time of any ${outage} that they must outlast`;
@@ -139,7 +141,10 @@ export function judgeClock(offsetMs: number): Finding {
   );
 }
 
-const NO_POOLER = "for faster handoffs, connect directly instead of through a pooler or proxy";
+const NO_POOLER = withCost(
+  "for faster handoffs, connect directly instead of through a pooler or proxy",
+  "each process uses connections of the server itself",
+);
 const WAKEUP_MS = 1_000;
 
 /**

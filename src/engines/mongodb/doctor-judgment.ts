@@ -1,6 +1,7 @@
 /** Judges a deployment. Only a standalone server or a replica set whose voters were all examined can be safe. */
 import { judgeRoundTrips, MAX_MEMBER_SKEW_MS, type RoundTrips } from "../../core/diagnostics/examination.ts";
 import { type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { MOVE_COST, orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import type { Deployment, Member, ReplicaSet } from "./doctor-facts.ts";
 
@@ -9,12 +10,13 @@ const ELECTION_TIMEOUT_FACTOR = 1.15;
 /** For the vote, and for clients to find the new primary. */
 const TAKEOVER_MS = 500;
 const GRANT_ROLE = "run doctor with an account that also has the clusterMonitor role";
-const RUN_THREE = "run three voting members that store data without a delay";
+const MEMBERS_COST = "three servers store all data, and every lock operation waits for two of them";
+const RUN_THREE = withCost("run three voting members that store data without a delay", MEMBERS_COST);
 
 export function judgeDeployment(deployment: Deployment, roundTrips: RoundTrips): Finding[] {
   if (deployment.kind === "unrecognized") {
     const found = "the members of a sharded cluster or a compatible product cannot be examined";
-    const advice = "store locks in a MongoDB replica set, or use fencing tokens";
+    const advice = orFencing(withCost("store locks in a MongoDB replica set", MOVE_COST));
     return [unknown("replication", found, advice), judgeRoundTrips(roundTrips, true, { ms: undefined })];
   }
   if (deployment.kind === "independent servers") {
@@ -59,7 +61,7 @@ function judgeReplication({ config, members, isDirectConnection }: ReplicaSet): 
   const majority = Math.floor(voters / 2) + 1;
   if (voters - 1 < majority || members.filter(({ isElectable }) => isElectable).length < 2) {
     const found = "no member can replace a crashed primary: locks are unavailable while it is down";
-    const advice = "for high availability, run three members that can become primary";
+    const advice = withCost("for high availability, run three members that can become primary", MEMBERS_COST);
     return withSurvival(good("replication", found, advice), { failover: "not-applicable" });
   }
   if (members.filter(({ isDelayed }) => !isDelayed).length - 1 < majority) {
@@ -75,7 +77,10 @@ function judgeReplication({ config, members, isDirectConnection }: ReplicaSet): 
   if (isDirectConnection) {
     const found =
       "with directConnection, holders lose their locks in a failover unless the address follows the primary";
-    const advice = "list the members in the URL, and remove directConnection";
+    const advice = withCost(
+      "list the members in the URL, and remove directConnection",
+      "every client must be able to reach every member",
+    );
     return withSurvival(unknown("replication", found, advice), { failover: "unknown" });
   }
   const found = `all ${members.length} voting data members were checked, and writes survive a failover because a majority confirms them`;
@@ -88,8 +93,12 @@ function judgePersistence(
 ): Finding {
   const volatile = servers.filter(({ isPersistent }) => isPersistent === false);
   if (volatile.length > 0) {
-    const found = `data is kept only in memory on ${list(volatile)}, so a restart can lose locks`;
-    const finding = unsafe("persistence", found, "use the WiredTiger storage engine on every voting member");
+    const found = `data is kept only in memory on ${list(volatile)}, so even a clean restart can lose locks`;
+    const advice = withCost(
+      "use the WiredTiger storage engine on every voting member",
+      "the data must be copied again, and lock operations wait for the disk",
+    );
+    const finding = unsafe("persistence", found, orFencing(advice));
     return withSurvival(finding, servers.length > 1 ? { restart: "no", failover: "no" } : { restart: "no" });
   }
   const unseen = servers.filter(({ isPersistent }) => isPersistent === undefined);

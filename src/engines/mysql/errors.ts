@@ -1,8 +1,8 @@
 /** Classifies the errors of MySQL and MariaDB by their numbers. */
-import { withCertificateAdvice } from "../../config/tls.ts";
 import type { Failure } from "../../clients/sql/pool-options.ts";
 import { ConfigError, EngineUnavailableError, HoldfastError } from "../../runtime/errors.ts";
 import { markTemporary, temporaryError } from "../../runtime/temporary-condition.ts";
+import { LOGIN_CHOICES, TLS_CHOICES, withMysqlCertificateAdvice } from "./login-advice.ts";
 
 const CONFLICTS = new Set([
   1020, // record changed since it was read (MariaDB, innodb_snapshot_isolation)
@@ -49,11 +49,11 @@ const CONFIGURATION: ReadonlyMap<unknown, string> = new Map<number | string, str
   [1524, "the account's authentication plugin is not loaded on the server"],
   [1665, "binlog_format must be ROW or MIXED"],
   [1698, "the account does not allow this authentication method"],
-  [3159, "the server requires TLS. Add tls=true to the URL"],
+  [3159, `the server requires TLS. Add to the URL ${TLS_CHOICES}`],
   ["HANDSHAKE_NO_SSL_SUPPORT", "TLS was requested, but the server does not offer it"],
   [
     "PUBLIC_KEY_RETRIEVAL_NOT_ALLOWED",
-    "password authentication requires TLS or the server's RSA key. Add tls=true to the URL, or allowPublicKeyRetrieval=true on a trusted network",
+    `password authentication requires TLS or the server's RSA key. Add to the URL ${LOGIN_CHOICES}`,
   ],
 ]);
 
@@ -157,6 +157,6 @@ export function toError(error: unknown): HoldfastError {
     return new EngineUnavailableError(`${prefix}: ${text}. Check the server's free disk space.`, options);
   const reason = isConflict(error)
     ? `another transaction keeps a Holdfast row or table locked. If it cannot commit, ${STALLED_COMMIT}. Is it a backup? ${BACKUP_ADVICE}.`
-    : withCertificateAdvice(text);
+    : withMysqlCertificateAdvice(text);
   return new EngineUnavailableError(`${prefix}: ${reason}`, options);
 }

@@ -1,6 +1,7 @@
 /** Judges whether locks survive when another server takes over. See internals/design/sql.md. */
 import type { FailoverTime } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import type { Delivery } from "./galera-probe.ts";
 import { appliesTable, unevaluatedFilter } from "./replica-filters.ts";
@@ -12,10 +13,12 @@ import { LOCK_TABLES, type Member, type ServerFacts } from "./topology.ts";
 const SUBJECT = "replication";
 /** A shorter wait would end during an ordinary outage of the replica. */
 const MIN_TIMEOUT_MS = 3_600_000;
+/** The largest value that MySQL accepts. */
+const ADVISED_TIMEOUT_MS = 4_294_967_295;
 /** Galera checks for silent nodes twice a second, and then agrees on the new membership. */
 const GALERA_AGREEMENT_MS = 1_000;
 const TWICE = "so a failover can grant a lock twice";
-const ADVICE = `use fencing tokens, or semi-synchronous replication that always waits, with a timeout of at least ${MIN_TIMEOUT_MS} ms`;
+const WAIT_COST = "while no replica responds, locks stop and every write hangs, including your application's";
 
 export interface Topology {
   readonly server: ServerFacts;
@@ -106,7 +109,7 @@ export function failoverTime(server: ServerFacts): FailoverTime {
 }
 
 function judgeSingleServer(server: ServerFacts): Finding {
-  if (hasReplicas(server)) return loss(`replication is asynchronous, ${TWICE}`, ADVICE);
+  if (hasReplicas(server)) return loss(`replication is asynchronous, ${TWICE}`, semiSyncAdvice(server));
   if (server.replicas === undefined) return denied(server);
   const found =
     server.variables.get("log_bin") === "ON"
@@ -120,7 +123,7 @@ function judgeSemiSync(server: ServerFacts, members: readonly Member[]): Finding
   const timeoutMs = Number(semiSync(server, "timeout"));
   if (timeoutMs < MIN_TIMEOUT_MS || semiSync(server, "wait_no_slave") !== "ON") {
     const when = timeoutMs < MIN_TIMEOUT_MS ? `after ${timeoutMs} ms` : "when its replica disconnects";
-    return loss(`semi-synchronous replication stops waiting ${when}, ${TWICE}`, ADVICE);
+    return loss(`semi-synchronous replication stops waiting ${when}, ${TWICE}`, semiSyncAdvice(server));
   }
   if (server.logsLocks === false) {
     return loss(
@@ -138,6 +141,20 @@ function judgeSemiSync(server: ServerFacts, members: readonly Member[]): Finding
   return worst(judgeCounts(awaited, confirmers, members), problems);
 }
 
+function semiSyncAdvice({ isMariadb, variables }: ServerFacts): string {
+  // MySQL's deprecated plugins have MariaDB's names.
+  const hasOldNames = isMariadb || variables.has("rpl_semi_sync_master_enabled");
+  const [source, replica] = hasOldNames ? ["master", "slave"] : ["source", "replica"];
+  const plugins = hasOldNames ? "" : " with the plugins semisync_source and semisync_replica";
+  const prefix = `rpl_semi_sync_${source}`;
+  const remedy =
+    `use semi-synchronous replication${plugins}: ` +
+    `on each replica, set rpl_semi_sync_${replica}_enabled = 1 and restart replication; ` +
+    `then set ${prefix}_timeout = ${ADVISED_TIMEOUT_MS}, ${prefix}_wait_no_${replica} = 1 and ${prefix}_enabled = 1 here; ` +
+    "add the settings to the configuration files too";
+  return orFencing(withCost(remedy, WAIT_COST));
+}
+
 function judgeCounts(awaited: number, confirmers: number, members: readonly Member[]): Finding {
   const replicas = members.length;
   if (confirmers > replicas) {
@@ -148,12 +165,10 @@ function judgeCounts(awaited: number, confirmers: number, members: readonly Memb
   }
   const found = `every commit waits for ${awaited} of ${replicas} replicas`;
   const applied = "once it has applied its relay log";
-  if (replicas !== awaited) return doubt(found, `promote only the most advanced replica, ${applied}`);
+  if (replicas !== awaited) return doubt(found, orFencing(`promote only the most advanced replica, ${applied}`));
   const names = members.map(({ name }) => name).join(" or ");
   const advice = `promote only ${names}, ${applied}; the verdict assumes that no other replica exists`;
-  return withSurvival(good(SUBJECT, found, advice), {
-    failover: "yes",
-  });
+  return withSurvival(good(SUBJECT, found, withCost(advice, WAIT_COST)), { failover: "yes" });
 }
 
 function judgeGalera(server: ServerFacts, members: readonly Member[]): Finding {
@@ -176,8 +191,7 @@ function judgeGalera(server: ServerFacts, members: readonly Member[]): Finding {
 /** What applies to replicas and Galera nodes alike. */
 function memberProblems(member: Member, server: ServerFacts): readonly (Finding | undefined)[] {
   if (member.facts === undefined) {
-    const setting = server.isGalera ? "wsrep_node_incoming_address" : "report_host and report_port";
-    const advice = `doctor must be able to log in at the host and port in its ${setting}`;
+    const advice = accessAdvice(member.obstacle, server);
     return [doubt(`${member.name} could not be examined (${member.obstacle})`, advice)];
   }
   const { name, facts } = member;
@@ -189,6 +203,18 @@ function memberProblems(member: Member, server: ServerFacts): readonly (Finding 
       ? doubt(`${name} lacks some of Holdfast's tables`, "let it catch up, or copy them from the primary")
       : undefined;
   return [...settings, tables, followerProblem(name, facts)];
+}
+
+function accessAdvice(obstacle: string, { isGalera }: ServerFacts): string {
+  // Each MySQL server generates its own CA, so clients would reject this member after a failover too.
+  if (/certificate/.test(obstacle)) {
+    const remedy =
+      "give it a certificate that the URL accepts, such as this server's ca.pem, server-cert.pem and server-key.pem";
+    return withCost(remedy, "that server must restart or reload TLS, and its other clients need the new CA file");
+  }
+  const setting = isGalera ? "wsrep_node_incoming_address" : "report_host and report_port";
+  const remedy = `doctor must be able to log in at the host and port in its ${setting}`;
+  return withCost(remedy, "changing that address requires a restart of that server");
 }
 
 function replicaProblem({ name, facts }: Member, { variables }: ServerFacts): Finding | undefined {
@@ -217,7 +243,7 @@ function nodeProblem({ name, facts }: Member): Finding | undefined {
   if (option !== undefined) {
     return loss(
       `${name} has ${option}, so both sides of a partition can grant a lock`,
-      "remove it from wsrep_provider_options",
+      withCost("remove it from wsrep_provider_options", "a node without a quorum refuses all queries"),
     );
   }
   if (replicates(facts)) return loss(`${name} replicates from a server outside the cluster`, IS_REPLICA.advice);
@@ -272,7 +298,7 @@ function serviceProblem({ variables }: ServerFacts): Finding | undefined {
     /-(google|azure)/.test(variables.get("version") ?? "");
   if (!isHosted) return undefined;
   const advice = "check in the provider's documentation that a failover loses no commit";
-  return doubt("a hosted service may have replicas that the server does not list", advice);
+  return doubt("a hosted service may have replicas that the server does not list", orFencing(advice));
 }
 
 function hasReplicas({ replicas, variables }: ServerFacts): boolean {
@@ -301,11 +327,17 @@ function denied({ isMariadb }: ServerFacts, name: string = "the server"): Findin
   const privileges = isMariadb
     ? "BINLOG MONITOR, SLAVE MONITOR and REPLICATION MASTER ADMIN"
     : "REPLICATION CLIENT and REPLICATION SLAVE";
-  return doubt(`the account may not read the replication state of ${name}`, `run doctor once with ${privileges}`);
+  const advice = withCost(
+    `run doctor once with ${privileges}`,
+    "these privileges cover the whole server and locks need none of them, so use a separate account",
+  );
+  return doubt(`the account may not read the replication state of ${name}`, advice);
 }
 
 function crashLoss(found: string, advice: string): Finding {
-  return withSurvival(unsafe("persistence", found, advice), { restart: "no" });
+  return withSurvival(unsafe("persistence", found, orFencing(withCost(advice, "commits wait for the disk"))), {
+    restart: "no",
+  });
 }
 
 function loss(found: string, advice: string): Finding {

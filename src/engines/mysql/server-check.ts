@@ -1,7 +1,9 @@
 /** The checks of the server that `connect` and `holdfast doctor` share. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { FLUSH_COST, orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import { classify, ignoreUnlessBroken, isConflict } from "./errors.ts";
+import { LOGIN_CHOICES } from "./login-advice.ts";
 import { type ConnectionSettings, resolveSettings } from "./mysql2.ts";
 import { allInOrder } from "./query-batches.ts";
 import type { Session } from "./session.ts";
@@ -54,8 +56,8 @@ export function judgeDurability(variables: Variables): Finding {
   }
   const finding = unsafe(
     "persistence",
-    `the MySQL server may forget locks in a crash (innodb_flush_log_at_trx_commit = ${flush}, sync_binlog = ${sync ?? "?"})`,
-    "set both to 1",
+    `the MySQL server may forget locks in a crash (innodb_flush_log_at_trx_commit = ${flush}, sync_binlog = ${sync ?? "?"}); a clean restart keeps them`,
+    orFencing(withCost("set both to 1", FLUSH_COST)),
   );
   return withSurvival(finding, { restart: "no" });
 }
@@ -67,7 +69,7 @@ export function judgeBinaryLog(variables: Variables): Finding {
   return broken(
     "settings",
     "binlog_format is STATEMENT, which InnoDB rejects under READ COMMITTED",
-    "set binlog_format to ROW or MIXED",
+    withCost("set binlog_format to ROW or MIXED", "a statement that changes many rows can write a larger binary log"),
   );
 }
 
@@ -102,8 +104,11 @@ export async function checkLogin(session: Session): Promise<readonly Finding[]> 
   if (!/IDENTIFIED WITH .caching_sha2_password/.test(String(Object.values(account)[0]))) return [];
   const finding = unsafe(
     "authentication",
-    "the caching_sha2_password login works only while the server has it cached; after a restart, clients cannot reconnect and lose their locks",
-    "use tls=true, a Unix socket or serverPublicKey, or allowPublicKeyRetrieval=true on a trusted network",
+    "the caching_sha2_password login works only while the server has it cached; after a restart, even a clean one, clients cannot reconnect and lose their locks",
+    withCost(
+      `add to the URL ${LOGIN_CHOICES}`,
+      "every client needs the CA file; with key retrieval, an attacker who intercepts the connection can read the password",
+    ),
   );
   return [withSurvival(finding, { restart: "no" })];
 }

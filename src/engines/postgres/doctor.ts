@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { connectWithDeadline, endConnection } from "../../clients/sql/connection.ts";
 import { checkClock, examine, judgeRoundTrips, judgeWakeups, measure } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { LONGER_LEASE_COST, MOVE_COST, withCost } from "../../core/diagnostics/remedy.ts";
 import { requireEvidence, withSurvival } from "../../core/diagnostics/survival.ts";
 import { judgeMemberClock } from "../../core/lease/sql/member-clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
@@ -27,6 +28,16 @@ const SLOW_COMMIT_MS = 500;
 const NOW = "SELECT (extract(epoch FROM clock_timestamp()) * 1000)::text AS answer";
 /** A transaction is reported after this many later transactions, or after this many seconds. */
 const LONG_TRANSACTION = { age: 1_000, seconds: 60 };
+
+/** Only PgBouncer's admin console shows the setting, so this cannot be a verdict. */
+const POOLER_WARNING: Finding = good(
+  "pooler",
+  "PgBouncer's default server_login_retry turns a short restart of PostgreSQL into a 15 s outage, which a 10 s lease does not survive",
+  withCost(
+    "if this is PgBouncer, set server_login_retry = 1, or keep ttlMs at 30000 or more",
+    `a login attempt every second while the server is down, or ${LONGER_LEASE_COST}`,
+  ),
+);
 
 interface Details {
   readonly missingPrivileges: readonly string[];
@@ -73,10 +84,9 @@ async function* connectAndCheck(options: ResolvedOptions): AsyncIterable<Finding
 async function* check(connection: Connection, options: ResolvedOptions, signal: AbortSignal): AsyncIterable<Finding> {
   const { clock, driver, schema } = options;
   const server = await readServer(connection, schema);
-  yield good(
-    "connection",
-    server.isDirect || driver.singleSession ? "connected directly" : "connected through a pooler",
-  );
+  const isPooled = !server.isDirect && !driver.singleSession;
+  yield good("connection", isPooled ? "connected through a pooler" : "connected directly");
+  if (isPooled) yield POOLER_WARNING;
   const findings = [...judgeServer(server), judgeFormat(server.catalog, options)];
   yield* findings;
   if (findings.some(({ verdict }) => verdict === "broken")) return;
@@ -194,7 +204,10 @@ function judgeTransactions({ oldest }: Details): Finding {
   return good(
     "vacuum",
     `a long transaction (pid ${oldest.pid}) keeps the row versions of ${oldest.age} later transactions`,
-    "the lock tables grow until it ends; end it, or keep locks in a separate database",
+    withCost(
+      "the lock tables grow until it ends; end it, or keep locks in a separate database",
+      `the transaction is rolled back; with another database, ${MOVE_COST}`,
+    ),
   );
 }
 

@@ -1,5 +1,6 @@
 /** Judges whether locks survive the promotion of a replica. See internals/design/postgres.md. */
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import { kindOf, MAX_EXPORT_SHARE, type Receiver, type ReceiverKind, type Replication } from "./replication.ts";
 import { parseStandbyNames } from "./standby-names.ts";
@@ -8,6 +9,8 @@ const SUBJECT = "replicas";
 const PUBLISH_ADVICE = "publish all of Holdfast's tables, and run ALTER SUBSCRIPTION ... REFRESH PUBLICATION";
 const STATISTICS_ADVICE = "run doctor as a role with pg_read_all_stats";
 const LIST_ADVICE = "list exactly the standbys in synchronous_standby_names";
+const WAIT_COST =
+  "while a synchronous standby is down, locks stop and every write hangs, including your application's unless it sets synchronous_commit = local";
 const ARCHIVER_SLOT = /archiv|backup|barman|pghoard|receivewal|wal_?g/;
 const REPLICA_PLUGINS: ReadonlySet<string | null> = new Set(["pglogical_output", "spock_output"]);
 
@@ -46,13 +49,15 @@ export function judgeReplicas(
   const { members, confirmers, required, targets } = topology;
   const state = `${members.filter(({ pid }) => pid !== null).length} connected, synchronous_standby_names is '${setting}'`;
   if (confirmers.length < required) {
-    return broken(SUBJECT, state, "grants wait for a standby that is not connected: start it, or clear the setting");
+    const advice = "grants wait for a standby that is not connected: start it, or clear the setting";
+    return broken(SUBJECT, state, withCost(advice, "without the setting, a failover can lose recent locks"));
   }
   const loss = findLoss(topology);
-  if (loss) return withSurvival(unsafe(SUBJECT, `${state}: ${loss.found}`, loss.advice), { failover: "no" });
+  if (loss) return withSurvival(unsafe(SUBJECT, `${state}: ${loss.found}`, orFencing(loss.advice)), { failover: "no" });
   const doubt =
     targets.map(doubtAboutTarget).find(Boolean) ?? doubtAboutConfirmers(topology) ?? doubtAboutService(replication);
-  if (doubt) return withSurvival(unknown(SUBJECT, `${state}: ${doubt.found}`, doubt.advice), { failover: "unknown" });
+  if (doubt)
+    return withSurvival(unknown(SUBJECT, `${state}: ${doubt.found}`, orFencing(doubt.advice)), { failover: "unknown" });
   if (targets.length === 0) {
     const others = members.length > 0 ? `; archives and change feeds (${namesOf(members)}) cannot take over` : "";
     const finding = good(SUBJECT, `${state}: no standby is connected or has a slot${others}`);
@@ -61,7 +66,7 @@ export function judgeReplicas(
   const found = `${state}: every grant waits for ${namesOf(targets)}, and the verdict covers no other standby`;
   const advice =
     "promote no other server, and keep fsync on in each standby: the primary sees neither cascading standbys nor that setting";
-  return withSurvival(good(SUBJECT, found, advice), { failover: "yes" });
+  return withSurvival(good(SUBJECT, found, withCost(advice, WAIT_COST)), { failover: "yes" });
 }
 
 /** A standby that has paused at a recovery target still confirms commits, and discards them when it is promoted. */
@@ -101,17 +106,27 @@ function findLoss({ required, confirmers, targets }: Topology): Problem | undefi
   if (lacksLocks(copy)) {
     return {
       found: `a failover to ${copy.name}, which does not receive the lock tables, loses all locks and job records`,
-      advice: `${PUBLISH_ADVICE}; ${feedAdvice(copy)}`,
+      advice: withCost(`${PUBLISH_ADVICE}; ${feedAdvice(copy)}`, "the subscriber applies every grant and renewal"),
     };
   }
   const cause = required > 0 ? `, because ${namesOf(withoutLocks)} can confirm commits in its place` : "";
   const found = `a failover to ${copy.name} can lose recent locks${cause}`;
-  if (copy.pid === null && !copy.isLogical) return { found, advice: `connect it and ${LIST_ADVICE}, or drop its slot` };
-  if (copy.isLogical) return { found, advice: `list it in synchronous_standby_names; ${feedAdvice(copy)}` };
-  return {
-    found,
-    advice: copy.replays ? LIST_ADVICE : `${LIST_ADVICE}; if it is a WAL archiver, ${STATISTICS_ADVICE}`,
-  };
+  return { found, advice: withCost(synchronousAdvice(copy, targets), WAIT_COST) };
+}
+
+function synchronousAdvice(copy: Member, targets: readonly Member[]): string {
+  if (copy.isLogical) return `list it in synchronous_standby_names; ${feedAdvice(copy)}`;
+  if (copy.pid === null) return `connect it and ${LIST_ADVICE}, or drop its slot if it is retired`;
+  const advice = `${LIST_ADVICE}, as in ${settingFor(targets)}, and reload the configuration`;
+  return copy.replays ? advice : `${advice}; if it is a WAL archiver, ${STATISTICS_ADVICE}`;
+}
+
+/** An SQL literal that makes commits wait for every connected standby. Names such as Debian's 15/main need quotes. */
+function settingFor(targets: readonly Member[]): string {
+  const names = targets.flatMap(({ application, isLogical }) =>
+    application === null || isLogical ? [] : `"${application.replaceAll('"', '""')}"`,
+  );
+  return `'FIRST ${names.length} (${names.join(", ").replaceAll("'", "''")})'`;
 }
 
 /** Whether such a member usually exists in order to take over. Any other makes the verdict "unknown" at worst. */
@@ -131,7 +146,7 @@ function doubtAboutTarget(target: Member): Problem | undefined {
     return { found: `${name} may belong to a replica that lacks locks`, advice: identificationAdvice(target) };
   }
   if (!isListed || syncState === "async" || lacksLocks(target)) {
-    const alternative = kind === "standby" ? "or make it synchronous" : feedAdvice(target);
+    const alternative = kind === "standby" ? withCost("or make it synchronous", WAIT_COST) : feedAdvice(target);
     return { found: `${name} can lack locks`, advice: `never fail over to ${name}; ${alternative}` };
   }
   if (kind === "subscriber") {
@@ -149,7 +164,7 @@ function doubtAboutConfirmers({ required, names, members, targets }: Topology): 
   if (names.includes("*")) {
     return {
       found: "any replication client that connects, such as a WAL archiver, can confirm commits",
-      advice: LIST_ADVICE,
+      advice: withCost(LIST_ADVICE, WAIT_COST),
     };
   }
   const absent = names.find((name) => !members.some(({ application }) => application?.toLowerCase() === name));
@@ -163,7 +178,7 @@ function doubtAboutConfirmers({ required, names, members, targets }: Topology): 
   if (listed.length === required || targets.length === 0) return undefined;
   return {
     found: `a commit waits for only ${required} of ${namesOf(listed)}`,
-    advice: "fail over only to the most advanced member, or make commits wait for all",
+    advice: withCost("fail over only to the most advanced member, or make commits wait for all", WAIT_COST),
   };
 }
 

@@ -1,6 +1,7 @@
 /** Reads and judges the server's settings. `connect` and `doctor` use the same findings. */
 import { readFileSync } from "node:fs";
 import { broken, type Finding, good, unsafe } from "../../core/diagnostics/finding.ts";
+import { FLUSH_COST, orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import { type Connection, queryJson } from "./connection.ts";
@@ -115,13 +116,18 @@ export function judgeServer(server: ServerInfo): readonly Finding[] {
 
 function judgePersistence({ isDurable, isUnlogged }: ServerInfo): Finding {
   if (isUnlogged) {
-    const found = "Holdfast's tables are unlogged, so a crash or failover loses all locks and job records";
-    return withSurvival(unsafe("persistence", found, "run ALTER TABLE ... SET LOGGED on each"), {
+    const found =
+      "Holdfast's tables are unlogged, so a crash or failover loses all locks and job records; a clean restart keeps them";
+    const advice = withCost("run ALTER TABLE ... SET LOGGED on each", "grants and renewals wait for the disk");
+    return withSurvival(unsafe("persistence", found, orFencing(advice)), {
       restart: "no",
       failover: "no",
     });
   }
   if (isDurable) return withSurvival(good("persistence", "each grant is flushed to disk"), { restart: "yes" });
-  const found = "PostgreSQL runs with fsync or full_page_writes off, so a host crash can lose locks";
-  return withSurvival(unsafe("persistence", found, "set both to on"), { restart: "no" });
+  const found =
+    "PostgreSQL runs with fsync or full_page_writes off, so a host crash can lose locks; a clean restart keeps them";
+  return withSurvival(unsafe("persistence", found, orFencing(withCost("set both to on", FLUSH_COST))), {
+    restart: "no",
+  });
 }

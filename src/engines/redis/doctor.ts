@@ -9,6 +9,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { collectFacts } from "./diagnosis/collect.ts";
 import { judgeShards } from "./diagnosis/judge-servers.ts";
 import { failoverTimeOf, judgeTopology } from "./diagnosis/judge-topology.ts";
+import { checkKeyspace } from "./diagnosis/keyspace.ts";
 import { toEngineError } from "./errors.ts";
 import { keyOf } from "./keys.ts";
 import { checkServer } from "./server-check.ts";
@@ -36,6 +37,7 @@ async function* check(options: RedisStoreOptions): AsyncIterable<Finding> {
     const deployment = await collectFacts(redis, server, options);
     const findings = [...judgeShards(deployment, options), ...server.findings, ...judgeTopology(deployment)];
     yield* findings;
+    yield* checkKeyspace(redis, deployment.shards, server.isSharded, options);
     yield await checkChannel(redis, options);
     yield await measure(clock, () => redis.command(["ping"])).then(
       (times) => judgeRoundTrips(times, true, failoverTimeOf(deployment, minReplicas)),

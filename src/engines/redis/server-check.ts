@@ -115,7 +115,7 @@ async function readInfo(send: (command: Command) => Promise<unknown>): Promise<S
 
 function judgeFormat(marker: unknown): Finding {
   const version = Number(marker);
-  if (version <= FORMAT) return good("format", `version ${FORMAT}; keys of version 1 are converted on use`);
+  if (version <= FORMAT) return good("format", `version ${FORMAT}`);
   const found = Number.isNaN(version) ? "an unknown format" : `format version ${version}`;
   return broken(
     "format",

@@ -19,6 +19,7 @@ import { CHANNEL_PREFIX, LOCK_PREFIX, NODE_KEY } from "./scripts.ts";
 import { quarantineMs, type Settings } from "./options.ts";
 import {
   addressesOf,
+  FLUSH_WARNING,
   judgeConnections,
   judgeFailover,
   judgeFormat,
@@ -86,6 +87,7 @@ async function* runChecks(
     yield judgeGuards(settings);
     yield judgePersistence(facts, settings);
     yield judgeFailover(facts, settings);
+    yield FLUSH_WARNING;
     const rights = await checkRights(nodes);
     yield rights;
     yield await checkMessages(nodes, settings, clock);

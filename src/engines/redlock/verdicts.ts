@@ -5,6 +5,7 @@ import { ENABLE_PERSISTENCE, type Persistence } from "../../clients/redis/persis
 import { certificateAdvice } from "../../config/tls.ts";
 import { judgeRoundTrips, type RoundTrips } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { FLUSH_COST, orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import { nextStep, REPLACE_DEAD_NODE } from "./membership/admission-rule.ts";
 import { duplicateServer, membershipProblem } from "./membership/membership-check.ts";
@@ -12,7 +13,17 @@ import { isVoter, newestList, type NodeView } from "./membership/node-view.ts";
 import { quarantineMs, type Settings } from "./options.ts";
 import { FORMAT } from "./scripts.ts";
 
-const REMOVE_BOOTSTRAP = "remove bootstrap: after a restart of all nodes it can admit a second holder";
+const QUARANTINE_COST = "after a majority of the nodes restarts, no lock is granted until their quarantine ends";
+const REMOVE_BOOTSTRAP = withCost(
+  "remove bootstrap: after a restart of all nodes it can admit a second holder",
+  QUARANTINE_COST,
+);
+
+export const FLUSH_WARNING: Finding = good(
+  "database",
+  "FLUSHDB and FLUSHALL delete a node's votes and job records",
+  "if the nodes also serve a cache, give locks a separate database, or separate servers if anything runs FLUSHALL",
+);
 
 export interface UnreachableNode {
   readonly address: string;
@@ -53,7 +64,17 @@ export function judgeHosts(views: readonly NodeView[]): Finding {
   if (together === undefined) return good("hosts", "each node has a different host name or IP address");
   const addresses = together.map(({ address }) => address).join(" and ");
   const found = `${addresses} are on one host and would fail together`;
-  return withSurvival(unsafe("hosts", found, "run each node on a separate machine"), { failover: "unknown" });
+  return withSurvival(
+    unsafe(
+      "hosts",
+      found,
+      withCost(
+        "run each node on a separate machine",
+        `${views.length} machines, and a network round trip per operation`,
+      ),
+    ),
+    { failover: "unknown" },
+  );
 }
 
 export function judgeFormat(views: readonly NodeView[]): Finding {
@@ -124,7 +145,12 @@ export function judgeVotes(views: readonly NodeView[], settings: Settings): Find
 export function judgeTimes(times: RoundTrips, { nodeTimeoutMs }: Settings): Finding {
   if (times.usualMs < nodeTimeoutMs / 2) return judgeRoundTrips(times, true, { ms: nodeTimeoutMs });
   const found = `the slowest node responds in ${times.usualMs.toFixed(1)} ms, and nodeTimeoutMs is ${nodeTimeoutMs}`;
-  return unsafe("round trip", found, `set nodeTimeoutMs to ${Math.ceil(times.usualMs * 4)} to avoid missed votes`);
+  const advice = `set nodeTimeoutMs to ${Math.ceil(times.usualMs * 4)} to avoid missed votes`;
+  return unsafe(
+    "round trip",
+    found,
+    withCost(advice, "a node that does not respond can delay a request for that long"),
+  );
 }
 
 export function judgeGuards({ restartGuard, clockGuard }: Settings): Finding {
@@ -132,7 +158,10 @@ export function judgeGuards({ restartGuard, clockGuard }: Settings): Finding {
   const finding = unsafe(
     "guards",
     "restartGuard or clockGuard is off",
-    "enable both; mutual exclusion depends on them",
+    withCost(
+      "enable both; mutual exclusion depends on them",
+      `a node with a wrong clock cannot vote, and ${QUARANTINE_COST}`,
+    ),
   );
   return restartGuard ? finding : withSurvival(finding, { restart: "no", failover: "unknown" });
 }
@@ -142,7 +171,10 @@ export function judgePersistence(nodes: readonly NodeFacts[], { durableNodes }: 
     const finding = good(
       "persistence",
       "optional for locks, because a restarted node waits before it votes; if a majority restarts, holders lose their locks before any is granted again",
-      "to keep the records of scheduled jobs, enable persistence, or run `holdfast doctor --wait 2min` after each node restart",
+      withCost(
+        "to keep the records of scheduled jobs, enable persistence, or run `holdfast doctor --wait 2min` after each node restart",
+        "disk writes on every node, or slower rolling restarts",
+      ),
     );
     const keptOnlyIf = { restart: "a majority of the nodes keeps running" };
     return withSurvival({ ...finding, keptOnlyIf }, { restart: "yes" });
@@ -159,7 +191,12 @@ export function judgePersistence(nodes: readonly NodeFacts[], { durableNodes }: 
     const finding = unsafe(
       "persistence",
       `durableNodes is set, but ${addressesOf(forgetful)} may lose votes in a restart or failover`,
-      `on those nodes, ${[...fixes].join("; ")}; or remove durableNodes`,
+      orFencing(
+        withCost(
+          `on those nodes, ${[...fixes].join("; ")}; or remove durableNodes`,
+          `with durableNodes, ${FLUSH_COST}; without it, ${QUARANTINE_COST}`,
+        ),
+      ),
     );
     return withSurvival(finding, { restart, ...(replicated.length > 0 && { failover: "no" }) });
   }
@@ -167,7 +204,7 @@ export function judgePersistence(nodes: readonly NodeFacts[], { durableNodes }: 
     return withSurvival(good("persistence", "durableNodes is set, and the nodes persist every write"), { restart });
   const found = unverified.map(({ address, persistence }) => `${address}: ${persistence?.found}`).join("; ");
   const advice = "grant +config|get, confirm that appendfsync is always, or remove durableNodes";
-  return withSurvival(unknown("persistence", found, advice), { restart });
+  return withSurvival(unknown("persistence", found, withCost(advice, `without it, ${QUARANTINE_COST}`)), { restart });
 }
 
 /**
@@ -187,7 +224,8 @@ export function judgeFailover(nodes: readonly NodeFacts[], settings: Settings): 
     ? "make sure that no replica is ever promoted, or remove durableNodes"
     : "remove the replicas, or make sure that a failover stops the former server";
   const found = `${addressesOf(replaceable)} may fail over to replicas`;
-  return withSurvival(unknown("failover", found, advice), { failover: "unknown" });
+  const cost = "without a failover, a failed node has no vote until it is restarted or replaced";
+  return withSurvival(unknown("failover", found, orFencing(withCost(advice, cost))), { failover: "unknown" });
 }
 
 export function addressesOf(nodes: readonly { readonly address: string }[]): string {

@@ -7,6 +7,7 @@ import { DatabaseSync } from "node:sqlite";
 import type { Clock } from "../../runtime/clock.ts";
 import { examine, judgeRoundTrips, measure, checkWakeups } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { MOVE_COST, withCost } from "../../core/diagnostics/remedy.ts";
 import { requireEvidence, withSurvival } from "../../core/diagnostics/survival.ts";
 import { accessProblem, hasFileModes } from "../../platform/file-access.ts";
 import type { StoreOptions } from "./connection.ts";
@@ -21,6 +22,7 @@ import { Wakeups } from "./wakeups.ts";
 
 const OTHERS_WRITE = 0o002;
 const STICKY = 0o1000;
+const ACCESS_COST = "users who share these locks need a common group";
 
 export function diagnose({ path: given, clock }: StoreOptions): Promise<readonly Finding[]> {
   const path = resolve(given);
@@ -77,14 +79,14 @@ function checkDisk(path: string): Finding {
  * it.
  */
 export function judgeStorage(directory: string, storage: Storage): Finding {
-  const advice = "keep the lock file on a local disk";
+  const advice = withCost("keep the lock file on a local disk", `only one host can use it; ${MOVE_COST}`);
   if (storage === "disk") {
     const found = `${directory} is on a local disk; minimum holds and job records survive a reboot, but a power failure can lose the latest`;
     return withSurvival(good("disk", found), { restart: "yes", failover: "not-applicable" });
   }
   if (storage === "memory") {
     const found = `${directory} is in memory, so a reboot loses minimum holds and the records of scheduled jobs`;
-    return withSurvival(unsafe("disk", found, "put the lock file on a disk"), {
+    return withSurvival(unsafe("disk", found, withCost("put the lock file on a disk", MOVE_COST)), {
       restart: "no",
       failover: "not-applicable",
     });
@@ -119,10 +121,18 @@ function checkAccess(path: string): Finding {
 export function judgeModes(path: string, directoryMode: number, fileMode: number | undefined): Finding {
   const directory = dirname(path);
   if ((directoryMode & OTHERS_WRITE) !== 0 && (directoryMode & STICKY) === 0) {
-    return unsafe("access", `any user can delete and replace files in ${directory}`, `chmod o-w ${directory}`);
+    return unsafe(
+      "access",
+      `any user can delete and replace files in ${directory}`,
+      withCost(`chmod o-w ${directory}`, ACCESS_COST),
+    );
   }
   if (fileMode !== undefined && (fileMode & OTHERS_WRITE) !== 0) {
-    return unsafe("access", `any user can acquire, steal and evict locks in ${path}`, `chmod o-w ${path}`);
+    return unsafe(
+      "access",
+      `any user can acquire, steal and evict locks in ${path}`,
+      withCost(`chmod o-w ${path}`, ACCESS_COST),
+    );
   }
   return good("access", "this user has write permission, and the file is not world-writable");
 }

@@ -1,6 +1,7 @@
 /** Judges a deployment. Only a majority ensemble whose voters were all examined can be safe. */
 import { LEASE_PER_OUTAGE } from "../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../core/diagnostics/finding.ts";
+import { FLUSH_COST, LONGER_LEASE_COST, orFencing, withCost } from "../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../core/diagnostics/survival.ts";
 import type { Deployment, Member } from "./doctor-facts.ts";
 import type { SessionSettings } from "./options.ts";
@@ -10,7 +11,10 @@ const MIN_VERSION = "3.6.0";
 /** Older members can lose committed transactions: ZOOKEEPER-4712, 4785 and 4925. */
 const MIN_ENSEMBLE_VERSION = "3.9.4";
 const ALLOW_COMMANDS = "add srvr, conf and mntr to 4lw.commands.whitelist";
-const RUN_THREE = "for high availability, run an ensemble of three";
+const RUN_THREE = withCost(
+  "for high availability, run an ensemble of three",
+  "three machines, and every write waits for two of them",
+);
 const RESTORE = "check that those servers are running, are reachable and accept this login";
 const SURVIVES_NEITHER = { restart: "no", failover: "no" } as const;
 
@@ -29,8 +33,11 @@ function judgeVersions(members: readonly Member[]): Finding {
   if (isBefore(MIN_VERSION)) return broken("version", found, "upgrade to ZooKeeper 3.6 or later");
   if (isBefore(MIN_ENSEMBLE_VERSION) && !members.every(isStandalone)) {
     const risk = `${found}: after a leader change and a restart, a member can lose data and grant a held lock again`;
-    const advice = `upgrade every member to ${MIN_ENSEMBLE_VERSION} or later`;
-    return withSurvival(unsafe("version", risk, advice), SURVIVES_NEITHER);
+    const advice = withCost(
+      `upgrade every member to ${MIN_ENSEMBLE_VERSION} or later`,
+      "a rolling restart, which pauses locks during the leader election",
+    );
+    return withSurvival(unsafe("version", risk, orFencing(advice)), SURVIVES_NEITHER);
   }
   const unseen = members.filter(({ version }) => version === undefined);
   if (unseen.length > 0) return unknown("version", `no version is reported by ${list(unseen)}`, ALLOW_COMMANDS);
@@ -90,8 +97,8 @@ function judgePersistence(members: readonly Member[]): Finding {
   const voters = members.filter(isVoter);
   const unsynced = voters.filter(({ syncsLog }) => syncsLog === false);
   if (unsynced.length > 0) {
-    const found = `writes are acknowledged without fsync by ${list(unsynced)}, so a power failure can lose locks`;
-    return withSurvival(unsafe("persistence", found, "remove forceSync=no"), { restart: "no" });
+    const found = `writes are acknowledged without fsync by ${list(unsynced)}, so a power failure can lose locks; a clean restart keeps them`;
+    return withSurvival(unsafe("persistence", found, withCost("remove forceSync=no", FLUSH_COST)), { restart: "no" });
   }
   const unseen = voters.filter(({ syncsLog }) => syncsLog === undefined);
   if (unseen.length > 0) {
@@ -105,7 +112,10 @@ function judgePersistence(members: readonly Member[]): Finding {
 function judgeTrees({ members, missingNodes }: Deployment): Finding {
   const diverged = (evidence: string): Finding => {
     const found = `the members' trees differ, so a held lock can be granted again: ${evidence}`;
-    const advice = "stop the member that has diverged, move its version-2 directories away, and start it again";
+    const advice = withCost(
+      "stop the member that has diverged, move its version-2 directories away, and start it again",
+      "the ensemble has one voter fewer until that member has copied the leader's data",
+    );
     return withSurvival(unsafe("data", found, advice), SURVIVES_NEITHER);
   };
   const [missing] = missingNodes ?? [];
@@ -131,24 +141,28 @@ export function judgeSession(
   const neededMs = minTimeoutMs(requested.syncLimitMs ?? limitMs);
   const leaseMs = used.sessionTimeoutMs - used.syncLimitMs;
   let found = `the session timeout is ${used.sessionTimeoutMs} ms and the lease is ${leaseMs} ms`;
+  const raiseSyncLimit = withCost(
+    `set syncLimitMs to ${limitMs}`,
+    "the lease is shorter, so holders tolerate only shorter outages",
+  );
   const uncertain = (doubt: string, advice: string): Finding =>
     withSurvival(unknown("session", `${found}, but ${doubt}`, advice), { failover: "unknown" });
 
   if (requested.syncLimitMs !== undefined && requested.syncLimitMs < limitMs) {
     const risk = `syncLimitMs is ${requested.syncLimitMs}, but a partitioned member keeps responding for ${limitMs} ms, so a holder can outlast its session`;
-    return withSurvival(unsafe("session", risk, `set syncLimitMs to ${limitMs}`), { failover: "no" });
+    return withSurvival(unsafe("session", risk, raiseSyncLimit), { failover: "no" });
   }
   if (shortestMs < neededMs) {
     const risk = `a session of ${shortestMs} ms is too short for some members, and loses its locks when it moves there`;
     const advice = `set sessionTimeoutMs and every member's maxSessionTimeout to at least ${neededMs}`;
-    return withSurvival(unsafe("session", risk, advice), SURVIVES_NEITHER);
+    return withSurvival(unsafe("session", risk, withCost(advice, LONGER_LEASE_COST)), SURVIVES_NEITHER);
   }
   if (limitsMs.length < members.length) {
     const advice = `${ALLOW_COMMANDS}, or check that syncLimitMs is at least (syncLimit + 1) * tickTime`;
     return uncertain(`the sync limit of ${used.syncLimitMs} ms could not be compared with every member's`, advice);
   }
   if (requested.syncLimitMs === undefined && new Set(limitsMs).size > 1)
-    return uncertain("the members differ in tickTime or syncLimit", `set syncLimitMs to ${limitMs}`);
+    return uncertain("the members differ in tickTime or syncLimit", raiseSyncLimit);
   if (timeoutsMs.size > 1)
     return uncertain(
       "the members grant different timeouts",
@@ -169,7 +183,7 @@ export function judgeSession(
     const keptOnlyIf = {
       failover: `the leader crashes rather than freezes, or sessionTimeoutMs is at least ${timeoutMs}`,
     };
-    return { ...good("session", found, advice.join("; ")), keptOnlyIf };
+    return { ...good("session", found, withCost(advice.join("; "), LONGER_LEASE_COST)), keptOnlyIf };
   }
   return good("session", found, advice.join("; "));
 }

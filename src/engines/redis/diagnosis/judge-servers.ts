@@ -3,6 +3,7 @@ import { FULL_MEMORY_ADVICE, isMemoryFull, mayHaveAbsentReplicas } from "../../.
 import { ENABLE_PERSISTENCE } from "../../../clients/redis/persistence.ts";
 import { judgeClock, MAX_MEMBER_SKEW_MS } from "../../../core/diagnostics/examination.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
+import { FLUSH_COST, orFencing, withCost } from "../../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../../core/diagnostics/survival.ts";
 import { evictsOnlyExpiringKeys, judgeEviction, needsProtection } from "../eviction/policy.ts";
 import type { RedisStoreOptions } from "../options.ts";
@@ -18,6 +19,8 @@ import {
 } from "./facts.ts";
 
 const SURVIVAL = { good: "yes", unknown: "unknown", unsafe: "no", broken: "unknown" } as const;
+const WAIT_COST =
+  "while a replica is down, no lock is granted or renewed, so holders lose their locks; the same applies after a failover until the former master returns";
 
 export function judgeShards({ shards, topology }: Deployment, options: RedisStoreOptions): Finding[] {
   return shards.flatMap((shard) => {
@@ -49,7 +52,9 @@ function decidesFailover(finding: Finding): Finding {
 
 function judgePersistence({ persistence: { level, found, advice = ENABLE_PERSISTENCE } }: Server): Finding {
   if (level === "durable") return good("persistence", found);
-  return (level === "unknown" ? unknown : unsafe)("persistence", found, advice);
+  const addsFlushes = level === "delayed" || advice === ENABLE_PERSISTENCE;
+  const remedy = addsFlushes ? withCost(advice, FLUSH_COST) : advice;
+  return (level === "unknown" ? unknown : unsafe)("persistence", found, orFencing(remedy));
 }
 
 function judgePermissions({ missingCommands }: Server, prefix: string): Finding {
@@ -79,20 +84,27 @@ function judgeReplication({ master: { info }, replicas }: Shard, topology: Topol
   const found = `${connected}${total > connected ? ` of ${total}` : ""} connected, minReplicas is ${minReplicas}`;
   const doubt = (reason: string, advice: string): Finding =>
     decidesFailover(unknown("replicas", `${found}, ${reason}`, advice));
-  if (connected < minReplicas)
-    return broken("replicas", found, "start the replicas or lower minReplicas; no grant can be confirmed until then");
+  if (connected < minReplicas) {
+    const advice = "start the replicas or lower minReplicas; no grant can be confirmed until then";
+    return broken("replicas", found, withCost(advice, "with a lower value, a failover can lose a granted lock"));
+  }
 
   const declining = replicas.filter((each) => isSeen(each) && each.declinesPromotion).length;
   const candidates = total - declining - replicas.filter(isStreamReader).length;
   if (candidates > 0 && minReplicas === 0) {
     const risk = `${found}, so a failover can lose a granted lock`;
-    return decidesFailover(unsafe("replicas", risk, `add minReplicas=${total} to the URL`));
+    return decidesFailover(
+      unsafe("replicas", risk, orFencing(withCost(`add minReplicas=${total} to the URL`, WAIT_COST))),
+    );
   }
   const cannotFailOver = total === (topology.kind === "sentinel" ? declining : 0);
   // WAIT counts any replica, so one that is never promoted can acknowledge in place of one that is.
   if (total > minReplicas && !cannotFailOver) {
     const advice = "make sure that a failover promotes the most up-to-date replica, or raise minReplicas";
-    return doubt("so a failover to a replica that lags can lose a granted lock", advice);
+    return doubt(
+      "so a failover to a replica that lags can lose a granted lock",
+      orFencing(withCost(advice, WAIT_COST)),
+    );
   }
   if (replicas.length < connected) return doubt("but not all have a known address", "check each replica's settings");
   // Sentinels and Cluster nodes remember absent replicas, which `judgeTopology` reports.
@@ -100,7 +112,10 @@ function judgeReplication({ master: { info }, replicas }: Shard, topology: Topol
     let advice =
       "a failover to a disconnected replica loses locks: reconnect each and count it in minReplicas, then run CONFIG RESETSTAT";
     if (connected === 0) advice += "; if it was a backup tool or is retired, also wait for repl-backlog-ttl";
-    return doubt("but a replica has left or reconnected, and the server keeps no list of them", advice);
+    return doubt(
+      "but a replica has left or reconnected, and the server keeps no list of them",
+      orFencing(withCost(advice, WAIT_COST)),
+    );
   }
   if (cannotFailOver) return withSurvival(good("replicas", found), { failover: "not-applicable" });
   const advice = "grants and renewals pause while any server is down, even after a failover, so restart it promptly";
@@ -133,7 +148,7 @@ function judgeReplica(
     return [good("replica", "persistence, eviction policy, clock and permissions are correct")];
   return problems.map(({ subject, found, verdict, advice }) => {
     if (replica.declinesPromotion)
-      return decidesFailover(unknown(subject, found, `${advice}, or never promote it manually`));
+      return decidesFailover(unknown(subject, found, `never promote it manually, or ${advice}`));
     // A fault that would be "broken" on a master does not stop locks until the replica is promoted.
     const finding = (verdict === "unknown" ? unknown : unsafe)(subject, found, advice);
     const survival = SURVIVAL[verdict];

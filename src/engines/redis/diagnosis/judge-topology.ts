@@ -2,6 +2,7 @@
 import type { Unseen } from "../../../clients/redis/members.ts";
 import type { FailoverTime } from "../../../core/diagnostics/examination.ts";
 import { type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
+import { withCost } from "../../../core/diagnostics/remedy.ts";
 import { withSurvival } from "../../../core/diagnostics/survival.ts";
 import { type Deployment, isSeen, type Sentinel, type Server, type Shard, type UnseenMember } from "./facts.ts";
 
@@ -89,7 +90,10 @@ function absentReplicas({ replicas = [], replicaCount }: Sentinel, connected: Sh
  */
 function judgeFailoverTimeout(sentinels: readonly Sentinel[]): Finding {
   const timeoutMs = Math.max(...sentinels.map(({ failoverTimeoutMs }) => failoverTimeoutMs));
-  const advice = `set it below two thirds of ttlMs on every Sentinel, which is ${MAX_PAUSE_MS} ms for the default lease`;
+  const advice = withCost(
+    `set it below two thirds of ttlMs on every Sentinel, which is ${MAX_PAUSE_MS} ms for the default lease`,
+    "Sentinel abandons a promotion that takes longer, and starts another",
+  );
   const found = `Sentinel's failover-timeout is ${timeoutMs} ms`;
   if (!Number.isFinite(timeoutMs))
     return withSurvival(unknown("failover", "unknown: failover-timeout could not be read", advice), {});

@@ -2,11 +2,13 @@
 import { INDEX_CHECK, INDEX_PERMISSIONS } from "../../../clients/redis/index-check.ts";
 import { isUnavailableCommand, type RedisClient, sendAgain, type ServerInfo } from "../../../clients/redis/index.ts";
 import { broken, type Finding, good, unknown, unsafe } from "../../../core/diagnostics/finding.ts";
+import { orFencing, withCost } from "../../../core/diagnostics/remedy.ts";
 import { CLEANUP_INDEX } from "../keys.ts";
 import type { RedisStoreOptions } from "../options.ts";
 
 const RISK =
   "when its memory is full Redis may evict held locks and the records of scheduled jobs, which then run again";
+const POLICY_COST = "once the server is full of keys that it may not evict, it refuses writes, including a cache's";
 
 /** Whether keys with live requests should have no expiry on this server. */
 export function needsProtection(info: ServerInfo, { evictionProtection }: RedisStoreOptions): boolean {
@@ -46,15 +48,17 @@ export function judgeEviction(info: ServerInfo, options: RedisStoreOptions, isDe
   const found = `maxmemory-policy is ${policy}`;
   const isVolatile = evictsOnlyExpiringKeys(info);
   if (isVolatile && evictionProtection !== false && !isDenied) {
-    const advice =
-      "upgrade any client of 0.5.0 or earlier, and restart any that connected before this policy was set: their locks are evictable";
-    return good("eviction", `${found}, and held locks have no expiry, so Redis does not evict them`, advice);
+    return good("eviction", `${found}, and held locks have no expiry, so Redis does not evict them`);
   }
   if (info.get("maxmemory") === "0")
-    return good("eviction", `${found}, but maxmemory is not set`, "set noeviction before setting a limit");
-  if (!isVolatile) return unsafe("eviction", `${found}, so ${RISK}`, "set it to noeviction or volatile-lru");
-  const remedy = isDenied ? indexAdvice(prefix) : "remove evictionProtection=false";
-  return unsafe("eviction", `${found}, so ${RISK}`, `set it to noeviction, or ${remedy}`);
+    return good(
+      "eviction",
+      `${found}, but maxmemory is not set`,
+      withCost("set noeviction before setting a limit", POLICY_COST),
+    );
+  const protect = isDenied ? indexAdvice(prefix) : "remove evictionProtection=false";
+  const remedy = isVolatile ? `set it to noeviction, or ${protect}` : "set it to noeviction or volatile-lru";
+  return unsafe("eviction", `${found}, so ${RISK}`, orFencing(withCost(remedy, POLICY_COST)));
 }
 
 export function evictsOnlyExpiringKeys(info: ServerInfo): boolean {

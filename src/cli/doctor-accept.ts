@@ -1,0 +1,42 @@
+/** `holdfast doctor --accept CHECK`: risks that are printed, but do not fail the command. */
+import { nearest } from "../config/nearest.ts";
+import type { Finding } from "../core/diagnostics/finding.ts";
+import { quoted, UsageError } from "./arguments.ts";
+
+export interface ReviewedFinding extends Finding {
+  readonly accepted?: true;
+}
+
+/** The checks of the built-in engines. Many appear only with a problem, and stay valid after it has been fixed. */
+const CHECKS: readonly string[] =
+  `access authentication clock clock-skew cluster collation connection data database directory disk driver eviction
+  failover file format guards hosts memory namespace permissions persistence pooler replay replica replica-clock
+  replicas replication restart rights root round-trip routers scripts servers session settings store subscription
+  tables test-write topology vacuum version votes wake-ups write writes`.split(/\s+/);
+
+/** Throws `UsageError` for a name that is neither a built-in check nor the subject of one of `findings`. */
+export function requireKnownChecks(names: readonly string[], findings: readonly Finding[] = []): void {
+  const known = [...findings.map(({ subject }) => checkName(subject)), ...CHECKS];
+  const invalid = names.find((name) => !known.includes(checkName(name)));
+  if (invalid === undefined) return;
+  const meant = nearest(checkName(invalid), known);
+  const fix =
+    meant === undefined
+      ? "'holdfast doctor' prints the names in its second column. Repeat --accept for each check."
+      : `Did you mean ${meant}?`;
+  throw new UsageError(`--accept must be the name of a check; received ${quoted(invalid)}. ${fix}`);
+}
+
+/** A "broken" finding is not a risk that can be accepted, because locks do not work at all. */
+export function markAccepted(findings: readonly Finding[], names: readonly string[]): ReviewedFinding[] {
+  const accepted = new Set(names.map(checkName));
+  return findings.map((finding) => {
+    const isRisk = finding.verdict === "unsafe" || finding.verdict === "unknown";
+    return isRisk && accepted.has(checkName(finding.subject)) ? { ...finding, accepted: true } : finding;
+  });
+}
+
+/** A hyphen can replace a space, so that "round trip" needs no quotes. */
+function checkName(subject: string): string {
+  return subject.replaceAll(" ", "-");
+}
