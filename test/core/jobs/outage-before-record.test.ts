@@ -1,6 +1,7 @@
-/** With `retryFailed`, a run is recorded after its callback. An outage in between must not make the job run again. */
+/** An outage must neither drop nor repeat a run that is not recorded yet, as after the callback with `retryFailed`. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { JobRecords } from "../../../src/core/jobs/job-records.ts";
 import { createWorld, track, watchWarnings } from "../unreliable-store.ts";
 
 const FAILURES = { unreachable: { isDown: true }, "read-only": { condition: "read-only" } };
@@ -30,3 +31,20 @@ for (const [state, failure] of Object.entries(FAILURES)) {
     });
   }
 }
+
+test("a job still runs after an outage of six seconds between its grant and its start", async (t) => {
+  const { clock, join } = createWorld();
+  clock.random = () => 0;
+  const { locks, link } = await join();
+  function failFromNow(...parameters) {
+    link.isDown = true;
+    return this.readState(...parameters);
+  }
+  t.mock.method(JobRecords.prototype, "readState", failFromNow, { times: 1 });
+  const job = track(locks.oncePer("job", { period: "1d" }, () => {}));
+  await clock.advance(6_000);
+  assert.equal(job.status, "pending");
+  link.isDown = false;
+  await clock.advance(60_000);
+  assert.equal(job.value.status, "ran");
+});
