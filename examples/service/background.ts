@@ -1,0 +1,49 @@
+/** Work that every replica offers to do, and that one of them does. */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { FastifyBaseLogger } from "fastify";
+import { scheduleJob, type HeldLock, type LockManager } from "holdfast";
+import { fencedTransaction } from "holdfast/fence";
+import type { Database } from "./database.ts";
+
+const SHIP_PAID_ORDERS = `
+  INSERT INTO shipments SELECT order_id FROM payments
+  WHERE order_id NOT IN (SELECT order_id FROM shipments)`;
+const WRITE_REPORT = "INSERT INTO reports SELECT ?, count(*) FROM payments";
+
+/** Runs until `signal` aborts. Rejects only for a wrong configuration. */
+export async function runBackgroundWork(
+  locks: LockManager,
+  database: Database,
+  log: FastifyBaseLogger,
+  signal: AbortSignal,
+): Promise<void> {
+  async function pollPayments(term: HeldLock) {
+    log.info("elected leader");
+    while (!term.signal.aborted) {
+      await fencedTransaction(term, database.fenced, (tx) =>
+        tx.exec(SHIP_PAID_ORDERS),
+      ).catch((error) => log.error(error, "shipping failed"));
+      await sleep(1_000, undefined, { signal: term.signal }).catch(() => {});
+    }
+  }
+
+  const reports = scheduleJob(
+    locks,
+    "report",
+    {
+      cron: process.env.REPORT_CRON ?? "* * * * *",
+      timeZone: "UTC",
+      catchUpMs: 3_600_000, // Makes up a tick at which no replica was running.
+      onError: (error, tick) => log.error(error, `report ${tick.key} failed`),
+      signal,
+    },
+    async (lock, tick) => {
+      await fencedTransaction(lock, database.fenced, (tx) =>
+        tx.prepare(WRITE_REPORT).run(tick.key),
+      );
+      log.info(`wrote report ${tick.key}`);
+    },
+  );
+  const shipping = locks.election("shipping").lead(pollPayments, { signal });
+  await Promise.all([reports, shipping]);
+}
