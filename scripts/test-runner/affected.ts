@@ -8,6 +8,7 @@ import { execFileSync } from "node:child_process";
 const RULES: readonly (readonly [RegExp, string])[] = [
   [/^(test\/.+\.test\.ts)$/, "$1"],
   [/^docs\/(api\.txt|reference\/)/, "api-report docs"],
+  [/^examples\/service\//, "service docs"],
   [/\.md$|^(docs|examples|internals)\//, "docs guide incidents faults/page"],
   [/^src\/(?:engines|clients)\/redis\//, "redis redlock"],
   [/^src\/(?:engines|clients)\/(postgres|mysql|sql)\//, "postgres mysql sql"],

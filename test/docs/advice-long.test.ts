@@ -120,10 +120,10 @@ for (const [engine, setting, sessions] of [
   });
 }
 
-test("the HTTP handler times out, leaves the queue at a disconnect, and reports a shutdown", async (t) => {
+test("the HTTP handler times out, leaves the queue at a disconnect, and reports an outage or a shutdown", async (t) => {
   const directory = programDirectory();
   t.after(() => rmSync(directory, { recursive: true }));
-  const { url, locks: other } = await open(t, "redis");
+  const { url, servers, locks: other } = await open(t, "redis");
   const recipe = blocksOf("docs/guide/recipes.md", "ts").find((code) => code.includes("express()"));
   const exported = { "sqlite:./locks.db": url, "const locks": "export $&", "express()": "export const app = $&" };
   writeFileSync(join(directory, "app.ts"), asProgram(recipe, exported));
@@ -140,7 +140,10 @@ test("the HTTP handler times out, leaves the queue at a disconnect, and reports 
   await until(async () => (await waiters()) === 1, "the waiter");
   client.abort();
   await Promise.all([abandoned, assert.rejects(request.mock.calls[0].result, { name: "AbortError" })]);
-  assert.equal(await save(), 423);
+  assert.equal(await save(), 409);
+  servers[0].freeze();
+  assert.equal(await save(), 503);
+  servers[0].thaw();
   await locks.close();
   assert.equal(await save(), 503);
 });

@@ -55,7 +55,7 @@ test("the manifests are valid, one replica leads, and another takes over at SIGT
     assert.match(await kubectl("get", "lease", "feed-poller"), new RegExp(`:${leader.pid}\\b`));
     assert.equal(leaders().length, 1);
     leader.child.kill("SIGTERM");
-    assert.equal((await leader.finished).code, 0);
+    assert.equal((await leader.finished).signal, "SIGTERM");
     assert.doesNotMatch(await kubectl("get", "lease", "feed-poller"), new RegExp(`:${leader.pid}\\b`));
     replicas.splice(replicas.indexOf(leader), 1);
   }

@@ -5,7 +5,7 @@ import { dirname, join, relative, resolve } from "node:path";
 import { test } from "node:test";
 import { anchorOf, contents, read, ROOT, userPages } from "../../site/markdown.ts";
 
-const pages = globSync(["*.md", "docs/**/*.md", "internals/**/*.md", "examples/*.md"], { cwd: ROOT });
+const pages = globSync(["*.md", "docs/**/*.md", "internals/**/*.md", "examples/**/*.md"], { cwd: ROOT });
 
 function anchorsOf(text: string): string[] {
   return [...text.replaceAll(/^```[\s\S]*?^```/gm, "").matchAll(/^#{1,6} (.+)$/gm)].map(([, title = ""]) =>
