@@ -73,6 +73,8 @@ export interface Needs {
   readonly latency?: boolean;
   /** No other case may use the engine at the same time. */
   readonly alone?: boolean;
+  /** The subject's flag of that name. */
+  readonly dropsDisconnectedWaiters?: boolean;
   /** POSIX signals. */
   readonly signals?: boolean;
 }
@@ -149,6 +151,8 @@ export function disturbs(needs: Needs): boolean {
 export function missing(subject: Subject, needs: Needs): string | undefined {
   const hook = needs.hooks?.find((name) => subject.hooks?.[name] === undefined);
   if (hook !== undefined) return because(subject, hook);
+  if (needs.dropsDisconnectedWaiters === true && subject.dropsDisconnectedWaiters !== true)
+    return "the subject does not declare dropsDisconnectedWaiters";
   if (needs.signals === true && process.platform === "win32") return "Windows has no POSIX signals";
   if (needs.latency === true && subject.connectWithLatency === undefined) {
     if (subject.traits.scope !== "network") return "the engine uses no network";

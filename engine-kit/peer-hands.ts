@@ -9,8 +9,14 @@ import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { AcquireOptions, HeldLock, LockManager, LockMode, LossReason, NamedLock } from "../src/index.ts";
 import { LockLostError } from "../src/index.ts";
 
-/** The options that can be sent to a peer, which excludes the signal. `permits` selects a semaphore. */
-export type PeerOptions = Omit<AcquireOptions, "signal"> & { readonly permits?: number; readonly weight?: number };
+/** The options that can be sent to a peer, which excludes the signal. */
+export type PeerOptions = Omit<AcquireOptions, "signal"> & {
+  /** Selects a semaphore. */
+  readonly permits?: number;
+  readonly weight?: number;
+  /** Makes `acquire` campaign in an election, with this value and without the other options. */
+  readonly candidate?: string;
+};
 
 /** A snapshot of a handle's state. */
 export interface Look {
@@ -82,7 +88,11 @@ export class PeerHands implements PeerHandsInterface {
   async acquire(key: string, name: string, options: PeerOptions = {}): Promise<Look> {
     const abort = new AbortController();
     this.#aborts.set(key, abort);
-    const lock = await this.#lockFor(name, options).acquire({ ...lease(options), signal: abort.signal });
+    const { signal } = abort;
+    const lock =
+      options.candidate === undefined
+        ? await this.#lockFor(name, options).acquire({ ...lease(options), signal })
+        : await this.#locks.election(name).campaign({ value: options.candidate, signal });
     const look = lookAt(lock);
     this.#handles.set(key, lock);
     return look;

@@ -5,6 +5,7 @@ import { BACKEND_RECORDS } from "./backend-records.ts";
 import { BACKEND_VERSIONS } from "./backend-versions.ts";
 import { CLOSING } from "./closing.ts";
 import { COMBINATIONS } from "./combinations.ts";
+import { DEAD_WAITERS } from "./dead-waiters.ts";
 import { DEADLOCKS } from "./deadlocks.ts";
 import { ELECTION } from "./election.ts";
 import { EXCLUSION } from "./exclusion.ts";
@@ -35,6 +36,7 @@ export const CASES: readonly CaseDefinition[] = [
   ...TOKENS,
   ...OWNERSHIP,
   ...LIVENESS,
+  ...DEAD_WAITERS,
   ...SETTLING,
   ...STARVATION,
   ...LEASE_OPTIONS,

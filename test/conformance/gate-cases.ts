@@ -22,6 +22,7 @@ const LOW_RISK = [
   /^(process|waitMs|signal|maxHoldMs|graceMs|query|label|connect|mutex|acquireAll)\//,
   /^request\/(?!fifo|no-barging|names-apart|settles-after-release)/,
   /^L1\/(killed-reader|many-crashes|killed-waiter-with-a-long-lease|new-connection-after-lease)$/,
+  /^L1\/disconnected-(readers|weights|candidate|last-waiter)$/,
   /^(L2\/no-polling|L5\/distant-client)$/,
 ];
 

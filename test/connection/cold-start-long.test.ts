@@ -8,7 +8,7 @@ import { ReplyParser } from "../../src/clients/redis/wire/resp.ts";
 import { redlock } from "../../src/engines/redlock/index.ts";
 import { connect } from "../../src/index.ts";
 import { ManualClock } from "../../src/testing/manual-clock.ts";
-import { eventually, server } from "../engines/redis/stage.ts";
+import { eventually, server, wakeupChannels } from "../engines/redis/stage.ts";
 import { SETTINGS, startDeployment } from "../engines/redlock/deployment.ts";
 
 /** `onConnection` receives the client's socket, and a function that opens the connection to the server. */
@@ -90,7 +90,7 @@ test("Redlock: the login, the checks and the votes take one round trip each", as
 test("Redis: a subscriber that took the server's last connection gives it up", async (t) => {
   const redis = await server(t);
   await redis.command("CONFIG", "SET", "maxclients", 2);
-  const isSubscribed = async () => (await redis.command("PUBSUB", "CHANNELS")).length === 1;
+  const isSubscribed = async () => (await wakeupChannels(redis)).length === 1;
   let accepted = 0;
   const url = await relayTo(t, redis.port, async (near, dial) => {
     if (accepted++ === 0) await eventually("the subscriber is first", isSubscribed);

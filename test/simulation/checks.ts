@@ -7,7 +7,7 @@ import { groupBy, pendingEndMs } from "../../engine-kit/history/operation.ts";
 import type { ImpactSpan } from "./impacts.ts";
 import { MAX_LATENCY_MS } from "./network.ts";
 import type { Complaint, Observer } from "./observer.ts";
-import { nameOf, type Program } from "./program.ts";
+import { nameOf, type Program, type Step } from "./program.ts";
 import type { Shape } from "./setting.ts";
 
 /** Enough to open a subscription or create a container, queue, and confirm the lease. */
@@ -46,7 +46,7 @@ export function check(
       leaseMs: shape.ttlMs,
       expiryLagMs: Math.max(shape.expiryLagMs ?? 0, graceMs),
       minHoldLagMs: shape.minHoldLagMs,
-      waiterLeaseMs: shape.waiterLeaseMs,
+      waiterLeaseMs: mustDropKilledWaiters(program, shape) ? 0 : shape.waiterLeaseMs,
       promptMs,
       processOrder: shape.features.includes("order"),
       evictionNoticeMs: promptMs,
@@ -68,6 +68,12 @@ export function check(
       text: [violation.promise, violation.text, errors.get(violation.operations[0]?.id)].filter(Boolean).join(": "),
       draw: () => draw(assemble(events), violation),
     }));
+}
+
+/** After a fault of a server or a connection, the store may be unable to tell that a waiter has disconnected. */
+function mustDropKilledWaiters({ steps }: Program, shape: Shape): boolean {
+  const isDisturbing = (step: Step): boolean => "server" in step || ["reset", "deafen", "pause"].includes(step.do);
+  return shape.dropsDisconnectedWaiters === true && !steps.some(isDisturbing);
 }
 
 /** A waiter that is killed or paused keeps its place for a lease, so the bound of L1 starts again at that moment. */

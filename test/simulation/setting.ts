@@ -28,6 +28,8 @@ export interface Shape {
   readonly failoverMs?: number;
   /** Default leases: how long a killed waiter may stay in the queue. */
   readonly waiterLeaseMs?: number;
+  /** Whether the store skips a waiter whose connections have closed. */
+  readonly dropsDisconnectedWaiters?: boolean;
   /** Default leases: how long after its lease the store may still keep a request. */
   readonly expiryLagMs?: number;
   /** Default leases: how late a coarse clock may end a minimum hold. */

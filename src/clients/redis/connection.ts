@@ -12,11 +12,13 @@ export type Delayed = (reason: Error) => void;
 
 /** One socket that Holdfast owns, or the user's client. */
 export interface Connection {
+  /** Whether the driver restores subscriptions on a new socket without reporting an end. Default: false. */
+  readonly resubscribes?: boolean;
   /** Resolves when the server accepts commands. Until then, `delayed` receives each reply that says why it does not. */
   ready(delayed?: Delayed): Promise<void>;
   /** Rejects with the driver's error. */
   send(command: Command): Promise<unknown>;
-  /** Resolves when the server has confirmed the subscription. Afterwards only PING may be sent. */
+  /** Resolves when the server has confirmed the subscription. Afterwards `send` accepts only PING. */
   subscribe(channel: string, onMessage: (message: string) => void): Promise<void>;
   /** Sets whether the socket keeps the process alive. Initially it does not. */
   keepAlive(on: boolean): void;

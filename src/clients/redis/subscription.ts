@@ -13,6 +13,18 @@ export interface Subscriber {
   readonly silent?: () => void;
   /** Whether to keep watching, and to reconnect after the connection has ended. Default: always. */
   readonly isNeeded?: () => boolean;
+  /** Whether each connection also subscribes to a `Witness` channel. Default: false. */
+  readonly needsWitness?: boolean;
+}
+
+/**
+ * A channel to which only one connection ever subscribes. A script that finds it subscribed knows that the server has
+ * not closed all connections since `sinceMs`, even if the script was delayed or sent again.
+ */
+export interface Witness {
+  readonly channel: string;
+  /** When the server confirmed the subscription, on the monotonic clock. */
+  readonly sinceMs: number;
 }
 
 export interface SubscriptionHooks {
@@ -31,6 +43,8 @@ export class Subscription {
   readonly #hooks: SubscriptionHooks;
   readonly #subscriber: Subscriber;
   readonly #channels: readonly string[];
+  readonly #witnesses = new WeakMap<Connection, Witness>();
+  #witnessCount = 0;
   #denials = 0;
   #ping: { readonly connection: Connection; isOverdue: boolean } | undefined;
   #timer: Timer | undefined;
@@ -56,7 +70,11 @@ export class Subscription {
       isNeeded: subscriber.isNeeded ?? (() => true),
       prepare: async (connection) => {
         await hooks.check?.(connection);
-        await connection.subscribe(channels[this.#denials % channels.length] ?? "", (text) => subscriber.message(text));
+        const channel = channels[this.#denials % channels.length] ?? "";
+        await Promise.all([
+          connection.subscribe(channel, (text) => subscriber.message(text)),
+          this.#subscribeWitness(connection, channel),
+        ]);
         subscriber.subscribed();
       },
       failed: (error) => {
@@ -70,6 +88,12 @@ export class Subscription {
     const connection = this.#link.current;
     if (connection === undefined || this.#source.hasLeft?.(connection) === true) return false;
     return !(this.#ping?.connection === connection && this.#ping.isOverdue);
+  }
+
+  /** The witness of the current connection, if it has one. */
+  get witness(): Witness | undefined {
+    const connection = this.#link.current;
+    return connection && this.#witnesses.get(connection);
   }
 
   /** Makes one attempt to subscribe, and another for each alternative to a denied channel. */
@@ -124,6 +148,13 @@ export class Subscription {
     this.#isClosed = true;
     this.#timer?.cancel();
     this.#link.close();
+  }
+
+  async #subscribeWitness(connection: Connection, mainChannel: string): Promise<void> {
+    if (this.#subscriber.needsWitness !== true || connection.resubscribes === true) return;
+    const channel = `${mainChannel}.${++this.#witnessCount}`;
+    await connection.subscribe(channel, () => {});
+    this.#witnesses.set(connection, { channel, sinceMs: this.#settings.clock.monotonicMs() });
   }
 
   #after(delayMs: number, run: () => void): void {

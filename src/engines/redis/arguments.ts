@@ -26,7 +26,7 @@ export class ArgumentEncoder {
       const { ttlMs, pendingTtlMs, minHoldMs, weight = 1 } = request;
       const expiryMs = Math.ceil(Math.max(ttlMs, minHoldMs) + this.#rememberMs);
       const limit = request.mode === "exclusive" ? 0 : Math.min(request.limit - weight + 1, NO_LIMIT);
-      const manner = request.steal ? "s" : request.wait ? "w" : "n";
+      const manner = mannerOf(request);
       this.#terms = ["", ttlMs, expiryMs, minHoldMs, limit, pendingTtlMs, manner, this.client(request)].join("\0");
       this.#previous = request;
       this.#termsChannel = channel;
@@ -49,6 +49,12 @@ export function requestIdOf(argument: string): string {
   return argument.slice(0, argument.indexOf("\0"));
 }
 
+function mannerOf({ steal, wait, isDroppable }: LeaseRequest): "s" | "n" | "d" | "w" {
+  if (steal) return "s";
+  if (!wait) return "n";
+  return isDroppable === true ? "d" : "w";
+}
+
 function haveSameTerms(left: LeaseRequest, right: LeaseRequest): boolean {
   return (
     left.client === right.client &&
@@ -60,6 +66,7 @@ function haveSameTerms(left: LeaseRequest, right: LeaseRequest): boolean {
     left.pendingTtlMs === right.pendingTtlMs &&
     left.minHoldMs === right.minHoldMs &&
     left.wait === right.wait &&
-    left.steal === right.steal
+    left.steal === right.steal &&
+    left.isDroppable === right.isDroppable
   );
 }

@@ -64,13 +64,21 @@ export class ScriptRunner {
   readonly #settings: RedisStoreOptions;
   readonly #events: StoreEvents;
   readonly #topology: Topology;
+  readonly #witness: () => string;
   readonly #loaded = new Map<Protection, { isSharded: boolean; scripts: Scripts }>();
 
-  constructor(redis: RedisClient, settings: RedisStoreOptions, events: StoreEvents, topology: Topology) {
+  constructor(
+    redis: RedisClient,
+    settings: RedisStoreOptions,
+    events: StoreEvents,
+    topology: Topology,
+    witness: () => string,
+  ) {
     this.#redis = redis;
     this.#settings = settings;
     this.#events = events;
     this.#topology = topology;
+    this.#witness = witness;
     this.isSharded = topology.isSharded || topology.mayBeProxy;
   }
 
@@ -98,7 +106,7 @@ export class ScriptRunner {
     const isExempt = exemptMasters.length > 0 && exemptMasters.includes(this.#redis.masterOf(keys[0]));
     const protection = isExempt ? "ended" : this.protection;
     const compiled = this.#scriptsFor(protection)[script];
-    const send = () => this.#send(compiled, keys, args, options);
+    const send = () => this.#send(compiled, keys, [...args, this.#witness()], options);
     if (cleanup === undefined || script === "expire") return send();
     cleanup.touch();
     if (protection !== "on" || !this.isSharded) return send();

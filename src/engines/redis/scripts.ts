@@ -38,6 +38,7 @@ const STORAGE = readFileSync(new URL("./scripts/queue/storage.lua", import.meta.
 const WAKEUPS = readFileSync(new URL("./scripts/queue/wakeups.lua", import.meta.url), "utf8");
 const FORMAT_1 = readFileSync(new URL("./scripts/queue/format-1.lua", import.meta.url), "utf8");
 const WEIGHTS = readFileSync(new URL("./scripts/queue/weights.lua", import.meta.url), "utf8");
+const DISCONNECTED = readFileSync(new URL("./scripts/queue/disconnected.lua", import.meta.url), "utf8");
 const RULE = readFileSync(new URL("./scripts/queue/rule.lua", import.meta.url), "utf8");
 
 export const PROBE: Script = createScript(readFileSync(new URL("./scripts/probe.lua", import.meta.url), "utf8"));
@@ -53,7 +54,7 @@ export function loadScripts({ rememberMs, cluster, protection = "off", indexPref
   const settings =
     `local REMEMBER_MS, IN_CLUSTER = "${Math.ceil(rememberMs)}", ${cluster}\n` +
     `local IS_PROTECTED, WAS_PROTECTED, INDEX = ${protection === "on"}, ${protection === "ended"}, ${index}\n`;
-  const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + WEIGHTS + RULE;
+  const queue = STORAGE.replace(/-- include: format-1$/m, () => FORMAT_1) + WAKEUPS + WEIGHTS + DISCONNECTED + RULE;
   const create = (text: string, canReturn: Script["canReturn"]): Script =>
     createScript(settings + text.replace(/-- include: queue$/m, () => queue), canReturn);
   return {

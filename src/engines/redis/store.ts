@@ -83,6 +83,7 @@ export class RedisStore implements LeaseStore {
   request(request: LeaseRequest): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs } = request;
     const { runner, order, wakeups, encoder } = this.#open;
+    wakeups.markIfSilent();
     const args = [encoder.request(request)];
     const answered = order.request(name, { key: this.#key(name), args }, request.wait && !request.steal, (reply) => {
       if (request.minHoldMs > 0) runner.cleanup?.sweepAfter(request.minHoldMs);
@@ -184,7 +185,8 @@ export class RedisStore implements LeaseStore {
     const { masters, findings, isSharded } = server;
     for (const { info } of masters) requireMaster(info);
     enforce(findings, "HOLDFAST_REDIS_CLUSTER");
-    const runner = new ScriptRunner(redis, this.#options, events, { isSharded, mayBeProxy: wakeups.mayBeProxy });
+    const topology = { isSharded, mayBeProxy: wakeups.mayBeProxy };
+    const runner = new ScriptRunner(redis, this.#options, events, topology, () => wakeups.witness);
     const protection = new EvictionProtection(redis, this.#options, runner, () => events.checkAll());
     this.#protection = protection;
     redis.checkNewConnections(async (connection) => {

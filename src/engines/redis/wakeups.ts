@@ -58,6 +58,7 @@ export class Wakeups {
           if (this.#timer === undefined) this.#poll();
         },
         isNeeded: () => this.#subscribedChannel === channel && this.#events.requests?.size !== 0,
+        needsWitness: !redis.cluster,
       });
       subscribing.catch(() => {});
       await connected;
@@ -84,7 +85,18 @@ export class Wakeups {
     return this.obstacle !== "denied" && this.#subscription?.isResponsive !== true;
   }
 
-  /** Must be called for each new request. */
+  /** The last argument of every script; see `hasDisconnected` in scripts/queue/disconnected.lua. */
+  get witness(): string {
+    const witness = this.#subscription?.witness;
+    return witness === undefined ? "" : `${witness.channel} ${Math.floor(this.#clock.monotonicMs() - witness.sinceMs)}`;
+  }
+
+  /** Must be called before each new request, because an idle process does not restore its subscription. */
+  markIfSilent(): void {
+    if (this.#subscription?.isResponsive === false) this.channel = this.#subscribedChannel + POLLING_MARK;
+  }
+
+  /** Must be called after each new request. */
   activate(): void {
     this.#subscription?.watch(PING_PATIENCE_MS);
     if (this.#subscription?.isResponsive === true && this.channel === this.#subscribedChannel) return;

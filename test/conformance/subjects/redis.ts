@@ -147,6 +147,7 @@ function redisSubject(name: string, start: () => Promise<Deployment>, reach: str
     hooks: start === single ? { ...hooks, loseReplies: () => loseReplies(running()) } : hooks,
     ttlMs: TTL_MS,
     durableReleases: true,
+    dropsDisconnectedWaiters: start !== cluster,
     whyNot: {
       loseSession: "its leases are its own, not a session's",
       loseReplies: "several servers name each other's addresses: no proxy stands before them",

@@ -10,6 +10,7 @@ import { fromUrl } from "../../../src/clients/redis/index.ts";
 import { SEED } from "../../seed.ts";
 import { weightedTerms } from "../store-model.ts";
 import { scaled } from "../../support/extent.ts";
+import { wakeupChannels } from "./stage.ts";
 
 /** Time advances in steps of this size. Every lease expires halfway between two steps, so real time has no effect. */
 const STEP_MS = 210_000;
@@ -323,7 +324,7 @@ function recordEventsIn(list: string[]): StoreEvents {
 
 /** Messages arrive in order, so all wake-ups have arrived once a later message has. */
 async function receiveWakeups() {
-  channels ??= await server.command("PUBSUB", "CHANNELS");
+  channels ??= await wakeupChannels(server);
   const arrived = channels.map(() => new Promise((resolve) => barriers.push(resolve)));
   await Promise.all([...arrived, ...channels.map((channel) => server.command("PUBLISH", channel, "cbarrier"))]);
 }

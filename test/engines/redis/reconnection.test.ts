@@ -20,6 +20,7 @@ import {
   server,
   storeOn,
   within,
+  wakeupChannels,
 } from "./stage.ts";
 
 const HOUR = { ttlMs: 3_600_000 };
@@ -100,10 +101,7 @@ test("a subscriber on a replica receives no grant that went to another waiter", 
   await skipped.request(requestFor("name", "skipped"));
   await store.request(requestFor("name", "next"));
   await skipped.close();
-  await eventually(
-    "it has unsubscribed",
-    async () => (await group.master.command("PUBSUB", "CHANNELS", "holdfast:*")).length === 1,
-  );
+  await eventually("it has unsubscribed", async () => (await wakeupChannels(group.master)).length === 1);
   const messages = [];
   const listener = new Redis(group.replicas[0].adminUrl).on("error", () => {});
   t.after(() => listener.disconnect());
@@ -127,7 +125,7 @@ test(
     relay.target = promoted.port;
     await former.command("CLIENT", "KILL", "TYPE", "normal", "USER", "holdfast");
     await locks.acquire("name");
-    await eventually("it has moved", async () => (await promoted.command("PUBSUB", "CHANNELS")).length === 1);
+    await eventually("it has moved", async () => (await wakeupChannels(promoted)).length === 1);
   }),
 );
 
@@ -153,7 +151,7 @@ test(
     });
     assert.equal(swallowed, 1);
     await locks.acquire("name");
-    await eventually("it has subscribed", async () => (await redis.command("PUBSUB", "CHANNELS")).length === 1);
+    await eventually("it has subscribed", async () => (await wakeupChannels(redis)).length === 1);
   }),
 );
 
@@ -212,7 +210,7 @@ test(
     await eventually("it waits", async () => (await pending(second, "name")) === 1);
     waiting.push(second.acquire("name"));
     waiting[1].catch(() => {});
-    const isMarked = async () => /~ \[/.test(String(await redis.command("HVALS", "holdfast:{name}")));
+    const isMarked = async () => /~ +\[/.test(String(await redis.command("HVALS", "holdfast:{name}")));
     await redis.command("CONFIG", "SET", "maxclients", 1);
     await redis.command("CLIENT", "KILL", "TYPE", "pubsub", "USER", "holdfast");
     await eventually("it polls", isMarked);

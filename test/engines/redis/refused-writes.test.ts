@@ -5,7 +5,7 @@ import { eventually } from "../../../engine-kit/expect.ts";
 import { freePort } from "../../../servers/free-port.ts";
 import { resolveOptions } from "../../../src/engines/redis/options.ts";
 import { RedisStore } from "../../../src/engines/redis/store.ts";
-import { requestFor, server, storeOn } from "./stage.ts";
+import { requestFor, server, storeOn, wakeupChannels } from "./stage.ts";
 
 const REFUSALS = {
   "a demoted master": async (redis) => await redis.command("REPLICAOF", "127.0.0.1", await freePort()),
@@ -34,7 +34,7 @@ for (const [state, refuseWrites] of Object.entries(REFUSALS)) {
       const { token } = await store.request(requestFor("name", "holder", { ttlMs: 60_000 }));
       await waiting.request(requestFor("name", "waiter"));
       if (!["release", "evict"].includes(operation)) await redis.setClockOffset(120_000);
-      const channels = await redis.command("PUBSUB", "CHANNELS");
+      const channels = await wakeupChannels(redis);
       await refuseWrites(redis);
       await assert.rejects(run(store, token));
       for (const channel of channels) await redis.command("PUBLISH", channel, "cbarrier");

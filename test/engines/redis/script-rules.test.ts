@@ -223,12 +223,13 @@ test("a value of an unknown kind or length is never a free lock", async () => {
   }
 });
 
-test("a subscribed waiter overtakes up to 32 crashed ones, unless the server cannot tell", async () => {
-  const dead = (count) => Array(count).fill("dead");
+test("a subscribed waiter overtakes up to 32 crashed ones that cannot be dropped, unless the server cannot tell", async () => {
+  const dead = (count) => Array.from({ length: count }, (_, n) => `dead${n}`);
   for (const [channels, cluster, granted, probes] of [
     [["dead"], false, 0, 0],
     [["live", "live"], false, 0, 1],
     [dead(2), false, 0, 2],
+    [["dead", "dead", "live"], false, 2, 2],
     [[...dead(32), "live"], false, 32, 33],
     [[...dead(33), "live"], false, 0, 33],
     [["dead~", "live"], false, 0, 0],
@@ -244,6 +245,50 @@ test("a subscribed waiter overtakes up to 32 crashed ones, unless the server can
     const { published, log } = await release("a");
     assert.deepEqual(published.slice(probes), [`${channels[granted]} g w${granted}`]);
     assert.ok(!log.includes(`HGET k #${channels.length + 1}`));
+  }
+});
+
+test("a droppable waiter is dropped only for a witness that is subscribed and older than its keep-alive", async () => {
+  for (const [terms, witness, cluster, isDropped] of [
+    [{}, "witness 500", false, true],
+    [{}, "witness 499", false, false],
+    [{}, "dead-witness 500", false, false],
+    [{}, "", false, false],
+    [{}, "witness 500", true, false],
+    [{ isDroppable: false }, "witness 500", false, false],
+    [{ channel: "dead~" }, "witness 500", false, false],
+    [{ channel: "live" }, "witness 500", false, false],
+  ]) {
+    const { run, request } = await stage({ cluster });
+    await request("a");
+    await request("w", { channel: "dead", isDroppable: true, ...terms });
+    await advance(500);
+    const { published } = await run("release", ["a\x001\0me", witness]);
+    assert.match(published.at(-1), isDropped ? / cw$/ : / g w$/, JSON.stringify([terms, witness, cluster]));
+  }
+});
+
+test("a keep-alive lets a younger witness drop the waiter", async () => {
+  const { run, request, renew } = await stage();
+  await request("a", { ttlMs: 60_000 });
+  await request("w", { channel: "dead", isDroppable: true, pendingTtlMs: 10_000 });
+  await advance(3_000);
+  await renew("w", 10_000, "dead");
+  await advance(500);
+  assert.equal((await run("release", ["a\x001\0me", "witness 500"])).published.at(-1), "dead cw");
+});
+
+test("a crashed waiter at the front blocks neither further holders nor the notice of a minimum hold", async () => {
+  for (const [holder, waiter, script, args, expected] of [
+    [shared(9), shared(9), "renew", ["me", "a", 1, 1], "live g next"],
+    [shared(5, { weight: 1 }), shared(5, { weight: 4 }), "inspect", ["me", "n"], "live g next"],
+    [{ minHoldMs: 900 }, {}, "release", ["a\x001\0me"], "live cnext"],
+  ]) {
+    const { run, request } = await stage();
+    await request("a", holder);
+    await request("w", { channel: "dead", isDroppable: true, ...(holder.weight && shared(5, { weight: 5 })) });
+    await request("next", { channel: "live", ...waiter });
+    assert.equal((await run(script, [...args, "witness 0"])).published.at(-1), expected);
   }
 });
 

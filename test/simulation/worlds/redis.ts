@@ -18,6 +18,7 @@ export function redisWorld(): SettingKind {
         ...shape,
         features: [...shape.features, "order"],
         faults: FAULTS,
+        dropsDisconnectedWaiters: true,
         recoveryMs: Math.max(shape.recoveryMs, 1_000),
       };
     },

@@ -143,6 +143,7 @@ async function inferOptions(
 
 /** The Sentinel client has pub/sub connections of its own. When it changes to another master, we subscribe again. */
 class SentinelSubscriber implements Connection {
+  readonly resubscribes: boolean = true;
   readonly #sentinel: NodeRedisSentinel;
   readonly #onChange = (event: unknown): void => {
     if ((event as { readonly type?: unknown }).type !== "MASTER_CHANGE") return;

@@ -50,7 +50,6 @@ for _, n in ipairs(others) do
     if keepsHold then keepHold(request) end
   end
   bringUpToDate()
-  grantWaiting()
   -- Last, so that it does not go to a waiter whose own lease has ended.
   if keepsHold or wasPending then wakeFirstWaiters() end
   saveAndWake()

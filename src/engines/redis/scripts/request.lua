@@ -8,7 +8,7 @@
 --            minimum hold in ms
 --            limit (0: exclusive); for a weighted request, the limit that it has alone
 --            TTL in ms while pending
---            'w' wait, 'n' do not wait or 's' steal
+--            'w' wait, 'd' wait and be dropped after a disconnection, 'n' do not wait or 's' steal
 --            client: the channel of the caller's process, a space and a description. It is last because it may contain NUL.
 -- Returns  for each request its token (held), 'p' .. the ms until the next check (pending), 'b' (busy) or, as in renew.lua, how
 --          an earlier copy has ended. 'p' and 'b' are followed by a space and the description of a holder, if known. Wake-ups for
@@ -80,6 +80,7 @@ local function addRequest(id, client, ttl, pendingTtl, minHold, limit, manner)
     return request.token
   end
   if manner == 'n' then return 'b' .. holderText() end
+  if manner == 'd' then request.client = string.gsub(client, ' ', '  ', 1) end
   request.ends = 0
   request.position = queue.nextPosition
   queue.nextPosition = request.position + 1

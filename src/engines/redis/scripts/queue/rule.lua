@@ -80,38 +80,53 @@ local function grant(request)
   countRequest(request)
 end
 
--- Grants eligible waiters in order and wakes them. The first subscribed waiter may overtake up to 32 whose processes are
--- no longer subscribed. If there is none, or it does not fit, the first waiter is granted.
-local function grantWaiting()
-  if queue.hasStaleLimits then deriveLimits() end
-  local granted = false
-  while queue.waiting > 0 and queue.limit > 0 and not queue.isReadOnly do
+-- Drops the waiters at the front whose processes have disconnected, and returns the first that remains. A process that is
+-- still running learns of this when it subscribes again, or from the wake-up.
+local function dropDisconnected()
+  while queue.waiting > 0 do
     local first = findPending(queue.firstPosition, NEVER)
     if not first then -- at maxmemory, release 0.5.0 drops the fields of a hash without an expiry but keeps its counters
       queue.waiting = 0
-      break
+      return
     end
     queue.firstPosition = first.position
-    if not mayHold(first.limit) then break end
-    local request = first
-    while queue.waiting > 1 and request and not isSubscribed(request) do
-      request = findPending(request.position + 1, first.position + 32)
-    end
-    if not (request and mayHold(request.limit)) then request = first end
-    grant(request)
-    wake(request, string.format('g%.0f ', request.token) .. request.id)
-    granted = true
+    if not hasDisconnected(first) then return first end
+    removeRequest(first)
+    wake(first, 'c' .. first.id)
   end
-  queue.hasStaleLimits = nil -- a grant removes a waiter, but not its weight
-  if granted then wakeFirstWaiters() end
+end
+
+-- The waiter to grant when `first` may hold the lock. If `first` is not subscribed but cannot be dropped, a subscribed waiter
+-- may overtake it and up to 31 others like it.
+local function chooseWaiter(first)
+  local request = first
+  while queue.waiting > 1 and request and not isSubscribed(request) do
+    request = findPending(request.position + 1, first.position + 32)
+  end
+  return request and mayHold(request.limit) and request or first
+end
+
+-- Grants eligible waiters in order and wakes them. Finding a disconnected waiter costs a message, so it looks for one only
+-- if the lock has room for another holder, or if the first waiter must learn when a minimum hold expires.
+local function grantWaiting()
+  local waitingBefore = queue.waiting
+  if queue.hasStaleLimits then deriveLimits() end
+  while (mayHold(NEVER) or queue.keptHolds > 0) and not queue.isReadOnly do
+    local first = dropDisconnected()
+    if queue.hasStaleLimits then deriveLimits() end
+    if not (first and mayHold(first.limit)) then break end
+    local request = chooseWaiter(first)
+    grant(request)
+    queue.hasStaleLimits = nil -- a grant removes a waiter, but not its weight
+    wake(request, string.format('g%.0f ', request.token) .. request.id)
+  end
+  if queue.waiting < waitingBefore then wakeFirstWaiters() end
 end
 
 -- Removes expired requests and grants their successors. Every script calls this before deciding.
 local function bringUpToDate()
-  if now >= queue.heldEnd or now >= queue.otherEnd then
-    removeExpired()
-    grantWaiting()
-  end
+  if now >= queue.heldEnd or now >= queue.otherEnd then removeExpired() end
+  grantWaiting()
 end
 
 -- A space and the description of a holder, or '' if none is known.

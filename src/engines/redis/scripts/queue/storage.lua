@@ -19,7 +19,8 @@
 --   limit     the maximum number of concurrent holders; 0: exclusive
 --   position  in the queue, 0 unless pending; below 0: the call of evict.lua that has ended the request
 --   client    the channel of its process, a space, and the description of the client; without the channel when only minHold
---             keeps the hold. The description of a weighted request ends with `[WEIGHT,PERMITS]]`.
+--             keeps the hold. The description of a weighted request ends with `[WEIGHT,PERMITS]]`. That of a request that was
+--             queued as droppable begins with a second space, which earlier releases read as whitespace in JSON.
 --
 -- With IS_PROTECTED, only a free key has an expiry. The others are listed in a cleanup index: by the script if INDEX is
 -- set, and otherwise by the client. A failure of the index never fails a lock; the client's next sweep reports it.

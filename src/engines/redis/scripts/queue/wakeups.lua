@@ -25,14 +25,6 @@ local function saveAndWake()
   unsent = {}
 end
 
--- Whether the request's process is still subscribed. A Cluster node cannot tell, because it knows only its own subscribers.
--- A channel that ends with '~' belongs to a process that polls. The probe is empty, because a subscriber on a replica receives
--- it without being counted.
-local function isSubscribed(request)
-  local channel = string.match(request.client, '^%S+')
-  return IN_CLUSTER or channel == callerChannel or string.sub(channel, -1) == '~' or redis.pcall('PUBLISH', channel, '') ~= 0
-end
-
 -- The answers, followed by the wake-ups for the caller's process. A single entry is returned without the list.
 local function reply(answers)
   local refusal = replicaError()
