@@ -12,6 +12,11 @@ const HOURLY = { cron: "0 * * * *", timeZone: "UTC" };
 const TEN_MINUTES = { cron: "*/10 * * * *" };
 const never = () => new Promise(() => {});
 
+function crash({ link }) {
+  link.isDown = true;
+  return never();
+}
+
 function createFleet() {
   const { clock, join } = createWorld();
   const [runs, reports] = [[], []];
@@ -109,6 +114,29 @@ for (const [name, inject] of Object.entries(FAULTS)) {
   });
 }
 
+test("a replica that stops while its tick waits for the store warns", async () => {
+  const { clock, start, runs, reports } = createFleet();
+  const stop = new AbortController();
+  const { link, schedule } = await start({ signal: stop.signal });
+  link.isDown = true;
+  await clock.advance(HOUR + MINUTE);
+  stop.abort();
+  await clock.settle();
+  assert.deepEqual([schedule.status, runs, reports], ["resolved", [], ["HOLDFAST_JOB_SKIPPED"]]);
+});
+
+test("a flush of the store during a run does not make another replica repeat it", async () => {
+  const { clock, join, startThree, times } = createFleet();
+  const { engine } = await join();
+  await startThree({}, () => sleep(clock, 10 * MINUTE));
+  await clock.advance(HOUR + MINUTE);
+  for (const name of await Array.fromAsync(engine.names(""))) {
+    for (const { token } of await engine.inspect(name)) await engine.evict(name, token, 0);
+  }
+  await clock.advance(HOUR);
+  assert.deepEqual(times(), ["01:00", "02:00"]);
+});
+
 test("a failed run is reported once and not repeated, even if its error looks like an outage", async () => {
   const { clock, startThree, times, reports } = createFleet();
   await startThree({}, () => Promise.reject(new EngineUnavailableError("another store is down")));
@@ -128,10 +156,6 @@ test("without a working listener, a failure becomes a process warning", async (t
 });
 
 test("with retryFailed, another replica takes over a run that failed or crashed", async () => {
-  const crash = ({ link }) => {
-    link.isDown = true;
-    return never();
-  };
   for (const fault of [() => assert.fail("failed"), crash]) {
     const { clock, startThree, runs, times } = createFleet();
     await startThree({ retryFailed: true }, (_, replica) => runs.length === 1 && fault(replica));
@@ -189,6 +213,27 @@ for (const [name, { options, stoppedMs = 2.5 * HOUR, isNew, expected = [] }] of 
     assert.deepEqual([times(), reports], [expected, []]);
   });
 }
+
+test("catchUpMs does not restart a job that keeps crashing its process, but retries one that failed", async () => {
+  const options = { catchUpMs: DAY, retryFailed: true, onError: () => {} };
+  for (const restartMs of [1_000, MINUTE]) {
+    const { clock, start, runs, reports } = createFleet();
+    const boot = () =>
+      start(options, (_, replica) => {
+        clock.after(restartMs, boot);
+        return crash(replica);
+      });
+    await boot();
+    await clock.advance(1.9 * HOUR);
+    assert.deepEqual([runs.length, reports], [2, ["HOLDFAST_JOB_SKIPPED"]]);
+  }
+  const { clock, start, runs } = createFleet();
+  await start(options, () => assert.fail("failed"));
+  await clock.advance(1.5 * HOUR);
+  await start(options);
+  await clock.advance(MINUTE);
+  assert.equal(runs.length, 4);
+});
 
 test("ticks follow daylight saving time and intervals beyond the longest timer", async () => {
   for (const [from, cron, days, expected] of [

@@ -5,6 +5,7 @@ import { checkExpression, loadTicks, type Tick, type Ticks, type TickSchedule } 
 import { markersOf } from "../hold-markers.ts";
 import type { JobCallback, JobWarning, ScheduledJobs, ScheduleJobOptions } from "../job.ts";
 import { findJob } from "../job-directory.ts";
+import { JobRecords } from "../job-records.ts";
 import { failed } from "../job-warnings.ts";
 import { checkSchedule } from "../schedule.ts";
 import { checkJobRequest, processWarnings, RUN_OPTIONS } from "../scheduled-jobs.ts";
@@ -37,20 +38,30 @@ export async function scheduleJob(
 ): Promise<void> {
   checkArguments(name, options, callback);
   const { catchUpMs = 0, onError: _, ...jobOptions } = options;
-  const { requests } = await findJob(locks, name);
+  const { requests, storedName } = await findJob(locks, name);
   const { clock, engine, keeper, lifecycle, nesting } = requests;
   if (lifecycle.closing.aborted) return;
   const startMs = clock.wallMs();
   checkJobRequest(requests, name, jobOptions);
   const schedule = checkSchedule(jobOptions, startMs) as TickSchedule;
-  markersOf(engine);
+  const records = new JobRecords(markersOf(engine), storedName);
   await checkHasJobs(locks, name);
   const loading = loadTicks(schedule);
   clock.pauseDuring?.(loading);
   const ticks = await loading;
 
   const stop = AbortSignal.any(options.signal ? [options.signal, lifecycle.closing] : [lifecycle.closing]);
-  const job = { locks, clock, name, schedule, options: jobOptions, callback, stop, ...reporters(name, options) };
+  const job = {
+    locks,
+    clock,
+    name,
+    records,
+    schedule,
+    options: jobOptions,
+    callback,
+    stop,
+    ...reporters(name, options),
+  };
   const latest = ticks(startMs, { isExact: true });
   const mayCatchUp = catchUpMs > 0 && startMs - latest.startMs <= catchUpMs;
   // The runs outlive any lock under which the schedule was started.

@@ -10,20 +10,25 @@ import { isRetryable } from "../../../runtime/temporary-condition.ts";
 import { pause } from "../../locks/recipes/leader.ts";
 import { expressionOf, type Tick, type TickSchedule } from "../cron.ts";
 import type { CronJobOptions, JobCallback, JobStatus, JobWarning, ScheduledJobs } from "../job.ts";
-import { describeJob } from "../job-summary.ts";
+import type { JobHistory } from "../job-history.ts";
+import type { JobRecords, JobState } from "../job-records.ts";
 import { skipped, warning } from "../job-warnings.ts";
+import { occurrenceAt } from "../schedule.ts";
 import { canonicalZone } from "../time-zone.ts";
 
 const FIRST_POLL_MS = 100;
 const MAX_POLL_MS = 5_000;
 /** Per tick and replica. A count across replicas would need a stored counter. */
 const MAX_RUNS = 3;
+/** A replica that stops sooner after a tick is like one that stops just before it, and does not warn. */
+const OVERDUE_MS = 1_000;
 
 /** The validated arguments of `scheduleJob`. */
 export interface ScheduledJob {
   readonly locks: ScheduledJobs;
   readonly clock: Clock;
   readonly name: string;
+  readonly records: JobRecords;
   readonly schedule: TickSchedule;
   readonly options: CronJobOptions;
   readonly callback: JobCallback<unknown>;
@@ -42,6 +47,8 @@ export class TickRun {
   readonly #options: CronJobOptions;
   readonly #maxPollMs: number;
   #runs = 0;
+  /** Whether `oncePer` has reported that another replica holds the lock for this tick. */
+  #wasTaken = false;
   /** When the run of another period was first seen to hold the lock. Monotonic. */
   #blockedAtMs: number | undefined;
   /** The error of an attempt that may have used up the period without starting the callback. */
@@ -55,43 +62,59 @@ export class TickRun {
     this.#maxPollMs = Math.min((tick.endMs - tick.startMs) / 10, MAX_POLL_MS);
   }
 
-  run(): Promise<void> {
-    return this.#poll(() => this.#step());
+  async run(): Promise<void> {
+    const { clock, name, warn } = this.#job;
+    const startMs = clock.monotonicMs();
+    const ending = await this.#poll(() => this.#step());
+    const isOverdue = this.#runs === 0 && !this.#wasTaken && clock.monotonicMs() - startMs >= OVERDUE_MS;
+    if (ending === "stopped" && isOverdue) {
+      warn(warning("skipped", name, `this replica stopped while period ${this.#tick.key} was waiting to run`));
+    }
   }
 
   /** For a tick that precedes the start of the schedule. */
-  runIfMissed(): Promise<void> {
-    return this.#poll(async () => {
-      if (await this.#wasMissed()) await this.run();
-      return "end";
-    });
+  async runIfMissed(): Promise<void> {
+    await this.#poll(() => this.#catchUp());
   }
 
   /** Repeats `step`, also through an outage. The last call comes when the period ends. */
-  async #poll(step: () => Promise<Next>): Promise<void> {
+  async #poll(step: () => Promise<Next>): Promise<"ended" | "stopped"> {
     const { clock, stop, fail } = this.#job;
     const backoff = new Backoff(clock, FIRST_POLL_MS, this.#maxPollMs);
     while (!stop.aborted) {
       try {
-        if ((await step()) === "end") return;
+        if ((await step()) === "end") return "ended";
       } catch (error) {
-        if (stop.aborted && (error === stop.reason || error instanceof ClosedError)) return;
+        if (stop.aborted && (error === stop.reason || error instanceof ClosedError)) break;
         // A manager that a framework drains rejects with `ClosedError` before it closes.
         const isTemporary = isRetryable(error) || error instanceof LockLostError || error instanceof ClosedError;
-        if (!isTemporary || stop.aborted || this.#leftMs() === 0) return fail(error, this.#tick);
+        if (!isTemporary || stop.aborted || this.#leftMs() === 0) {
+          fail(error, this.#tick);
+          return "ended";
+        }
       }
       await this.#pause(backoff.next());
     }
+    return "stopped";
   }
 
-  async #wasMissed(): Promise<boolean> {
-    const { locks, name, schedule, stop } = this.#job;
-    const stored = await unlessAborted(describeJob(locks, name), stop);
-    if (!stored?.lastRun || !("cron" in stored.schedule)) return false;
-    const { cron, timeZone = "UTC" } = stored.schedule;
-    if (cron !== expressionOf(schedule) || canonicalZone(timeZone) !== canonicalZone(schedule.timeZone)) return false;
+  async #catchUp(): Promise<Next> {
+    const { name, records, schedule, stop, warn } = this.#job;
+    const status = await this.#status();
+    if (status?.status === "done") return "end";
+    const state = await unlessAborted(records.readState(), stop);
+    const history = state.history?.value;
+    if (history === undefined || !follows(state, schedule)) return "end";
     // A later run means that this host's clock lags, perhaps by more than the lifetime of the tick's record.
-    return stored.lastRun.startMs < this.#tick.endMs && (await this.#status())?.status !== "done";
+    if (history.run.startMs >= this.#tick.endMs) return "end";
+    if (!hasUnfinishedRetry(history, this.#tick)) {
+      await this.run();
+      return "end";
+    }
+    if (status?.status === "running") return this.#leftMs() > 0 ? "poll" : "end";
+    // A job that crashes its process would otherwise run again after every restart.
+    warn(warning("skipped", name, `period ${this.#tick.key} is not made up, because its retry has crashed`));
+    return "end";
   }
 
   async #step(): Promise<Next> {
@@ -104,8 +127,11 @@ export class TickRun {
       this.#warnIfSkipped(status);
       return "end";
     }
-    if (status?.status === "running" && (!status.skipped || this.#waitsForOtherPeriod())) return "poll";
-    // Also for a period that is done or skipped, so that every replica has the warnings and telemetry of `oncePer`.
+    if (status?.status === "running") {
+      if (status.skipped && this.#waitsForOtherPeriod()) return "poll";
+      if (!status.skipped && this.#wasTaken) return (await this.#mayTakeOver()) ? "poll" : "end";
+    }
+    // Also for a period that cannot run here, so that every replica has the warnings and telemetry of `oncePer`.
     return await this.#attempt();
   }
 
@@ -123,7 +149,9 @@ export class TickRun {
         if (!lock.signal.aborted) progress = "completed";
         return value;
       });
-      return result.status === "running" && !result.skipped ? "poll" : "end";
+      if (result.status !== "running" || result.skipped) return "end";
+      this.#wasTaken = true;
+      return "poll";
     } catch (error) {
       if (progress === "not started") {
         this.#startError = error;
@@ -136,6 +164,15 @@ export class TickRun {
     // Longer than the polls of the other replicas, so that one of them takes over.
     await this.#pause(2 * this.#maxPollMs);
     return "poll";
+  }
+
+  /** Once the period is used up, further polls would repeat its run if the store lost the record, as in a flush. */
+  async #mayTakeOver(): Promise<boolean> {
+    const { options, records, schedule, stop } = this.#job;
+    // After a failed start, the record may be this replica's own, which `#step` must then report.
+    if (options.retryFailed || this.#startError !== undefined) return true;
+    const { id } = await occurrenceAt(schedule, this.#tick.startMs);
+    return (await unlessAborted(records.readRun(id), stop)) === null;
   }
 
   #waitsForOtherPeriod(): boolean {
@@ -163,4 +200,15 @@ export class TickRun {
   #leftMs(): number {
     return Math.max(0, this.#tick.endMs - this.#job.clock.wallMs());
   }
+}
+
+function follows({ schedule: stored }: JobState, schedule: TickSchedule): boolean {
+  if (stored?.cron === undefined || expressionOf(stored) !== expressionOf(schedule)) return false;
+  return canonicalZone(stored.timeZone) === canonicalZone(schedule.timeZone);
+}
+
+function hasUnfinishedRetry({ run, latest }: JobHistory, tick: Tick): boolean {
+  return (
+    latest?.startMs === tick.startMs && latest.wasRetried === true && run.id === latest.id && run.durationMs === null
+  );
 }
