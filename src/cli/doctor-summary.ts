@@ -14,13 +14,18 @@ export function summaryOf(findings: readonly ReviewedFinding[], isDefaultStore =
   if (findings.some(({ verdict }) => verdict === "broken")) return "Locks do not work here.";
   const restart = answerFor(findings, "restart");
   const failover = answerFor(findings, "failover");
-  // A server that loses locks in a crash may still keep them in a clean restart.
-  const restartName = restart === ANSWERS.no ? "a restart after a crash" : "a restart";
+  const restartName = isOnlyCrashUnsafe(findings) ? "a restart after a crash" : "a restart";
   // Every engine frees the locks of a crashed client, whatever the server's settings.
   const survived = `Survives a client crash: yes; ${restartName}: ${restart}; a failover: ${failover}.`;
   const risks = new Set(findings.filter(({ accepted }) => accepted).map(({ subject }) => subject));
   const acceptance = risks.size === 0 ? "" : ` Accepted risks: ${[...risks].join(", ")}.`;
   return `${verdictOf(findings, isDefaultStore)}${acceptance} ${survived}`;
+}
+
+/** `Finding.survives` has one answer for both kinds of restart, so only the text tells them apart. */
+function isOnlyCrashUnsafe(findings: readonly Finding[]): boolean {
+  const losses = findings.filter(({ survives }) => survives?.restart === "no");
+  return losses.length > 0 && losses.every(({ found }) => found.includes("a clean restart keeps them"));
 }
 
 function verdictOf(findings: readonly ReviewedFinding[], isDefaultStore: boolean): string {

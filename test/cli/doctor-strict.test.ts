@@ -61,7 +61,7 @@ test("an accepted risk is printed and passes, but is not called safe", async () 
   const { code, stdout } = await examine([volatile, custom], "--strict --accept persistence --accept write-cache");
   assert.equal(code, 0);
   assert.match(stdout, /^UNSAFE persistence +\(accepted\) seen$/m);
-  assert.match(stdout, /^Locks work here\. Accepted risks: persistence, write cache\. .*a restart after a crash: no/m);
+  assert.match(stdout, /^Locks work here\. Accepted risks: persistence, write cache\. .*a restart: no/m);
   assert.doesNotMatch(stdout, /safe/);
   const json = await examine([volatile], "--json --accept persistence --accept disk");
   const marks = JSON.parse(json.stdout).map(({ verdict, accepted }) => `${verdict} ${accepted}`);

@@ -58,6 +58,7 @@ test("Redis: a clean restart keeps locks, and a crash does once the advice is fo
   t.after(() => server.stop());
   const output = await doctor(t, "default Redis", server.url);
   assert.match(output, /a crash loses held locks; a clean restart keeps them in a snapshot\n.*\n +Cost: .*\n +Fencing/);
+  assert.match(output, /a restart after a crash: no/);
   assert.match(await doctor(t, "accepted", server.url, "--accept", "persistence"), /^Locks work here\. Accepted/m);
   const locks = await locksAt(t, server.url);
   await locks.acquire("clean");
@@ -122,7 +123,8 @@ test("PostgreSQL: a synchronous standby is safe, and the application's writes wa
   const output = await doctor(t, "PostgreSQL with a replica", server.url);
   assert.match(output, /Cost: .*every write hangs, including your application's.*\n +Fencing/);
   await requireStandbys(server, advised(output, /synchronous_standby_names, as in '(.*?)'/));
-  await server.query(`GRANT ${advised(output, /as a role with (\w+)/)} TO app`);
+  const next = await doctor(t, "with a synchronous standby", server.url);
+  await server.query(`GRANT ${advised(next, /as a role with (\w+)/)} TO app`);
   assert.match(await doctor(t, "advice followed", server.url), SAFE);
 
   await locks.acquire("held", { ttlMs: 120_000 });
@@ -185,6 +187,7 @@ async function advisedTls(server: MariadbServer, output: string): Promise<string
 test("MySQL: each advised login works after a restart", async (t) => {
   const server = await startMysql(t, 1);
   const output = await doctor(t, "default MySQL", server.url);
+  assert.match(output, /even a clean one[^]*; a restart: no/);
   const tls = await advisedTls(server, output);
   const url = await createDoctorAccount(server);
   const ca = encodeURIComponent(await dataFile(server, "ca.pem"));

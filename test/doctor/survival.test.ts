@@ -53,3 +53,10 @@ test("the shortest lease includes the time of a failover", () => {
   assert.match(judgeRoundTrips(trips).found, /300 ms, plus twice the time of any restart/);
   assert.doesNotMatch(judgeRoundTrips(trips, false).found, /lease/);
 });
+
+test("the last line blames a crash only if every finding says that a clean restart keeps locks", () => {
+  const loss = (found) => ({ subject: "disk", found, verdict: "unsafe", advice: "", survives: { restart: "no" } });
+  const crash = loss("a crash loses locks; a clean restart keeps them");
+  assert.match(summaryOf([crash]), /; a restart after a crash: no;/);
+  assert.match(summaryOf([crash, loss("clients cannot log in again")]), /; a restart: no;/);
+});

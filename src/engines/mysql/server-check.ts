@@ -106,7 +106,7 @@ export async function checkLogin(session: Session): Promise<readonly Finding[]> 
     "authentication",
     "the caching_sha2_password login works only while the server has it cached; after a restart, even a clean one, clients cannot reconnect and lose their locks",
     withCost(
-      `add to the URL ${LOGIN_CHOICES}`,
+      `add one of these to the URL: ${LOGIN_CHOICES}`,
       "every client needs the CA file; with key retrieval, an attacker who intercepts the connection can read the password",
     ),
   );

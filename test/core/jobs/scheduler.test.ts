@@ -220,7 +220,7 @@ test("catchUpMs does not restart a job that keeps crashing its process, but retr
     const { clock, start, runs, reports } = createFleet();
     const boot = () =>
       start(options, (_, replica) => {
-        clock.after(restartMs, boot);
+        clock.after(restartMs, () => void boot());
         return crash(replica);
       });
     await boot();
