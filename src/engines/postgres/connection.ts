@@ -13,8 +13,11 @@ export interface Connection extends SqlConnection {
   run(text: string, values?: Values, prepareAs?: string): Promise<string | null>;
   /** Runs several statements in one implicit transaction. */
   runScript(text: string): Promise<void>;
-  /** Subscribes to `channel`, a plain identifier. A second call replaces the listener. */
-  listen(channel: string, listener: (payload: string) => void): Promise<void>;
+  /**
+   * Subscribes to `channel`, a plain identifier. A second call replaces the listener. `script` runs in the same round
+   * trip and transaction, unless the session belongs to the application.
+   */
+  listen(channel: string, listener: (payload: string) => void, script?: string): Promise<void>;
   /** The backend's process id as reported at login. A pooler reports an invented one. */
   readonly serverProcess: number | undefined;
   /** The error that ended the connection, if the driver reported one. */

@@ -6,13 +6,15 @@ import type { Connection } from "./connection.ts";
 import { PRIVILEGES_ADVICE } from "./errors.ts";
 import type { ResolvedOptions } from "./options.ts";
 import { type ChangeRisk, schemaChangeRisk } from "./replication.ts";
-import { FORMAT, inSchema, parseFormat, REVISION, ROUTINE_NAMES, schemaSql } from "./schema.ts";
+import { FORMAT, inSchema, LISTENERS_REVISION, parseFormat, REVISION, ROUTINE_NAMES, schemaSql } from "./schema.ts";
 import { type Catalog, readActivity, readServer } from "./server-check.ts";
 
 const TABLES = 3;
 const UNIQUE_KEYS = 4;
 /** Early installations of format 2 lack it. They work without it. */
 const OPTIONAL_ROUTINE = "survive_truncate_v2";
+/** No routine of an earlier revision than `LISTENERS_REVISION` calls them. */
+const LISTENER_ROUTINES = ["is_listening_v2", "listening_since_v2"];
 export const SQL_ADVICE = "apply the output of `holdfast sql postgres` as the owner of the schema";
 
 /**
@@ -32,10 +34,12 @@ const PREAMBLE = `
  */
 export type SchemaState = "absent" | "damaged" | "outdated" | "current";
 
-export function schemaState({ tables, keys, routines, comment }: Catalog): SchemaState {
+export function schemaState(catalog: Catalog): SchemaState {
+  const { tables, keys, routines, comment } = catalog;
   if (tables < TABLES || keys < UNIQUE_KEYS) return routines.length > 0 ? "damaged" : "absent";
   const { format } = parseFormat(comment);
-  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && name !== OPTIONAL_ROUTINE);
+  const optional = [OPTIONAL_ROUTINE, ...(hasRevision(catalog, LISTENERS_REVISION) ? [] : LISTENER_ROUTINES)];
+  const missing = ROUTINE_NAMES.filter((name) => !routines.includes(name) && !optional.includes(name));
   if (format >= FORMAT) return missing.length === 0 || format > FORMAT ? "current" : "absent";
   return missing.some((name) => name.endsWith("_v1")) ? "absent" : "outdated";
 }

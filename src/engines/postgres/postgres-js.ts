@@ -159,9 +159,9 @@ class PostgresJsConnection extends EndNotifier implements Connection {
     await this.#query(text);
   }
 
-  async listen(channel: string, listener: (payload: string) => void): Promise<void> {
+  async listen(channel: string, listener: (payload: string) => void, script?: string): Promise<void> {
     this.#listeners.set(channel, listener);
-    await this.#query(`LISTEN ${channel}`);
+    await this.#query(script === undefined ? `LISTEN ${channel}` : `LISTEN ${channel}; ${script}`);
   }
 
   end(): void {

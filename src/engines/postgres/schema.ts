@@ -9,8 +9,12 @@ const MIGRATIONS: readonly string[] = [
   readFileSync(new URL("./migrations/002-queue-summary.sql", import.meta.url), "utf8"),
 ];
 
+const COPY_PRIVILEGES = readFileSync(new URL("./sql/copy-privileges.sql", import.meta.url), "utf8");
+
 /** Callees and their privileges come first, so that a script that stops anywhere leaves a working schema. */
 const ROUTINES: string = [
+  readFileSync(new URL("./sql/listeners.sql", import.meta.url), "utf8"),
+  COPY_PRIVILEGES,
   readFileSync(new URL("./sql/configure.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/name-row.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/holder-json.sql", import.meta.url), "utf8"),
@@ -22,7 +26,7 @@ const ROUTINES: string = [
   readFileSync(new URL("./sql/renew.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/evict.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/survive-truncate.sql", import.meta.url), "utf8"),
-  readFileSync(new URL("./sql/copy-privileges.sql", import.meta.url), "utf8"),
+  COPY_PRIVILEGES,
   readFileSync(new URL("./sql/request.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/release.sql", import.meta.url), "utf8"),
   readFileSync(new URL("./sql/renew-format-1.sql", import.meta.url), "utf8"),
@@ -36,7 +40,7 @@ export const FORMAT: number = MIGRATIONS.length;
  * Increases when routines are corrected within a format. Earlier revisions keep working, and are replaced where that is
  * allowed.
  */
-export const REVISION = 5;
+export const REVISION = 6;
 /** The first revision of format 2 whose routines know weights. */
 export const WEIGHTS_REVISION = 3;
 /**
@@ -44,6 +48,8 @@ export const WEIGHTS_REVISION = 3;
  * with them.
  */
 export const STANDBYS_REVISION = 5;
+/** The first revision of format 2 that has the routines of sql/listeners.sql, and drops disconnected waiters. */
+export const LISTENERS_REVISION = 6;
 export const ROUTINE_NAMES: readonly string[] = ROUTINES.match(/(?<=(?:FUNCTION|PROCEDURE) holdfast\.)\w+/g) ?? [];
 
 /** A comment needs no new privilege, and is dumped and dropped with its table. Format 1 has none. */

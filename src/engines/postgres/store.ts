@@ -24,7 +24,7 @@ export class PostgresStore extends SqlStore implements LeaseStore {
   readonly #active: ActiveRequests;
   readonly #recentReleases: RecentReleases;
   #database: Database;
-  #latestDetails: { readonly client: Client; readonly text: string } | undefined;
+  #latestDetails: { readonly client: Client; readonly droppable: true | undefined; readonly text: string } | undefined;
 
   constructor(options: ResolvedOptions) {
     super("postgres", options, (error) => error instanceof MissingSchemaError);
@@ -268,12 +268,13 @@ export class PostgresStore extends SqlStore implements LeaseStore {
   }
 
   /** All requests of a manager have the same client, so its encoding is cached. */
-  #detailsOf({ client, value, weight, limit }: LeaseRequest): string {
-    // sql/advance-queue.sql relies on the order of these properties.
-    if (weight !== undefined) return bytes(JSON.stringify({ weight, permits: limit, client, value }));
-    if (value !== undefined) return bytes(JSON.stringify({ client, value }));
-    if (this.#latestDetails?.client !== client) {
-      this.#latestDetails = { client, text: bytes(JSON.stringify({ client })) };
+  #detailsOf({ client, value, weight, limit, isDroppable }: LeaseRequest): string {
+    const droppable = isDroppable === true || undefined;
+    // The routines expect `weight` and `permits` first, and `droppable` last.
+    if (weight !== undefined) return bytes(JSON.stringify({ weight, permits: limit, client, value, droppable }));
+    if (value !== undefined) return bytes(JSON.stringify({ client, value, droppable }));
+    if (this.#latestDetails?.client !== client || this.#latestDetails.droppable !== droppable) {
+      this.#latestDetails = { client, droppable, text: bytes(JSON.stringify({ client, droppable })) };
     }
     return this.#latestDetails.text;
   }

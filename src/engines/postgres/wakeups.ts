@@ -1,10 +1,13 @@
 /** Keeps one connection of the pool subscribed to this client's channel while the client holds or awaits a lock. */
+import { readFileSync } from "node:fs";
 import type { Lease } from "../../core/contract/engine.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, sleep } from "../../runtime/clock.ts";
 import { startTimeout } from "../../runtime/timeouts.ts";
 import type { Connection } from "./connection.ts";
+import { codeOf } from "./errors.ts";
 
+const ANNOUNCE = readFileSync(new URL("./queries/announce.sql", import.meta.url), "utf8").replaceAll(/^--.*\s+/gm, "");
 const FIRST_RETRY_MS = 100;
 const MAX_RETRY_MS = 2_000;
 /** A listening connection that was unused for this long is tested, because a dropped one is merely silent. */
@@ -35,10 +38,11 @@ export class WakeupListener {
   }
 
   async subscribe(connection: Connection): Promise<void> {
-    await connection.listen(this.channel, (payload) => {
-      // Any role can send a notification.
-      const [, requestId, token = ""] = /^(\S+)(?: (\d+))?$/.exec(payload) ?? [];
-      if (requestId !== undefined) this.#settings.wake(requestId, token);
+    const script = connection === this.#connection ? undefined : ANNOUNCE.replaceAll("$1", `'${this.channel}'`);
+    await connection.listen(this.channel, this.#notified, script).catch((error: unknown) => {
+      // Without permission for advisory locks, this client's waiters are never dropped.
+      if (codeOf(error) !== "42501") throw error;
+      return connection.listen(this.channel, this.#notified);
     });
     this.#usedAtMs = this.#settings.clock.monotonicMs();
     if (connection === this.#connection) return;
@@ -64,6 +68,12 @@ export class WakeupListener {
   ensure(): void {
     if (!this.#isRestoring && this.#needsAttention()) void this.#restore();
   }
+
+  readonly #notified = (payload: string): void => {
+    // Any role can send a notification.
+    const [, requestId, token = ""] = /^(\S+)(?: (\d+))?$/.exec(payload) ?? [];
+    if (requestId !== undefined) this.#settings.wake(requestId, token);
+  };
 
   #needsAttention(): boolean {
     const isFresh = this.#settings.clock.monotonicMs() - this.#usedAtMs < VERIFY_AFTER_MS;

@@ -1,8 +1,11 @@
--- Applies the queue rule to one name: deletes expired requests, grants waiters and updates the summary. The caller has locked the
--- name's row. Returns wake-ups: 'channel request_id token', with '-' for a client that polls.
+-- Applies the queue rule to one name: deletes expired requests and disconnected waiters, grants waiters and updates the summary.
+-- The caller has locked the name's row. Returns wake-ups: 'channel request_id token', with '-' for a client that polls.
 --
 -- A weighted request has a `max_holders` of 1, which is safe for earlier revisions, and `details` that start with its weight and
 -- permits. The summary's `holders` is their total weight.
+--
+-- A waiter has no minimum hold yet. If its `details` mark it as droppable and its client was listening at its last keep-alive, its
+-- `min_hold_ends` is the time of that keep-alive. Earlier revisions ignore a time in the past.
 --
 -- `p_left_limit`: the `max_holders` of a holder that the caller has deleted.
 -- `p_kept_until`: the end of the minimum hold of a holder that the caller has released.
@@ -59,6 +62,7 @@ BEGIN
 
   FOR request IN
     SELECT position, request_id, token, max_holders, greatest(lease_ends, min_hold_ends) AS ends, min_hold, channel, 1 AS weight,
+      CASE WHEN token IS NULL THEN nullif(min_hold_ends, '-infinity') END AS listened_at,
       CASE WHEN shared AND max_holders = 1 AND substr(details, 3, 6) = 'weight' THEN encode(substr(details, 1, 40), 'escape') END AS weighted
     FROM holdfast.requests WHERE name = p_name AND position >= from_position ORDER BY position
   LOOP
@@ -68,6 +72,19 @@ BEGIN
       WHERE name = p_name AND position = request.position AND greatest(lease_ends, min_hold_ends) <= now;
       is_changed := true;
       CONTINUE WHEN FOUND;
+    END IF;
+
+    -- Behind an exclusive holder, a waiter obstructs no other, unless it must watch a minimum hold.
+    IF request.listened_at IS NOT NULL AND (queue.lowest_limit > 1 OR tells_waiter OR saw_min_hold) THEN
+      IF NOT holdfast.is_listening_v2(request.channel) AND holdfast.listening_since_v2() <= request.listened_at THEN
+        -- A concurrent keep-alive changes the time, and so saves the waiter.
+        DELETE FROM holdfast.requests WHERE name = p_name AND position = request.position AND min_hold_ends = request.listened_at;
+        IF FOUND THEN
+          wakeups := wakeups || concat_ws(' ', request.channel, request.request_id);
+          has_new_front := true;
+          CONTINUE;
+        END IF;
+      END IF;
     END IF;
 
     IF request.weighted IS NOT NULL THEN

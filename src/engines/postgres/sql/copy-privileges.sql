@@ -11,7 +11,7 @@ BEGIN
     FROM pg_proc AS added JOIN pg_proc AS model USING (pronamespace)
     WHERE pronamespace = (SELECT typnamespace FROM pg_type WHERE oid = pg_typeof(NULL::holdfast.names))
       AND added.proname IN ('configure_v2', 'name_row_v2', 'holder_json_v2', 'wake_v2', 'advance_queue_v2', 'look_ahead_v2',
-        'join_queue_v2', 'leave_queue_v2', 'renew_v2', 'evict_v2', 'survive_truncate_v2')
+        'join_queue_v2', 'leave_queue_v2', 'renew_v2', 'evict_v2', 'survive_truncate_v2', 'is_listening_v2', 'listening_since_v2')
       AND CASE added.proname
         WHEN 'renew_v2' THEN model.proname = 'renew_v1'
         WHEN 'evict_v2' THEN model.proname = 'evict_v1'

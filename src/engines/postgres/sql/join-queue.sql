@@ -10,6 +10,9 @@ DECLARE
   now          timestamptz := clock_timestamp();
   -- Positions follow the clock, so that new rows are not placed among dead ones.
   new_position bigint := date_part('epoch', now) * 1000000;
+  -- Stored as the waiter's `min_hold_ends`; see advance_queue_v2.
+  listened_at  timestamptz := CASE WHEN p_details LIKE '%"droppable":true}' AND holdfast.is_listening_v2(p_channel)
+    THEN now ELSE '-infinity' END;
   entry        record;
   victim       record;
   request      record;
@@ -56,11 +59,12 @@ BEGIN
   END IF;
 
   -- ON CONFLICT also fails while a restore has loaded the rows but not yet the constraints.
-  INSERT INTO holdfast.requests (name, position, request_id, shared, max_holders, lease_ends, min_hold, since, channel, details)
+  INSERT INTO holdfast.requests
+    (name, position, request_id, shared, max_holders, lease_ends, min_hold, min_hold_ends, since, channel, details)
   VALUES (p_name,
     coalesce((SELECT position + 1 FROM holdfast.requests WHERE name = p_name AND position >= new_position AND NOT p_steal
       ORDER BY position DESC LIMIT 1), new_position),
-    p_request_id, p_shared, p_max_holders, clock_timestamp() + p_pending_ttl, p_min_hold, now, p_channel, p_details)
+    p_request_id, p_shared, p_max_holders, clock_timestamp() + p_pending_ttl, p_min_hold, listened_at, now, p_channel, p_details)
   ON CONFLICT (request_id) DO NOTHING RETURNING position INTO new_position;
   -- If a crash loses a waiter that has just joined, its next keep-alive notices. A longer lease, however, must be durable.
   flush := NOT FOUND;

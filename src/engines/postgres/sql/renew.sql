@@ -30,7 +30,10 @@ BEGIN
     SELECT ctid INTO its_row FROM holdfast.requests WHERE request_id = p_request_ids[i] FOR NO KEY UPDATE SKIP LOCKED;
     IF FOUND THEN
       UPDATE holdfast.requests SET lease_ends = greatest(lease_ends,
-        clock_timestamp() + CASE WHEN token IS NULL THEN p_pending_ttl_ms[i] ELSE p_ttl_ms[i] END * ms)
+        clock_timestamp() + CASE WHEN token IS NULL THEN p_pending_ttl_ms[i] ELSE p_ttl_ms[i] END * ms),
+        -- For a waiter, this records that its client was listening; see advance_queue_v2.
+        min_hold_ends = CASE WHEN token IS NOT NULL THEN min_hold_ends
+          WHEN details LIKE '%"droppable":true}' AND holdfast.is_listening_v2(channel) THEN clock_timestamp() ELSE '-infinity' END
       WHERE ctid = its_row AND lease_ends > clock_timestamp()
       RETURNING position, token INTO its_position, its_token;
     ELSE
