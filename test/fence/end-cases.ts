@@ -76,6 +76,11 @@ const SAVEPOINTS = {
   "postgres.js": (tx, work) => tx.savepoint(work),
 };
 
+const ROLLBACKS = {
+  driver: (tx) => tx.rollback(),
+  Drizzle: (tx) => tx.execute(sql`rollback`),
+};
+
 const withoutSavepoint = (tx, work) => work(tx);
 const entryFor = (entries, library) => Object.entries(entries).find(([name]) => library.startsWith(name))?.[1];
 const assertRefused = (start) =>
@@ -197,6 +202,7 @@ const STYLES = {
   settled: (update) => Promise.allSettled([2, 3, 4].map(update)),
   caught: (update) => update(2).catch(() => update(3)),
   nested: (_, inSavepoint) => inSavepoint(STYLES.queued),
+  "rolled back": (update, _, rollBack) => update(2).catch(() => rollBack().then(() => update(3))),
 };
 
 /** `onTimeout` says whether a lock wait timeout rolls back the "statement" or the "transaction" on this server. */
@@ -218,7 +224,8 @@ export function deadlockCases(server, url, libraries, onTimeout?) {
           else await run(tx, "SET innodb_lock_wait_timeout = 1");
           const updaterOn = (on) => (id) => run(on, text(id));
           const nest = entryFor(SAVEPOINTS, library) ?? withoutSavepoint;
-          await style(updaterOn(tx), (work) => nest(tx, (inner) => work(updaterOn(inner))));
+          const inSavepoint = (work) => nest(tx, (inner) => work(updaterOn(inner)));
+          await style(updaterOn(tx), inSavepoint, async () => await entryFor(ROLLBACKS, library)?.(tx));
         }).catch((each) => each);
         await rival;
         await admin.query("ROLLBACK");

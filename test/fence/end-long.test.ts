@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { PGlite } from "@electric-sql/pglite";
 import { sql } from "drizzle-orm";
 import { drizzle as drizzlePg } from "drizzle-orm/node-postgres";
@@ -10,11 +11,13 @@ import { integer, pgTable } from "drizzle-orm/pg-core";
 import { drizzle as drizzlePglite } from "drizzle-orm/pglite";
 import { drizzle } from "drizzle-orm/postgres-js";
 import { createPool } from "mysql2/promise";
+import { Sequelize } from "sequelize";
 import { startMariadb } from "../../servers/mariadb.ts";
 import { installPackage } from "../../servers/npm.ts";
 import { startPostgres } from "../../servers/postgres.ts";
 import { adapters, fencedTransaction, sqlFence } from "../../src/fence/index.ts";
 import { connect } from "../../src/index.ts";
+import { driver, rowsOf } from "./drivers.ts";
 import { deadlockCases, endCases } from "./end-cases.ts";
 import { LIBRARIES } from "./libraries.ts";
 import { createTables } from "./library-cases.ts";
@@ -123,3 +126,84 @@ test("a rollback by the callback returns the connection of Knex with its own tim
   );
   assert.deepEqual((await db.raw("SELECT @@wait_timeout AS seconds"))[0], [{ seconds: 777 }]);
 });
+
+for (const [dialect, server] of Object.entries({ postgres, mysql: mariadb })) {
+  /** A nested write of Prisma, which waits for a row lock of `admin` before its last statements. */
+  async function stageNestedWrite(t, timeout) {
+    const [{ db, close }, other] = [await prisma(server.url, dialect), await driver(server.url, dialect)];
+    const [admin, locks] = [other.pool, await connect("memory:")];
+    t.after(() => Promise.all([close(), other.close(), locks.close()]));
+    await admin.query("CREATE TABLE IF NOT EXISTS cart (id INT PRIMARY KEY)");
+    await admin.query("CREATE TABLE IF NOT EXISTS item (id INT PRIMARY KEY, n INT, owner INT)");
+    await Promise.all([db.cart.deleteMany(), db.item.deleteMany()]);
+    await db.cart.create({ data: { id: 1, items: { create: [1, 2, 3].map((id) => ({ id, n: 0 })) } } });
+    const options = { fence: sqlFence(dialect), ...adapters.prisma(db, { timeout }) };
+    const update = [1, 2, 3].map((id) => ({ where: { id }, data: { n: { increment: 1 } } }));
+    return {
+      forms: [(work) => fencedTransaction(locks, t.name, options, work), options.transaction],
+      write: (tx) => tx.cart.update({ where: { id: 1 }, data: { items: { update } } }).then(() => {}),
+      whileBlocked: async (blockMs, start) => {
+        await admin.query("BEGIN");
+        await admin.query("SELECT id FROM item WHERE id = 1 FOR UPDATE");
+        const [error] = await Promise.all([
+          start().catch((each) => each),
+          sleep(blockMs).then(() => admin.query("ROLLBACK")),
+        ]);
+        return error;
+      },
+      countChanged: async () => rowsOf(await admin.query("SELECT id FROM item WHERE n > 0")).length,
+    };
+  }
+
+  test(`Prisma on ${dialect}: the rollback does not overtake the rest of a nested write`, async (t) => {
+    const { forms, write, whileBlocked, countChanged } = await stageNestedWrite(t, 60_000);
+    for (const form of forms) {
+      let writing;
+      const error = await whileBlocked(1_000, () =>
+        form(async (tx) => {
+          writing = write(tx).catch(() => {});
+          await sleep(500);
+          throw new Error("down");
+        }),
+      );
+      await writing;
+      assert.deepEqual([error.message, await countChanged()], ["down", 0]);
+    }
+  });
+
+  test(`Prisma on ${dialect}: a timeout has mayHaveCommitted only if it interrupts a write`, async (t) => {
+    const { forms, write, whileBlocked, countChanged } = await stageNestedWrite(t, 2_000);
+    for (const form of forms) {
+      const error = await form((tx) => write(tx).then(() => sleep(2_500))).catch((each) => each);
+      assert.deepEqual([error.code, error.mayHaveCommitted, await countChanged()], ["P2028", undefined, 0]);
+    }
+    for (const form of forms) {
+      const error = await whileBlocked(3_000, () => form(write));
+      assert.deepEqual([error.code, error.mayHaveCommitted], ["P2028", true]);
+    }
+  });
+
+  test(`Sequelize on ${dialect}: with useCLS, a statement is refused after a rollback`, async (t) => {
+    Sequelize.useCLS((await load("cls-hooked", "4.2.2")).createNamespace(t.name));
+    t.after(() => Reflect.deleteProperty(Sequelize, "_cls"));
+    const { db, transaction, query, close } = await LIBRARIES[dialect].Sequelize(server.url);
+    const locks = await connect("memory:");
+    t.after(() => Promise.all([close(), locks.close()]));
+    await db.query("CREATE TABLE ambient (n INT)");
+    const insert = (n) => db.query(`INSERT INTO ambient VALUES (${n})`);
+    const options = { fence: sqlFence(dialect), transaction, query };
+    for (const form of [(work) => fencedTransaction(locks, t.name, options, work), transaction]) {
+      const ended = Promise.withResolvers();
+      let branch;
+      const failing = form(async () => {
+        branch = ended.promise.then(() => insert(1));
+        throw new Error("down");
+      });
+      await assert.rejects(failing, /down/);
+      ended.resolve();
+      await assert.rejects(branch, /rollback has been called/);
+      await form(async (tx) => tx.afterCommit(() => insert(2)));
+    }
+    assert.deepEqual(rowsOf(await db.query("SELECT n FROM ambient")), [{ n: 2 }, { n: 2 }]);
+  });
+}

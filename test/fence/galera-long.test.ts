@@ -5,6 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startGalera } from "../../servers/galera.ts";
 import { fencedTransaction, sqlFence } from "../../src/fence/index.ts";
 import { LIBRARIES } from "./libraries.ts";
+import { prisma } from "./prisma.ts";
 import { openClient, timeout } from "./stall-cases.ts";
 import { STREAMS } from "./stream-cases.ts";
 
@@ -30,7 +31,7 @@ describe(
   "a transaction that Galera aborts commits none of its later statements",
   { concurrency: true, timeout },
   () => {
-    for (const [library, open] of Object.entries(LIBRARIES.mysql)) {
+    for (const [library, open] of Object.entries({ ...LIBRARIES.mysql, Prisma: prisma })) {
       for (const moment of library in STREAMS ? Object.keys(MOMENTS) : ["before a heartbeat"]) {
         test(`${library}, ${moment}`, async (t) => {
           const { fence, locks, pool } = await openClient(t, first.url, "mysql", { stallTimeoutMs: STALL_MS });
@@ -46,7 +47,7 @@ describe(
             await MOMENTS[moment](abort, () => STREAMS[library](tx));
             await query(tx, "INSERT INTO entries VALUES (?, 2)", [t.name]);
           });
-          await assert.rejects(call, { code: "ER_LOCK_DEADLOCK" });
+          await assert.rejects(call, library === "Prisma" ? /deadlock|conflict/i : { code: "ER_LOCK_DEADLOCK" });
           assert.deepEqual(await stored(), [{ id: 1 }]);
         });
       }

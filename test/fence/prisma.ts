@@ -15,15 +15,35 @@ const [client, pg, mariadb] = await Promise.all(
 );
 const version8 = await requireFrom("@prisma/orm-postgres", "8.0.1");
 
-/** The client for a schema without models. `prisma generate` is not used, because it downloads a migration engine. */
+const MODELS = `model cart {
+  id Int @id
+  items item[]
+}
+model item {
+  id Int @id
+  n Int
+  owner Int
+  cart cart @relation(fields: [owner], references: [id])
+}`;
+
+function modelOf(numbers, relation, type) {
+  const scalars = numbers.map((name) => ({ name, kind: "scalar", type: "Int" }));
+  return { dbName: null, fields: [...scalars, { name: relation, kind: "object", type, relationName: "cartToitem" }] };
+}
+
+/** The client for a schema with `MODELS`. `prisma generate` is not used, because it downloads a migration engine. */
 function clientClass(provider) {
   const compiler = `@prisma/client/runtime/query_compiler_fast_bg.${provider}`;
   return client("@prisma/client/runtime/client").getPrismaClient({
     previewFeatures: [],
     clientVersion: VERSION,
     activeProvider: provider,
-    inlineSchema: `datasource db {\n  provider = "${provider}"\n}\n`,
-    runtimeDataModel: { models: {}, enums: {}, types: {} },
+    inlineSchema: `datasource db {\n  provider = "${provider}"\n}\n${MODELS}`,
+    runtimeDataModel: {
+      models: { cart: modelOf(["id"], "items", "item"), item: modelOf(["id", "n", "owner"], "cart", "cart") },
+      enums: {},
+      types: {},
+    },
     parameterizationSchema: { strings: [], graph: "AAAA" },
     compilerWasm: {
       getRuntime: async () => client(`${compiler}.js`),

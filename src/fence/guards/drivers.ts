@@ -3,11 +3,12 @@ import { EventEmitter } from "node:events";
 import { Readable } from "node:stream";
 import { nextTick } from "../../runtime/clock.ts";
 import { guardPostgresJs } from "../adapters/postgres-js-session.ts";
-import { isMysql2 } from "../mysql/connection.ts";
+import { isCommitOrRollback, isMysql2, type Mysql2Connection } from "../mysql/connection.ts";
+import { BLOCK_WRITES } from "../mysql/rollback.ts";
 import { intercepted, type Interceptor, type Method, originalOf, viewOf } from "./intercept.ts";
 import { callerScopeOn, type Guard, type Scope } from "./scope.ts";
 
-const MYSQL_METHODS = ["query", "execute", "beginTransaction", "commit", "rollback", "changeUser", "reset"];
+const MYSQL_METHODS = ["execute", "beginTransaction", "changeUser", "reset"];
 
 /** Returns undefined for an object of any other library, and for a mock. */
 export function guardDriver(tx: object, scope: Scope): Guard | undefined {
@@ -46,7 +47,7 @@ function failPgQuery(refusal: Error, parameters: unknown[]): unknown {
 }
 
 /** The callback API, on which mysql2/promise is built. */
-function mysql2View(connection: object, scope: Scope): object {
+function mysql2View(connection: Mysql2Connection, scope: Scope): object {
   const guard = whileOpen(scope, failMysql2Command);
   const prepare: Interceptor = (proceed, parameters) => {
     const callback = callbackIn(parameters);
@@ -54,8 +55,18 @@ function mysql2View(connection: object, scope: Scope): object {
       callback?.(error, statement && viewOf(statement, intercepted(statement, ["execute"], guard)));
     return guard(proceed, parameters);
   };
+  // A callback that answers a deadlock with its own ROLLBACK would let its other branches write again.
+  const end: Interceptor = (proceed, parameters) => {
+    const command = guard(proceed, parameters);
+    if (scope.rollbackError !== undefined && scope.refusal() === undefined) connection.query(BLOCK_WRITES, () => {});
+    return command;
+  };
+  const query: Interceptor = (proceed, parameters) =>
+    isCommitOrRollback(parameters[0]) ? end(proceed, parameters) : guard(proceed, parameters);
   const view: object = viewOf(connection, {
     ...intercepted(connection, MYSQL_METHODS, guard),
+    ...intercepted(connection, ["commit", "rollback"], end),
+    ...intercepted(connection, ["query"], query),
     ...intercepted(connection, ["prepare"], prepare),
     ...intercepted(connection, ["promise"], (proceed) => Object.assign(proceed() as object, { connection: view })),
   });

@@ -2,14 +2,17 @@
 import { nextTick } from "../../runtime/clock.ts";
 import { confinedToSession, runReturnedQueries } from "../adapters/postgres-js-session.ts";
 import { watchForRollback } from "../mysql/rollback.ts";
-import { mentions, ROLLED_BACK } from "../transaction/outcome.ts";
+import { mentions, ROLLED_BACK, withCommitNotice } from "../transaction/outcome.ts";
 import { guardDriver } from "./drivers.ts";
 import { guardOrm } from "./orms.ts";
 import { guardPrisma } from "./prisma.ts";
 import { descendFrom, type Guard, leave, Scope } from "./scope.ts";
 
-/** How a statement fails after a rollback by the database: with our refusal, that of Sequelize, or a lost savepoint. */
-const CONSEQUENCES = [ROLLED_BACK, "rollback has been called", "SAVEPOINT"];
+/**
+ * How a statement fails after a rollback by the database: with our refusal, that of MySQL or Sequelize, or a lost
+ * savepoint.
+ */
+const CONSEQUENCES = [ROLLED_BACK, "READ ONLY transaction", "rollback has been called", "SAVEPOINT"];
 
 /** Calls `transaction`. `body` uses `attempt.tx` for its own statements, and `attempt.run` for the application's. */
 export async function guardedTransaction<Tx>(
@@ -27,6 +30,8 @@ export async function guardedTransaction<Tx>(
     await descendFrom(call, () => confinedToSession(transaction, begin));
     // A statement that the callback did not await can deadlock ahead of the COMMIT, which then succeeds.
     attempts.at(-1)?.assertNotRolledBack();
+  } catch (error) {
+    throw attempts.some((attempt) => attempt.mayHaveCommitted) ? withCommitNotice(error) : error;
   } finally {
     for (const attempt of attempts) attempt.end();
     leave(call);
@@ -48,6 +53,10 @@ export class Attempt<Tx> {
   /** Whether the database has rolled the transaction back on its own. */
   get isRolledBack(): boolean {
     return this.#scope.rollbackError !== undefined;
+  }
+
+  get mayHaveCommitted(): boolean {
+    return this.#scope.mayHaveCommitted;
   }
 
   /** Runs `work`, and rejects if MySQL has rolled the transaction back meanwhile. */

@@ -29,7 +29,7 @@ export function guardOrm(tx: object, scope: Scope): Guard | undefined {
   if ("nestedIndex" in tx && "client" in Object(session)) return guardDrizzle(tx as never, scope);
   if (isTransaction === true && "getExecutor" in tx) return guardKysely(tx as KyselyTransaction, scope);
   if ("databaseConnection" in Object(queryRunner)) return guardTypeorm(tx, queryRunner as QueryRunner, scope);
-  if (Array.isArray(savepoints)) endSavepointsWith(tx as SequelizeTransaction, tx as SequelizeTransaction, scope);
+  if (Array.isArray(savepoints)) guardSequelize(tx as SequelizeTransaction, scope);
   return undefined;
 }
 
@@ -95,6 +95,13 @@ function guardTypeorm(tx: object, runner: QueryRunner, scope: Scope): Guard {
       for (const remove of removers) remove();
     },
   };
+}
+
+function guardSequelize(tx: SequelizeTransaction, scope: Scope): void {
+  endSavepointsWith(tx, tx, scope);
+  // With `useCLS`, statements find their transaction in the async context. If Sequelize removed it there after a
+  // rollback, the callback's later statements would commit separately. Commit hooks rely on that removal.
+  if ("_clearCls" in tx) intercept(tx, "_clearCls", (proceed) => (tx.finished === "rollback" ? undefined : proceed()));
 }
 
 /** Sequelize refuses the statements of a finished transaction, but not those of its savepoints. */

@@ -45,6 +45,8 @@ export class Scope {
   readonly tx: unknown;
   /** The error with which the database has rolled the transaction back. */
   rollbackError: unknown;
+  /** Whether a statement may have been committed separately, although the guard tried to prevent that. */
+  mayHaveCommitted = false;
   /** Undefined if the library has lost the async context of the `transaction` call. */
   readonly #call: object | undefined;
   #end: { readonly reason: keyof typeof CAUSES; readonly cause: unknown } | undefined;

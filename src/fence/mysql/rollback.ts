@@ -17,7 +17,7 @@ import {
 } from "./connection.ts";
 
 export const ROLLBACK_ON_TIMEOUT = "SELECT CAST(@@innodb_rollback_on_timeout + 0 AS CHAR) AS id";
-const BLOCK_WRITES = "START TRANSACTION READ ONLY";
+export const BLOCK_WRITES = "START TRANSACTION READ ONLY";
 const ER_CHECKREAD = 1020;
 const ER_LOCK_WAIT_TIMEOUT = 1205;
 const ER_LOCK_TABLE_FULL = 1206;

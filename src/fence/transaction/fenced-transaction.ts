@@ -71,7 +71,7 @@ type Callback = (tx: unknown, held: never) => unknown;
 
 /** One call of the body. `transaction` may make several, as after a serialization failure. */
 interface BodyCall {
-  readonly tx: unknown;
+  readonly attempt: Attempt<unknown>;
   /** Set when the state is "done". */
   row?: FenceRow | undefined;
   state: "running" | "done" | "failed";
@@ -253,7 +253,7 @@ class FencedCall {
     await this.#begin(async (attempt, query) => {
       const { tx } = attempt;
       const row = openRow(this.#options.fence, query, resource, lock);
-      const call: BodyCall = { tx, state: "running" };
+      const call: BodyCall = { attempt, state: "running" };
       calls.push(call);
       try {
         const start = (): Promise<unknown> => work({ attempt, query, row });
@@ -276,7 +276,7 @@ class FencedCall {
         "transaction must call its argument and await the result, and the callback must not end the transaction",
       );
     }
-    if (isUncommitted(last.tx)) warnOfAmbientTransaction();
+    if (isUncommitted(last.attempt.tx)) warnOfAmbientTransaction();
     return last.outcome;
   }
 
@@ -298,6 +298,7 @@ class FencedCall {
   async #isRolledBack(calls: readonly BodyCall[], error: unknown): Promise<boolean> {
     const last = calls.at(-1);
     if (last === undefined) return true;
+    if (calls.some(({ attempt }) => attempt.mayHaveCommitted)) return false;
     const isUnknownFailure = last.state === "done" && !isRefusal(error);
     // A deferred trigger can raise any SQLSTATE.
     if (isUnknownFailure && !isPostgresError(error)) return false;
