@@ -61,9 +61,9 @@ function checkTicks(cron: unknown, timeZone: string | undefined, nowMs: number):
 export async function occurrenceAt(schedule: Schedule, atMs: number): Promise<Occurrence> {
   if (schedule.cron === undefined) return windowOccurrence(schedule, atMs);
   const period = (await loadTicks(schedule))(atMs);
-  const startMs = Number(period.startMs);
+  const { startMs, endMs } = period;
   const id = `cron@${new Date(startMs).toISOString().slice(0, 19)}Z`;
-  return { schedule, period, atMs, id, lengthMs: Number(period.endMs) - startMs };
+  return { schedule, period, atMs, id, lengthMs: endMs - startMs };
 }
 
 export function windowOccurrence(schedule: WindowSchedule, atMs: number): Occurrence {
