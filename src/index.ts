@@ -99,6 +99,7 @@ export type { LockRequester, WaitUntilFreeOptions } from "./core/locks/recipes/w
 export type { LockInfo, QueryFilter, QueryResult } from "./core/locks/manager/query.ts";
 export type {
   AcquireOptions,
+  CloseOnSignalOptions,
   CloseOptions,
   ConnectOptions,
   DeadlockOptions,

@@ -99,6 +99,15 @@ export interface CloseOptions {
   finishMs?: number | undefined;
 }
 
+export interface CloseOnSignalOptions extends CloseOptions {
+  /**
+   * The signals that start the shutdown. Default: SIGTERM and SIGINT, which a list replaces. Add SIGUSR2 for nodemon, and
+   * SIGHUP for a terminal that is closed. A signal that the platform lacks is ignored. If several lock managers close on
+   * signals, a signal in any of their lists closes all of them.
+   */
+  signals?: readonly ("SIGTERM" | "SIGINT" | "SIGHUP" | "SIGUSR2" | "SIGQUIT" | "SIGBREAK")[] | undefined;
+}
+
 export interface RenewOptions {
   /**
    * The new lease length in milliseconds: 100 to 86,400,000, and at least twice `graceMs`. A failed renewal leaves the
@@ -339,6 +348,29 @@ export function checkFinish(options: CloseOptions): number {
   checkObject(options, ["finishMs"]);
   const { finishMs = 0 } = options ?? {};
   return between("finishMs", finishMs, 0, MAX_TTL_MS);
+}
+
+/** The signals that request termination and can be caught. Node reserves SIGUSR1 for its debugger. */
+const SHUTDOWN_SIGNALS = ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR2", "SIGQUIT", "SIGBREAK"];
+
+export interface ResolvedCloseOnSignal {
+  readonly finishMs: number;
+  readonly signals: readonly NodeJS.Signals[];
+}
+
+export function checkCloseOnSignal(options: CloseOnSignalOptions): ResolvedCloseOnSignal {
+  checkObject(options, ["finishMs", "signals"]);
+  const { finishMs, signals = ["SIGTERM", "SIGINT"] } = options ?? {};
+  if (!Array.isArray(signals)) {
+    throw new TypeError(`signals must be an array, such as ["SIGTERM", "SIGINT"]; received ${describe(signals)}`);
+  }
+  if (signals.length === 0) throw new RangeError("signals must not be empty. Omit it for SIGTERM and SIGINT.");
+  for (const signal of signals) {
+    if (SHUTDOWN_SIGNALS.includes(signal)) continue;
+    const received = typeof signal === "string" ? JSON.stringify(signal.slice(0, 40)) : describe(signal);
+    throw new RangeError(`signals may contain only ${SHUTDOWN_SIGNALS.join(", ")}; received ${received}`);
+  }
+  return { finishMs: checkFinish({ finishMs }), signals: [...signals] };
 }
 
 export function checkOnDeadlock(policy: unknown = "warn"): "warn" | "reject" {

@@ -8,6 +8,8 @@ import { connect } from "../../../src/index.ts";
 import { requireFacility } from "../../../servers/facilities.ts";
 
 const PROGRAM = join(import.meta.dirname, "signalled-program.ts");
+/** The test runner passes `--report-signal`, with which Node itself listens to SIGUSR2. */
+const NODE_OPTIONS = process.execArgv.filter((option) => !option.startsWith("--report-"));
 
 interface Ending {
   readonly code: number | null;
@@ -20,7 +22,7 @@ interface Ending {
  */
 async function run(also: readonly string[], signals: readonly NodeJS.Signals[], managers = 2): Promise<Ending> {
   requireFacility("posix");
-  const program = spawn(process.execPath, [...process.execArgv, PROGRAM, ...also], {
+  const program = spawn(process.execPath, [...NODE_OPTIONS, PROGRAM, ...also], {
     stdio: ["ignore", "pipe", also.includes("throws") || also.includes("exits") ? "ignore" : "inherit"],
   });
   const exited = once(program, "close") as Promise<[number | null, NodeJS.Signals | null]>;
@@ -63,6 +65,49 @@ test(
     ]);
   },
 );
+
+for (const signal of ["SIGUSR2", "SIGHUP"] as const) {
+  test(`${signal} in the signals of one manager closes all of them, and then ends the process`, async () => {
+    assert.deepEqual(await run(["more-signals"], [signal]), { code: null, signal, lines: BOTH });
+  });
+}
+
+test("a signal that is not listed keeps its default action", async () => {
+  assert.deepEqual(await run([], ["SIGUSR2"]), { code: null, signal: "SIGUSR2", lines: ["begin", "begin"] });
+});
+
+test("signals replaces the default list, and a listener remains only while a manager lists its signal", async () => {
+  const counts = () => ["SIGTERM", "SIGHUP", "SIGUSR2"].map((signal) => process.listenerCount(signal));
+  const before = counts();
+  const added = () => counts().map((count, index) => count - (before[index] ?? 0));
+  const [first, second] = [await connect("memory:"), await connect("memory:")];
+  first.closeOnSignal({ signals: ["SIGHUP", "SIGUSR2", "SIGHUP"] });
+  assert.deepEqual(added(), [0, 1, 1]);
+  second.closeOnSignal({ signals: ["SIGTERM", "SIGHUP"] });
+  assert.deepEqual(added(), [1, 1, 1]);
+  await first.close();
+  assert.deepEqual(added(), [1, 1, 0]);
+  second.closeOnSignal({ signals: ["SIGUSR2"] });
+  assert.deepEqual(added(), [0, 0, 1]);
+  await second.close();
+  assert.deepEqual(added(), [0, 0, 0]);
+});
+
+test("invalid signals are refused before any listener is added", async () => {
+  await using locks = await connect("memory:");
+  const before = process.listenerCount("SIGTERM");
+  const refusals = [
+    ["SIGTERM", /must be an array/],
+    [null, /must be an array/],
+    [[], /must not be empty/],
+    [["SIGTERM", "SIGKILL"], /only SIGTERM, SIGINT, .*; received "SIGKILL"/],
+    [["SIGTERM", "sighup"], /received "sighup"/],
+    [["SIGTERM", "exit"], /received "exit"/],
+    [["SIGTERM", 1], /may contain only/],
+  ] as const;
+  for (const [signals, message] of refusals) assert.throws(() => locks.closeOnSignal({ signals } as never), message);
+  assert.equal(process.listenerCount("SIGTERM"), before);
+});
 
 test("a program with its own listener receives the signal once, and decides when to exit", async () => {
   assert.deepEqual(await run(["listens"], ["SIGTERM"]), {

@@ -14,7 +14,8 @@ if (also.has("signal-exit")) {
 }
 
 const locks = await connect("memory:");
-locks.closeOnSignal({ finishMs: 60_000 });
+const signals = also.has("more-signals") ? (["SIGHUP", "SIGUSR2", "SIGBREAK"] as const) : undefined;
+locks.closeOnSignal({ finishMs: 60_000, signals });
 if (also.has("listens")) {
   const end = async (): Promise<void> => {
     print("told");

@@ -1,5 +1,5 @@
 /**
- * Closes lock managers at SIGTERM and SIGINT. Afterwards the signal ends the process, as it would have without us,
+ * Closes lock managers on a signal. Afterwards the signal ends the process, as it would have without us,
  * unless the program listens to it as well: then the program decides. See internals/design/core.md.
  */
 import { constants } from "node:os";
@@ -8,7 +8,7 @@ import { detached } from "../../../runtime/context.ts";
 import { ClosedError } from "../../../runtime/errors.ts";
 import { warnAtExit } from "../../../runtime/warning.ts";
 import { internals } from "./internals.ts";
-import type { CloseOptions } from "../options.ts";
+import type { CloseOptions, ResolvedCloseOnSignal } from "../options.ts";
 
 interface Closable {
   close(options?: CloseOptions): Promise<void>;
@@ -16,26 +16,45 @@ interface Closable {
 
 /** Marks the listener of every copy of this module: a program may have loaded several. */
 const OURS = Symbol.for("holdfast.closeOnSignal");
-/** Ctrl-C under `npm start` arrives twice: from the terminal, and forwarded by npm. */
+/** Ctrl-C under `npm start` arrives twice: from the terminal, and forwarded by npm. nodemon also sends two. */
 const SAME_SIGNAL_MS = 500;
 
-const managers = new Map<Closable, CloseOptions>();
+const managers = new Map<Closable, ResolvedCloseOnSignal>();
+/** The signals that have our listener. */
+const listening = new Set<NodeJS.Signals>();
 /** Set during shutdown: its monotonic start time, and the signal to raise again afterwards, if any. */
 let closing: { readonly sinceMs: number; endsWith: NodeJS.Signals | undefined } | undefined;
 
 /** Registers `manager` to be closed with `options` on a signal. */
-export function closeOnSignal(manager: Closable, options: CloseOptions): void {
-  if (managers.size === 0) {
-    // Prepended, so that `once` listeners are still registered when ours counts them.
-    process.prependListener("SIGTERM", onSignal);
-    process.prependListener("SIGINT", onSignal);
-  }
+export function closeOnSignal(manager: Closable, options: ResolvedCloseOnSignal): void {
   managers.set(manager, options);
+  listenTo(registeredSignals());
 }
 
-/** Unregisters a closed manager. The last one removes the signal listeners. */
+/** Unregisters a closed manager, and removes the listeners that only it needed. */
 export function closedForSignals(manager: Closable): void {
-  if (managers.delete(manager) && managers.size === 0) stopListening();
+  if (!managers.delete(manager)) return;
+  // Without its listener, a repeated signal would end the process while other managers are still closing.
+  if (closing === undefined || managers.size === 0) listenTo(registeredSignals());
+}
+
+function registeredSignals(): NodeJS.Signals[] {
+  return [...managers.values()].flatMap(({ signals }) => signals);
+}
+
+/** Adds and removes listeners, so that exactly `signals` have ours. */
+function listenTo(signals: readonly NodeJS.Signals[]): void {
+  for (const signal of listening) {
+    if (signals.includes(signal)) continue;
+    listening.delete(signal);
+    process.off(signal, onSignal);
+  }
+  for (const signal of signals) {
+    if (listening.has(signal)) continue;
+    listening.add(signal);
+    // Prepended, so that `once` listeners are still registered when ours counts them.
+    process.prependListener(signal, onSignal);
+  }
 }
 
 const onSignal = Object.assign(
@@ -46,7 +65,7 @@ const onSignal = Object.assign(
       closing = { sinceMs: nowMs, endsWith };
       process.prependListener("uncaughtException", onUncaught);
       if (endsWith === undefined) process.on("exit", onExit);
-      const all = [...managers].map(([manager, options]) => detached(() => manager.close(options)));
+      const all = [...managers].map(([manager, { finishMs }]) => detached(() => manager.close({ finishMs })));
       void Promise.allSettled(all).then(allClosed);
       return;
     }
@@ -83,23 +102,24 @@ function onExit(): void {
   );
 }
 
-function stopListening(): void {
-  process.off("SIGTERM", onSignal);
-  process.off("SIGINT", onSignal);
-}
-
 function allClosed(): void {
   process.off("exit", onExit);
   process.off("uncaughtException", onUncaught);
   const signal = closing?.endsWith;
   closing = undefined;
   if (signal === undefined) return;
-  stopListening();
+  listenTo([]);
   // Another copy of this module is still closing, and will raise the signal.
   if (process.listeners(signal).some(isOurs)) return;
-  // The first process of a container ignores a signal that it sends to itself.
-  if (process.pid === 1) process.exit(128 + constants.signals[signal]);
+  if (!canRaise(signal)) process.exit(128 + constants.signals[signal]);
   process.kill(process.pid, signal);
+}
+
+function canRaise(signal: NodeJS.Signals): boolean {
+  // The first process of a container ignores a signal that it sends to itself.
+  if (process.pid === 1) return false;
+  // Windows delivers these two, but `process.kill` throws for them.
+  return process.platform !== "win32" || (signal !== "SIGHUP" && signal !== "SIGBREAK");
 }
 
 function isOurs(listener: object): boolean {

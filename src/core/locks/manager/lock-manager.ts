@@ -22,6 +22,7 @@ import { type Semaphore, semaphore, type SemaphoreOptions } from "../recipes/sem
 import {
   type AcquireOptions,
   callbackOf,
+  checkCloseOnSignal,
   checkFinish,
   checkGrace,
   checkLease,
@@ -30,6 +31,7 @@ import {
   checkOnDeadlock,
   checkStoreWait,
   checkWeight,
+  type CloseOnSignalOptions,
   type CloseOptions,
   type ConnectOptions,
   flag,
@@ -177,13 +179,13 @@ export interface LockManager extends AsyncDisposable, ScheduledJobs {
   /** @deprecated Passing `close` as a listener is supported for older programs. Use `closeOnSignal`. */
   close(signal?: CloseOptions | `SIG${string}` | Event): Promise<void>;
   /**
-   * Shuts down gracefully on SIGTERM or SIGINT; a second signal cuts `finishMs` short. The signal then terminates the
-   * process, unless the program has its own listener for it. An unhandled `ClosedError` does not interrupt the
-   * shutdown.
+   * Shuts down gracefully on one of `signals`, by default SIGTERM or SIGINT; a second signal cuts `finishMs` short. The
+   * signal then terminates the process, unless the program has its own listener for it. An unhandled `ClosedError` does
+   * not interrupt the shutdown.
    * @example
    * locks.closeOnSignal({ finishMs: 20_000 });
    */
-  closeOnSignal(options?: CloseOptions): void;
+  closeOnSignal(options?: CloseOnSignalOptions): void;
 }
 
 export interface EvictOptions {
@@ -328,11 +330,11 @@ class EngineLockManager implements LockManager {
     }
   }
 
-  closeOnSignal(options: CloseOptions = {}): void {
-    checkFinish(options);
+  closeOnSignal(options: CloseOnSignalOptions = {}): void {
+    const resolved = checkCloseOnSignal(options);
     this.#requests.lifecycle.checkOpen();
     this.#requests.lifecycle.closesOnSignal = true;
-    closeOnSignal(this, { ...options });
+    closeOnSignal(this, resolved);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
