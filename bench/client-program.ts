@@ -2,10 +2,14 @@
  * One client process of one library, so that libraries share neither compiled code nor a heap. It reads commands of the form
  * `VERB URL NAME MS HOLD_MS SETTINGS` (see `Load` in client.ts) and answers each with a line of JSON:
  *
- * - `run`: acquires and releases for MS, and at least once. Answers with a `Sample`.
+ * - `run`: acquires and releases at least once, and for MS or until SIGUSR2. Answers with a `Sample`.
+ * - `crash-waiting` and `crash-holding`: run for MS. Then they answer with the time, and kill the process in that state.
  * - `acquire` holds NAME until `release`.
  */
 import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { exactNow } from "./contention-round.ts";
+import { PREVIOUS_LIBRARY, THREADED } from "./libraries/holdfast.ts";
 import { LIBRARIES } from "./libraries/index.ts";
 import type { Lock, Settings } from "./libraries/library.ts";
 
@@ -19,17 +23,23 @@ export interface Sample {
 }
 
 const [engine = "", libraryName] = process.argv.slice(2);
-const open = LIBRARIES[engine]?.find(({ name }) => name === libraryName)?.open;
+const open = [...(LIBRARIES[engine] ?? []), PREVIOUS_LIBRARY, THREADED].find(({ name }) => name === libraryName)?.open;
 if (open === undefined) throw new Error(`no library ${libraryName} for ${engine}`);
 
-const exactNow = (): number => Number(process.hrtime.bigint()) / 1e6;
+/** A waiter dies within this time, which covers a turn of the queue. */
+const CRASH_SPREAD_MS = 100;
+
 const never = new Int32Array(new SharedArrayBuffer(4));
 const nothing = (): void => {};
+
+let runsUntilMs = 0;
+process.on("SIGUSR2", () => (runsUntilMs = 0));
 
 async function run(lock: Lock, name: string, ms: number, holdMs: number): Promise<Sample> {
   const holds: Sample["holds"] = [];
   const cpuBefore = process.cpuUsage();
   const start = performance.now();
+  runsUntilMs = start + ms;
   const hold = async (requested: number): Promise<void> => {
     const granted = exactNow();
     // Timers are accurate only to a millisecond, so the last part is a blocking sleep.
@@ -41,10 +51,36 @@ async function run(lock: Lock, name: string, ms: number, holdMs: number): Promis
   do {
     await lock(name, holdMs > 0 ? hold.bind(null, exactNow()) : nothing);
     cycles++;
-  } while (performance.now() < start + ms);
+  } while (performance.now() < runsUntilMs);
   const rate = (cycles * 1_000) / (performance.now() - start);
   const { user, system } = process.cpuUsage(cpuBefore);
   return { rate, cpuMicros: (user + system) / cycles, holds };
+}
+
+/** A waiter dies at a random moment between its call and its callback. The store may already have granted its request. */
+async function crash(lock: Lock, name: string, ms: number, holdMs: number, state: string): Promise<void> {
+  const die = (): void => {
+    console.log(exactNow());
+    process.kill(process.pid, "SIGKILL");
+  };
+  const dueMs = performance.now() + ms;
+  let isWaiting = false;
+  const observed: Lock = (_, work) => {
+    isWaiting = true;
+    return lock(name, () => {
+      isWaiting = false;
+      if (state === "holding" && performance.now() >= dueMs) die();
+      return work();
+    });
+  };
+  const dieWhileWaiting = async (): Promise<void> => {
+    await sleep(ms);
+    for (;;) {
+      await sleep(Math.random() * CRASH_SPREAD_MS);
+      if (isWaiting) die();
+    }
+  };
+  await Promise.all([run(observed, name, Infinity, holdMs), state === "waiting" && dieWhileWaiting()]);
 }
 
 /** Resolves to the function that releases. */
@@ -58,10 +94,11 @@ async function acquire(lock: Lock, name: string): Promise<() => Promise<unknown>
 const opened: Record<string, Lock> = {};
 let release = async (): Promise<unknown> => undefined;
 for await (const line of createInterface({ input: process.stdin })) {
-  const [verb, url = "", name = "", ms, holdMs, settings = "{}"] = line.split(" ");
+  const [verb = "", url = "", name = "", ms, holdMs, settings = "{}"] = line.split(" ");
   const lock = (opened[`${url} ${settings}`] ??= await open(url, JSON.parse(settings) as Settings));
   if (verb === "acquire") release = await acquire(lock, name);
   if (verb === "release") await release();
+  if (verb.startsWith("crash-")) await crash(lock, name, Number(ms), Number(holdMs), verb.slice("crash-".length));
   console.log(JSON.stringify(verb === "run" ? await run(lock, name, Number(ms), Number(holdMs)) : {}));
 }
 process.exit(0);

@@ -19,6 +19,11 @@ export function send(program: Program, verb: "run" | "acquire" | "release", load
   return program.ask<Sample>(verb, load.url, load.name, ms, load.holdMs, JSON.stringify(load.settings));
 }
 
+/** Runs `load` for at least `ms`, until the program kills itself in `state`. Resolves to the monotonic time of its death. */
+export function crash(program: Program, state: "waiting" | "holding", load: Load, ms: number): Promise<number> {
+  return program.ask<number>(`crash-${state}`, load.url, load.name, ms, load.holdMs, JSON.stringify(load.settings));
+}
+
 /** The default settings, and for Holdfast also a 10 s lease where that saves a round trip per handoff. */
 export function withShortLease(engine: string, library: Library): Settings[] {
   return library.kind === "holdfast" && /^(redis|postgres|mysql)/.test(engine) ? [{}, { ttlMs: 10_000 }] : [{}];

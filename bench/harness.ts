@@ -56,13 +56,12 @@ export function machine(): Record<string, string> {
   return { Machine: `${hardware}, ${process.platform} ${process.arch}, Node ${process.version}` };
 }
 
-/** Starts a stopwatch whose reading includes the share of CPU time that the hypervisor withheld. That share distorts latencies. */
+/** Returns a function that describes the share of CPU time that the hypervisor has withheld since. That share distorts latencies. */
 export function startRun(): () => string {
-  const [startMs, before] = [performance.now(), cpuTicks()];
+  const before = cpuTicks();
   return () => {
     const ticks = cpuTicks().map((count, column) => count - (before[column] ?? 0));
-    const steal = ticks.length === 0 ? "" : `, with ${rounded((100 * (ticks[7] ?? 0)) / (mean(ticks) * 8))}% CPU steal`;
-    return `Measured in ${Math.round((performance.now() - startMs) / 1_000)} s${steal}.`;
+    return ticks.length === 0 ? "" : `CPU steal is ${rounded((100 * (ticks[7] ?? 0)) / (mean(ticks) * 8))}%.`;
   };
 }
 

@@ -13,7 +13,7 @@ const CHART = "docs/waits.svg";
 const CHARTED = ["redis", "postgres", "mysql"];
 const NOT_MEASURED = "This release has not been measured yet.";
 
-function markdown([header = [], ...rows]: Table): string {
+export function markdown([header = [], ...rows]: Table): string {
   if (rows.length === 0) return "";
   const alignment = header.map((_, column) => (column === 0 ? "---" : "---:"));
   return [header, alignment, ...rows].map((row) => `| ${row.join(" | ")} |`).join("\n");
@@ -42,6 +42,19 @@ export function sectionText(result: Result | undefined): string {
   return paragraphs(...texts, notes.join(" ")).replaceAll("{rtt}", `${roundTripMs?.toFixed(1)} ms`);
 }
 
+/** The duration of an uncontended `request()`, which is the inverse of its rate. */
+function latencyTable(results: ReadonlyMap<string, Result>): Table {
+  const rows = [...CHARTED, "sqlite"].flatMap((engine) => {
+    const { tables = {}, roundTripMs } = results.get(`${engine}-uncontended`) ?? {};
+    const [, table] = Object.entries(tables).find(([title]) => title.startsWith("`request()`")) ?? [];
+    const rate = table?.find(([name]) => name === "Holdfast")?.[1];
+    if (rate === undefined) return [];
+    const cycleMs = 1_000 / Number(rate.replaceAll(",", ""));
+    return [[STORE_NAMES[engine] ?? engine, roundTripMs?.toFixed(1) ?? "", cycleMs.toFixed(1)]];
+  });
+  return [["Store", "Round trip, ms", "Acquire and release, ms"], ...rows];
+}
+
 /** Names the sections only where they were measured in different environments. */
 function environmentText(results: ReadonlyMap<string, Result>): string {
   const facts = [...results].flatMap(([section, { environment }]) =>
@@ -60,13 +73,15 @@ export async function renderPages(directory: string): Promise<Map<string, string
     (engine) => [STORE_NAMES[engine] ?? engine, results.get(engine)?.contenders ?? []] as const,
   );
   const image = `![The distribution of waits and the throughput of Holdfast and its peers](${CHART})`;
+  const recovery = results.get("recovery");
   const parts: Record<string, string> = {
     headline: groups.length > 0 ? image : NOT_MEASURED,
     environment: environmentText(results),
     ...Object.fromEntries(Object.keys(SECTIONS).map((section) => [section, sectionText(results.get(section))])),
     // The manual shows this table, and leaves the conditions of its run to the page on the method.
-    recovery: paragraphs(...Object.values(results.get("recovery")?.tables ?? {}).map(markdown)),
-    "recovery-note": results.get("recovery")?.note ?? NOT_MEASURED,
+    recovery: paragraphs(...Object.values(recovery?.tables ?? {}).map(markdown)),
+    "recovery-note": sectionText(recovery && { ...recovery, tables: {} }),
+    latency: paragraphs(markdown(latencyTable(results))),
   };
   const unused = new Set(Object.keys(parts));
   const pages = new Map([[CHART, waitChart(groups)]]);

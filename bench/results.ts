@@ -22,7 +22,7 @@ export const SECTIONS: Readonly<Record<string, number>> = {
   "mysql-uncontended": 50,
   "sqlite-uncontended": 110,
   "memory-uncontended": 110,
-  recovery: 90,
+  recovery: 420,
   "cold-start": 15,
   "round-trips": 35,
   scale: 70,
@@ -62,7 +62,7 @@ export interface Measured {
 export interface Result extends Measured {
   /** The date, the machine and the versions. */
   readonly environment: Readonly<Record<string, string>>;
-  /** The duration and the CPU steal. */
+  /** The CPU steal. */
   readonly note: string;
 }
 

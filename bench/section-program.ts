@@ -13,11 +13,9 @@ import { recovery } from "./recovery.ts";
 import { type Measured, saveResult } from "./results.ts";
 import { roundTrips } from "./round-trips.ts";
 import { SCALE } from "./scale.ts";
-import { startStore } from "./store.ts";
+import { ROUND_TRIP_MS, startStore } from "./store.ts";
 import { uncontended } from "./uncontended.ts";
 import { versions } from "./versions.ts";
-
-const ROUND_TRIP_MS = 1;
 
 /** `section` is `ENGINE` for contention, or `ENGINE-uncontended` or `ENGINE-loopback`. */
 async function compareLibraries(section: string): Promise<Measured> {
@@ -40,19 +38,22 @@ async function compareLibraries(section: string): Promise<Measured> {
 const SINGLE_TABLES = {
   "cold-start": coldStart,
   "round-trips": roundTrips,
-  recovery,
   scale: () => engineTable(SCALE, 2),
   // These workloads mostly wait.
   isolation: () => engineTable(ISOLATION, 3),
   costs,
 };
 
+async function measure(section: string): Promise<Measured> {
+  if (section === "recovery") return await recovery();
+  const tableOf = new Map(Object.entries(SINGLE_TABLES)).get(section);
+  return tableOf === undefined ? await compareLibraries(section) : { tables: { main: await tableOf() } };
+}
+
 const [section = "", directory = ""] = process.argv.slice(2);
 const environment = { Date: new Date().toISOString().slice(0, 10), ...machine(), ...versions() };
 const readRun = startRun();
-const measure = new Map(Object.entries(SINGLE_TABLES)).get(section);
-const measured: Measured =
-  measure === undefined ? await compareLibraries(section) : { tables: { main: await measure() } };
+const measured = await measure(section);
 const result = { environment, note: readRun(), ...measured };
 console.log(`${sectionText(result)}\n`);
 if (!IS_SMOKE) checkControl(result.control);

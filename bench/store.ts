@@ -10,6 +10,9 @@ import { startZooKeeper } from "../servers/zookeeper.ts";
 import { calibrate } from "./calibration.ts";
 import { nodeCommand, pin, startProgram } from "./program.ts";
 
+/** The latency of `distantUrl` in the sections that compare libraries. */
+export const ROUND_TRIP_MS = 1;
+
 export interface Store {
   readonly url: string;
   /** The same store with added latency. Equals `url` without a server. */

@@ -1,4 +1,4 @@
-/** This release and earlier ones, all as built. */
+/** This release and the previous one, both as built. */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { buildRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
@@ -8,12 +8,10 @@ import { type Library, load, type Lock, type Settings, TTL_MS, UNLIMITED } from 
 
 export const CURRENT = "Holdfast";
 export const PREVIOUS = "Previous release";
-const COMMITS: Readonly<Record<string, string>> = { [PREVIOUS]: PREVIOUS_RELEASE, "Holdfast 0.3.0": "2f4b707" };
 
 /** The directory of a release's package. */
 export async function packageOf(release: string): Promise<string> {
-  const commit = COMMITS[release];
-  return commit === undefined ? join(import.meta.dirname, "../..") : await buildRelease(commit);
+  return release === PREVIOUS ? await buildRelease(PREVIOUS_RELEASE) : join(import.meta.dirname, "../..");
 }
 
 export async function loadBuilt<T = typeof Holdfast>(release: string, file = "index.js"): Promise<T> {
@@ -39,11 +37,11 @@ export const WITH_CONTROL: readonly Library[] = [
   { name: "Holdfast (control)", kind: "control", open: (url, settings) => open(CURRENT, url, settings) },
 ];
 
-export const EARLIER_RELEASES: readonly Library[] = Object.keys(COMMITS).map((name) => ({
-  name,
+export const PREVIOUS_LIBRARY: Library = {
+  name: PREVIOUS,
   kind: "variant",
-  open: (url, settings) => open(name, url, settings),
-}));
+  open: (url, settings) => open(PREVIOUS, url, settings),
+};
 
 export const THREADED: Library = {
   name: "Holdfast in a thread",

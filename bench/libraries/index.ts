@@ -1,5 +1,5 @@
 /** The libraries that are compared on each engine. */
-import { EARLIER_RELEASES, THREADED, WITH_CONTROL } from "./holdfast.ts";
+import { PREVIOUS_LIBRARY, THREADED, WITH_CONTROL } from "./holdfast.ts";
 import type { Library } from "./library.ts";
 import { SQLITE } from "./local.ts";
 import { REDIS, REDLOCK } from "./redis.ts";
@@ -7,7 +7,7 @@ import { MYSQL, POSTGRES } from "./sql.ts";
 import { ZOOKEEPER } from "./zookeeper.ts";
 
 export const LIBRARIES: Readonly<Record<string, readonly Library[]>> = {
-  memory: [...WITH_CONTROL, ...EARLIER_RELEASES],
+  memory: [...WITH_CONTROL, PREVIOUS_LIBRARY],
   sqlite: [...WITH_CONTROL, THREADED, ...SQLITE],
   redis: [...WITH_CONTROL, ...REDIS],
   "redis-durable": [...WITH_CONTROL, ...REDIS],

@@ -8,7 +8,7 @@ export interface Settings {
   readonly pollMs?: number;
   /** Holdfast uses `request()` with `signal` and `waitMs`, and a peer keeps its lease renewed. */
   readonly renews?: boolean;
-  /** Only for Holdfast. Default: `TTL_MS`. */
+  /** Only for Holdfast, redis-semaphore and verrou. Default: `TTL_MS`. */
   readonly ttlMs?: number;
 }
 
@@ -33,8 +33,12 @@ export function load<T>(name: string): Promise<T> {
 }
 
 /** The renewal that an application adds to a library without one. */
-export async function renewing(renew: () => Promise<unknown>, work: () => unknown): Promise<void> {
-  const timer = setInterval(() => void renew(), TTL_MS / 3);
+export async function renewing(
+  renew: () => Promise<unknown>,
+  work: () => unknown,
+  ttlMs: number = TTL_MS,
+): Promise<void> {
+  const timer = setInterval(() => void renew(), ttlMs / 3);
   await work();
   clearInterval(timer);
 }
@@ -46,7 +50,8 @@ function retryDeadlocks<T>(work: () => Promise<T>): Promise<T> {
   );
 }
 
-export async function verrou(driver: string, options: object, { pollMs, renews }: Settings): Promise<Lock> {
+export async function verrou(driver: string, options: object, settings: Settings): Promise<Lock> {
+  const { pollMs, renews, ttlMs = TTL_MS } = settings;
   interface Factory {
     createLock(
       name: string,
@@ -60,9 +65,9 @@ export async function verrou(driver: string, options: object, { pollMs, renews }
   const retry = { retry: pollMs === undefined ? {} : { delay: pollMs } };
   const attempt = driver === "redis" ? <T>(call: () => Promise<T>) => call() : retryDeadlocks;
   return async (name, work) => {
-    const lock = locks.createLock(name, TTL_MS);
+    const lock = locks.createLock(name, ttlMs);
     if (!(await attempt(() => lock.acquire(retry)))) throw new Error("verrou gave up");
-    await (renews ? renewing(() => lock.extend(), work) : work());
+    await (renews ? renewing(() => lock.extend(), work, ttlMs) : work());
     await attempt(() => lock.release());
   };
 }

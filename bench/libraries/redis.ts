@@ -85,7 +85,7 @@ async function redisSemaphore(url: string, settings: Settings): Promise<Lock> {
   const { Mutex, RedlockMutex } = await import("redis-semaphore");
   const clients = await clientsOf(url);
   const options = {
-    lockTimeout: TTL_MS,
+    lockTimeout: settings.ttlMs ?? TTL_MS,
     acquireTimeout: UNLIMITED,
     ...(!settings.renews && { refreshInterval: 0 }),
     ...(settings.pollMs && { retryInterval: settings.pollMs }),

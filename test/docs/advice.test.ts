@@ -6,6 +6,7 @@ import { createWorld, track, watchWarnings } from "../core/unreliable-store.ts";
 
 test("a lease of twice the outage outlasts it, even if the last retry has only just failed", async (t) => {
   for (const [outageMs, graceMs] of [
+    [1_000, 0],
     [5_000, 0],
     [15_000, 0],
     [60_000, 0],

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { roundOf } from "../../bench/contention-round.ts";
+import { roundOf, stallMs } from "../../bench/contention-round.ts";
 import { checkControl, difference } from "../../bench/control.ts";
 import { renderPages, ROOT } from "../../bench/page.ts";
 import { RESULTS_DIRECTORY, saveResult } from "../../bench/results.ts";
@@ -34,6 +34,13 @@ test("a control that differs by more than 5% in either direction, or is missing,
   const check = (controls) => checkControl({ throughput: difference([100, 200, 100], controls) });
   check([104, 208, 50]);
   for (const controls of [[106, 212, 100], [94, 188, 100], []]) assert.throws(() => check(controls), /in throughput/);
+});
+
+test("a stall totals the long gaps after a death, including one that comes many grants later", () => {
+  const holds = (...grants) => ({ holds: grants.map((granted) => [0, granted, granted + 5]) });
+  assert.equal(stallMs([holds(0, 998, 1_020), holds(500, 1_010)], 1_000), 0);
+  assert.equal(stallMs([holds(0, 1_300, 9_315), holds(1_310)], 1_000), 300 + 8_000);
+  assert.throws(() => stallMs([holds(0)], 1_000), /no process held/);
 });
 
 test("a round counts changes of holder, keeps the waits that outlast it, and rejects two holders", () => {
