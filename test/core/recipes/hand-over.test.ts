@@ -2,7 +2,7 @@
  * Failures during `handOver` and `takeOver`. `engine-kit/cases/hand-over.ts` covers normal operation on every engine.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { LeaseEngine } from "../../../src/core/lease/lease-engine.ts";
 import { MemorySpace } from "../../../src/engines/memory/space.ts";
 import { MemoryStore } from "../../../src/engines/memory/store.ts";
@@ -69,5 +69,29 @@ test("a transfer just before the deadline succeeds, and request resolves to its 
   });
   await clock.advance(4_500);
   assert.ok(await locks.takeOver(await handing));
+  await locks.close();
+});
+
+for (const jumpMs of [60_000, -60_000]) {
+  test(`a transfer succeeds directly after the wall clock has jumped by ${jumpMs} ms`, async () => {
+    const { clock, locks } = await start();
+    const lock = await locks.acquire("video");
+    clock.jumpWall(jumpMs);
+    assert.ok(await locks.takeOver(await lock.handOver()));
+    await locks.close();
+  });
+}
+
+test("a transfer that fails in an outage after a jump of the wall clock leaves no holder behind", async () => {
+  const { clock, store, locks } = await start();
+  const pool = locks.semaphore("pool", { permits: 10, weight: 10 });
+  const lock = await pool.acquire();
+  clock.jumpWall(-5_000);
+  const calls = ["renew", "handOver", "evict"].map((method) => mock.method(store, method, away));
+  await assert.rejects(lock.handOver());
+  for (const call of calls) call.mock.restore();
+  await clock.advance(3 * TTL_MS);
+  assert.equal(lock.isHeld(), false);
+  assert.ok(await pool.tryAcquire());
   await locks.close();
 });

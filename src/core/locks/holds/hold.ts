@@ -237,7 +237,9 @@ export class Hold {
     const { alarms, clock, engine } = this.#keeper;
     const requestedMs = checkTtl(options);
     checkHandOver(engine.traits);
-    if (!this.isHeld()) throw this.notHeld();
+    // While the clocks disagree, the hold is still renewed, so a rejection would leave it without an owner. The store
+    // decides whether the transfer succeeds.
+    if (!this.isHeld() && this.#state !== "held") throw this.notHeld();
     const ttlMs = requestedMs ?? Math.ceil(this.lease().ttlMs);
     const transfer = detached(() => this.#grant.handOver?.(ttlMs)) ?? Promise.resolve();
     const endWork = this.#lifecycle.beginWork();
