@@ -6,7 +6,8 @@ import { within } from "./expect.ts";
 import { NotApplicable, Stage } from "./stage.ts";
 import type { StallWatch } from "./stalls.ts";
 import type { Subject } from "./subject.ts";
-import { retryOnTimingError } from "./timing.ts";
+import { isTimeoutFailure } from "./timeout-failure.ts";
+import { retryOnTimingError, TimingError } from "./timing.ts";
 
 /** A case may last this many times the subject's `patienceMs`. */
 const CASE_TIMEOUT_FACTOR = 4;
@@ -49,14 +50,18 @@ async function run(
   async function attempt(scale: number, evidence?: StallWatch): Promise<void> {
     const stage = new Stage(subject, id, scale, evidence);
     const alive = systemClock.stayAlive();
+    let hasWrongResult = false;
     try {
       await within(scale * CASE_TIMEOUT_FACTOR * stage.hangMs, "the case", body(stage));
     } catch (error) {
+      hasWrongResult = !(error instanceof NotApplicable || error instanceof TimingError || isTimeoutFailure(error));
       if (!(error instanceof NotApplicable)) throw error;
       onSkip(`not applicable: ${error.message}`);
     } finally {
       for (const requirement of stage.unchecked) onUnchecked(requirement);
-      await stage.end().finally(() => alive.cancel());
+      const ended = stage.end().finally(() => alive.cancel());
+      // A timeout of the cleanup must not replace a wrong result, which would then appear to be worth repeating.
+      await (hasWrongResult ? ended.catch(() => {}) : ended);
     }
   }
   if (timingSensitive === undefined || !retry) await attempt(1);

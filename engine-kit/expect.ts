@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { sleep, systemClock } from "../src/runtime/clock.ts";
 import type { ErrorCode } from "../src/index.ts";
 import { HoldfastError } from "../src/index.ts";
+import { failAsTimeout } from "./timeout-failure.ts";
 
 const POLL_INTERVAL_MS = 15;
 const TICK_MS = 100;
@@ -31,7 +32,7 @@ export async function within<T>(ms: number, what: string, promise: Promise<T>): 
     () => settled.abort(),
   );
   const late = runningTime(ms, settled.signal).then(
-    () => assert.fail(`${what} took longer than ${ms} ms`),
+    () => failAsTimeout(`${what} took longer than ${ms} ms`),
     () => promise,
   );
   const alive = systemClock.stayAlive();
@@ -51,7 +52,7 @@ export async function stillPending(ms: number, what: string, promise: Promise<un
 export async function eventually(ms: number, what: string, condition: () => Promise<boolean> | boolean): Promise<void> {
   let leftMs = ms;
   for (let startMs = nowMs(); !(await condition()); startMs = nowMs()) {
-    assert.ok(leftMs > 0, `timed out after ${ms} ms waiting for: ${what}`);
+    if (!(leftMs > 0)) failAsTimeout(`timed out after ${ms} ms waiting for: ${what}`);
     await pause(POLL_INTERVAL_MS);
     leftMs -= Math.min(nowMs() - startMs, 5 * TICK_MS);
   }

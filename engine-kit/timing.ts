@@ -2,8 +2,8 @@
  * Opt-in retries for tests that need the machine to keep up with real time. A retry requires a measured stall of the
  * machine or the server. Without one, the code under test was late. A failed assertion is never retried.
  */
-import assert from "node:assert/strict";
 import { StallWatch } from "./stalls.ts";
+import { failAsTimeout } from "./timeout-failure.ts";
 
 /** Longer leases would hide a constant delay, so the first retry keeps them. */
 const SCALES = [1, 1, 2, 4];
@@ -52,8 +52,8 @@ export async function retryOnTimingError(
       const server = serverMs === undefined ? "not probed" : `${Math.round(serverMs)} ms`;
       const finding = `${error.message}. Longest stalls: machine ${Math.round(machineMs)} ms, server ${server}`;
       const isExplained = Math.max(machineMs, serverMs ?? 0) >= error.minStallMs;
-      assert.ok(isExplained, `${finding}. A retry requires a stall of ${Math.round(error.minStallMs)} ms.`);
-      assert.ok(index < SCALES.length - 1, `${finding}. All ${SCALES.length} attempts stalled.`);
+      if (!isExplained) failAsTimeout(`${finding}. A retry requires a stall of ${Math.round(error.minStallMs)} ms.`);
+      if (index === SCALES.length - 1) failAsTimeout(`${finding}. All ${SCALES.length} attempts stalled.`);
       report(`${RETRY_PREFIX}${reason} (${finding})`);
     } finally {
       stalls.end();

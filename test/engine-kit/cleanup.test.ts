@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { conformanceCases } from "../../engine-kit/conformance.ts";
+import { Stage } from "../../engine-kit/stage.ts";
 import { memorySubject } from "../conformance/subjects/memory.ts";
 import { engineThrough } from "../conformance/wrong-engines.ts";
 
@@ -24,3 +25,17 @@ for (const id of ["S1/processes", "S1/readers-and-writers"]) {
     }
   });
 }
+
+test("a cleanup that fails does not replace the case's own error", async (t) => {
+  const end = Stage.prototype.end; // oxlint-disable-line typescript/unbound-method
+  t.mock.method(Stage.prototype, "end", async function () {
+    await end.call(this);
+    throw new Error("the cleanup failed");
+  });
+  const run = (subject) =>
+    conformanceCases(subject)
+      .find(({ id }) => id === "S1/processes")
+      .run({ retry: false });
+  await assert.rejects(run(subjectThatFails(1)), /the injected failure/);
+  await assert.rejects(run(subjectThatFails(0)), /the cleanup failed/);
+});
