@@ -1,19 +1,37 @@
-/** `npm run release:check` runs the steps that this commit has not completed. See internals/releasing.md. */
+/** `npm run release:check` decides whether this commit may be published. See internals/releasing.md. */
+import { existsSync, mkdirSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { readOptions, usage } from "./usage.ts";
-import { countStates, describeAttempt, readAttempts, runStep, stateOf } from "./release/attempts.ts";
 import { cleanCommit, recordsOf } from "./release/commit.ts";
 import { missingPrerequisites } from "./release/prerequisites.ts";
-import { releaseSteps } from "./release/steps.ts";
+import {
+  describeAttempt,
+  describeReport,
+  describeTotals,
+  finalRefusals,
+  hasPassed,
+  readReports,
+  refusals,
+  saveReport,
+  type Report,
+} from "./release/report.ts";
+import { expectedMinutes, runCheck } from "./release/run-check.ts";
+import type { Attempt } from "./release/run-step.ts";
+import { releaseStages, stepNames } from "./release/steps.ts";
 
 const HELP = `Usage: npm run release:check -- [OPTIONS] [WORD...]
-  WORD         only the steps whose name has every word, such as: faults redis
-  --shard I/N  only every Nth step, from the Ith
-  --status     print the results so far, and run nothing
-The exit code is 0 if every selected step has passed, 1 if one has failed, and otherwise 3.`;
+  WORD          try only the steps whose name has every word, such as: faults redis
+                A failure counts against the commit, but only a complete check allows publishing.
+  --keep-going  run the remaining steps after a failure
+  --list        print the steps with their expected minutes, and run nothing
+  --status      print this commit's reports and whether it may be published, and run nothing
+The exit code is 0 if every selected step has passed, and otherwise 1.`;
 
 const options = {
-  shard: { type: "string", default: "1/1" },
+  "keep-going": { type: "boolean", default: false },
+  list: { type: "boolean", default: false },
   status: { type: "boolean", default: false },
   help: { type: "boolean", short: "h", default: false },
 } as const;
@@ -21,38 +39,63 @@ const values = readOptions(HELP, () => {
   const parsed = parseArgs({ options, allowPositionals: true });
   return { values: { ...parsed.values, words: parsed.positionals } };
 });
-const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
-if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
 
 const commit = cleanCommit();
-const directory = recordsOf(commit);
-const steps = releaseSteps(commit);
-const selected = steps
-  .filter(({ name }) => values.words.every((word) => name.split(" ").includes(word)))
-  .filter((_, index) => index % shards === shard - 1);
-if (selected.length === 0) usage("No step matches. --status lists the steps.");
+const records = recordsOf(commit);
+const startedAt = new Date().toISOString();
+// GitHub's artifacts cannot have a colon in a path.
+const directory = join(records, startedAt.replaceAll(":", ""));
+const stages = releaseStages(commit, directory)
+  .map((stage) => stage.filter(({ name }) => values.words.every((word) => name.split(" ").includes(word))))
+  .filter((stage) => stage.length > 0);
+if (stages.length === 0) usage("No step matches. --list prints the steps.");
 
-if (!values.status && selected.some((step) => stateOf(step, readAttempts(directory)) === "pending")) {
-  const problems = missingPrerequisites();
+function printSteps(): void {
+  for (const stage of stages)
+    console.log(stage.map(({ name, minutes }) => `${name}: ${minutes.toFixed(1)} min`).join(", concurrently with "));
+  console.log(`in all: ${Math.ceil(expectedMinutes(stages))} min`);
+}
+
+/** Returns whether the commit may be published. */
+function printDecision(): boolean {
+  const reasons = refusals(records, stepNames(commit));
+  console.log(`${commit} ${reasons.length === 0 ? "may be published." : "cannot be published:"}`);
+  for (const reason of reasons) console.log(`  ${reason}`);
+  return reasons.length === 0;
+}
+
+/** Returns whether every selected step has passed. */
+async function check(): Promise<boolean> {
+  if (finalRefusals(records).length > 0) return printDecision();
+  const files = stages.flat().flatMap(({ args }) => args.filter((arg) => !arg.startsWith("--")));
+  const absent = files.filter((file) => !existsSync(file)).map((file) => `A step needs ${file}, which does not exist.`);
+  const problems = [...missingPrerequisites(), ...absent];
   if (problems.length > 0) usage(`The release check cannot run here:\n${problems.join("\n")}`);
+
+  const { platform, arch, versions } = process;
+  const machine = `${platform} ${arch} with ${availableParallelism()} cores and Node.js ${versions.node}`;
+  let report: Report = { commit, machine, startedAt, seconds: 0, steps: stepNames(commit), attempts: [] };
+  const interruption = new AbortController();
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => interruption.abort());
+  function onAttempt(attempt: Attempt): void {
+    console.log(describeAttempt(attempt));
+    if (cleanCommit() !== commit) usage(`The checkout has left ${commit} during the check.`);
+    report = { ...report, seconds: Math.ceil(process.uptime()), attempts: [...report.attempts, attempt] };
+    saveReport(directory, report);
+  }
+
+  mkdirSync(directory, { recursive: true });
+  console.log(
+    `This should take ${Math.ceil(expectedMinutes(stages))} minutes. The report and logs go to ${directory}.`,
+  );
+  await runCheck(stages, { directory, signal: interruption.signal, keepGoing: values["keep-going"], onAttempt });
+  console.log(describeTotals(report));
+  printDecision();
+  return stages.flat().every(({ name }) => hasPassed(name, report));
 }
 
-function confirmCommit(): void {
-  if (cleanCommit() !== commit) usage(`The checkout has left ${commit} during the check.`);
-}
-
-const interruption = new AbortController();
-for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => interruption.abort());
-
-for (const attempt of readAttempts(directory)) console.log(describeAttempt(attempt));
-for (const step of selected) {
-  if (stateOf(step, readAttempts(directory)) !== "pending") continue;
-  if (values.status || interruption.signal.aborted) console.log(`pending: ${step.name}`);
-  else console.log(describeAttempt(await runStep(step, directory, interruption.signal, confirmCommit)));
-}
-
-const attempts = readAttempts(directory);
-console.log(`${commit}: ${countStates(steps, attempts)}`);
-const states = selected.map((step) => stateOf(step, attempts));
-if (states.includes("failed")) process.exitCode = 1;
-else if (states.includes("pending")) process.exitCode = 3;
+if (values.list) printSteps();
+else if (values.status) {
+  for (const report of readReports(records)) console.log(`${describeReport(report)}\n`);
+  process.exitCode = printDecision() ? 0 : 1;
+} else process.exitCode = (await check()) ? 0 : 1;

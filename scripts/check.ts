@@ -1,16 +1,20 @@
 /**
  * `npm run check`: the type, lint, format and package checks, and the tests. The tests start as soon as the package is
  * built, and the other checks use the CPU time that they leave idle. The last line is the tests' count, in which
- * every other failed step is one more failure.
+ * every other failed step is one more failure. `--results FILE` also records the results for the release check.
  */
 import { spawn, type ChildProcess } from "node:child_process";
 import { constants, setPriority } from "node:os";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
+import { parseArgs } from "node:util";
 import { npmCommand } from "../servers/npm.ts";
 import { packTarball } from "./pack.ts";
+import { recordFindings } from "./release/findings.ts";
 
 const TEST_COUNTS = /^(\d+) passed, (\d+) failed, (\d+) skipped$/;
+
+const { results } = parseArgs({ options: { results: { type: "string" } } }).values;
 
 // The compiler, the type-aware linter, esbuild and some servers are Go programs. This trades memory for fewer collections.
 process.env["GOGC"] ??= "400";
@@ -31,13 +35,15 @@ async function runCheck(script: string): Promise<boolean> {
   const [passed, output, errors] = await Promise.all([succeeds(child), text(child.stdout), text(child.stderr)]);
   const seconds = Math.ceil((performance.now() - from) / 1_000);
   console.log(`${output}${errors}${script}: ${passed ? "passed" : "FAILED"} in ${seconds} s\n`);
+  if (!passed) recordFindings(results, [{ kind: "failed", text: `npm run ${script}` }]);
   return passed;
 }
 
 /** Prints all output except the closing count, which it returns. */
 async function runTests(): Promise<{ passed: boolean; counts: string }> {
   const env = { ...process.env, HOLDFAST_BUILT: "1" };
-  const child = spawn(...npmCommand(["test"]), { stdio: ["inherit", "pipe", "inherit"], env });
+  const flags = results === undefined ? [] : ["--", `--results=${results}`];
+  const child = spawn(...npmCommand(["test", ...flags]), { stdio: ["inherit", "pipe", "inherit"], env });
   let counts = "";
   createInterface(child.stdout).on("line", (line) => {
     if (counts !== "") console.log(counts);

@@ -4,12 +4,14 @@ import { parseArgs } from "node:util";
 import { unlessAborted } from "../src/runtime/abort.ts";
 import { REDIS_CLIENT_VARIABLE, SCENARIOS } from "../test/faults/suite/deployment.ts";
 import { RELEASE_VARIABLE } from "../test/faults/suite/product.ts";
+import { releaseFindings } from "../test/faults/suite/release-policy.ts";
 import { details, table } from "../test/faults/suite/report.ts";
 import { exitCodeOf, type RunResult } from "../test/faults/suite/result.ts";
 import { runFaults } from "../test/faults/suite/run.ts";
 import { runAndSave, testedCommit } from "../test/faults/suite/saved-runs.ts";
 import { WORKLOAD_NAMES } from "../test/faults/suite/workloads/index.ts";
 import { COMMON_HELP, COMMON_OPTIONS, oneOf, OVERTIME_MS, plan } from "./fault-options.ts";
+import { recordFindings } from "./release/findings.ts";
 import { buildRelease } from "./releases.ts";
 import { readOptions, usage } from "./usage.ts";
 
@@ -21,6 +23,7 @@ ${COMMON_HELP}
   --client NAME     the connection for Redis and Redlock: builtin, ioredis, redis (default: builtin)
   --list            print each deployment with every scenario that applies to it
   --json            print results as JSON on stdout, and progress on stderr
+  --results FILE    also append what each result means for a release to FILE
 The exit code is 0 if every run passed, 1 if one failed, and otherwise 3 if one was inconclusive.`;
 
 const options = {
@@ -31,6 +34,7 @@ const options = {
   client: { type: "string" },
   list: { type: "boolean", default: false },
   json: { type: "boolean", default: false },
+  results: { type: "string" },
 } as const;
 const values = readOptions(HELP, () => parseArgs({ options }));
 if (values.list) {
@@ -57,13 +61,14 @@ for (const { engine, scenario, load } of runs) {
     const progress = (line: string): void => say(`  ${line}`);
     const { fault: only, keep } = values;
     const commit = testedCommit();
-    if (commit === undefined) progress("the code is not committed, so this run does not count for a release");
+    if (commit === undefined) progress("the code is not committed, so this run is saved as uncommitted");
     const identity = { engine, scenario, load, seed, minutes };
     const hang = AbortSignal.timeout(Math.ceil(minutes * 60_000) + OVERTIME_MS);
     const run = (): Promise<RunResult> =>
       unlessAborted(runFaults({ ...identity, workloads, only, keep, progress }), hang);
     const result = await runAndSave({ ...identity, flags }, { commit }, run);
     results.push(result);
+    recordFindings(values.results, releaseFindings(result));
     say(details(result));
     // Only exiting stops the servers and clients of a run that hangs.
     if (hang.aborted) process.exit(1);

@@ -2,11 +2,11 @@
 import { parseArgs } from "node:util";
 import { readOptions, usage } from "./usage.ts";
 import { packTarball } from "./pack.ts";
-import { countStates, readAttempts, stateOf } from "./release/attempts.ts";
 import { cleanCommit, recordsOf, requireCommittedFiles } from "./release/commit.ts";
 import { packageProblems } from "./release/prerequisites.ts";
 import { publishTarball } from "./release/registry.ts";
-import { releaseSteps } from "./release/steps.ts";
+import { refusals } from "./release/report.ts";
+import { stepNames } from "./release/steps.ts";
 
 const HELP = `Usage: npm run release:publish -- --repository URL [OPTIONS]
   --repository URL  the web address of this repository, without .git
@@ -33,10 +33,8 @@ if (isDryRun) usage('release:publish has no dry run. "npm pack --dry-run" lists 
 
 const commit = cleanCommit();
 for (const problem of packageProblems()) usage(problem);
-const attempts = readAttempts(recordsOf(commit));
-const steps = releaseSteps(commit);
-if (steps.some((step) => stateOf(step, attempts) !== "passed"))
-  usage(`${commit} has not passed "npm run release:check": ${countStates(steps, attempts)}.`);
+const reasons = refusals(recordsOf(commit), stepNames(commit));
+if (reasons.length > 0) usage(`${commit} has not passed "npm run release:check":\n${reasons.join("\n")}`);
 
 // A lifecycle script builds each package. If npm were configured to skip it, `dist` would be missing or stale.
 process.env["npm_config_ignore_scripts"] = "false";

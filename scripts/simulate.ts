@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { WORLD_NAMES } from "../test/simulation/world-names.ts";
+import { recordFindings } from "./release/findings.ts";
 import { buildRelease } from "./releases.ts";
 
 const { values } = parseArgs({
@@ -22,6 +23,7 @@ const { values } = parseArgs({
     conditions: { type: "string" },
     check: { type: "string" },
     examples: { type: "string", default: "1" },
+    results: { type: "string" },
   },
 });
 
@@ -96,8 +98,10 @@ async function explore(name: string): Promise<number> {
     total.grants += outcome.grants;
     total.failed += Number(checks.size > 0);
     total.cpuMs += (user + system) / 1_000;
-    // The release check reads this line if the run is interrupted.
-    if (checks.size > 0) console.log(`failed: ${name}, seed ${seed}`);
+    if (checks.size > 0) {
+      console.log(`failed: ${name}, seed ${seed}`);
+      recordFindings(values.results, [{ kind: "failed", text: `${name}, seed ${seed}: ${[...checks].join(", ")}` }]);
+    }
     for (const check of checks) {
       const count = (failures.get(check) ?? 0) + 1;
       failures.set(check, count);
@@ -117,4 +121,6 @@ async function explore(name: string): Promise<number> {
 
 let failed = 0;
 for (const name of chosen) failed += await explore(name);
+const text = `${seeds} seeds from ${from} in each of ${chosen.join(", ")}; ${failed} failed`;
+recordFindings(values.results, [{ kind: "summary", text }]);
 process.exitCode = failed > 0 ? 1 : 0;

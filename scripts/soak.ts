@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { buildCheckout } from "../test/faults/suite/build.ts";
+import { SAFETY_CHECKS } from "../test/faults/suite/findings.ts";
 import { coverageTable, details, table } from "../test/faults/suite/report.ts";
-import { emptyResult, exitCodeOf, type RunResult, verdictOf } from "../test/faults/suite/result.ts";
+import { exitCodeOf, type RunResult, unfinishedResult, verdictOf } from "../test/faults/suite/result.ts";
 import { COMMON_HELP, COMMON_OPTIONS, OVERTIME_MS, plan, type Plan } from "./fault-options.ts";
 import { buildRelease } from "./releases.ts";
 import { readOptions, usage } from "./usage.ts";
@@ -51,8 +52,8 @@ async function runOne(run: Plan["runs"][number]): Promise<RunResult> {
   running.add(child);
   const [output, log] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
   running.delete(child);
-  const complaints = [`the run ended without a result:\n${log.split("\n").slice(-ERROR_LINES).join("\n")}`];
-  const [result = { ...emptyResult(identity), complaints }] = JSON.parse(output || "[]") as RunResult[];
+  const lastLines = log.split("\n").slice(-ERROR_LINES).join("\n");
+  const [result = unfinishedResult(identity, `\n${lastLines}`)] = JSON.parse(output || "[]") as RunResult[];
   console.error(`${verdictOf(result)}: npm run faults -- ${flags.join(" ")}`);
   if (verdictOf(result) !== "passed") console.error(`${details(result)}\n`);
   return result;
@@ -66,4 +67,11 @@ await Promise.all(
   }),
 );
 console.log(`${table(results)}\n\njudged / waived:\n${coverageTable(results)}`);
+for (const { engine, scenario, seed, violations } of results) {
+  const violated = Object.keys(violations).filter((check) => SAFETY_CHECKS.includes(check));
+  if (violated.length > 0)
+    console.log(
+      `${engine} ${scenario}, seed ${seed} violated ${violated.join(", ")}. Add it to internals/release-blockers.md.`,
+    );
+}
 process.exitCode = exitCodeOf(results);

@@ -11,23 +11,26 @@
  *   npm test -- --repeat 30 lease   each selected file 30 times
  *   npm test -- --stall lease       pause each test process at random, for up to half a second
  *   npm test -- --list              print the files without running them
+ *   npm test -- --all --for-release only the long files of the release check
+ *   npm test -- --results FILE      also append structured results to FILE, for the release check
  *   npm test -- --runtime 22.13.0   build and test with another Node version, installed into .runtimes on first use
  *
- * A test whose server or operating-system facility is missing is skipped, or fails if `CI` is set.
+ * A test whose server or operating-system facility is missing is skipped, or fails with `CI` or `--results`.
  */
 import { spawnSync } from "node:child_process";
-import { globSync } from "node:fs";
+import { existsSync, globSync } from "node:fs";
 import { join, resolve, sep } from "node:path";
 import { parseArgs } from "node:util";
 import { installPackage } from "../servers/npm.ts";
 import { fillCompileCache } from "./compile-cache.ts";
+import { recordFindings } from "./release/findings.ts";
 import { affectedWords, changedSince } from "./test-runner/affected.ts";
 import { describeLoad } from "./test-runner/machine-load.ts";
 import { INJECT_STALLS, LOW_PRIORITY } from "./test-runner/node-flags.ts";
 import { failRecurringRetries } from "./test-runner/recurring-retries.ts";
 import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
-import { summary } from "./test-runner/summary.ts";
+import { counts, findingsOf, summary } from "./test-runner/summary.ts";
 
 const SLOW_FILES =
   /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-/;
@@ -42,6 +45,24 @@ const SOLITARY_FILES = [
   "test/faults/short.test.ts",
   "test/faults/verdicts-long.test.ts",
 ];
+/** The long files that every release must pass. The others belong to the soak. */
+const RELEASE_FILES = [
+  // The topologies of production.
+  "test/conformance/mongodb-replica-set-long.test.ts",
+  "test/conformance/postgres-pgbouncer-long.test.ts",
+  "test/conformance/redis-cluster-long.test.ts",
+  "test/conformance/redis-sentinel-long.test.ts",
+  "test/conformance/zookeeper-long.test.ts",
+  // Mutual exclusion beyond the lock protocol.
+  "test/cli/run-deadline-long.test.ts",
+  "test/fence/orms-long.test.ts",
+  // Regression tests for a lost lock and for two holders.
+  "test/engines/postgres/pglite-long.test.ts",
+  "test/engines/zookeeper/lagging-follower-long.test.ts",
+  // Publishing and installation.
+  "test/consumers/install-long.test.ts",
+  "test/release/rehearsal-long.test.ts",
+];
 /** Fixed, so that a change does not fail for a rare defect that predates it. `--all` draws a new seed. */
 const DEFAULT_SEED = 1;
 
@@ -50,6 +71,7 @@ const { values, positionals } = parseArgs({
   options: {
     all: { type: "boolean", default: false },
     fast: { type: "boolean", default: false },
+    "for-release": { type: "boolean", default: false },
     list: { type: "boolean", default: false },
     since: { type: "string" },
     shard: { type: "string", default: "1/1" },
@@ -57,6 +79,7 @@ const { values, positionals } = parseArgs({
     repeat: { type: "string", default: "1" },
     stall: { type: "boolean", default: false },
     runtime: { type: "string" },
+    results: { type: "string" },
   },
 });
 
@@ -89,6 +112,7 @@ function matchingFiles(): string[] {
       // test/consumers runs these against the packed package.
       .filter((file) => !file.startsWith("test/consumers/programs/"))
       .filter((file) => !values.fast || FAST_FILES.test(file))
+      .filter((file) => !values["for-release"] || RELEASE_FILES.includes(file))
       .filter((file) => positionals.length === 0 || positionals.some((word) => matches(file, word)))
       .filter((file) => affected?.some((word) => matches(file, word)) ?? true)
       .sort((a, b) => rank(a) - rank(b) || a.localeCompare(b))
@@ -132,18 +156,20 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   fillCompileCache(files);
 
   const isCi = !["", "0", "false"].includes(process.env["CI"] ?? "");
+  const requireAll = isCi || values.results !== undefined;
   const outcomes: Outcome[] = [];
   const running: string[] = [];
   const describeMachine = (): string => `${describeLoad()}; running ${running.join(", ")}`;
   async function runAndReport(file: string, isBackground: boolean): Promise<void> {
     const flags = [...(isBackground ? [LOW_PRIORITY] : []), ...(values.stall ? [INJECT_STALLS] : [])];
     running.push(file);
-    const outcome = await runFile(file, { requireAll: isCi, flags, describeMachine });
+    const onWrongResult = (test: string): void =>
+      recordFindings(values.results, [{ kind: "failed", file, text: `${file} has a wrong result, first in: ${test}` }]);
+    const outcome = await runFile(file, { requireAll, flags, describeMachine, onWrongResult });
     running.splice(running.indexOf(file), 1);
     outcomes.push(outcome);
     console.log(`${outcome.report}[${outcomes.length} of ${files.length}] ${file}: ${outcome.seconds} s\n`);
-    // The release check reads this line if the run is interrupted before its summary.
-    if (outcome.failures.length > 0) console.log(`failed: ${file}\n`);
+    recordFindings(values.results, findingsOf(outcome));
   }
   // At low priority, a long file could exceed its timeout.
   const planned = files.map((path) => ({
@@ -155,6 +181,11 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   await schedule(planned, runAndReport, values.jobs === undefined ? undefined : Number(values.jobs));
   // Injected stalls recur by design.
   const judged = values.stall ? outcomes : failRecurringRetries(outcomes);
+  for (const [index, { file, failures }] of judged.entries()) {
+    for (const recurrence of failures.slice(outcomes[index]?.failures.length))
+      recordFindings(values.results, [{ kind: "inconclusive", file, text: `${file}: ${recurrence}` }]);
+  }
+  recordFindings(values.results, [{ kind: "summary", text: `${counts(judged)}, with ${settings}` }]);
   console.log(`To run the same samples again, set ${settings}\n${summary(judged, omitted)}`);
   return judged.every(({ failures }) => failures.length === 0) && outcomes.some(({ passes }) => passes.length > 0);
 }
@@ -165,6 +196,8 @@ for (const flag of ["jobs", "repeat"] as const) {
 }
 const [shard = 0, shards = 0] = /^\d+\/\d+$/.test(values.shard) ? values.shard.split("/").map(Number) : [];
 if (shard < 1 || shard > shards) usage(`--shard must be I/N with I between 1 and N; received ${values.shard}.`);
+const missing = values["for-release"] ? RELEASE_FILES.filter((file) => !existsSync(file)) : [];
+if (missing.length > 0) usage(`RELEASE_FILES names files that do not exist: ${missing.join(", ")}.`);
 const matching = matchingFiles();
 const selected = matching.filter((file) => values.all || !isLong(file));
 const omitted = matching.filter((file) => !selected.includes(file));

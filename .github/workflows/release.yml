@@ -32,17 +32,13 @@ jobs:
   check:
     needs: tag
     runs-on: ubuntu-latest
-    timeout-minutes: 300
+    timeout-minutes: 180
     permissions:
       actions: read
       contents: read
     container:
       image: node:24-bookworm
       options: --privileged --init
-    strategy:
-      fail-fast: false
-      matrix:
-        shard: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -55,22 +51,20 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: npm ci
-      # A repeated job resumes from its earlier attempts. With a token, the action reads the artifacts of the whole run.
+      # A failure is final for its commit, also in a repeated job. With a token, the action reads the artifacts of the whole run.
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           github-token: ${{ github.token }}
-          pattern: check-${{ matrix.shard }}-*
+          pattern: check-*
           merge-multiple: true
-          path: .runtimes
-      - run: npm run release:check -- --shard ${{ matrix.shard }}/${{ strategy.job-total }}
+          path: .runtimes/release-checks
+      - run: npm run release:check
       - if: always()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
-          name: check-${{ matrix.shard }}-${{ github.run_attempt }}
+          name: check-${{ github.run_attempt }}
           include-hidden-files: true
-          path: |
-            .runtimes/release-checks
-            .runtimes/fault-runs
+          path: .runtimes/release-checks
 
   # Authenticates as the packages' trusted publisher, so the repository stores no token.
   publish:
@@ -99,6 +93,6 @@ jobs:
           github-token: ${{ github.token }}
           pattern: check-*
           merge-multiple: true
-          path: .runtimes
+          path: .runtimes/release-checks
       - run: npm run release:check -- --status
       - run: npm run release:publish -- --provenance --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"

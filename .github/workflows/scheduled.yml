@@ -1,3 +1,4 @@
+# The soak: everything that the release check omits, with new seeds. internals/releasing.md says how to treat a failure.
 name: Scheduled
 
 on:
@@ -35,7 +36,7 @@ jobs:
           - name: Faults (blocked-loops)
             command: npm run soak -- --scenario blocked-loops --minutes 5 --keep histories
           - name: Simulation
-            command: npm run release:check -- simulation
+            command: npm run simulate -- --seeds 5000 --from "$(date +%s)"
           - name: Oldest Node.js
             command: >-
               npm test -- --runtime 22.13.0 &&
@@ -65,5 +66,5 @@ jobs:
           include-hidden-files: true
           path: |
             histories
-            .runtimes/release-checks
+            .runtimes/fault-runs
           if-no-files-found: ignore

@@ -1,55 +1,84 @@
-/** What a commit must pass before it is published. */
-import { execFileSync } from "node:child_process";
+/** What a commit must pass before it is published. internals/releasing.md gives the reasons. */
 import { createHash } from "node:crypto";
+import { globSync } from "node:fs";
 import { join } from "node:path";
-import { WORLD_NAMES } from "../../test/simulation/world-names.ts";
-import type { Step } from "./attempts.ts";
-import { recordsOf } from "./commit.ts";
+import { isLong } from "../test-runner/run-file.ts";
+import type { Stage } from "./run-check.ts";
+import type { Step } from "./run-step.ts";
 
-/** An interruption repeats one part instead of all long tests. */
-const LONG_TEST_PARTS = 8;
+const ROOT = join(import.meta.dirname, "../..");
 const OLDEST_NODE = "22.13.0";
 const SIMULATION_SEEDS = 1_000;
-const FAULT_MINUTES = 5;
-const FAULTS_INCONCLUSIVE = 3;
+/** Fixed, like the seeds of the simulation. The soak draws new ones. */
+const TEST_SEED = { HOLDFAST_SEED: "1" };
 
-export function releaseSteps(commit: string): Step[] {
-  const longTests = Array.from({ length: LONG_TEST_PARTS }, (_, index) => ({
-    name: `long-tests ${index + 1}`,
-    args: ["scripts/test.ts", "--all", `--shard=${index + 1}/${LONG_TEST_PARTS}`],
-  }));
-  const simulations = WORLD_NAMES.map((world) => {
-    const name = `simulation ${world}`;
-    const from = seedOf(commit, name, 1e9);
-    return { name, args: ["scripts/simulate.ts", `--world=${world}`, `--seeds=${SIMULATION_SEEDS}`, `--from=${from}`] };
-  });
-  const list = execFileSync(process.execPath, ["scripts/faults.ts", "--list"], { encoding: "utf8" });
-  const runs = list.trim().split("\n");
-  const faults = runs.map((run) => {
-    const [engine, scenario] = run.split(" ");
+/** At least one deployment of each engine, and a replicated one where failover is part of the protocol. */
+const CRASH_DEPLOYMENTS = [
+  "sqlite",
+  "redis-failover",
+  "redis-cluster",
+  "postgres-standby",
+  "mysql",
+  "redlock",
+  "zookeeper",
+  "mongodb-replica-set",
+  "kubernetes",
+];
+const MAINTENANCE_DEPLOYMENTS = ["redis", "postgres", "mysql"];
+/** The minutes that a fault run needs for its servers, its calibration and its final checks. */
+const FAULT_OVERHEAD = { crashes: 0.65, maintenance: 1.2 };
+
+/** `directory` receives the histories of fault runs that do not pass. */
+export function releaseStages(commit: string, directory: string): Stage[] {
+  function faults(engine: string, scenario: keyof typeof FAULT_OVERHEAD, minutes: number): Stage {
     const name = `faults ${engine} ${scenario}`;
-    const seed = seedOf(commit, name, 1e6);
-    const flags = { engine, scenario, minutes: FAULT_MINUTES, seed, keep: join(recordsOf(commit), "histories") };
-    return {
-      name,
-      args: ["scripts/faults.ts", ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)],
-      inconclusiveCode: FAULTS_INCONCLUSIVE,
+    const argsFor = (histories: string): string[] => {
+      const flags = { engine, scenario, minutes, seed: seedOf(commit, name), keep: join(directory, histories) };
+      return ["scripts/faults.ts", ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`)];
     };
-  });
+    const [args, repeatArgs] = [argsFor("histories-1"), argsFor("histories-2")];
+    return [{ name, args, repeatArgs, failsOnNotes: true, minutes: minutes + FAULT_OVERHEAD[scenario] }];
+  }
+
+  const gate: Step = {
+    name: "gate",
+    args: ["scripts/check.ts"],
+    minutes: 12,
+    repeatFiles: { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } },
+  };
+  const simulation: Step = {
+    name: "simulation",
+    args: ["scripts/simulate.ts", `--seeds=${SIMULATION_SEEDS}`, "--from=1"],
+    minutes: 8,
+  };
+  const upgrades = globSync("test/upgrade/*.test.ts", { cwd: ROOT }).filter((file) => !isLong(file));
   return [
-    { name: "gate", args: ["scripts/check.ts"] },
-    { name: "oldest-node", args: ["scripts/test.ts", `--runtime=${OLDEST_NODE}`] },
-    ...longTests,
-    { name: "upgrades", args: ["scripts/upgrades.ts"] },
-    ...simulations,
-    ...faults,
+    [gate],
+    faults("memory", "crashes", 1),
+    ...CRASH_DEPLOYMENTS.map((engine) => faults(engine, "crashes", 2)),
+    [tests("long-files", 18, ["--all"], ["--for-release"])],
+    [tests("upgrades", 3, ["--all"], upgrades.toSorted())],
+    // The drill mostly sleeps, and the simulation uses one core and no real time.
+    [tests("service-drill", 4, ["--all"], ["test/scenarios/service-drill-long.test.ts"]), simulation],
+    [tests("oldest-node", 12, [`--runtime=${OLDEST_NODE}`], [])],
+    ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
   ];
 }
 
+export function stepNames(commit: string): string[] {
+  return releaseStages(commit, "").flatMap((stage) => stage.map(({ name }) => name));
+}
+
+function tests(name: string, minutes: number, flags: readonly string[], selection: readonly string[]): Step {
+  const command = ["scripts/test.ts", ...flags];
+  const repeatFiles = { args: [...command, "--jobs=1"] };
+  return { name, args: [...command, ...selection], env: TEST_SEED, minutes, repeatFiles };
+}
+
 /**
- * A seed below `limit` that is new for each commit, but the same in every attempt at a step. An inconclusive run may
- * have met a real fault, which a repetition with other faults and server settings would miss.
+ * A seed that is new for each commit, but the same in every attempt at a step. An inconclusive run may have met a real
+ * fault, which a repetition with other faults and server settings would miss.
  */
-function seedOf(commit: string, step: string, limit: number): number {
-  return createHash("sha256").update(`${commit} ${step}`).digest().readUInt32BE() % limit;
+function seedOf(commit: string, step: string): number {
+  return createHash("sha256").update(`${commit} ${step}`).digest().readUInt32BE() % 1e6;
 }

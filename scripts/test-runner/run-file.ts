@@ -4,6 +4,7 @@ import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { run, type EventData } from "node:test";
 import { spec, type TestEvent } from "node:test/reporters";
+import { isTimeoutFailure } from "../../engine-kit/timeout-failure.ts";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
 import { NODE_FLAGS } from "./node-flags.ts";
@@ -14,6 +15,8 @@ const LONG_FILE_TIMEOUT_MS = 1_800_000;
 const ABANDONED_AFTER_MS = 10_000;
 const MAX_ERROR_LENGTH = 300;
 const FILE_COUNTS = /^(tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+$/;
+/** node:test's types for a timeout of a test or a file, and for a failure that only follows from another one. */
+const INCONCLUSIVE_FAILURES = ["testTimeoutFailure", "testAborted", "cancelledByParent", "subtestsFailed"];
 
 export interface RunOptions {
   /** A missing prerequisite is a failure instead of a skip. */
@@ -22,7 +25,12 @@ export interface RunOptions {
   readonly flags: readonly string[];
   /** Called at the moment of each failure. */
   readonly describeMachine: () => string;
+  /** Called at the moment of the first wrong result, because the file may hang afterwards. */
+  readonly onWrongResult: (test: string) => void;
 }
+
+type FailureEvent = Extract<TestEvent, { type: "test:fail" | "test:complete" }>;
+type Failure = FailureEvent["data"];
 
 interface Retry {
   readonly test: string;
@@ -35,6 +43,8 @@ export interface Outcome {
   readonly passes: readonly string[];
   /** The name of each failed test, and the start of its error. */
   readonly failures: readonly string[];
+  /** Whether a test failed for another reason than a timeout or a setup that did not work. */
+  readonly hasWrongResult: boolean;
   /** The reason for each skipped test. */
   readonly skips: readonly string[];
   readonly retries: readonly Retry[];
@@ -50,10 +60,18 @@ export function isLong(file: string): boolean {
   return file.endsWith("-long.test.ts");
 }
 
-export async function runFile(file: string, { requireAll, flags, describeMachine }: RunOptions): Promise<Outcome> {
+export async function runFile(file: string, options: RunOptions): Promise<Outcome> {
+  const { requireAll, flags, describeMachine, onWrongResult } = options;
   const startMs = performance.now();
   const circumstances = new Set<string>();
-  const all = (await collectEvents(file, [...NODE_FLAGS, ...flags], () => circumstances.add(describeMachine()))).filter(
+  let hasWrongResult = false;
+  function noteFailure({ type, data: failure }: FailureEvent): void {
+    if (type === "test:complete") circumstances.add(describeMachine());
+    if (hasWrongResult || isInconclusive(failure)) return;
+    hasWrongResult = true;
+    onWrongResult(failure.name);
+  }
+  const all = (await collectEvents(file, [...NODE_FLAGS, ...flags], noteFailure)).filter(
     ({ type, data }) => type !== "test:diagnostic" || !FILE_COUNTS.test(data.message),
   );
   const events = requireAll ? all : skipUnavailable(file, all);
@@ -72,8 +90,10 @@ export async function runFile(file: string, { requireAll, flags, describeMachine
     } else if (type === "test:pass") {
       const reason = data.skip ?? data.todo;
       if (typeof reason === "string") skips.push(reason);
-      else if (reason === true) failures.push(`${data.name} (skipped without a reason)`);
-      else if (data.details.type !== "suite") passes.push(data.name);
+      else if (reason === true) {
+        failures.push(`${data.name} (skipped without a reason)`);
+        hasWrongResult = true;
+      } else if (data.details.type !== "suite") passes.push(data.name);
     }
   }
   const report = await text(Readable.from(events).pipe(new spec()));
@@ -81,14 +101,29 @@ export async function runFile(file: string, { requireAll, flags, describeMachine
     events.map(({ type, data }) => (type === "test:stdout" ? data.message : "")).join(""),
   );
   const seconds = Math.ceil((performance.now() - startMs) / 1_000);
-  return { file, passes, failures, skips, retries, omissions, circumstances: [...circumstances], report, seconds };
+  return {
+    file,
+    passes,
+    failures,
+    hasWrongResult,
+    skips,
+    retries,
+    omissions,
+    circumstances: [...circumstances],
+    report,
+    seconds,
+  };
 }
 
 /**
  * If one of several servers is missing, the file's cleanup may never stop the others, and they keep its process alive. Such a process is
  * ended once it has had no running test for a while.
  */
-async function collectEvents(file: string, execArgv: readonly string[], onFailure: () => void): Promise<TestEvent[]> {
+async function collectEvents(
+  file: string,
+  execArgv: readonly string[],
+  onFailure: (event: FailureEvent) => void,
+): Promise<TestEvent[]> {
   const abandoned = new AbortController();
   // The signal ends the process of a file that hangs; `timeout` would fail its tests and keep waiting.
   const timeout = AbortSignal.timeout(isLong(file) ? LONG_FILE_TIMEOUT_MS : FILE_TIMEOUT_MS);
@@ -105,7 +140,9 @@ async function collectEvents(file: string, execArgv: readonly string[], onFailur
     if (type === "test:pass" || type === "test:fail") running.delete(`${data.nesting} ${data.name}`);
     if (type === "test:fail" && missingPrerequisite(data) !== undefined) lacksPrerequisite = true;
     // Unlike "test:fail", this event does not wait for the results of earlier tests.
-    if (type === "test:complete" && !data.details.passed) onFailure();
+    if (type === "test:complete" && !data.details.passed) onFailure(event);
+    // The failure of a whole file may have no such event.
+    if (type === "test:fail") onFailure(event);
     clearTimeout(timer);
     if (lacksPrerequisite && running.size === 0) timer = setTimeout(() => abandoned.abort(), ABANDONED_AFTER_MS);
   }
@@ -129,8 +166,17 @@ function startAndEnd(line: string): string {
   return `${line.slice(0, MAX_ERROR_LENGTH)} ... ${line.slice(-MAX_ERROR_LENGTH)}`;
 }
 
-function failureType({ details }: EventData.TestFail): string | undefined {
-  return (details.error as { failureType?: string }).failureType;
+function failureType({ details }: Failure): string | undefined {
+  return (details.error as { failureType?: string } | undefined)?.failureType;
+}
+
+/** Whatever is not known to be a timeout or a failed setup counts as a wrong result. */
+function isInconclusive(failure: Failure): boolean {
+  const cause = failure.details.error?.cause;
+  if (isTimeoutFailure(cause)) return true;
+  const type = failureType(failure) ?? "";
+  if (type === "hookFailed") return (cause as { code?: unknown } | undefined)?.code !== "ERR_ASSERTION";
+  return INCONCLUSIVE_FAILURES.includes(type);
 }
 
 function missingPrerequisite({ details: { error } }: EventData.TestFail): string | undefined {

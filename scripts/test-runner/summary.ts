@@ -1,5 +1,6 @@
 /** The closing lines of a test run. */
 import { dirname } from "node:path";
+import type { Finding } from "../release/findings.ts";
 import type { Outcome } from "./run-file.ts";
 
 const SLOWEST_LISTED = 10;
@@ -27,15 +28,29 @@ export function summary(outcomes: readonly Outcome[], longFiles: readonly string
   const circumstances = outcomes
     .filter((outcome) => outcome.failures.length > 0)
     .flatMap(({ file, circumstances }) => circumstances.map((text) => `when ${file} failed: ${text}`));
-  const passed = outcomes.reduce((sum, outcome) => sum + outcome.passes.length, 0);
   return [
     ...lines,
     ...retries,
     ...circumstances,
     ...failures,
     `${retries.length} ${retries.length === 1 ? "retry" : "retries"} of timing-sensitive tests`,
-    `${passed} passed, ${failures.length} failed, ${skips.length} skipped`,
+    counts(outcomes),
   ].join("\n");
+}
+
+export function counts(outcomes: readonly Outcome[]): string {
+  const count = (key: "passes" | "failures" | "skips"): number => outcomes.flatMap((outcome) => outcome[key]).length;
+  return `${count("passes")} passed, ${count("failures")} failed, ${count("skips")} skipped`;
+}
+
+/** For the release check. One wrong result makes all failures of its file final. */
+export function findingsOf({ file, failures, hasWrongResult, retries, skips }: Outcome): Finding[] {
+  const finding = (kind: Finding["kind"], text: string): Finding => ({ kind, file, text: `${file}: ${text}` });
+  return [
+    ...failures.map((failure) => finding(hasWrongResult ? "failed" : "inconclusive", failure)),
+    ...retries.map(({ reason }) => finding("note", `retried: ${reason}`)),
+    ...skips.filter((reason) => reason.startsWith("inconclusive")).map((reason) => finding("note", reason)),
+  ];
 }
 
 function describeOmissions(outcomes: readonly Outcome[], longFiles: readonly string[]): string[] {

@@ -131,7 +131,8 @@ void test("released locks that stay on the heap are reported", async () => {
     EventTarget.prototype.addEventListener.apply(this, parameters);
   };
   try {
-    assert.match((await run({ workloads: ["contention"] })).complaints.join(), /released locks on the heap/);
+    const { complaints } = await run({ workloads: ["contention"] });
+    assert.match(JSON.stringify(complaints), /"leak","text":"[^"]*released locks on the heap/);
   } finally {
     delete AbortSignal.prototype.addEventListener;
   }

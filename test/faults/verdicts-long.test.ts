@@ -114,5 +114,5 @@ void test("a client that polls without a pause exceeds the bound on requests", a
     await directory.remove();
   });
   const result = await run(context, { start: healthy, workloads: ["turns"], minutes: 0.1 });
-  assert.match(result.complaints.join(), /requests per grant/);
+  assert.match(JSON.stringify(result.complaints), /"traffic","text":"[^"]*requests per grant/);
 });

@@ -16,7 +16,7 @@ import { excessRequests, trafficPeak } from "./suite/traffic.ts";
 
 const IDENTITY = { engine: "redis", scenario: "crashes", load: "full", seed: 1, minutes: 1, flags: "" } as const;
 const PASSED = emptyResult(IDENTITY);
-const INCONCLUSIVE = { ...PASSED, doubts: ["stalls"] };
+const INCONCLUSIVE = { ...PASSED, doubts: [{ about: "timing", text: "stalls" }] };
 const FAILED = { ...INCONCLUSIVE, violations: { "prompt-grant": 1 } };
 
 /** `holders` clients wait 10 s for a free lock and then hold it together. The probe is late for the first `lateMs`. */

@@ -1,19 +1,26 @@
-/** The owner's steps, in a copy of the checkout and against a private registry on loopback that has no upstream. */
+/**
+ * The owner's steps, in a copy of the checkout and against a private registry on loopback that has no upstream. With
+ * `HOLDFAST_REAL_RECORD=1`, the copy is a clone of this commit, and publishing is decided by its real release check.
+ */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, renameSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import manifest from "../../package.json" with { type: "json" };
 import { recordsOf } from "../../scripts/release/commit.ts";
+import { recordFindings } from "../../scripts/release/findings.ts";
 import { publishTarball } from "../../scripts/release/registry.ts";
-import { releaseSteps } from "../../scripts/release/steps.ts";
+import { saveReport } from "../../scripts/release/report.ts";
+import { stepNames } from "../../scripts/release/steps.ts";
 import { installPackage } from "../../servers/npm.ts";
 import { freePort, startProcess, temporaryDirectory } from "../../servers/server-process.ts";
 import { copySource, ROOT } from "../consumers/packed.ts";
+
+const USES_REAL_RECORD = process.env.HOLDFAST_REAL_RECORD === "1";
 
 const tool = async (name, version) => join(await installPackage(name, version), "node_modules/.bin", name);
 const [verdaccio, npm12, pnpm, bun] = await Promise.all([
@@ -53,10 +60,13 @@ const login = await fetch(`${registry}-/user/org.couchdb.user:owner`, {
 const run = async (cwd, program, ...args) => (await promisify(execFile)(program, args, { cwd })).stdout;
 
 const checkout = join(home, "checkout");
-copySource(checkout);
-await run(ROOT, "cp", "-R", "test", "servers", "bench", "package-lock.json", ".gitignore", checkout);
-// Publishing refuses the packages of another checkout.
-unlinkSync(join(checkout, "node_modules"));
+if (USES_REAL_RECORD) await run(ROOT, "git", "clone", "--quiet", ".", checkout);
+else {
+  copySource(checkout);
+  await run(ROOT, "cp", "-R", "test", "servers", "bench", "package-lock.json", ".gitignore", checkout);
+  // Publishing refuses the packages of another checkout.
+  unlinkSync(join(checkout, "node_modules"));
+}
 await run(checkout, "npm", "ci", "--prefer-offline", "--no-audit");
 
 const { token } = await login.json();
@@ -75,36 +85,47 @@ for (const name of Object.keys(manifest.dependencies)) {
   await publishTarball(join(home, "dependency.tgz"), destination);
 }
 
-await run(checkout, "git", "init");
-await run(checkout, "git", "add", ".");
-await run(checkout, "git", "-c", "user.name=owner", "-c", "user.email=owner@localhost", "commit", "-qm", "Release");
+if (!USES_REAL_RECORD) {
+  await run(checkout, "git", "init");
+  await run(checkout, "git", "add", ".");
+  await run(checkout, "git", "-c", "user.name=owner", "-c", "user.email=owner@localhost", "commit", "-qm", "Release");
+}
 const head = (await run(checkout, "git", "rev-parse", "HEAD")).trim();
 const records = join(checkout, recordsOf(head));
 const publish = (...npmFlags) =>
   run(checkout, "npm", "run", "release:publish", ...npmFlags, "--", "--repository", repository, "--registry", registry);
 
-/** The check itself takes hours, so the copy gets records of one. */
+const status = () => run(checkout, "npm", "run", "release:check", "--", "--status");
+
+/** The check itself is too slow for a test, so the copy gets the report of one. */
 function recordCheck(lastVerdict) {
-  const steps = releaseSteps(head);
-  mkdirSync(records, { recursive: true });
-  for (const step of steps) {
-    const attempt = { step: step.name, startedAt: "", verdict: step === steps.at(-1) ? lastVerdict : "passed" };
-    writeFileSync(join(records, `${step.name}.json`), JSON.stringify(attempt));
-  }
+  const steps = stepNames(head);
+  const directory = join(records, "rehearsal");
+  rmSync(records, { recursive: true, force: true });
+  mkdirSync(directory, { recursive: true });
+  const attempts = steps.map((step) => {
+    return { step, verdict: step === steps.at(-1) ? lastVerdict : "passed", findings: [], seconds: 0 };
+  });
+  saveReport(directory, { commit: head, startedAt: "", seconds: 0, steps, attempts });
+  if (lastVerdict === "failed") recordFindings(join(directory, "step.jsonl"), [{ kind: "failed", text: "S1" }]);
 }
 
 test("nothing is published without a complete release check", async () => {
   for (const cwd of [checkout, join(checkout, "engine-kit")])
     await assert.rejects(run(cwd, "npm", "publish", "--registry", registry), /would skip the release check/);
-  await assert.rejects(publish(), /0 steps passed/);
-  for (const [verdict, counts, code] of [
-    ["inconclusive", /0 failed, 1 pending/, 3],
-    ["failed", /1 failed, 0 pending/, 1],
+  await assert.rejects(publish(), /no check of this commit has passed/);
+  for (const [verdict, reason] of [
+    ["inconclusive", /no check of this commit has passed/],
+    ["failed", /failed: S1/],
   ]) {
     recordCheck(verdict);
-    await assert.rejects(publish(), counts);
-    await assert.rejects(run(checkout, "npm", "run", "release:check", "--", "--status"), { code, stdout: counts });
+    await assert.rejects(publish(), reason);
+    await assert.rejects(status(), { code: 1, stdout: reason });
   }
+  await assert.rejects(run(checkout, "npm", "run", "release:check"), {
+    code: 1,
+    stdout: /published:\n {2}failed: S1\n$/,
+  });
   recordCheck("passed");
   await assert.rejects(publish("--dry-run"), /has no dry run/);
   await run(checkout, "git", "config", "status.showUntrackedFiles", "no");
@@ -133,7 +154,11 @@ test("a file that git ignores is not published", async (t) => {
 });
 
 test("a checked commit publishes both packages, with a README for npm", async () => {
-  assert.match(await run(checkout, "npm", "run", "release:check"), / 0 failed, 0 pending\n$/);
+  if (USES_REAL_RECORD) {
+    rmSync(records, { recursive: true, force: true });
+    cpSync(join(ROOT, recordsOf(head)), records, { recursive: true });
+  } else recordCheck("passed");
+  assert.match(await status(), / may be published\.\n$/);
   // Many developers configure npm to ignore scripts, which must not skip the build.
   await run(checkout, "rm", "-rf", "dist", "engine-kit/dist");
   await publish("--ignore-scripts");

@@ -4,6 +4,7 @@ import { spawnSync } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { readFindings } from "../../scripts/release/findings.ts";
 import { affectedWords } from "../../scripts/test-runner/affected.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
 
@@ -13,6 +14,7 @@ import fs from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { requireProgram } from "${import.meta.resolve("../../servers/programs.ts")}";
 import { assumeTiming, timingSensitive } from "${import.meta.resolve("./timing.ts")}";
+import { eventually, within } from "${import.meta.resolve("../../engine-kit/expect.ts")}";
 import { sample } from "${import.meta.resolve("./extent.ts")}";
 const start = () => requireProgram("holdfast-absent", { what: "AbsentDB", brew: "absent" });
 const stall = () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
@@ -56,6 +58,34 @@ test("only an unmet timing assumption that a stall explains is retried", async (
     [1, "4 retries of timing-sensitive tests", "1 passed, 6 failed, 1 skipped"],
     stdout,
   );
+});
+
+test("for the release check, only a timeout or a failed setup is inconclusive", async () => {
+  const never = "new Promise((resolve) => setTimeout(resolve, 2000))";
+  const inconclusive = {
+    within: `describe("suite", () => { test("a", () => within(10, "it", ${never})); });`,
+    eventually: `test("a", () => eventually(10, "it", () => false));`,
+    timeout: `test("a", { timeout: 10 }, () => ${never});`,
+    late: `test("a", timingSensitive("why", () => assumeTiming(false, "fast", 60_000)));`,
+    setup: `describe("suite", () => { before(() => { throw new Error("no server"); }); test("a", () => {}); });`,
+  };
+  const failed = {
+    wrong: `test("a", () => assert.equal(2, 1, "it took longer than 10 ms"));`,
+    both: `${inconclusive.eventually} test("b", () => assert.fail());`,
+    error: `test("a", () => { throw new Error("timed out"); });`,
+    hook: `describe("suite", () => { after(() => assert.fail()); test("a", () => {}); });`,
+    crash: `${inconclusive.eventually} test("b", () => process.exit(1));`,
+    uncaught: `test("a", () => void setTimeout(() => assert.fail(), 50));`,
+    unexplained: `test("a", { skip: true });`,
+  };
+  const results = join((await temporaryDirectory("results")).path, "results.jsonl");
+  await runProject({ ...inconclusive, ...failed, passes: `test("a", () => {});` }, "true", [`--results=${results}`]);
+  const findings = readFindings(results);
+  assert.equal(findings.pop().kind, "summary");
+  const expected = Object.entries({ inconclusive, failed }).flatMap(([kind, files]) =>
+    Object.keys(files).map((name) => `${kind} test/${name}.test.ts`),
+  );
+  assert.deepEqual(new Set(findings.map(({ kind, file }) => `${kind} ${file}`)), new Set(expected));
 });
 
 test("the closing lines give the start of each error on one line", async () => {

@@ -25,7 +25,7 @@ export function inThread(deployment: Deployment): Deployment {
 
 export class BlockedLoops implements Injector {
   readonly counts: Record<string, number> = { [NAME]: 0 };
-  readonly complaints: readonly string[] = [];
+  readonly leaks: readonly string[] = [];
   readonly quietPeriods = [];
   readonly burstNames = 0;
   readonly now = NAME;

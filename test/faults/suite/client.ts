@@ -1,6 +1,7 @@
 /** The controller's view of a client: a child process, or for the memory engine an object in this process. */
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
+import { appendFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ClockShim } from "../../../servers/clock-shim.ts";
 import { killAtExit } from "../../../servers/exit-cleanup.ts";
@@ -68,6 +69,11 @@ export interface ClientContext {
 export const troubleFile = (directory: string): string => join(directory, "trouble.txt");
 export const historyPath = (directory: string, name: string): string => join(directory, `${name}.jsonl`);
 
+/** Records an unexpected error. */
+export function reportTrouble(directory: string, what: string): void {
+  appendFileSync(troubleFile(directory), `${what}\n`);
+}
+
 export async function startClient(
   context: ClientContext,
   name: string,
@@ -129,6 +135,7 @@ class ClientProcess implements Client {
   readonly name: string;
   readonly spec: EngineSpec | undefined;
   waitingSinceMs = Infinity;
+  readonly #directory: string;
   readonly #child: ChildProcess;
   readonly #exited: Promise<number | null>;
   readonly #calls = new Map<number, (message: FromClient & { 0: "answer" }) => void>();
@@ -138,6 +145,7 @@ class ClientProcess implements Client {
     const { register } = context;
     this.name = name;
     this.spec = context.deployment.spec;
+    this.#directory = context.directory;
     this.#child = forkClient("client-program.ts", context, name, setting, inThread);
     this.#exited = new Promise((resolve) => {
       this.#child.once("exit", (code) => {
@@ -217,7 +225,10 @@ class ClientProcess implements Client {
     // Without a deadline, the run would end without a verdict or a history.
     const late = setTimeout(() => this.#child.kill("SIGKILL"), CLOSES_WITHIN_MS);
     const left = (await this.#call("close")
-      .catch((error: unknown) => [`its work unfinished, and ended without an answer (${String(error)})`])
+      .catch((error: unknown) => {
+        reportTrouble(this.#directory, `${this.name} did not finish its work and close: ${String(error)}`);
+        return [];
+      })
       .finally(() => clearTimeout(late))) as readonly string[];
     if (this.#child.connected) this.#child.disconnect();
     return [...left, ...(await this.#endsByItself())];
@@ -233,8 +244,9 @@ class ClientProcess implements Client {
     const late = setTimeout(() => this.#child.kill("SIGKILL"), ENDS_WITHIN_MS);
     const code = await this.#exited;
     clearTimeout(late);
-    if (code === 0) return [];
-    return [code === null ? "something that kept it alive" : `the exit code ${code}`];
+    if (code === null) return ["something that kept it alive"];
+    if (code !== 0) reportTrouble(this.#directory, `${this.name} ended with exit code ${code}`);
+    return [];
   }
 
   #call(method: string, ...parameters: unknown[]): Promise<unknown> {
@@ -308,7 +320,8 @@ async function simulatedPeer(
       await locks.close();
       await over;
       recorder.close();
-      return worker.surprises.map((surprise) => `an unexpected error: ${surprise}`);
+      for (const surprise of worker.surprises) reportTrouble(directory, `${name}: unexpected error: ${surprise}`);
+      return [];
     },
   };
 }

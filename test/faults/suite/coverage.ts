@@ -2,7 +2,8 @@
 import type { Check, Coverage } from "../../../engine-kit/history/index.ts";
 import type { Traits } from "../../../src/index.ts";
 import type { Scenario } from "./deployment.ts";
-import { isChecked } from "./findings.ts";
+import { isChecked, SAFETY_CHECKS } from "./findings.ts";
+import type { Doubt } from "./result.ts";
 
 /** The fewest cases that a check must judge per minute. Healthy runs on a busy machine judge several times as many. */
 const PER_MINUTE: Readonly<Record<Exclude<Check, "campaign">, number>> = {
@@ -27,18 +28,19 @@ const PER_MINUTE: Readonly<Record<Exclude<Check, "campaign">, number>> = {
 export const COUNTED_CHECKS = Object.keys(PER_MINUTE) as (keyof typeof PER_MINUTE)[];
 
 /** For a run that is too short or too narrow for `shortfalls`. */
-export function minimalShortfalls({ S1 }: Coverage): string[] {
-  return (S1?.judged ?? 0) > 0 ? [] : ["S1 judged no grant, so the run did not test mutual exclusion"];
+export function minimalShortfalls({ S1 }: Coverage): Doubt[] {
+  if ((S1?.judged ?? 0) > 0) return [];
+  return [{ about: "safety", text: "S1 judged no grant, so the run did not test mutual exclusion" }];
 }
 
-/** One sentence for each check that applies to the engine and judged too few cases. */
+/** One doubt for each check that applies to the engine and judged too few cases. */
 export function shortfalls(
   coverage: Coverage,
   minutes: number,
   traits: Traits,
   workloads: readonly string[],
   scenario: Scenario,
-): string[] {
+): Doubt[] {
   const applies: Partial<Record<Check, boolean>> = {
     order: traits.fair,
     "process-order": traits.fair,
@@ -48,8 +50,8 @@ export function shortfalls(
   return COUNTED_CHECKS.filter((check) => isChecked(check, scenario) && (applies[check] ?? true)).flatMap((check) => {
     const { judged = 0, waived = 0 } = coverage[check] ?? {};
     const minimum = Math.ceil(PER_MINUTE[check] * minutes);
-    return judged >= minimum
-      ? []
-      : `${check} judged only ${judged} cases and waived ${waived}; a run of this length must judge ${minimum}`;
+    if (judged >= minimum) return [];
+    const text = `${check} judged only ${judged} cases and waived ${waived}; a run of this length must judge ${minimum}`;
+    return { about: SAFETY_CHECKS.includes(check) ? "safety" : "timing", text };
   });
 }

@@ -32,7 +32,7 @@ interface ClientFault {
 export class Crashes implements Injector {
   readonly counts: Record<string, number> = {};
   /** Problems with the clients that were closed during the run. */
-  readonly complaints: string[] = [];
+  readonly leaks: string[] = [];
   burstNames = 0;
   readonly #deployment: Deployment;
   readonly #clock: ClockShim;
@@ -154,7 +154,7 @@ export class Crashes implements Injector {
       { name: "clients stopped", run: (client, forMs) => this.#fleet.pause(client, forMs) },
       {
         name: "clients closed",
-        run: async (client) => void this.complaints.push(...(await this.#fleet.retire(client))),
+        run: async (client) => void this.leaks.push(...(await this.#fleet.retire(client))),
       },
       { name: MANY_REQUESTS, run: async (client) => await this.#burst(client, BURST, false) },
       {
@@ -172,7 +172,7 @@ export class Crashes implements Injector {
     if (terminate !== undefined) {
       faults.push({
         name: "clients terminated",
-        run: async (client) => void this.complaints.push(...(await this.#fleet.terminate(client))),
+        run: async (client) => void this.leaks.push(...(await this.#fleet.terminate(client))),
       });
     }
     // Excludes clients that share this process, because the fault would affect all of them.

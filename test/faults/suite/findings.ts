@@ -22,7 +22,7 @@ const PROMPT_MS = 1_500;
 const EVICTION_NOTICE_MS = 2_500;
 const EXAMPLES_PER_KIND = 2;
 /** These checks have no time bound and ignore stalls. */
-const SAFETY_CHECKS: readonly string[] = ["S1", "S2", "S3", "S4", "min-hold", "job-once"] satisfies Check[];
+export const SAFETY_CHECKS: readonly string[] = ["S1", "S2", "S3", "S4", "min-hold", "job-once"] satisfies Check[];
 /** A slow server can violate these. */
 const TIMED_CHECKS: readonly Check[] = [
   "L1",

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { HistoryRecorder } from "../../../engine-kit/history/index.ts";
 import { systemClock } from "../../../src/runtime/clock.ts";
 import type { WorkerSetting } from "./actor.ts";
-import { runVisitor, startClient, type Client, type ClientContext } from "./client.ts";
+import { reportTrouble, runVisitor, startClient, type Client, type ClientContext } from "./client.ts";
 import { Commands } from "./commands.ts";
 import type { EngineSpec, LoginChange } from "./deployment.ts";
 import type { RoundCounts, RoundIntervals } from "./load.ts";
@@ -132,13 +132,13 @@ export class Fleet {
     return problems.flat();
   }
 
-  /** Runs a process that locks a new name and exits, then has a client try the same name. Returns the problems. */
-  async visit(): Promise<readonly string[]> {
+  /** Runs a process that locks a new name and exits, then has a client try the same name. */
+  async visit(): Promise<void> {
     const name = `visitor:${++this.#visits}`;
     const code = await runVisitor(this.#context, name, this.#setting(0, []));
     // The client may be killed or closed meanwhile.
     await this.writers[this.#visits % WRITERS]?.probe(name).catch(() => {});
-    return code === 0 ? [] : [`${name} ended with exit code ${String(code)}`];
+    if (code !== 0) reportTrouble(this.#context.directory, `${name} ended with exit code ${String(code)}`);
   }
 
   async finish(): Promise<void> {
@@ -151,10 +151,10 @@ export class Fleet {
     await Promise.all(this.writers.map((client) => client.leave(name)));
   }
 
-  async close(complaints: string[]): Promise<void> {
+  async close(leaks: string[]): Promise<void> {
     const closing = this.#clients.map(async (client) => {
-      complaints.push(...(await client.retainedLocks()).map((what) => `${client.name} keeps ${what}`));
-      complaints.push(...(await client.close()).map((what) => `${client.name} closed and left ${what}`));
+      leaks.push(...(await client.retainedLocks()).map((what) => `${client.name} keeps ${what}`));
+      leaks.push(...(await client.close()).map((what) => `${client.name} closed and left ${what}`));
     });
     await Promise.all(closing);
     this.#clients = [];

@@ -4,8 +4,8 @@ import type { Period } from "../../../engine-kit/history/checks/starvation.ts";
 export interface Injector {
   /** How often each kind of fault has happened. */
   readonly counts: Readonly<Record<string, number>>;
-  /** What went wrong with clients that ended during the run. */
-  readonly complaints: readonly string[];
+  /** What the clients that ended during the run left behind. Errors go to the trouble file. */
+  readonly leaks: readonly string[];
   readonly quietPeriods: readonly Period[];
   /** How many names the largest burst has requested. */
   readonly burstNames: number;

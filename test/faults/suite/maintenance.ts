@@ -18,7 +18,7 @@ const VISITOR_REST_MS = [2_000, 6_000] as const;
 
 export class Maintenance implements Injector {
   readonly counts: Record<string, number> = {};
-  readonly complaints: string[] = [];
+  readonly leaks: string[] = [];
   readonly quietPeriods = [];
   readonly burstNames = 0;
   now = "nothing";
@@ -113,7 +113,7 @@ export class Maintenance implements Injector {
           await fleet.pause(client, random.between(20, 1_500));
         } else if (kind < 0.8) {
           this.#count("clients closed");
-          this.complaints.push(...(await fleet.retire(client)));
+          this.leaks.push(...(await fleet.retire(client)));
         } else if (performance.now() + this.#deployment.ttlMs < endMs) {
           // A later kill would only prolong the run until the victim's leases expire.
           this.#count("clients killed");
@@ -127,12 +127,12 @@ export class Maintenance implements Injector {
     if (this.#deployment.spec === undefined) return;
     while (await rest(random, VISITOR_REST_MS, signal)) {
       this.#count("processes that lock and exit");
-      this.complaints.push(...(await this.#betweenVisits(() => this.#fleet.visit())));
+      await this.#betweenVisits(() => this.#fleet.visit());
     }
   }
 
   async #withAllClients(change: () => Promise<readonly string[]>): Promise<void> {
-    this.complaints.push(...(await this.#betweenVisits(() => this.#exclusively(change))));
+    this.leaks.push(...(await this.#betweenVisits(() => this.#exclusively(change))));
   }
 
   /** Records a disturbance, and returns the function that ends it. */

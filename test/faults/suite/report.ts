@@ -77,8 +77,8 @@ export function details(result: RunResult): string {
 
 function remarks({ undecided, explainedByProbe, complaints, doubts }: RunResult): string[] {
   return [
-    ...complaints.map((complaint) => `complaint: ${complaint}`),
-    ...doubts,
+    ...complaints.map(({ text }) => `complaint: ${text}`),
+    ...doubts.map(({ text }) => text),
     ...(sum(undecided) > 0 ? [`undecided, because a server was overloaded: ${counted(undecided)}`] : []),
     ...(sum(explainedByProbe) > 0 ? [`the probe's lateness explains ${counted(explainedByProbe)}`] : []),
   ];

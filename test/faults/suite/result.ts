@@ -6,6 +6,24 @@ import type { ProbeReport } from "./probe/probe.ts";
 
 export type Verdict = "passed" | "failed" | "inconclusive";
 
+/** A problem that the history does not show. */
+export interface Complaint {
+  /**
+   * - "error": an unexpected error or a wrong result.
+   * - "unfinished": the run, or one of its final checks, did not reach its end.
+   * - "leak": something remained in a client or a server.
+   * - "traffic": the clients exceeded the bound on requests.
+   */
+  readonly kind: "error" | "unfinished" | "leak" | "traffic";
+  readonly text: string;
+}
+
+/** Why a run could have missed a violation. */
+export interface Doubt {
+  readonly about: "safety" | "timing";
+  readonly text: string;
+}
+
 export interface RunIdentity {
   readonly engine: string;
   readonly scenario: Scenario;
@@ -40,10 +58,8 @@ export interface RunResult extends RunIdentity {
   readonly coverage?: Coverage | undefined;
   /** S1 violations that a fault excuses, by fault. */
   readonly excused: Readonly<Record<string, number>>;
-  /** Leftovers, leaks and other problems that no guarantee covers. */
-  readonly complaints: readonly string[];
-  /** Why the run could have missed a violation. */
-  readonly doubts: readonly string[];
+  readonly complaints: readonly Complaint[];
+  readonly doubts: readonly Doubt[];
   /** The first examples of each kind of violation, as timelines. */
   readonly pictures: readonly string[];
 }
@@ -62,6 +78,11 @@ export function exitCodeOf(results: readonly RunResult[]): number {
   const verdicts = new Set(results.map(verdictOf));
   if (verdicts.has("failed")) return 1;
   return verdicts.has("inconclusive") ? 3 : 0;
+}
+
+export function unfinishedResult(identity: RunIdentity, reason: string): RunResult {
+  const text = `the run ended without a result: ${reason}`;
+  return { ...emptyResult(identity), complaints: [{ kind: "unfinished", text }] };
 }
 
 /** For a run whose history was not checked. The caller adds a complaint or a doubt. */

@@ -25,7 +25,7 @@ import { calibrate, type Load } from "./load.ts";
 import { Maintenance } from "./maintenance.ts";
 import { BUILD_VARIABLE, RELEASE_VARIABLE } from "./product.ts";
 import { Probe, PROBE } from "./probe/probe.ts";
-import { type RunResult, verdictOf } from "./result.ts";
+import { type Complaint, type Doubt, type RunResult, verdictOf } from "./result.ts";
 import { recordCpuWaits, recordDiskStalls, recordLateTimers } from "./stalls.ts";
 import { excessRequests, trafficPeak, type TrafficSample } from "./traffic.ts";
 import { NAMES } from "./workloads/contention.ts";
@@ -123,6 +123,10 @@ function select(deployment: Deployment, scenario: Scenario, only: readonly strin
   }) as Deployment;
 }
 
+function complaintsOf(kind: Complaint["kind"], texts: readonly string[]): Complaint[] {
+  return texts.map((text) => ({ kind, text }));
+}
+
 class Run {
   readonly #deployment: Deployment;
   readonly #directory: string;
@@ -131,7 +135,8 @@ class Run {
   readonly #recorder: HistoryRecorder;
   readonly #fleet: Fleet;
   readonly #injector: Injector;
-  readonly #complaints: string[] = [];
+  readonly #leaks: string[] = [];
+  readonly #unfinished: string[] = [];
   readonly #fences = new Map<string, MemoryFence>();
   readonly #applied: { readonly resource: string; readonly write: string }[] = [];
   readonly #traffic: TrafficSample[] = [];
@@ -221,7 +226,7 @@ class Run {
     await this.#probe?.stop();
     await this.#gone("left in the engine", () => this.#deployment.leftovers());
     await this.#step("unrelated connections to end", Promise.resolve(this.#deployment.endUnrelatedConnections?.()));
-    await this.#step("the clients to close", this.#fleet.close(this.#complaints));
+    await this.#step("the clients to close", this.#fleet.close(this.#leaks));
     await this.#gone("left at the servers", () => this.#deployment.remains());
   }
 
@@ -232,7 +237,7 @@ class Run {
       if (!(await this.#step("the names of bursts to be free", burst))) return;
       const errors = await burst;
       if (errors.length > 0)
-        this.#complaints.push(`${errors.length} of ${NAMES_AT_ONCE} names were not free: ${errors[0]}`);
+        this.#unfinished.push(`${errors.length} of ${NAMES_AT_ONCE} names were not free: ${errors[0]}`);
     }
   }
 
@@ -243,13 +248,13 @@ class Run {
       done.then(
         () => true,
         (error: unknown) => {
-          this.#complaints.push(`waiting for ${what}: ${error instanceof Error ? error.message : String(error)}`);
+          this.#unfinished.push(`waiting for ${what}: ${error instanceof Error ? error.message : String(error)}`);
           return false;
         },
       ),
       late,
     ]);
-    if (!outcome) this.#complaints.push(`${what}: not so after ${calmMs} ms`);
+    if (!outcome) this.#unfinished.push(`${what}: not so after ${calmMs} ms`);
     return outcome;
   }
 
@@ -262,7 +267,7 @@ class Run {
       await sleep(100);
       found = await look();
     }
-    this.#complaints.push(...found.map((each) => `${where}: ${each}`));
+    this.#leaks.push(...found.map((each) => `${where}: ${each}`));
   }
 
   async #result(period: Span): Promise<RunResult> {
@@ -281,12 +286,12 @@ class Run {
     const discounted = discountedPercent(history, period);
     const complaints = this.#allComplaints();
     const doubts = this.#shortfalls(findings.coverage);
-    if (scenario === "blocked-loops") complaints.push(...needlessLosses(events));
+    if (scenario === "blocked-loops") complaints.push(...complaintsOf("error", needlessLosses(events)));
     if (scenario !== "saturation") {
-      if (peak !== undefined) complaints.push(...excessRequests(peak, deployment));
-      doubts.push(...(probe?.problems ?? []));
-      if (discounted > MAX_DISCOUNTED_PERCENT)
-        doubts.push(`stalls took ${discounted}% of the time without faults, more than ${MAX_DISCOUNTED_PERCENT}%`);
+      if (peak !== undefined) complaints.push(...complaintsOf("traffic", excessRequests(peak, deployment)));
+      for (const text of probe?.problems ?? []) doubts.push({ about: "timing", text });
+      const text = `stalls took ${discounted}% of the time without faults, more than ${MAX_DISCOUNTED_PERCENT}%`;
+      if (discounted > MAX_DISCOUNTED_PERCENT) doubts.push({ about: "timing", text });
     }
     return {
       engine: deployment.engine,
@@ -307,18 +312,21 @@ class Run {
     };
   }
 
-  #allComplaints(): string[] {
+  #allComplaints(): Complaint[] {
     const trouble = troubleFile(this.#directory);
-    return [
-      ...this.#complaints,
+    const errors = [
       ...(existsSync(trouble) ? [readFileSync(trouble, "utf8").trim()] : []),
       ...(this.#deployment.complaints ?? []),
-      ...this.#injector.complaints,
       ...this.#fleet.commands.complaints,
+    ];
+    return [
+      ...complaintsOf("error", errors),
+      ...complaintsOf("unfinished", this.#unfinished),
+      ...complaintsOf("leak", [...this.#leaks, ...this.#injector.leaks]),
     ];
   }
 
-  #shortfalls(coverage: Coverage = {}): string[] {
+  #shortfalls(coverage: Coverage = {}): Doubt[] {
     const { minutes, scenario = "crashes", workloads, only } = this.#options;
     const { ttlMs, traits } = this.#deployment;
     // Under crashes, much is judged only in the quiet periods, whose length depends on the lease.

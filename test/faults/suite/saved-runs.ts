@@ -1,10 +1,10 @@
-/** Every run is saved under its commit, so that a release's artifacts cannot omit one. */
+/** Every run is saved under its commit, so that a later run cannot hide one that did not pass. */
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { existsSync, mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
-import { emptyResult, type RunIdentity, type RunResult } from "./result.ts";
+import { emptyResult, type RunIdentity, type RunResult, unfinishedResult } from "./result.ts";
 
 const ROOT = join(import.meta.dirname, "../../..");
 /** Relative to a checkout. */
@@ -51,10 +51,10 @@ export async function runAndSave(
     renameSync(join(directory, id), join(directory, `${id}.json`));
   };
   mkdirSync(directory, { recursive: true });
-  save({ ...emptyResult(identity), doubts: ["the run did not finish"] });
+  save({ ...emptyResult(identity), doubts: [{ about: "safety", text: "the run did not finish" }] });
   const result = await run().catch((error: unknown) => {
     console.error(error);
-    return { ...emptyResult(identity), complaints: [`the run ended without a result: ${String(error)}`] };
+    return unfinishedResult(identity, String(error));
   });
   save(result);
   return result;

@@ -1,0 +1,83 @@
+/** The reports of a commit's release checks, one directory for each, and whether they allow publishing. */
+import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { readFindings } from "./findings.ts";
+import type { Attempt } from "./run-step.ts";
+
+/** Describes a safety violation that the soak or a user has found. The commit that fixes it deletes the file. */
+const BLOCKERS = "internals/release-blockers.md";
+
+export interface Report {
+  readonly commit: string;
+  readonly machine: string;
+  readonly startedAt: string;
+  readonly seconds: number;
+  /** The name of every step of the check, including those that did not run. */
+  readonly steps: readonly string[];
+  readonly attempts: readonly Attempt[];
+}
+
+export function saveReport(directory: string, report: Report): void {
+  const path = join(directory, "report");
+  writeFileSync(path, JSON.stringify(report, null, 2));
+  renameSync(path, `${path}.json`);
+  writeFileSync(`${path}.txt`, `${describeReport(report)}\n`);
+}
+
+/** Oldest first. `records` is the directory of one commit. */
+export function readReports(records: string): Report[] {
+  return globSync("*/report.json", { cwd: records })
+    .map((file) => JSON.parse(readFileSync(join(records, file), "utf8")) as Report)
+    .toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
+}
+
+/**
+ * The reasons why no further check can release this commit. Failures are read from the steps' own files, because a
+ * check that was killed has not added its last step to the report.
+ */
+export function finalRefusals(records: string, checkout: string = "."): string[] {
+  const failures = globSync("*/*.jsonl", { cwd: records })
+    .flatMap((file) => readFindings(join(records, file)))
+    .filter(({ kind }) => kind === "failed")
+    .map(({ text }) => `failed: ${text}`);
+  return existsSync(join(checkout, BLOCKERS)) ? [`${BLOCKERS} lists an open safety violation`, ...failures] : failures;
+}
+
+/** Empty if the commit may be published. The steps of different checks do not add up. */
+export function refusals(records: string, steps: readonly string[], checkout: string = "."): string[] {
+  const final = finalRefusals(records, checkout);
+  if (final.length > 0) return final;
+  const isComplete = readReports(records).some((report) => steps.every((step) => hasPassed(step, report)));
+  return isComplete ? [] : ["no check of this commit has passed every step"];
+}
+
+export function hasPassed(step: string, { attempts }: Report): boolean {
+  return attempts.findLast((attempt) => attempt.step === step)?.verdict === "passed";
+}
+
+export function describeAttempt({ step, isRepetition, command, verdict, findings, seconds, log }: Attempt): string {
+  return [
+    `${verdict}: ${step}${isRepetition ? ", repeated alone" : ""} (${minutesOf(seconds)})`,
+    command,
+    ...findings.map(({ kind, text }) => `${kind}: ${text.replaceAll("\n", "\n    ")}`),
+    ...(verdict === "passed" ? [] : [`see ${log}`]),
+  ].join("\n  ");
+}
+
+export function describeTotals(report: Report): string {
+  const { steps, attempts, seconds } = report;
+  const passed = steps.filter((step) => hasPassed(step, report));
+  const failed = attempts.filter(({ verdict }) => verdict === "failed");
+  const repeated = attempts.filter(({ isRepetition }) => isRepetition);
+  const counts = `${passed.length} of ${steps.length} steps passed, ${failed.length} failed, ${repeated.length} repeated`;
+  return `${counts}, in ${minutesOf(seconds)}`;
+}
+
+export function describeReport(report: Report): string {
+  const heading = `Release check of ${report.commit}, started at ${report.startedAt} on ${report.machine}`;
+  return [heading, ...report.attempts.map(describeAttempt), describeTotals(report)].join("\n");
+}
+
+function minutesOf(seconds: number): string {
+  return `${(seconds / 60).toFixed(1)} min`;
+}
