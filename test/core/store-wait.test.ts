@@ -127,7 +127,7 @@ test("an idle manager reports an outage, but not a waitMs that is shorter than a
 
 test("tryAcquire does not take its own unanswered attempts for a holder", async (t) => {
   const { clock, locks, store } = await setUp(t, { storeWaitMs: 5_000 });
-  const request = store.request;
+  const request = store.request.bind(store);
   let lostResponses = 0;
   store.withdraw = () => Promise.reject(new EngineUnavailableError("lost"));
   store.request = async (given) => {
