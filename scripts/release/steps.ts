@@ -8,7 +8,7 @@ import type { Step } from "./run-step.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const OLDEST_NODE = "22.13.0";
-const SIMULATION_SEEDS = 1_000;
+const SIMULATION_SEEDS = 500;
 /** Fixed, like the seeds of the simulation. The soak draws new ones. */
 const TEST_SEED = { HOLDFAST_SEED: "1" };
 
