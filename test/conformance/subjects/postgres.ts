@@ -141,6 +141,7 @@ function postgresSubject(name: string, reach: Reach, changes: Changes = {}): Sub
       },
     },
     ttlMs: TTL_MS,
+    dropsDisconnectedWaiters: changes.traits?.wakeups !== "recheck",
     whyNot: { loseSession: "its leases are its own, not a session's" },
   };
 }

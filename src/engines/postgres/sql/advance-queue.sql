@@ -30,6 +30,8 @@ DECLARE
   told_channels text[] := '{}';
   -- The number of holders that were read, or null if the summary has skipped some.
   counted       integer;
+  -- No event has closed all connections since this time. Read at most once.
+  stable_since  timestamptz;
   wakeups       text[] := '{}';
 BEGIN
   SELECT located.row_id, located.head, located.uses_summary, stored.last_token, stored.summary_token, stored.last_position,
@@ -76,9 +78,11 @@ BEGIN
 
     -- Behind an exclusive holder, a waiter obstructs no other, unless it must watch a minimum hold.
     IF request.listened_at IS NOT NULL AND (queue.lowest_limit > 1 OR tells_waiter OR saw_min_hold) THEN
-      IF NOT holdfast.is_listening_v2(request.channel) AND holdfast.listening_since_v2() <= request.listened_at THEN
+      IF NOT holdfast.is_listening_v2(request.channel) THEN
+        stable_since := coalesce(stable_since, holdfast.listening_since_v2());
         -- A concurrent keep-alive changes the time, and so saves the waiter.
-        DELETE FROM holdfast.requests WHERE name = p_name AND position = request.position AND min_hold_ends = request.listened_at;
+        DELETE FROM holdfast.requests WHERE name = p_name AND position = request.position
+          AND min_hold_ends = request.listened_at AND stable_since <= request.listened_at;
         IF FOUND THEN
           wakeups := wakeups || concat_ws(' ', request.channel, request.request_id);
           has_new_front := true;

@@ -11,14 +11,14 @@ EXCEPTION WHEN insufficient_privilege THEN
   RETURN NULL;
 END $$;
 
--- When the oldest listener of this database subscribed, which is after the last restart or failover. Null if there is none, or if
--- this role may not check. Reading pg_locks is expensive, so this is called only for a waiter whose listener is gone.
+-- When the oldest listener of this database subscribed, which is after the last restart or failover. 'infinity' if there is
+-- none, or if this role may not check. Reading pg_locks is expensive, so this is called only after a listener has gone.
 CREATE OR REPLACE FUNCTION holdfast.listening_since_v2() RETURNS timestamptz LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (
-    SELECT to_timestamp(min((classid::bigint & 65535) << 32 | objid::bigint) / 1000.0) FROM pg_locks
+    SELECT coalesce(to_timestamp(min((classid::bigint & 65535) << 32 | objid::bigint) / 1000.0), 'infinity') FROM pg_locks
     WHERE locktype = 'advisory' AND objsubid = 1 AND classid::bigint >> 16 = x'6866'::bigint AND mode = 'ShareLock'
       AND database = (SELECT oid FROM pg_database WHERE datname = current_database()));
 EXCEPTION WHEN insufficient_privilege THEN
-  RETURN NULL;
+  RETURN 'infinity';
 END $$;
