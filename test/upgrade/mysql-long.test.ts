@@ -24,7 +24,7 @@ for (const commit of ["a60aa81", "68e6dee", "4426d4f", PREVIOUS_RELEASE]) {
       if (random(step % 200 < 100 ? 12 : 3) >= queue.length) {
         const limit = [4, 4, 4, 4, 4, 1, 2, Infinity][random(8)];
         const request = {
-          ...ask(commit, { mode: limit === 1 ? "exclusive" : "shared", limit }),
+          ...ask(commit, { mode: limit === 1 ? "exclusive" : "shared", limit, isDroppable: true }),
           by: random(3) ? store : previous,
         };
         queue.push(request);

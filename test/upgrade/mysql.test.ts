@@ -1,12 +1,15 @@
 /** Tables written by earlier releases. write-mysql-fixture.ts produces the fixtures. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { buildRelease } from "../../scripts/releases.ts";
 import { schemaSql } from "../../src/engines/mysql/index.ts";
 import { Session } from "../../src/engines/mysql/session.ts";
 import { diagnose } from "../../src/index.ts";
 import { holdfast } from "../cli/command-line.ts";
-import { ask, database, locksOn, storeOn } from "../engines/mysql/database.ts";
+import { ask, database, disconnect, locksOn, storeOn } from "../engines/mysql/database.ts";
 
 const server = database();
 const DAY_US = 86_400_000_000;
@@ -173,3 +176,49 @@ for (const commit of ["c7df3b7", "a60aa81"]) {
     });
   }
 }
+
+test("on the tables of 0aaa11d, an account that cannot migrate drops a disconnected waiter", async (t) => {
+  const { mysql } = await load("0aaa11d");
+  await mysql.query(`DROP USER IF EXISTS worker; CREATE USER worker IDENTIFIED BY 'secret';
+    GRANT SELECT, INSERT, UPDATE, DELETE ON holdfast.* TO worker`);
+  const options = { url: mysql.urlFor("worker", "secret"), migrate: false };
+  const [{ store }, { store: dying }] = [await storeOn(t, mysql, options), await storeOn(t, mysql, options)];
+  const [holder, dead] = [ask("dropped"), ask("dropped", { isDroppable: true })];
+  const { token } = await store.request(holder);
+  await dying.request(dead);
+  await disconnect(mysql, dying, [dead]);
+  await store.release("dropped", holder.requestId, token);
+  assert.equal(await queueOf(store, "dropped"), "");
+});
+
+test("0aaa11d reads and grants droppable waiters, and its own keep their places when disconnected", async (t) => {
+  const { mysql } = await load("0aaa11d");
+  const build = await buildRelease("0aaa11d");
+  const earlier = await import(pathToFileURL(join(build, "dist/index.js")).href);
+  const { mysqlStore } = await import(pathToFileURL(join(build, "dist/engines/mysql/index.js")).href);
+  const openPrevious = async () => {
+    const opened = mysqlStore({ url: mysql.url });
+    await opened.open({ granted() {}, check() {}, checkAll() {} });
+    t.after(() => opened.close());
+    return opened;
+  };
+  const { store } = await storeOn(t, mysql);
+  const [previous, dying] = [await openPrevious(), await openPrevious()];
+  const [first, second, third] = Array.from({ length: 3 }, () => ask("mixed", { isDroppable: true }));
+  await previous.request(first);
+  await store.request(second);
+  await dying.request(third);
+  await previous.renew([first]);
+  assert.equal(await queueOf(previous, "mixed"), "held,pending,pending");
+  const verdicts = async (run) => (await run(mysql.url)).filter(({ verdict }) => verdict === "broken");
+  assert.deepEqual([await verdicts(earlier.diagnose), await verdicts(diagnose)], [[], []]);
+  await (await openPrevious()).close();
+
+  await disconnect(mysql, dying, [third]);
+  await previous.release("mixed", first.requestId, 1n);
+  assert.equal(await queueOf(previous, "mixed"), "held,pending");
+  // The earlier release has left the marker in the row, which must not count as a minimum hold.
+  await store.release("mixed", second.requestId, 1n);
+  assert.equal(await queueOf(store, "mixed"), "held");
+  assert.equal((await previous.renew([third]))[0].state, "held");
+});

@@ -8,7 +8,7 @@ import type { Lease } from "./engine.ts";
 
 const MARGIN_SHARE = 0.01;
 const MARGIN_MS = 2;
-const MAX_PENDING_TTL_MS = 10_000;
+export const MAX_PENDING_TTL_MS = 10_000;
 /** Renewals that fall into the same share of a TTL go out together. */
 const GRID_SHARE = 30;
 /** A waiter accepts being late by this much, to save a check. */

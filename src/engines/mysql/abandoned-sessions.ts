@@ -6,6 +6,7 @@ import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { ignoreUnlessBroken } from "./errors.ts";
 import { supportsSemiSync } from "./semi-sync.ts";
 import type { Session } from "./session.ts";
+import { NOW } from "./statements.ts";
 
 /** A session that is stuck in a commit cannot be removed. With this many survivors, the client sends no more work. */
 const MAX_SURVIVORS = 5;
@@ -17,12 +18,22 @@ export class AbandonedSessions {
    */
   readonly #abandoned = new Map<string, { readonly id: number | null; isSurvivor: boolean }>();
 
-  /** Marks a new session, and uses it to kill abandoned ones. Requires working named locks. */
+  /**
+   * Marks a new session, and uses it to kill abandoned ones. Sets @connected_us if the session may drop disconnected
+   * waiters. Requires working named locks.
+   */
   async register(session: Session): Promise<void> {
     const { marker } = session.locks;
     const abandoned = [...this.#abandoned];
     const lookups = abandoned.map(([lock], index) => `, IS_USED_LOCK('${lock}') AS owner${index}`);
-    const [row] = await session.query(`SELECT GET_LOCK('${marker}', 0), CONNECTION_ID() AS id${lookups.join("")}`);
+    // Each primary of a group has its own named locks.
+    const hasOnePrimary = session.variables.get("group_replication_single_primary_mode") !== "OFF";
+    const isDirect = `${hasOnePrimary} AND CONNECTION_ID() = ${session.id}`;
+    const [row] = await session.query(
+      `SET @connected_us = IF(${isDirect}, ${NOW}, NULL);
+       SELECT GET_LOCK('${marker}', 0), CONNECTION_ID() AS id, @connected_us AS connected_us${lookups.join("")}`,
+    );
+    session.detectsDisconnects = row?.["connected_us"] !== null;
     // A proxy has its own connection ids, and manages the server's sessions itself.
     if (Number(row?.["id"]) !== session.id) return;
     const alive = abandoned

@@ -11,6 +11,7 @@ import { Presence } from "./presence.ts";
 import { bytes, clientOf, millis, minHoldEnds, rowsOf, text, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
 import { packet, type Packet, together } from "./statements.ts";
+import { WaiterMarker } from "./waiter-marker.ts";
 import { WakeupListener } from "./wakeups.ts";
 
 interface QueueState {
@@ -31,6 +32,7 @@ interface QueueState {
 export type Request = SqlRequest & QueueState;
 
 export class Requests extends SqlRequests<QueueState> {
+  readonly marker: WaiterMarker;
   /** The holders that locked the row of their name, by name. Another request moves them to a queue. */
   readonly #rowHolders = new Map<string, string>();
   readonly #commands: Commands;
@@ -44,6 +46,7 @@ export class Requests extends SqlRequests<QueueState> {
     this.#commands = commands;
     this.#events = events;
     this.#hasNamedLocks = hasNamedLocks;
+    this.marker = new WaiterMarker((requestId) => events.check(requestId));
     this.#presence = new Presence(options.clock, commands, () => this.all.size > 0);
     this.#listener = new WakeupListener({
       clock: options.clock,
@@ -91,6 +94,7 @@ export class Requests extends SqlRequests<QueueState> {
       if (this.#rowHolders.get(request.name) === requestId) this.#rowHolders.delete(request.name);
     }
     this.#listener.end(requestId);
+    this.marker.remove(requestId);
     return request;
   }
 
@@ -127,6 +131,7 @@ export class Requests extends SqlRequests<QueueState> {
   /** MySQL cannot notify a holder, so the client polls for its eviction. */
   held(requestId: string, token: bigint, ttlMs: number): Answer {
     this.#listener.end(requestId);
+    this.marker.remove(requestId);
     const request = this.all.get(requestId);
     if (request?.isLeaving === false) {
       this.watchHolder(requestId, request.name, ttlMs);
@@ -187,11 +192,13 @@ export class Requests extends SqlRequests<QueueState> {
    * in time.
    */
   needs(session: Session, isLast: boolean): boolean {
-    return this.all.size > 0 ? isLast || session.locks.isInUse : this.#presence.has(session);
+    if (this.all.size === 0) return this.#presence.has(session);
+    return isLast || session.locks.isInUse || this.marker.needs(session);
   }
 
   close(): void {
     this.poller.stop();
+    this.marker.close();
     this.#presence.close();
     this.#listener.close();
   }

@@ -102,7 +102,12 @@ export class Queues {
     const joining = own.isWeighted ? { ...values, max_holders: 1 } : values;
     const send = (operation: Operation, priority: Priority): Promise<readonly Result[]> =>
       this.#commands.send(
-        (session) => packet(operation, { ...joining, wakeup_lock: this.#requests.wakeupLock(own, session) }),
+        (session) =>
+          packet(operation, {
+            ...joining,
+            wakeup_lock: this.#requests.wakeupLock(own, session),
+            marker: this.#requests.marker.idFor([requestId], session),
+          }),
         // The weighted form of a plain request repairs the limits of other requests, and is always sent.
         {
           name,
@@ -113,6 +118,7 @@ export class Queues {
       );
     const isPlainWaiter = !own.isQueued && request.mode === "exclusive" && request.wait && !steal;
     own.isQueued = true;
+    if (request.isDroppable === true && !own.isLeaving) this.#requests.marker.add(requestId);
     const [queued] = isPlainWaiter ? rowsOf(await send("enqueue", "request"), "request") : [];
     if (queued !== undefined) return this.#requests.stateOf(requestId, queued, request);
     // A request that has its place is probably due, and must not wait until all later ones have joined.
@@ -188,8 +194,9 @@ export class Queues {
   }
 
   /**
-   * Derives the limits of a name in the background, because a client of an earlier release may have removed a weighted
-   * request without raising them. If this fails, the next renewal repeats it.
+   * Derives the limits of a name and advances its queue in the background. A client of an earlier release may have
+   * removed a weighted request without raising them, and no operation runs when a waiter disconnects. If this fails,
+   * the next renewal repeats it.
    */
   refreshLimits(name: string): void {
     if (this.#refreshing.has(name)) return;
@@ -240,17 +247,16 @@ export class Queues {
 
 /**
  * Sends an operation that applies the queue rule. Only its weighted form derives limits, so that other queues do not
- * pay for that. If the plain form has removed a weighted request, the weighted form follows, and the results of both
- * are returned.
+ * pay for that. It follows if the plain form has removed a weighted request, and after every dropped waiter, whose
+ * weight the limits still include. The results of all are returned.
  */
 async function withLimits(
   operation: "request" | "release",
   isWeighted: boolean,
   send: (operation: Operation) => Promise<readonly Result[]>,
 ): Promise<readonly Result[]> {
-  if (isWeighted) return await send(`${operation}-weighted`);
-  const results = await send(operation);
-  return rowsOf(results, "weighted-left").length === 0
-    ? results
-    : [...results, ...(await send(`${operation}-weighted`))];
+  const results = await send(isWeighted ? `${operation}-weighted` : operation);
+  const has = (result: string): boolean => rowsOf(results, result).length > 0;
+  const hasStaleLimits = has("dropped") || (!isWeighted && has("weighted-left"));
+  return hasStaleLimits ? [...results, ...(await withLimits(operation, true, send))] : results;
 }

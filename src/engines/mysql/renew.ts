@@ -12,7 +12,7 @@ import type { Queues } from "./queues.ts";
 import type { Requests } from "./active-requests.ts";
 import { bytes, lockedNames, micros, rowsOf, text, tokenOf } from "./replies.ts";
 import type { Session } from "./session.ts";
-import { body, packet, transaction, type Values } from "./statements.ts";
+import { body, packet, type Packet, transaction, type Values } from "./statements.ts";
 
 /** Bounds how long a transaction keeps its names locked. */
 const MAX_BATCH_SIZE = 200;
@@ -87,9 +87,10 @@ export class Renewals {
     if (mayWait && hasOneName(batch)) return;
     const options = { priority: isWaiting ? "keep-alive" : "renewal", skipsOnConflict: true } as const;
     const values = valuesOf(batch);
-    const attempt = transaction([packet("nowait", values), body(packet("renew", values))]);
+    const attempt = (session: Session): Packet =>
+      transaction([packet("nowait", values), body(this.#renewPacket(batch, session, values))]);
     let isTableLocked: boolean | undefined;
-    const results = await this.#commands.send(() => attempt, {
+    const results = await this.#commands.send(attempt, {
       ...options,
       // MySQL's NOWAIT has its own error for rows, and waits for a table. MariaDB reports both alike, so it needs a
       // probe.
@@ -107,7 +108,7 @@ export class Renewals {
     const free = batch.filter(({ name }) => !locked.has(name));
     // Without NOWAIT, which could fail again and again on busy names.
     for (const rest of batches(free, () => "")) {
-      const renewed = await this.#commands.run("renew", valuesOf(rest), options);
+      const renewed = await this.#commands.send((session) => this.#renewPacket(rest, session), options);
       if (renewed.length > 0) await this.#read(rest, renewed, answers);
     }
   }
@@ -121,7 +122,7 @@ export class Renewals {
         ? 0
         : Math.min(ttlMs * ROW_WAIT, MAX_ROW_WAIT_MS);
     const renew = async (): Promise<void> => {
-      const results = await this.#commands.run("renew", valuesOf(batch), {
+      const results = await this.#commands.send((session) => this.#renewPacket(batch, session), {
         name,
         rowWaitMs,
         priority: isWaiting ? "keep-alive" : "release",
@@ -133,6 +134,11 @@ export class Renewals {
     if (!batch.some(({ requestId }) => isOverdue(answers.get(requestId)))) return;
     await this.#queues.advance(name);
     await renew();
+  }
+
+  #renewPacket(batch: Batch, session: Session, values: Values = valuesOf(batch)): Packet {
+    const requestIds = batch.map((each) => each.requestId);
+    return packet("renew", { ...values, marker: this.#requests.marker.idFor(requestIds, session) });
   }
 
   async #read(batch: Batch, results: readonly Result[], answers: Answers): Promise<void> {
@@ -147,6 +153,8 @@ export class Renewals {
       const requestId = text(row["request_id"]);
       lost.delete(requestId);
       answers.set(requestId, this.#requests.stateOf(requestId, row, first));
+      const name = this.#requests.get(requestId)?.name;
+      if (row["follows_dead"] === 1 && name !== undefined) this.#queues.refreshLimits(name);
     }
     if (lost.size === 0) return;
     const losses = await this.#commands.run("losses", { request_ids: [...lost].map(bytes) }, { priority: "renewal" });

@@ -3,6 +3,7 @@ import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
 import type { Values } from "./statements.ts";
+import { NO_MARKER } from "./waiter-marker.ts";
 
 /** Readers without a limit store the largest INT UNSIGNED. */
 const NO_LIMIT = 4_294_967_295;
@@ -96,6 +97,7 @@ export function requestValues(request: LeaseRequest): Values {
     min_hold_us: micros(request.minHoldMs),
     waits: request.wait || request.steal ? 1 : 0,
     steal: request.steal ? 1 : 0,
+    marker: NO_MARKER,
     client: clientBytes(request),
   };
 }

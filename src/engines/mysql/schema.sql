@@ -34,6 +34,7 @@ CREATE TABLE IF NOT EXISTS holdfast_names (
 ) ENGINE=InnoDB ROW_FORMAT=DYNAMIC;
 
 -- One row per request of a name that has a queue, ordered by position. Holders precede waiters.
+-- A negative kept_until_us is no minimum hold. It names the lock 'hf-session-N', which the waiter's client holds while connected.
 CREATE TABLE IF NOT EXISTS holdfast_requests (
   name          VARBINARY(512)   NOT NULL,
   position      BIGINT           NOT NULL,

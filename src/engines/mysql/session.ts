@@ -19,6 +19,8 @@ export class Session extends EndNotifier {
   readonly variables: Map<string, string> = new Map();
   /** The requests at the front of a queue whose wake-up lock this session holds, and must therefore release. */
   readonly nextToRelease: Set<string> = new Set();
+  /** Whether the session's marker lock ends with its connection, and every other session can see that. */
+  detectsDisconnects: boolean = false;
   readonly #connection: Connection;
   readonly #clock: Clock;
   readonly #timeoutMs: number;

@@ -1,13 +1,14 @@
 /**
  * Builds packets from the files in `sql/`. A `:word` is a value. It becomes a number, a hexadecimal literal or a
  * validated word, so it cannot escape its literal in any SQL mode. `:now` is the server's clock, `:writable` fails on a
- * read-only server, and `:grant` and `:state` include the files of those names. The weighted operations include
- * derive-limits.sql as well.
+ * read-only server, `:disconnected` is true for a waiter that must be dropped, and `:grant` and `:state` include the
+ * files of those names. The weighted operations include derive-limits.sql as well.
  *
  * A prepared statement cannot contain several statements, so transactions are sent as text. The statements of
  * uncontended locks are prepared, because parsing them would cost more than executing them.
  */
 import { readFileSync } from "node:fs";
+import { MAX_PENDING_TTL_MS } from "../../core/contract/lease.ts";
 
 /** A plain string is the name of a wake-up lock and is validated. All other text is passed as bytes. */
 type Value = number | bigint | string | Uint8Array | null | readonly Uint8Array[];
@@ -114,6 +115,17 @@ export const NOW = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
  */
 const WRITABLE = "(~0 + (CONCAT(@@global.read_only) NOT IN ('0', 'OFF') OR @@global.innodb_read_only) > 0)";
 
+/** The name of a session's marker lock is this and a number, so that a numeric column can refer to it. */
+export const MARKER_PREFIX = "hf-session-";
+
+/**
+ * True for a row of holdfast_requests that is pending and names a marker lock that is free, if this session was open
+ * before the request's last keep-alive. The time of that keep-alive is not stored, so a lower bound is used.
+ */
+const DISCONNECTED = `((token IS NULL AND kept_until_us < 0
+  AND GREATEST(since_us, expires_us - ${MAX_PENDING_TTL_MS * 1_000}) > @connected_us
+  AND IS_FREE_LOCK(CONCAT('${MARKER_PREFIX}', -kept_until_us))) IS TRUE)`;
+
 const START = "START TRANSACTION;";
 const COMMIT = "COMMIT;";
 const VALUE = /:([a-z_]+)/g;
@@ -138,7 +150,8 @@ function templateOf(operation: Operation): Template {
     .replace(/\s+/g, " ")
     .trim()
     .replaceAll(":now", NOW)
-    .replaceAll(":writable", WRITABLE);
+    .replaceAll(":writable", WRITABLE)
+    .replaceAll(":disconnected", DISCONNECTED);
   const preparedSql = sql.replaceAll(VALUE, "?").replace(/;$/, "");
   const template = { parts: sql.split(VALUE), preparedSql, statements: sql.split(";").length - 1 };
   templates.set(operation, template);

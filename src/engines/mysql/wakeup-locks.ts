@@ -4,7 +4,7 @@
  * statement. See internals/design/sql.md.
  */
 import type { Clock } from "../../runtime/clock.ts";
-import { type Packet, plainPacket } from "./statements.ts";
+import { MARKER_PREFIX, type Packet, plainPacket } from "./statements.ts";
 
 const BULK_SIZE = 16;
 /** Further requests have no wake-up lock, and their waiters poll. */
@@ -13,18 +13,22 @@ const MAX_LOCKS = 4_096;
 export class WakeupLocks {
   /** Unique to the session. MySQL's lock names are case-insensitive and limited to 64 characters. */
   readonly prefix: string;
+  /** Positive, and unique to the session. */
+  readonly markerId: number;
   readonly #free: string[] = [];
   readonly #unsent: string[] = [];
   readonly #inUse = new Set<string>();
   #named = 0;
 
   constructor(clock: Clock) {
-    this.prefix = `hf:${Buffer.from(clock.randomBytes(9)).toString("hex")}.`;
+    const random = Buffer.from(clock.randomBytes(9));
+    this.prefix = `hf:${random.toString("hex")}.`;
+    this.markerId = 1 + random.readUIntBE(0, 6);
   }
 
   /** The name of a lock that only this session takes, and never releases. */
   get marker(): string {
-    return `${this.prefix}-`;
+    return `${MARKER_PREFIX}${this.markerId}`;
   }
 
   get isInUse(): boolean {

@@ -122,6 +122,7 @@ function mysqlSubject(name: string, reach: Reach): Subject {
     },
     ttlMs: TTL_MS,
     durableReleases: true,
+    dropsDisconnectedWaiters: true,
     whyNot: { loseSession: "its leases are its own, not a session's" },
   };
 }

@@ -148,14 +148,14 @@ test("every statement finds its rows by an index, also where one queue of 300 is
     page: 10,
     max_rows: Number.MAX_SAFE_INTEGER,
     ...Object.fromEntries(
-      "shared max_holders ttl_us pending_ttl_us min_hold_us keep waits steal token grace_us seconds remember_us"
+      "shared max_holders ttl_us pending_ttl_us min_hold_us keep waits steal token grace_us seconds remember_us marker"
         .split(" ")
         .map((name) => [name, 1]),
     ),
   };
   const scans: string[] = [];
   await running.query(
-    "SET @steals = 1, @last_end_us = 0, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1, @position = 7, @head = 0, @first_end_us = 2, @permits = 3",
+    "SET @steals = 1, @last_end_us = 0, @now = 1, @first = 0, @last_held = 0, @after = -1, @until = 0, @token = 1, @position = 7, @head = 0, @first_end_us = 2, @permits = 3, @holders = 0, @lowest_limit = 1, @connected_us = 0",
   );
   const explained = new Set<string>();
   for (const operation of OPERATIONS) {

@@ -114,11 +114,24 @@ export function rowLockWait(server: MariadbServer): Promise<void> {
 
 /** Moves the leases and minimum holds of a name `ms` closer to their end, which replaces a real wait. */
 export async function age(server: MariadbServer, name: string, ms: number): Promise<void> {
-  const earlier = ["expires_us", "kept_until_us"]
-    .map((column) => `${column} = GREATEST(${column} - ${ms * 1_000}, 0)`)
-    .join();
+  // A negative kept_until_us is a waiter's marker.
+  const earlier = `expires_us = GREATEST(expires_us - ${ms * 1_000}, 0),
+    kept_until_us = GREATEST(kept_until_us - ${ms * 1_000}, LEAST(kept_until_us, 0))`;
   await server.query(`UPDATE holdfast_names SET ${earlier} WHERE name = ? AND has_queue = 0`, [name]);
   await server.query(`UPDATE holdfast_requests SET ${earlier} WHERE name = ?`, [name]);
+}
+
+/** Closes a store without withdrawing its requests, and waits until the server has freed their markers. */
+export async function disconnect(server: MariadbServer, store: LeaseStore, requests: readonly LeaseRequest[]) {
+  await store.close();
+  await eventually(60_000, "the end of the sessions", async () => {
+    const connected = await server.query(
+      `SELECT 1 FROM holdfast_requests WHERE request_id IN (?)
+       AND (IS_USED_LOCK(CONCAT('hf-session-', -kept_until_us)) OR IS_USED_LOCK(COALESCE(wakeup_lock, 'none')))`,
+      [requests.map((each) => each.requestId)],
+    );
+    return connected.length === 0;
+  });
 }
 
 /** A store on a manual clock, which sends only what the test asks for, behind a relay that counts traffic. */

@@ -31,14 +31,15 @@ test("every file has a header, names its values, and ends its statements", () =>
     assert.ok(code.endsWith(";"), `${file} does not end its last statement`);
     const header = text.slice(0, text.search(/^[A-Z]/m));
     for (const [, name] of code.matchAll(/:([a-z_]+)/g)) {
-      const known = ["now", "writable", "grant", "state"].includes(String(name)) || header.includes(`:${name}`);
+      const known =
+        ["now", "writable", "disconnected", "grant", "state"].includes(String(name)) || header.includes(`:${name}`);
       assert.ok(known, `the header of ${file} does not name :${name}`);
     }
   }
 });
 
 test("packets count their results", () => {
-  assert.equal(packet("release", RELEASE).statements, 15);
+  assert.equal(packet("release", RELEASE).statements, 17);
   const both = together(plainPacket("DO 1"), packet("losses", { request_ids: [Buffer.from("a")] }));
   assert.equal(both.statements, 2);
   assert.equal(both.sql.split(";").filter((each) => each.trim() !== "").length, 2);

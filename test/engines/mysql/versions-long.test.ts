@@ -24,6 +24,7 @@ const CONNECTION = ["configuration-long", "tls", "close", "server-faults", "mode
 const BEHAVIOR = [
   "scale-long",
   "handoff",
+  "disconnected-waiters",
   "wakeups",
   "incidents",
   "lost-data",

@@ -1,5 +1,5 @@
 -- Appends an exclusive waiter to a queue. Behind live requests nothing can be granted, so this omits most of request.sql.
--- :name :request_id :pending_ttl_us :min_hold_us :wakeup_lock :client
+-- :name :request_id :pending_ttl_us :min_hold_us :wakeup_lock :marker :client
 -- Result: `request`, as in state.sql. Without it, the request has its place in the queue, but request.sql must follow.
 START TRANSACTION;
 
@@ -23,7 +23,7 @@ INTO @position, @head, @first_end_us;
 -- A repeated command inserts nothing, even if the request was evicted or stolen, and therefore has no result.
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
-SELECT :name, @position, :request_id, NULL, 0, 1, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
+SELECT :name, @position, :request_id, NULL, 0, 1, @now + :pending_ttl_us, -:marker, :min_hold_us, @now, :wakeup_lock, :client
 FROM DUAL WHERE NOT EXISTS (SELECT 1 FROM holdfast_losses AS loss WHERE loss.request_id = :request_id)
 ON DUPLICATE KEY UPDATE shared = shared;
 

@@ -1,8 +1,8 @@
--- Removes expired requests and grants the next ones. Part of request.sql and release.sql.
+-- Removes expired requests and disconnected waiters, and grants the next ones. Part of request.sql and release.sql.
 -- The n-th request of a queue is held if n is at most the lowest `max_holders` up to and including it (`heldPrefix` in TypeScript).
 -- :name :request_id :ttl_us (a request granted by its own command gets its full lease)
 -- Reads @now, and LAST_INSERT_ID(), which is below all new tokens. Sets @first and @last_held, the range of new grants,
--- and @weighted_left, whether a weighted request was removed.
+-- @weighted_left, whether a weighted request has expired or left, and @dropped, the number of disconnected waiters removed.
 --
 -- To avoid reading every shared holder again, the rule resumes from the checkpoint in the name's row (see schema.sql). The
 -- checkpoint's limit is still exact if the first holder has that limit. Without a checkpoint, the rule starts at the front.
@@ -22,17 +22,25 @@ WHERE names.name = :name AND names.has_queue = 1 AND names.token IS NOT NULL AND
   WHERE head.name = :name AND GREATEST(head.expires_us, head.kept_until_us) > @now ORDER BY head.position LIMIT 1)
 INTO @holders, @lowest_limit, @after;
 
+-- The rule need not look beyond the first request that stays and leaves no room for another. The request that is being added
+-- always stays. SET would take row locks for this subquery.
+SELECT (SELECT position FROM holdfast_requests FORCE INDEX (PRIMARY)
+  WHERE name = :name AND position > @after AND LEAST(max_holders, @lowest_limit) <= @holders + 1
+    AND GREATEST(expires_us, kept_until_us) > @now AND (request_id = :request_id OR NOT :disconnected)
+  ORDER BY position LIMIT 1)
+INTO @until;
+
+-- If there is room for a holder, the disconnected waiters ahead of that request expire, and are removed with the others.
+UPDATE holdfast_requests FORCE INDEX (PRIMARY) SET expires_us = COALESCE(@last_end_us, 0)
+WHERE @holders < @lowest_limit AND name = :name AND position > @after AND position < COALESCE(@until, 9223372036854775807)
+  AND expires_us > @now AND request_id <> :request_id AND :disconnected;
+SET @dropped = ROW_COUNT(), @last_end_us = IF(ROW_COUNT() > 0, COALESCE(@last_end_us, 0), @last_end_us);
+
 -- A range scan also locks the row that ends it. That row must not belong to the next name, so the last value is deleted separately.
 DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
 WHERE name = :name AND expires_us >= -@now AND expires_us < @last_end_us AND kept_until_us <= @now;
 DELETE request FROM holdfast_requests AS request FORCE INDEX (by_expiry)
 WHERE name = :name AND expires_us = @last_end_us AND kept_until_us <= @now;
-
--- The rule need not look beyond the first request that leaves no room for another.
--- SET would take row locks for this subquery.
-SELECT (SELECT position FROM holdfast_requests FORCE INDEX (PRIMARY)
-  WHERE name = :name AND position > @after AND LEAST(max_holders, @lowest_limit) <= @holders + 1 ORDER BY position LIMIT 1)
-INTO @until;
 
 -- MariaDB computes a running MIN() in quadratic time. The equivalent used here: the n-th request allows at most `max_holders`
 -- holders if it is among them, and n - 1 otherwise.

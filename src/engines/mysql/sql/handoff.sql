@@ -1,4 +1,4 @@
--- Releases an exclusive holder without a minimum hold and grants the next request, if that one is exclusive and alive.
+-- Releases an exclusive holder without a minimum hold and grants the next request, if that one is exclusive, unexpired and connected.
 -- It takes fewer statements than release.sql.
 -- :name :request_id :wakeup_lock
 -- Result: `next`, the first remaining request, with its token if this transaction granted it. Otherwise release.sql must follow.
@@ -11,9 +11,9 @@ DELETE FROM holdfast_requests WHERE request_id = :request_id;
 
 -- Columns are assigned from left to right: `token = LAST_INSERT_ID()` says that the request was granted.
 UPDATE holdfast_requests SET
-  token         = IF(token IS NULL AND max_holders = 1 AND expires_us > :now, LAST_INSERT_ID(), token),
+  token         = IF(token IS NULL AND max_holders = 1 AND expires_us > :now AND NOT :disconnected, LAST_INSERT_ID(), token),
   since_us      = IF(token = LAST_INSERT_ID(), :now, since_us),
-  kept_until_us = IF(token = LAST_INSERT_ID() AND min_hold_us > 0, :now + min_hold_us, kept_until_us)
+  kept_until_us = IF(token = LAST_INSERT_ID(), IF(min_hold_us > 0, :now + min_hold_us, 0), kept_until_us)
 WHERE name = :name ORDER BY position LIMIT 1;
 
 -- Wake the waiter, unless release.sql has yet to grant it. wait.sql then waits for the commit.

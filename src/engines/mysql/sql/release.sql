@@ -2,7 +2,7 @@
 -- Without a request (:request_id is empty) it only advances the queue.
 -- :name :request_id :keep (1: a minimum hold continues) :wakeup_lock :ttl_us (0)
 -- Result: `granted`, the requests that this transaction granted;
--- `weighted-left`, if the limits must be derived again.
+-- `weighted-left`, if the limits must be derived again; `dropped`, if a disconnected waiter was removed.
 START TRANSACTION;
 
 -- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the number below the new tokens.
@@ -18,7 +18,7 @@ DO RELEASE_LOCK(:wakeup_lock);
 
 -- The request leaves, which ends its lease. A row without a minimum hold is removed by the next step.
 -- The negated end of a minimum hold lets the index by_expiry tell running holds from ended ones.
-UPDATE holdfast_requests SET expires_us = IF(:keep = 1, -kept_until_us, 0), kept_until_us = IF(:keep = 1, kept_until_us, 0), wakeup_lock = NULL
+UPDATE holdfast_requests SET kept_until_us = IF(:keep = 1, GREATEST(kept_until_us, 0), 0), expires_us = -kept_until_us, wakeup_lock = NULL
 WHERE request_id = :request_id AND name = :name;
 
 :grant
@@ -27,4 +27,5 @@ COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
 WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID()
-UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1;
+UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1
+UNION ALL SELECT 'dropped', NULL, NULL FROM DUAL WHERE @dropped > 0;

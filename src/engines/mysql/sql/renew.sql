@@ -1,6 +1,6 @@
 -- Renews the requests that still exist, held or pending. A lease always grows, because a commit that changes no row would not
 -- wait for a semi-synchronous replica.
--- :names :name (see state.sql) :request_ids :ttl_us (for held ones) :pending_ttl_us
+-- :names :name (see state.sql) :request_ids :ttl_us (for held ones) :pending_ttl_us :marker (replaces that of a waiter)
 -- Results: `holder`, those that hold their lock in the name's row; `request`, the state of the others. A request that is
 -- in neither has lost its lock or its place in the queue.
 START TRANSACTION;
@@ -14,7 +14,8 @@ WHERE name IN (:names);
 SET @now = :now;
 
 UPDATE holdfast_requests FORCE INDEX (by_request_id)
-SET expires_us = GREATEST(expires_us + 1, @now + IF(token IS NULL, :pending_ttl_us, :ttl_us))
+SET expires_us = GREATEST(expires_us + 1, @now + IF(token IS NULL, :pending_ttl_us, :ttl_us)),
+  kept_until_us = IF(kept_until_us < 0, -:marker, kept_until_us)
 WHERE request_id IN (:request_ids) AND expires_us > @now;
 
 SELECT 'holder' AS result, request_id, token FROM holdfast_names FORCE INDEX (PRIMARY)

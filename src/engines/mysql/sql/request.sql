@@ -1,8 +1,8 @@
 -- A request joins the queue of a name; one that already exists is renewed. Grants the requests that now fit.
--- :name :request_id :shared :max_holders :ttl_us :pending_ttl_us :min_hold_us :wakeup_lock :client
+-- :name :request_id :shared :max_holders :ttl_us :pending_ttl_us :min_hold_us :wakeup_lock :marker :client
 -- :steal (1: ends all holders and goes first) :waits (0: leaves again unless it is granted at once)
 -- Results: `request`, its state (none if it has left again); `granted`, the requests that this transaction granted;
--- `weighted-left`, if the limits must be derived again.
+-- `weighted-left`, if the limits must be derived again; `dropped`, if a disconnected waiter was removed.
 START TRANSACTION;
 
 -- Lock the name, and thereby its queue, until the commit. LAST_INSERT_ID() keeps the number below the new tokens.
@@ -41,11 +41,12 @@ WHERE @steals = 1 AND name = :name AND token IS NOT NULL;
 INSERT INTO holdfast_requests
   (name, position, request_id, token, shared, max_holders, expires_us, kept_until_us, min_hold_us, since_us, wakeup_lock, client)
 SELECT :name, COALESCE(IF(:steal = 1, MIN(queue.position) - 1, MAX(queue.position) + 1), 0), :request_id, NULL, :shared,
-  :max_holders, @now + :pending_ttl_us, 0, :min_hold_us, @now, :wakeup_lock, :client
+  :max_holders, @now + :pending_ttl_us, -:marker, :min_hold_us, @now, :wakeup_lock, :client
 FROM holdfast_requests AS queue FORCE INDEX (PRIMARY) WHERE queue.name = :name
 HAVING @joins = 1 AND NOT EXISTS (SELECT 1 FROM holdfast_losses AS loss WHERE loss.request_id = :request_id)
 ON DUPLICATE KEY UPDATE wakeup_lock = :wakeup_lock, expires_us = IF(holdfast_requests.expires_us <= 0, holdfast_requests.expires_us,
-  GREATEST(holdfast_requests.expires_us, @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us)));
+  GREATEST(holdfast_requests.expires_us, @now + IF(holdfast_requests.token IS NULL, :pending_ttl_us, :ttl_us))),
+  kept_until_us = IF(holdfast_requests.kept_until_us < 0, -:marker, holdfast_requests.kept_until_us);
 
 :grant
 
@@ -57,4 +58,5 @@ COMMIT;
 
 SELECT 'granted' AS result, request_id, token FROM holdfast_requests FORCE INDEX (PRIMARY)
 WHERE name = :name AND position >= @first AND position <= @last_held AND token > LAST_INSERT_ID()
-UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1;
+UNION ALL SELECT 'weighted-left', NULL, NULL FROM DUAL WHERE @weighted_left = 1
+UNION ALL SELECT 'dropped', NULL, NULL FROM DUAL WHERE @dropped > 0;

@@ -13,7 +13,8 @@ SET SESSION autocommit = 1, completion_type = 'NO_CHAIN', sql_mode = 'STRICT_ALL
     idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0, idle_write_transaction_timeout = 0 */;
 SHOW SESSION VARIABLES WHERE Variable_name IN ('autocommit', 'completion_type', 'sql_mode', 'sql_select_limit', 'wsrep_on',
   'tx_isolation', 'transaction_isolation', 'tx_read_only', 'transaction_read_only', 'wait_timeout', 'net_write_timeout',
-  'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'sql_log_bin', 'group_replication_group_name')
+  'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog', 'binlog_format', 'sql_log_bin', 'group_replication_group_name',
+  'group_replication_single_primary_mode')
   OR Variable_name LIKE 'rpl_semi_sync_%';
 SHOW GLOBAL STATUS WHERE Variable_name LIKE 'Rpl_semi_sync_%' OR Variable_name LIKE 'Slave%';
 SELECT 'version' AS Variable_name, VERSION() AS Value;
