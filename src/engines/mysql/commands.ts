@@ -137,7 +137,13 @@ export class Commands {
     return this.#pool.send({ build, options }, options);
   }
 
-  run(operation: Operation, values: Values, options: CommandOptions = {}): Promise<readonly Result[]> {
+  /** Values that depend on the sending session are given as a function. */
+  run(
+    operation: Operation,
+    values: Values | ((session: Session) => Values),
+    options: CommandOptions = {},
+  ): Promise<readonly Result[]> {
+    if (typeof values === "function") return this.send((session) => packet(operation, values(session)), options);
     const built = packet(operation, values);
     return this.send(() => built, options);
   }

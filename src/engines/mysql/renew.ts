@@ -86,9 +86,11 @@ export class Renewals {
     const mayWait = isWaiting || batch.every(({ requestId }) => this.#requests.isConfirming(requestId));
     if (mayWait && hasOneName(batch)) return;
     const options = { priority: isWaiting ? "keep-alive" : "renewal", skipsOnConflict: true } as const;
-    const values = valuesOf(batch);
-    const attempt = (session: Session): Packet =>
-      transaction([packet("nowait", values), body(this.#renewPacket(batch, session, values))]);
+    const valuesFor = this.#valuesWithMarker(batch);
+    const attempt = (session: Session): Packet => {
+      const values = valuesFor(session);
+      return transaction([packet("nowait", values), body(packet("renew", values))]);
+    };
     let isTableLocked: boolean | undefined;
     const results = await this.#commands.send(attempt, {
       ...options,
@@ -103,12 +105,12 @@ export class Renewals {
       if (isTableLocked) throw tableLockError();
     }
     if (hasOneName(batch)) return;
-    const rows = await this.#commands.run("find-blocked", values, options);
+    const rows = await this.#commands.run("find-blocked", valuesOf(batch), options);
     const locked = lockedNames(rows);
     const free = batch.filter(({ name }) => !locked.has(name));
     // Without NOWAIT, which could fail again and again on busy names.
     for (const rest of batches(free, () => "")) {
-      const renewed = await this.#commands.send((session) => this.#renewPacket(rest, session), options);
+      const renewed = await this.#commands.run("renew", this.#valuesWithMarker(rest), options);
       if (renewed.length > 0) await this.#read(rest, renewed, answers);
     }
   }
@@ -122,7 +124,7 @@ export class Renewals {
         ? 0
         : Math.min(ttlMs * ROW_WAIT, MAX_ROW_WAIT_MS);
     const renew = async (): Promise<void> => {
-      const results = await this.#commands.send((session) => this.#renewPacket(batch, session), {
+      const results = await this.#commands.run("renew", this.#valuesWithMarker(batch), {
         name,
         rowWaitMs,
         priority: isWaiting ? "keep-alive" : "release",
@@ -136,9 +138,9 @@ export class Renewals {
     await renew();
   }
 
-  #renewPacket(batch: Batch, session: Session, values: Values = valuesOf(batch)): Packet {
+  #valuesWithMarker(batch: Batch): (session: Session) => Values {
     const requestIds = batch.map((each) => each.requestId);
-    return packet("renew", { ...values, marker: this.#requests.marker.idFor(requestIds, session) });
+    return (session) => ({ ...valuesOf(batch), marker: this.#requests.marker.idFor(requestIds, session) });
   }
 
   async #read(batch: Batch, results: readonly Result[], answers: Answers): Promise<void> {

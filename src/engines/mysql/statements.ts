@@ -147,11 +147,11 @@ function templateOf(operation: Operation): Template {
     .replace(":grant", GRANT)
     .replace(":state", STATE)
     .replace(/^\s*--.*$/gm, "")
+    .replaceAll(":disconnected", DISCONNECTED)
     .replace(/\s+/g, " ")
     .trim()
     .replaceAll(":now", NOW)
-    .replaceAll(":writable", WRITABLE)
-    .replaceAll(":disconnected", DISCONNECTED);
+    .replaceAll(":writable", WRITABLE);
   const preparedSql = sql.replaceAll(VALUE, "?").replace(/;$/, "");
   const template = { parts: sql.split(VALUE), preparedSql, statements: sql.split(";").length - 1 };
   templates.set(operation, template);

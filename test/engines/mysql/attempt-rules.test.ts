@@ -36,6 +36,7 @@ function stage(state, successor) {
       request.wasSent = true;
       return null;
     },
+    marker: { idFor: () => 0 },
     held: () => ({ state: "held" }),
     stateOf: (_, { token }) => ({ state: token === null ? "pending" : "held" }),
     end: (_, lock) => log.push(`end ${lock}`),

@@ -27,9 +27,14 @@ const held = (ttlMs = 3_000) => ({ state: "held", token: 7n, ttlMs });
 function renew(renewals, known) {
   const clock = new ManualClock();
   const calls = new ScriptedCalls();
-  const commands = { send: calls.method("nowait"), run: (operation, ...args) => calls.method(operation)(...args) };
+  const commands = {
+    send: calls.method("nowait"),
+    run: (operation, values, options) =>
+      calls.method(operation)(typeof values === "function" ? values() : values, options),
+  };
   const requests = {
     get: (name) => known && { name, ...known },
+    marker: { idFor: () => 0 },
     isConfirming: (requestId) => requestId === "new",
     held: (_, token, ttlMs) => ({ state: "held", token, ttlMs }),
     stateOf: (_, { recheckMs }) => ({ state: "pending", recheckMs }),

@@ -3,8 +3,8 @@
 -- shared one for the nearest exclusive one. It also learns the holder, unless an election's value makes its details long.
 -- :names :request_ids :name (the only name, or null). Only a constant name lets the server skip running minimum holds in the index.
 -- Reads @now. A waiter at the front is overdue: the previous holder stopped between handoff.sql and release.sql.
--- A droppable waiter whose wake-up lock is free has probably disconnected and cannot wake its successor, so the one ahead of it is used.
--- `follows_dead` says that such a waiter is just ahead of a shared request, which may fit once it is dropped.
+-- A droppable waiter whose wake-up lock is free cannot wake its successor, and is passed over. `follows_dead` says that such a
+-- waiter is just ahead of a shared request, which may fit once it is dropped. MySQL rejects a null lock name.
 --
 -- Thousands of waiters may poll one queue, so nothing here reads the whole queue. The data that is common to
 -- all its requests is read once; without its LIMIT, which no list of names reaches, MariaDB would read it for each of them. The one just
@@ -13,14 +13,15 @@
 SELECT 'request' AS result, mine.request_id, mine.token,
   IF(mine.token IS NOT NULL, NULL, IF(mine.position = queue.first_position, 0,
     LEAST(queue.first_end_us, COALESCE(ended.kept_until_us, queue.first_end_us), COALESCE(queue.first_kept_us, queue.first_end_us)) - @now)) AS recheck_us,
-  IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL
-    AND NOT (below.token IS NULL AND below.kept_until_us < 0 AND below.wakeup_lock IS NOT NULL AND IS_FREE_LOCK(below.wakeup_lock)), below.wakeup_lock,
+  IF(mine.token IS NOT NULL, NULL, IF(below.position IS NOT NULL AND NOT (below.token IS NULL AND below.kept_until_us < 0
+      AND below.wakeup_lock IS NOT NULL AND IS_FREE_LOCK(below.wakeup_lock)), below.wakeup_lock,
     IF(mine.max_holders > 1 AND mine.position > queue.first_position + 100, NULL, (SELECT ahead.wakeup_lock
     FROM holdfast_requests AS ahead FORCE INDEX (PRIMARY)
     WHERE ahead.name = mine.name AND ahead.position < mine.position AND (mine.max_holders = 1 OR ahead.max_holders = 1)
       AND NOT (ahead.token IS NULL AND ahead.kept_until_us < 0 AND ahead.wakeup_lock IS NOT NULL AND IS_FREE_LOCK(ahead.wakeup_lock))
     ORDER BY ahead.position DESC LIMIT 1)))) AS wakeup_lock,
-  mine.max_holders > 1 AND (below.token IS NULL AND below.kept_until_us < 0 AND below.wakeup_lock IS NOT NULL AND IS_FREE_LOCK(below.wakeup_lock)) AS follows_dead,
+  mine.max_holders > 1 AND below.token IS NULL AND below.kept_until_us < 0
+    AND below.wakeup_lock IS NOT NULL AND IS_FREE_LOCK(below.wakeup_lock) AS follows_dead,
   IF(mine.token IS NOT NULL, NULL, queue.holder) AS holder
 FROM holdfast_requests AS mine FORCE INDEX (by_request_id)
 LEFT JOIN holdfast_requests AS below FORCE INDEX (PRIMARY)
