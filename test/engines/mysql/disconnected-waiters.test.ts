@@ -87,7 +87,7 @@ for (const [title, entries, expected] of [
     { a: {}, dead: permits(5, 4), b: permits(5, 2), c: permits(5, 3), d: permits(5, 2) },
     "b holds, c holds, d waits",
   ],
-]) {
+] as const) {
   test(`a release drops ${title}`, async (t) => {
     const { kill, release, queue, other, requests } = await stage(t, entries);
     await kill();
