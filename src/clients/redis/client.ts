@@ -151,6 +151,10 @@ export class RedisClient {
     return !this.cluster && this.#endpoint("").leaveUserClient();
   }
 
+  closedClient(): Error | undefined {
+    return this.#source.closedClient?.();
+  }
+
   /** The addresses of all masters, for `command`. */
   masters(): readonly string[] {
     return this.cluster ? this.#source.masters() : [""];
@@ -486,6 +490,7 @@ export class RedisClient {
       open: isDedicated ? openDedicated : () => source.open(address),
       openReplacement: openDedicated,
       canReplace: () => isDedicated || source.canDuplicate?.() !== false,
+      closedClient: () => (isDedicated ? undefined : source.closedClient?.()),
       check: this.#checkConnection,
       whyDelayed: () => source.whyDelayed?.(),
       stalled: () => this.#rediscovery.suspect(address),

@@ -58,6 +58,8 @@ export interface Source {
   openMember?(address: string): Connection | undefined;
   /** False if `openDedicated` is not known to reach the same database as the user's client. Default: true. */
   canDuplicate?(): boolean;
+  /** Defined while `open` would return a client that the application has closed. */
+  closedClient?(): Error | undefined;
   /** Reads what connections depend on: the slots of a Cluster, or the database that the user's client has selected. */
   discover?(): Promise<void>;
   /** Rejects if a new connection does not lead to a node of the Cluster. */

@@ -28,6 +28,8 @@ export interface EndpointOptions extends ClientOptions {
   /** Opens the connection that takes over from a dead or demoted one. It is never the user's client. */
   readonly openReplacement: () => Connection;
   readonly canReplace: () => boolean;
+  /** See `Source.closedClient`. A replacement takes over until the application reconnects its client. */
+  readonly closedClient: () => Error | undefined;
   /** Runs on each new connection before it is used. A `ConfigError` or a replica's reply fails the waiting calls. */
   readonly check: (connection: Connection) => Promise<void>;
   /** See `Source.whyDelayed`. */
@@ -85,6 +87,7 @@ export class Endpoint {
   #isDemoted = false;
   #isOnUserClient = false;
   #hasLeftUserClient = false;
+  #replacesClosedClient = false;
   #wasOpen = false;
   #hasReconnected = false;
   /** The last attempt failed for a reason that waiting does not resolve. */
@@ -99,7 +102,10 @@ export class Endpoint {
       openTimeoutMs: options.connectTimeoutMs,
       whyDelayed: options.whyDelayed,
       open: () => {
-        const connection = this.#isDemoted || this.#hasLeftUserClient ? options.openReplacement() : options.open();
+        // A first connection must fail on a closed client.
+        this.#replacesClosedClient = this.#wasOpen && options.closedClient() !== undefined && options.canReplace();
+        const isReplaced = this.#isDemoted || this.#hasLeftUserClient || this.#replacesClosedClient;
+        const connection = isReplaced ? options.openReplacement() : options.open();
         this.#isOnUserClient = connection instanceof SharedClient;
         return connection;
       },
@@ -154,6 +160,11 @@ export class Endpoint {
 
   submit(call: Call): void {
     if (this.#closed) return call.reject(new RedisOutcomeUnknownError("the connection is closed"));
+    const closedClient = this.#options.closedClient();
+    if (closedClient !== undefined && !this.#options.canReplace()) return call.reject(closedClient);
+    if (closedClient === undefined ? this.#replacesClosedClient : this.#isOnUserClient) {
+      this.#link.drop(this.#link.current, new RedisConnectionLostError("the client was closed or reconnected"));
+    }
     const connection = this.#link.current;
     if (connection !== undefined && this.#queue.isEmpty && this.#weightSent < MAX_WEIGHT_IN_FLIGHT) {
       this.#send(connection, call);

@@ -155,6 +155,12 @@ export interface LeaseStore {
   evict(name: string, token: bigint, graceMs?: number): Promise<boolean>;
   /** Optional: see `Engine.watch`. Leave it out rather than poll. */
   watch?: ((name: string, changed: () => void) => () => void) | undefined;
+  /**
+   * Defined while the store works around a client that the application has closed. The engine then lets only holders
+   * finish, and fails other requests with this error.
+   * @internal
+   */
+  closedClient?(): Error | undefined;
   close(): Promise<void>;
   /** Optional: see `Engine.diagnose`. */
   diagnose?: (() => Promise<readonly Finding[]>) | undefined;

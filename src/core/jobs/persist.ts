@@ -1,6 +1,7 @@
 /** Retries one step of a run that holds the job's lock, because giving up would drop the period or run it again. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
+import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-client.ts";
 import { isBackpressure, isRetryable } from "../../runtime/temporary-condition.ts";
 import type { Obstacle } from "../contract/engine.ts";
 import { noteFailure, noteResponse } from "../contract/obstacle.ts";
@@ -37,6 +38,11 @@ export async function persist<T>(retries: Retries, operation: () => Promise<T>):
       noteResponse(storeWait?.obstacle);
       return result;
     } catch (error) {
+      if (error instanceof ClientClosedError) {
+        warnOfClosedClient(error, "a job cannot be recorded and may run again");
+        // Otherwise the application may be about to reconnect its client.
+        if (engine.isShuttingDown) throw error;
+      }
       const isExhausted = attempts >= MIN_ATTEMPTS && clock.monotonicMs() >= untilMs;
       if (isBackpressure(error) && mayWait()) engine.warnOfRetry(error);
       else if (!isRetryable(error) || isExhausted) throw error;

@@ -160,7 +160,9 @@ export class PendingRequest {
     }
     this.#command = "sent";
     const sentAt = this.#now();
-    this.#connection.renewals.renew({ ...this.request, isWaiting: this.#state === "waiting" }).then(
+    const isWaiting = this.#state === "waiting";
+    const refusal = isWaiting ? this.#refuseIfClientClosed() : undefined;
+    (refusal ?? this.#connection.renewals.renew({ ...this.request, isWaiting })).then(
       (answer) =>
         answer.state === "busy" ? this.#checkFailed(busyError(this.request.name)) : this.#answered(answer, sentAt),
       (error: unknown) => this.#checkFailed(error),
@@ -182,10 +184,16 @@ export class PendingRequest {
   }
 
   #add(attempt: number, sentAt: Instant): void {
-    this.#added = this.#connection.store.request(this.request).then(
+    this.#added = (this.#refuseIfClientClosed() ?? this.#connection.store.request(this.request)).then(
       (answer) => this.#answered(answer, sentAt),
       (error: unknown) => this.#addFailed(error, attempt),
     );
+  }
+
+  /** An application that has closed its client wants no new work, and a waiter would keep its process alive. */
+  #refuseIfClientClosed(): Promise<never> | undefined {
+    const error = this.spec.isInner === true ? undefined : this.#connection.store.closedClient?.();
+    return error && Promise.reject(error);
   }
 
   #answered(answer: Answer, sentAt: Instant): void {

@@ -2,6 +2,7 @@
 import { Alarms } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import type { Clock } from "../../runtime/clock.ts";
+import { ClientClosedError, warnOfClosedClient } from "../../runtime/closed-client.ts";
 
 const FIRST_RETRY_MS = 20;
 const MAX_RETRY_MS = 1_000;
@@ -12,6 +13,7 @@ export class ReleaseRetries {
   /** One alarm for each release in flight, which abandons it. */
   readonly #deadlines: Alarms;
   #onIdle: (() => void) | undefined;
+  #isFinishing = false;
   #closed = false;
 
   constructor(clock: Clock, alarms: Alarms) {
@@ -22,7 +24,8 @@ export class ReleaseRetries {
 
   /**
    * Calls `send` until it resolves. Resolves then, or at `untilMs` (monotonic), when the lease has expired, or when
-   * the engine closes. Never rejects.
+   * the engine closes. If the application has closed its client, it resolves immediately, and the retries continue in
+   * case the client is reconnected. Never rejects.
    */
   release(send: () => Promise<void>, untilMs: number): Promise<void> {
     // An operation that outlasts `close` must not start the timer again.
@@ -37,7 +40,12 @@ export class ReleaseRetries {
       resolve();
       if (this.#deadlines.isEmpty) this.#onIdle?.();
     };
-    const failed = (): void => {
+    const failed = (error: unknown): void => {
+      if (error instanceof ClientClosedError) {
+        warnOfClosedClient(error, "a lock or a waiting request cannot be released and is left to expire");
+        resolve();
+        if (this.#isFinishing) settle();
+      }
       if (this.#closed) settle();
       if (settled) return;
       backoff ??= new Backoff(this.#clock, FIRST_RETRY_MS, MAX_RETRY_MS);
@@ -52,6 +60,7 @@ export class ReleaseRetries {
 
   /** Resolves when no release is in flight, or abandons the remaining ones after `patienceMs`. */
   async finish(patienceMs: number): Promise<void> {
+    this.#isFinishing = true;
     await new Promise<void>((resolve) => {
       const alarm = this.#alarms.set(this.#clock.monotonicMs() + patienceMs, resolve);
       this.#onIdle = () => {

@@ -1,11 +1,12 @@
 /** Runs commands with a timeout and retries, on the application's client or on one that this connection owns. */
 import { Backoff } from "../../runtime/backoff.ts";
 import { sleep } from "../../runtime/clock.ts";
+import { ClientClosedError } from "../../runtime/closed-client.ts";
 import { ConfigError, EngineUnavailableError } from "../../runtime/errors.ts";
 import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
 import { checkDriver, type Client, type Db, type Driver, loadMongodb } from "./driver.ts";
-import { classify, isServerReply, NoReply, toError } from "./errors.ts";
+import { classify, isNotConnected, isServerReply, NoReply, toError } from "./errors.ts";
 import type { ClientArguments, MongodbClientLike, ResolvedOptions } from "./options.ts";
 import { OwnClient } from "./own-client.ts";
 import { type PoolShare, shareOf } from "./pool-share.ts";
@@ -89,6 +90,8 @@ export class Connection {
       try {
         return (await this.#attempt(command, isShortened ? clock.monotonicMs() + DEAD_SOCKET_MS : untilMs)) as Reply;
       } catch (error) {
+        // The driver keeps no copy of the options from which a client of our own could be created.
+        if (this.#borrowed !== undefined && isNotConnected(error)) throw new ClientClosedError("MongoClient");
         const failure = classify(error);
         const mayRetry =
           failure === "step-down" ||

@@ -58,6 +58,11 @@ export function isServerReply(error: unknown): boolean {
   return /^Mongo(Server|WriteConcern)Error$/.test(fieldsOf(error).name);
 }
 
+/** Whether the command was refused because its client had been closed. */
+export function isNotConnected(error: unknown): boolean {
+  return fieldsOf(error).name === "MongoNotConnectedError";
+}
+
 export function toError(cause: unknown, timeoutMs: number): HoldfastError {
   if (cause instanceof HoldfastError) return cause;
   const { name, message, code, reason } = fieldsOf(cause);

@@ -1,6 +1,7 @@
 /** The adapter for PGlite, which runs PostgreSQL in this process. Its only session belongs to the application. */
 import { EndNotifier } from "../../clients/sql/connection.ts";
 import { yieldToEventLoop } from "../../runtime/clock.ts";
+import { ClientClosedError } from "../../runtime/closed-client.ts";
 import { ConfigError } from "../../runtime/errors.ts";
 import type { Connection, Driver, Values } from "./connection.ts";
 
@@ -13,7 +14,14 @@ export interface Pglite {
 
 export function pglite(database: Pglite): Driver {
   if (typeof database.exec !== "function") throw new ConfigError("pglite must be an instance of PGlite");
-  return { singleSession: true, connect: async () => new PgliteConnection(database) };
+  return {
+    singleSession: true,
+    async connect() {
+      // A failed statement ends its connection, so the next attempt arrives here.
+      if ("closed" in database && database.closed === true) throw new ClientClosedError("PGlite instance");
+      return new PgliteConnection(database);
+    },
+  };
 }
 
 class PgliteConnection extends EndNotifier implements Connection {

@@ -80,6 +80,11 @@ export class RedisStore implements LeaseStore {
     }
   }
 
+  /** @internal */
+  closedClient(): Error | undefined {
+    return this.#redis?.closedClient();
+  }
+
   request(request: LeaseRequest): Promise<Answer> {
     const { name, requestId, ttlMs, pendingTtlMs } = request;
     const { runner, order, wakeups, encoder } = this.#open;

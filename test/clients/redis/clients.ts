@@ -12,7 +12,7 @@ export interface UserClient {
   readonly client: AnyRedisClient;
   /** Still usable by its user. */
   ping(): Promise<unknown>;
-  close(): Promise<void>;
+  readonly close: () => Promise<void>;
 }
 
 export interface Library {

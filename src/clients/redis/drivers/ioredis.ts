@@ -1,6 +1,7 @@
 /** Connections through `ioredis`. The types are structural, because the package is optional. */
 import type { HostPort } from "../../../config/url.ts";
 import { nextTick } from "../../../runtime/clock.ts";
+import { ClientClosedError } from "../../../runtime/closed-client.ts";
 import { clusterRouting, nodeConnection, seedAddress } from "../topology/cluster.ts";
 import {
   type AddressMap,
@@ -59,6 +60,8 @@ interface Details {
     readonly enableAutoPipelining?: boolean;
     readonly enableOfflineQueue?: boolean;
   };
+  /** Set by `quit` and `disconnect`. */
+  readonly manuallyClosing?: boolean;
   /** Of a Cluster. */
   readonly startupNodes?: readonly (string | number | Partial<HostPort>)[];
   /** The state before the connection was lost, until the next one is ready. */
@@ -66,7 +69,10 @@ interface Details {
   readonly stream?: { cork?(): void; uncork?(): void; ref?(): void; unref?(): void };
   readonly connector?: { readonly stream?: { on?(event: "error", listener: () => void): unknown } };
   readonly condition?: { readonly select?: number };
-  readonly commandQueue?: { readonly length: number };
+  readonly commandQueue?: {
+    readonly length: number;
+    peekBack?(): { readonly command?: { readonly name?: string } } | undefined;
+  };
   sendCommand?(command: unknown): unknown;
 }
 
@@ -127,10 +133,11 @@ export function ioredisSource(client: IoredisClient & Details, settings: SourceS
   const send = coalescing(client);
   // While it reconnects, ioredis queues commands for the database in its options. The endpoint fails a command that is
   // never sent.
-  const sendShared = (command: Command): Promise<unknown> =>
-    client.prevCondition && selectedDatabase(client) !== (client.options.db ?? 0)
-      ? new Promise(() => {})
-      : send(command);
+  const sendShared = (command: Command): Promise<unknown> => {
+    if (isClosed(client)) return Promise.reject(new ClientClosedError("ioredis client"));
+    const isMisdirected = client.prevCondition && selectedDatabase(client) !== (client.options.db ?? 0);
+    return isMisdirected ? new Promise(() => {}) : send(command);
+  };
   return {
     library: "ioredis",
     cluster: false,
@@ -143,6 +150,7 @@ export function ioredisSource(client: IoredisClient & Details, settings: SourceS
       client.status === "connect" ? "the server is unresponsive or still loading its data" : undefined,
     ...(routeBySentinels(client, openOwn, settings) ?? {
       mayBeProxy: true,
+      closedClient: () => (isClosed(client) ? new ClientClosedError("ioredis client") : undefined),
       open: () => new SharedClient(sendShared, settings.clock, isConnecting, (listener) => onReady(client, listener)),
       openSubscriber: () => openOwn(),
       openDedicated: (_address, atOnce) => openOwn(atOnce),
@@ -150,6 +158,20 @@ export function ioredisSource(client: IoredisClient & Details, settings: SourceS
       close: async () => {},
     }),
   };
+}
+
+/** The sockets on which the application has sent QUIT. */
+const quitting = new WeakSet<object>();
+
+function isClosed({ status, manuallyClosing, stream, commandQueue }: IoredisCommon & Details): boolean {
+  if (status === "end") return true;
+  if (manuallyClosing !== true) return false;
+  // A client that is closed between two attempts to reconnect keeps its status, and keeps the flag after `connect`.
+  if (status === "reconnecting") return true;
+  if (stream === undefined) return false;
+  // A command behind QUIT makes the server reset the connection, which can fail the application's `quit()`.
+  if (commandQueue?.peekBack?.()?.command?.name === "quit") quitting.add(stream);
+  return quitting.has(stream);
 }
 
 function connectsByAddress(options: object): boolean {
@@ -267,7 +289,7 @@ function connectingCheck(client: IoredisCommon & Details): () => boolean {
   return () => {
     if (isFirst) return (isFirst = false);
     if (client.status === "wait") client.connect().catch(() => {});
-    return client.status !== "ready" && client.status !== "end";
+    return client.status !== "ready" && !isClosed(client);
   };
 }
 

@@ -4,6 +4,7 @@
  */
 import { withTimeout } from "../../../runtime/timeouts.ts";
 import type { HostPort } from "../../../config/url.ts";
+import { ClientClosedError } from "../../../runtime/closed-client.ts";
 import { ConfigError } from "../../../runtime/errors.ts";
 import { warnOnce } from "../../../runtime/warning.ts";
 import {
@@ -71,6 +72,8 @@ export function nodeRedisSentinelSource(sentinel: NodeRedisSentinel & Details, s
     openMember: (address) => own?.openMember?.(address),
     whyDelayed: () => own?.whyDelayed?.(),
     sentinels: () => own?.sentinels?.() ?? "hidden",
+    closedClient: () =>
+      own !== undefined || sentinel.isOpen ? undefined : new ClientClosedError("redis Sentinel client"),
     canDuplicate: () => own !== undefined,
     close: async () => await own?.close(),
   };

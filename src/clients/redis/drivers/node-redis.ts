@@ -1,5 +1,6 @@
 /** Connections through `redis` (node-redis). The types are structural, because the package is optional. */
 import { setImmediate } from "../../../runtime/clock.ts";
+import { ClientClosedError } from "../../../runtime/closed-client.ts";
 import { ConfigError } from "../../../runtime/errors.ts";
 import { clusterRouting, nodeConnection, seedAddress } from "../topology/cluster.ts";
 import {
@@ -133,6 +134,7 @@ export function nodeRedisSource(client: NodeRedisClient & Details, settings: Sou
   return {
     ...common(client),
     mayBeProxy: true,
+    closedClient: () => (client.isOpen ? undefined : new ClientClosedError("redis client")),
     open: () =>
       new SharedClient(
         send,

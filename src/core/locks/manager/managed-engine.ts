@@ -27,6 +27,7 @@ export class ManagedEngine implements Engine {
   #state: "unopened" | "opening" | "open" | "abandoned" = "unopened";
   /** The latest attempt to open. */
   #attempt: AbortController | undefined;
+  #isShuttingDown = false;
   #traits: { readonly given: object; readonly complete: CompleteTraits } | undefined;
 
   constructor(engine: GivenEngine) {
@@ -40,6 +41,11 @@ export class ManagedEngine implements Engine {
     const given = this.#engine.traits;
     if (this.#traits?.given !== given) this.#traits = { given, complete: completeTraits(given) };
     return this.#traits.complete;
+  }
+
+  /** Whether a graceful shutdown has begun. */
+  get isShuttingDown(): boolean {
+    return this.#isShuttingDown;
   }
 
   get maxTtlMs(): number | undefined {
@@ -110,6 +116,7 @@ export class ManagedEngine implements Engine {
   }
 
   withdraw(reason: ClosedError): void {
+    this.#isShuttingDown = true;
     for (const call of this.#deferred) if (call.isWithdrawable) call.fail(reason);
     if (this.#state === "open") this.#engine.withdraw?.(reason);
   }
