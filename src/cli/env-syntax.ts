@@ -11,9 +11,12 @@ export interface ParsedEnv {
 
 /** A Unicode noncharacter, which no file contains. */
 const PLACEHOLDER = "\ufdd0";
+/** A comment or a quoted value, which is captured, or else indentation or the blanks of an empty value. */
+const STRAY_BLANKS = /(#.*|=[ \t]*(["'`])[^]*?\2)|^[ \t]+|(?<==)[ \t]+$/gm;
 
 export function parseEnvText(text: string): ParsedEnv {
-  const lines = text.replaceAll(/\r\n?/g, "\n");
+  // Node 22 adds an indented line to the next name. Node 24 takes the line after "NAME= " as that variable's value.
+  const lines = text.replaceAll(/\r\n?/g, "\n").replaceAll(STRAY_BLANKS, "$1");
   const variables = parseEnv(lines);
   const cutUrl = `${variables["HOLDFAST_URL"]}${PLACEHOLDER}`;
   const wholeUrl = parseEnv(lines.replaceAll(/(?<=\S)#/g, PLACEHOLDER))["HOLDFAST_URL"];

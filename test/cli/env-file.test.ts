@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { requireFacility } from "../../servers/facilities.ts";
+import { parseEnvText } from "../../src/cli/env-syntax.ts";
 import { connect } from "../../src/index.ts";
 import { longTest } from "../support/long-test.ts";
 import { folder, holdfast } from "./command-line.ts";
@@ -46,6 +47,13 @@ test("--store-env selects the store, and leaves the command's environment unchan
 longTest("--env-file names the variables whose references it does not expand", async () => {
   const { call } = await project({ ".env": "HOLDFAST_URL=memory:\nA=$2b$10$N9qo\nB=${X}\nC=x$A\nD=${X}" });
   assert.match(await call([...RUN, ...LOAD], { D: "set" }), /^0 ran \S+ \$\{X\} x\$A\n.* passes B, C to .*--store-env/);
+});
+
+test("stray blanks hide no variable, and remain in quoted values", () => {
+  for (const before of ["A= \n", "A=\t\r\n", "A=\n   \n", "A=\n  # a='note\n", "A=\n\t"]) {
+    const { variables } = parseEnvText(`${before}HOLDFAST_URL=memory:\nB='a= \n  b'\n`);
+    assert.deepEqual({ ...variables }, { A: "", B: "a= \n  b", HOLDFAST_URL: "memory:" }, JSON.stringify(before));
+  }
 });
 
 longTest("UTF-16 is decoded by its byte order mark, and named without one", async () => {
