@@ -61,8 +61,8 @@ export async function verrou(driver: string, options: object, settings: Settings
   const { Verrou } = await load<{ Verrou: new (config: object) => Factory }>("@verrou/core");
   const stores = await load<Record<string, (options: object) => object>>(`@verrou/core/drivers/${driver}`);
   const locks = new Verrou({ default: "main", stores: { main: { driver: stores[`${driver}Store`]?.(options) } } });
-  // verrou ignores retry settings on the store; only acquire() takes them.
-  const retry = { retry: pollMs === undefined ? {} : { delay: pollMs } };
+  // verrou ignores retry settings on the store; only acquire() takes them. Its default timeout is 30 s.
+  const retry = { retry: { timeout: UNLIMITED, ...(pollMs !== undefined && { delay: pollMs }) } };
   const attempt = driver === "redis" ? <T>(call: () => Promise<T>) => call() : retryDeadlocks;
   return async (name, work) => {
     const lock = locks.createLock(name, ttlMs);
