@@ -23,7 +23,7 @@ const PEERS: Readonly<Record<string, { readonly name: string; readonly pollMs: n
 };
 /** The engines on which waiters are also killed at random moments. */
 const REDEPLOYED = ["redis", "postgres", "mysql"];
-const RANDOM_DEATHS = { holdfast: 32, threaded: 12, peer: 20 };
+const RANDOM_DEATHS = { holdfast: 32, threaded: 8, peer: 16 };
 const EARLY_DEATHS = 3;
 
 const HOLD_MS = 5;

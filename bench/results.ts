@@ -22,7 +22,7 @@ export const SECTIONS: Readonly<Record<string, number>> = {
   "mysql-uncontended": 50,
   "sqlite-uncontended": 110,
   "memory-uncontended": 110,
-  recovery: 420,
+  recovery: 450,
   "cold-start": 15,
   "round-trips": 35,
   scale: 70,
