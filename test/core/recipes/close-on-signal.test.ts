@@ -93,8 +93,9 @@ test("signals replaces the default list, and a listener remains only while a man
   assert.deepEqual(added(), [0, 0, 0]);
 });
 
-test("invalid signals are refused before any listener is added", async () => {
-  await using locks = await connect("memory:");
+test("invalid signals are refused before any listener is added", async (t) => {
+  const locks = await connect("memory:");
+  t.after(() => locks.close());
   const before = process.listenerCount("SIGTERM");
   const refusals = [
     ["SIGTERM", /must be an array/],
