@@ -2,8 +2,7 @@
 import type { Client, QueueEntry } from "../../core/contract/engine.ts";
 import type { LeaseRequest } from "../../core/contract/lease-store.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
-import type { Values } from "./statements.ts";
-import { NO_MARKER } from "./waiter-marker.ts";
+import { NO_MARKER, type Values } from "./statements.ts";
 
 /** Readers without a limit store the largest INT UNSIGNED. */
 const NO_LIMIT = 4_294_967_295;

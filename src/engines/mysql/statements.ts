@@ -117,6 +117,8 @@ const WRITABLE = "(~0 + (CONCAT(@@global.read_only) NOT IN ('0', 'OFF') OR @@glo
 
 /** The name of a session's marker lock is this and a number, so that a numeric column can refer to it. */
 export const MARKER_PREFIX = "hf-session-";
+/** Stored instead of a marker's number for a request that must keep its place. */
+export const NO_MARKER = 0;
 
 /**
  * True for a row of holdfast_requests that is pending and names a marker lock that is free, if this session was open

@@ -3,9 +3,7 @@
  * server frees that lock when the session ends. See internals/design/sql.md.
  */
 import type { Session } from "./session.ts";
-
-/** Stored for a request that must keep its place. */
-export const NO_MARKER = 0;
+import { NO_MARKER } from "./statements.ts";
 
 export class WaiterMarker {
   readonly #check: (requestId: string) => void;
