@@ -31,6 +31,8 @@ export class WakeupListener {
   #connection: Connection | undefined;
   #usedAtMs = -Infinity;
   #isRestoring = false;
+  /** Aborts when the server responds while the subscription is missing. */
+  #serverResponded: AbortController | undefined;
 
   constructor(settings: ListenerSettings) {
     this.#settings = settings;
@@ -62,6 +64,7 @@ export class WakeupListener {
   /** Records that `connection` has responded. */
   noteReply(connection: Connection): void {
     if (connection === this.#connection) this.#usedAtMs = this.#settings.clock.monotonicMs();
+    else if (this.#connection === undefined) this.#serverResponded?.abort();
   }
 
   /** Restores or tests the subscription in the background, if necessary. */
@@ -86,9 +89,17 @@ export class WakeupListener {
     this.#isRestoring = true;
     while (this.#needsAttention()) {
       await this.#settings.withConnection((connection) => this.subscribe(connection), this.#connection).catch(() => {});
-      await sleep(clock, backoff.next());
+      await this.#pause(backoff.next());
     }
     this.#isRestoring = false;
+  }
+
+  /** Ends early after an outage, because requests queue again then, and would not learn of their grants. */
+  async #pause(delayMs: number): Promise<void> {
+    const { clock } = this.#settings;
+    const { signal } = (this.#serverResponded = new AbortController());
+    await sleep(clock, Math.min(delayMs, FIRST_RETRY_MS));
+    if (delayMs > FIRST_RETRY_MS) await sleep(clock, delayMs - FIRST_RETRY_MS, signal).catch(() => {});
   }
 }
 
