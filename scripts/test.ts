@@ -44,6 +44,7 @@ const SOLITARY_FILES = [
   "test/conformance/mongodb-replica-set-long.test.ts",
   "test/faults/short.test.ts",
   "test/faults/verdicts-long.test.ts",
+  "test/scenarios/service-drill-long.test.ts",
 ];
 /** The long files that every release must pass. The others belong to the soak. */
 const RELEASE_FILES = [

@@ -1,7 +1,7 @@
 /** Runs examples/service as a user does: copied out of the installed package, in processes of its own. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, symlinkSync } from "node:fs";
+import { cpSync, existsSync, symlinkSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { join } from "node:path";
 import { eventually } from "../../engine-kit/expect.ts";
@@ -10,6 +10,8 @@ import { freePort } from "../../servers/free-port.ts";
 import { installHoldfast } from "../consumers/packed.ts";
 
 const START_TIMEOUT_MS = 60_000;
+/** SQLite blocks the event loop while it commits, and a busy disk would hide how long Holdfast takes. */
+const SHARED_MEMORY = "/dev/shm";
 
 /** A status code; "refused" if the replica did not accept the request; "reset" if it did, but never responded. */
 export type Status = number | "refused" | "reset";
@@ -25,7 +27,7 @@ async function installModules(): Promise<string> {
 /** Returns the directory of a new copy, which has its own data. */
 export async function copyService(): Promise<string> {
   const installed = await (modules ??= installModules());
-  const { path } = await temporaryDirectory("service");
+  const { path } = await temporaryDirectory("service", existsSync(SHARED_MEMORY) ? SHARED_MEMORY : undefined);
   cpSync(join(installed, "holdfast/examples/service"), path, { recursive: true });
   symlinkSync(installed, join(path, "node_modules"), "junction");
   return path;
