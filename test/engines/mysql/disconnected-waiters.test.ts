@@ -173,14 +173,16 @@ test("a client that loses its marked session is told to renew, which keeps its p
 });
 
 test("the marked session stays open while it is idle", async (t) => {
+  // A weighted waiter has no wake-up lock that would keep the session. The timeout expires before its first poll.
   const entries = { a: {}, dead: permits(3, 2), b: {} };
-  const { dying, release, queue } = await stage(t, entries, { idleTimeoutMs: 100 });
-  const sessions = [...dying.relay.clients];
-  assert.equal(sessions.length, 2);
-  // The other session is used last, and would otherwise be the only one to stay.
-  await dying.clock.advance(10);
+  const { mysql, name, dying, requests, release, queue } = await stage(t, entries, { idleTimeoutMs: 1 });
   await Promise.all([dying.store.inspect("one"), dying.store.inspect("other")]);
-  await dying.clock.advance(300);
+  const marked = "SELECT -kept_until_us AS id FROM holdfast_requests WHERE name = ? AND request_id = ?";
+  const [{ id }] = await mysql.query(marked, [name, requests.dead.requestId]);
+  const end = t.mock.method(Session.prototype, "end");
+  await dying.clock.advance(1);
+  const endedMarked = end.mock.calls.map((call) => call.this.locks.markerId === Number(id));
+  assert.deepEqual(endedMarked, [false]);
   await release();
   assert.equal(await queue(), "dead holds, b waits");
 });
