@@ -121,8 +121,19 @@ test("an idle manager reports an outage, but not a waitMs that is shorter than a
   link.latencyMs = 20;
   const burst = Array.from({ length: 100 }, () => track(locks.acquire("a", { waitMs: 10 })));
   await assertEndsAfter(clock, 10, burst.at(-1), "LOCK_TIMEOUT");
+  await clock.advance(60_000);
   Object.assign(link, FAULTS.silent);
   await assertEndsAfter(clock, 500, track(locks.acquire("b", { waitMs: 500 })), "ENGINE_UNAVAILABLE");
+});
+
+test("a store that responds after each waitMs has ended is not unavailable", async (t) => {
+  const { clock, locks, link, rival } = await setUp(t);
+  await rival.acquire("a");
+  link.latencyMs = 30;
+  for (let elapsedMs = 0; elapsedMs < 15_000; elapsedMs += 200) {
+    await assertEndsAfter(clock, 20, track(locks.acquire("a", { waitMs: 20 })), "LOCK_TIMEOUT");
+    await clock.advance(180);
+  }
 });
 
 test("tryAcquire does not take its own unanswered attempts for a holder", async (t) => {
