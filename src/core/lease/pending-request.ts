@@ -190,7 +190,7 @@ export class PendingRequest {
     );
   }
 
-  /** An application that has closed its client wants no new work, and a waiter would keep its process alive. */
+  /** An application that has closed its client wants no new work, so its waiters see an outage. */
   #refuseIfClientClosed(): Promise<never> | undefined {
     const error = this.spec.isInner === true ? undefined : this.#connection.store.closedClient?.();
     return error && Promise.reject(error);
@@ -201,14 +201,12 @@ export class PendingRequest {
     this.#command = "none";
     if (this.#failures !== undefined) endEpisode(this.#connection.engine);
     this.#failures = undefined;
-    const { obstacle } = this.spec;
     if (this.#state === "ended") {
-      // Otherwise a series of waits that are shorter than a round trip would add up to an outage.
-      noteResponse(obstacle);
       // A wake-up granted the request while this keep-alive was in flight, so the grant verifies itself.
       if (answer.state === "gone") this.#connection.requests.get(this.request.requestId)?.check();
       return;
     }
+    const { obstacle } = this.spec;
     if (obstacle?.isOutage === true) obstacle.isOutage = false;
     if (obstacle !== undefined && "holder" in answer) obstacle.holder = answer.holder;
     if (answer.state !== "held") noteResponse(obstacle);

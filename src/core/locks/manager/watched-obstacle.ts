@@ -63,8 +63,12 @@ export class WatchedObstacle implements Obstacle {
   }
 
   /** Called when `waitMs` ends. */
-  atTimeout({ ttlMs, storeWaitMs }: Pick<RequestSpec, "ttlMs" | "storeWaitMs">): TimeoutFacts {
-    if (this.#reason !== undefined) this.#contact.noteSilence(this.#failingSinceMs);
+  atTimeout({ name, ttlMs, storeWaitMs }: Pick<RequestSpec, "name" | "ttlMs" | "storeWaitMs">): TimeoutFacts {
+    if (this.#reason !== undefined) {
+      this.#contact.noteSilence(this.#failingSinceMs);
+      // A late response goes unnoticed, so waits that are shorter than a round trip would add up to an outage.
+      if (this.failure === undefined) void this.#contact.probe(name, pendingTtlMs(ttlMs) / 2);
+    }
     const isOutage = this.#meetsOutage(ttlMs, storeWaitMs !== undefined);
     const reason = this.explanation ?? (isOutage ? NOT_ANSWERED : undefined);
     return { holder: this.holder, reason, isOutage, cycle: this.cycle };
