@@ -41,6 +41,7 @@ test("a request never inherits the terms of the previous one", (t) => {
     minHoldMs: 1,
     wait: false,
     steal: true,
+    isDroppable: true,
   };
   for (const [field, value] of Object.entries(changes))
     assert.notEqual(encoder.request(base), encoder.request({ ...base, [field]: value }), field);
@@ -219,7 +220,7 @@ test("a listing fails with its check for a replica, unless an ACL denies that ke
   for (const error of [new ConfigError("denied"), new EngineUnavailableError("replica")]) {
     const names = Array.fromAsync(store.names("")).catch((reason) => reason);
     const [, , args] = await calls.answer("run", error);
-    assert.deepEqual([args.slice(1), await names], [["n"], error instanceof ConfigError ? [] : error]);
+    assert.deepEqual([args.slice(1, -1), await names], [["n"], error instanceof ConfigError ? [] : error]);
   }
 });
 
