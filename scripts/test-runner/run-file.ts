@@ -7,6 +7,7 @@ import { spec, type TestEvent } from "node:test/reporters";
 import { isTimeoutFailure } from "../../engine-kit/timeout-failure.ts";
 import { RETRY_PREFIX } from "../../engine-kit/timing.ts";
 import { UNAVAILABLE } from "../../servers/unavailable.ts";
+import { hiddenFailures } from "./hidden-failures.ts";
 import { NODE_FLAGS } from "./node-flags.ts";
 import { parseOmissions } from "./omissions.ts";
 
@@ -96,6 +97,12 @@ export async function runFile(file: string, options: RunOptions): Promise<Outcom
       } else if (data.details.type !== "suite") passes.push(data.name);
     }
   }
+  // A file that has failed as a whole has given its reason, which may be its timeout.
+  if (!all.some((event) => isFailureOfFile(file, event))) {
+    const hidden = hiddenFailures(file, all);
+    failures.push(...hidden);
+    hasWrongResult ||= hidden.length > 0;
+  }
   const report = await text(Readable.from(events).pipe(new spec()));
   const omissions = parseOmissions(
     events.map(({ type, data }) => (type === "test:stdout" ? data.message : "")).join(""),
@@ -168,6 +175,11 @@ function startAndEnd(line: string): string {
 
 function failureType({ details }: Failure): string | undefined {
   return (details.error as { failureType?: string } | undefined)?.failureType;
+}
+
+/** A failed hook at the top level is also named after its file. */
+function isFailureOfFile(file: string, { type, data }: TestEvent): boolean {
+  return type === "test:fail" && resolve(data.name) === resolve(file) && failureType(data) !== "hookFailed";
 }
 
 /** Whatever is not known to be a timeout or a failed setup counts as a wrong result. */
