@@ -1,6 +1,7 @@
 /** The reports of a commit's release checks, one directory for each, and whether they allow publishing. */
+import { spawnSync } from "node:child_process";
 import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { readFindings } from "./findings.ts";
 import type { Attempt } from "./run-step.ts";
 
@@ -24,10 +25,11 @@ export function saveReport(directory: string, report: Report): void {
   writeFileSync(`${path}.txt`, `${describeReport(report)}\n`);
 }
 
-/** Oldest first. `records` is the directory of one commit. */
+/** Oldest first. `records` is named after one commit. A report of another commit that was copied there is ignored. */
 export function readReports(records: string): Report[] {
   return globSync("*/report.json", { cwd: records })
     .map((file) => JSON.parse(readFileSync(join(records, file), "utf8")) as Report)
+    .filter(({ commit }) => commit === basename(records))
     .toSorted((left, right) => left.startedAt.localeCompare(right.startedAt));
 }
 
@@ -40,7 +42,15 @@ export function finalRefusals(records: string, checkout: string = "."): string[]
     .flatMap((file) => readFindings(join(records, file)))
     .filter(({ kind }) => kind === "failed")
     .map(({ text }) => `failed: ${text}`);
-  return existsSync(join(checkout, BLOCKERS)) ? [`${BLOCKERS} lists an open safety violation`, ...failures] : failures;
+  const blocked = [...(existsSync(join(checkout, BLOCKERS)) ? ["this commit"] : []), ...blockedBranches(checkout)];
+  return [...blocked.map((place) => `${BLOCKERS} in ${place} lists an open safety violation`), ...failures];
+}
+
+/** The soak finds a violation after the commit that has it, so a later commit of the same branch describes it. */
+function blockedBranches(cwd: string): string[] {
+  const git = (...args: string[]): string => spawnSync("git", args, { cwd, encoding: "utf8" }).stdout;
+  const branches = git("branch", "--all", "--contains=HEAD", "--format=%(refname)").match(/^refs\/.+/gm) ?? [];
+  return branches.filter((branch) => git("ls-tree", branch, BLOCKERS) !== "");
 }
 
 /** Empty if the commit may be published. The steps of different checks do not add up. */

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { test } from "node:test";
 import { eventually } from "../../engine-kit/expect.ts";
 import { describeReport, finalRefusals, refusals, saveReport } from "../../scripts/release/report.ts";
@@ -39,7 +39,7 @@ async function check(stages, { records, signal = new AbortController().signal, k
   const directory = join(records, String(++count));
   mkdirSync(directory);
   const steps = stages.flat().map(({ name }) => name);
-  const report = { startedAt: "", seconds: 0, steps, attempts: [] };
+  const report = { commit: basename(records), startedAt: "", seconds: 0, steps, attempts: [] };
   await runCheck(stages, { directory, signal, keepGoing, onAttempt: (attempt) => report.attempts.push(attempt) });
   saveReport(directory, report);
   const verdicts = report.attempts.map((attempt) => `${attempt.step} ${attempt.verdict}`);
@@ -151,6 +151,13 @@ test("the steps of separate checks do not add up", async () => {
   assert.deepEqual(refusals(records, ["a", "b"]), NOT_PASSED);
 });
 
+test("the report of another commit does not count", async () => {
+  const { records } = await check([[step("a", PASSES)]]);
+  const { path: other } = await temporaryDirectory("records");
+  cpSync(records, other, { recursive: true });
+  assert.deepEqual([refusals(records, ["a"]), refusals(other, ["a"])], [[], NOT_PASSED]);
+});
+
 test("an open safety violation blocks a commit that has passed", async () => {
   const { records } = await check([[step("a", PASSES)]]);
   const { path: checkout } = await temporaryDirectory("checkout");
@@ -158,6 +165,23 @@ test("an open safety violation blocks a commit that has passed", async () => {
   assert.deepEqual(refusals(records, ["a"], checkout), []);
   writeFileSync(join(checkout, "internals/release-blockers.md"), "");
   assert.match(refusals(records, ["a"], checkout).join(), /open safety violation/);
+});
+
+test("an open safety violation also blocks the earlier commits of its branch", async () => {
+  const { records } = await check([[step("a", PASSES)]]);
+  const { path: checkout } = await temporaryDirectory("checkout");
+  const author = ["-c", "user.name=owner", "-c", "user.email=owner@localhost"];
+  const git = (...args) => execFileSync("git", [...author, ...args], { cwd: checkout, stdio: "ignore" });
+  git("init", "--initial-branch=main");
+  git("commit", "--allow-empty", "--message=Checked");
+  mkdirSync(join(checkout, "internals"));
+  writeFileSync(join(checkout, "internals/release-blockers.md"), "");
+  git("add", ".");
+  git("commit", "--message=Blocked");
+  git("checkout", "main~");
+  assert.match(refusals(records, ["a"], checkout).join(), /main lists an open safety violation/);
+  git("commit", "--allow-empty", "--message=Backport");
+  assert.deepEqual(refusals(records, ["a"], checkout), []);
 });
 
 test("a step inherits no seed, and may skip no server", async () => {
