@@ -59,6 +59,9 @@ jobs:
           merge-multiple: true
           path: .runtimes/release-checks
       - run: npm run release:check
+      # Some histories have a colon in their name, which would fail the whole upload.
+      - if: always()
+        run: find .runtimes/release-checks -name '*:*' | while read -r path; do mv "$path" "$(echo "$path" | tr ':' '-')"; done
       - if: always()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:

@@ -59,6 +59,9 @@ jobs:
           init-shell: none
       - run: npm ci
       - run: ${{ matrix.command }}
+      # Some histories have a colon in their name, which would fail the whole upload.
+      - if: failure()
+        run: find histories -name '*:*' | while read -r path; do mv "$path" "$(echo "$path" | tr ':' '-')"; done
       - if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:

@@ -1,13 +1,14 @@
 /** The decisions of publishing. check.test.ts has those of the check, and rehearsal-long.test.ts runs the commands. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { globSync, readFileSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { distTagFor } from "../../scripts/release/dist-tag.ts";
 import { missingPrerequisites } from "../../scripts/release/prerequisites.ts";
 import { publishedText } from "../../scripts/release/published-text.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
+import { requireFacility } from "../../servers/facilities.ts";
 
 test("a shallow history and missing packages are reported before any step runs", async () => {
   const { path } = await temporaryDirectory("checkout");
@@ -53,4 +54,17 @@ test("every action is pinned to a commit, and no checkout keeps its credentials"
     .join("");
   for (const [, action] of text.matchAll(/uses: ([^.\s]\S*)/g)) assert.match(action, /@[0-9a-f]{40}$/);
   assert.equal(text.match(/persist-credentials: false/g).length, text.match(/actions\/checkout@/g).length);
+});
+
+test("the workflows rename the histories that an artifact cannot contain", async () => {
+  requireFacility("posix");
+  for (const [workflow, kept] of Object.entries({ release: ".runtimes/release-checks", scheduled: "histories" })) {
+    const [, command] = /run: (find .*)/.exec(readFileSync(`.github/workflows/${workflow}.yml`, "utf8"));
+    const { path: cwd } = await temporaryDirectory("checkout");
+    const run = join(cwd, kept, "mysql-maintenance-1");
+    mkdirSync(run, { recursive: true });
+    writeFileSync(join(run, "cli:1a.jsonl"), "");
+    execFileSync("sh", ["-ec", command], { cwd });
+    assert.deepEqual(readdirSync(run), ["cli-1a.jsonl"], workflow);
+  }
 });
