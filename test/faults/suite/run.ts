@@ -13,7 +13,7 @@ import type { Span } from "../../../engine-kit/history/operation.ts";
 import { BlockedLoops, inThread, needlessLosses } from "./blocked-loops.ts";
 import { buildCheckout } from "./build.ts";
 import { minimalShortfalls, shortfalls } from "./coverage.ts";
-import { discountedPercent, findingsOf, MAX_WAITER_LEASE_MS } from "./findings.ts";
+import { discountedPercent, findingsOf, MAX_WAITER_LEASE_MS, SAFETY_CHECKS } from "./findings.ts";
 import { Fleet } from "./fleet.ts";
 import type { Deployment, Scenario, StartDeployment } from "./deployment.ts";
 import { DEPLOYMENTS } from "./deployments/index.ts";
@@ -82,11 +82,16 @@ export async function runFaults(options: RunOptions): Promise<RunResult> {
     try {
       const selected = select(deployment, scenario, options.only);
       const used = adapt(selected, scenario);
-      result = await new Run(used, directory.path, clock, options).go();
+      const run = new Run(used, directory.path, clock, options);
+      result = await run.go().catch((error: unknown) => run.salvage(error));
       return result;
     } finally {
       const logs = deployment.logs?.() ?? [];
-      await deployment.stop();
+      await deployment.stop().catch((error: unknown) => {
+        // The error would replace the result, and the run would appear to be worth repeating.
+        if (result === undefined || verdictOf(result) !== "failed") throw error;
+        console.error(error);
+      });
       // A run without a result is kept too: a server may have crashed.
       if (keep !== undefined && (result === undefined || verdictOf(result) !== "passed"))
         await keepRun(directory.path, logs, join(keep, `${engine}-${scenario}-${seed}`));
@@ -196,6 +201,15 @@ class Run {
       await Promise.all([this.#fleet.end(), this.#probe?.stop(), diskStalls]);
     }
     return await this.#result(period);
+  }
+
+  /** Rethrows the `error` of `go`, unless the history has a safety violation. The other checks need a finished run. */
+  async salvage(error: unknown): Promise<RunResult> {
+    this.#unfinished.push(`the run ended early: ${String(error)}`);
+    const result = await this.#result({ fromMs: 0, toMs: 0 }).catch(() => undefined);
+    const violations = Object.entries(result?.violations ?? {}).filter(([check]) => SAFETY_CHECKS.includes(check));
+    if (result === undefined || violations.length === 0) throw error;
+    return { ...result, violations: Object.fromEntries(violations) };
   }
 
   /** The fenced resource. It outlives all clients and servers. */
