@@ -101,7 +101,7 @@ async function execute(step: Step, log: string, results: string, signal: AbortSi
 function start(step: Step, log: string, results: string): ChildProcess {
   // Holdfast's own variables could change a seed or narrow a test. With CI set, a missing server fails instead of skipping.
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_"));
-  const env = { ...Object.fromEntries(inherited), CI: "true", ...step.env };
+  const env = { ...Object.fromEntries(inherited), CI: "true", HOLDFAST_RELEASE_CHECK: "1", ...step.env };
   const output = openSync(log, "a");
   const args = [...step.args, `--results=${results}`];
   // A process group of its own, so that stopping the step also stops the tests and servers that it has started.

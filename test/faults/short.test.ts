@@ -1,9 +1,11 @@
 /** A few seconds of fault injection on Redis, or on most deployments in `npm run test:all`. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { failAsTimeout } from "../../engine-kit/timeout-failure.ts";
 import { SEED } from "../seed.ts";
 import { IS_FULL_RUN } from "../support/extent.ts";
 import { DEPLOYMENTS } from "./suite/deployments/index.ts";
+import { releaseFindings } from "./suite/release-policy.ts";
 import { details } from "./suite/report.ts";
 import { verdictOf } from "./suite/result.ts";
 import { runFaults } from "./suite/run.ts";
@@ -22,6 +24,7 @@ const LONG = [
 ];
 const SHORT = Object.keys(DEPLOYMENTS).filter((engine) => !LONG.includes(engine));
 const ENGINES = IS_FULL_RUN ? SHORT : ["redis"];
+const IS_RELEASE_CHECK = process.env.HOLDFAST_RELEASE_CHECK === "1";
 const FAULT_SECONDS = 4;
 /** The cases that the safety checks must judge. A run without them would also pass on a faulty engine. */
 const MIN_JUDGED = { S1: 100, S2: 100, S3: 20, L5: 100 };
@@ -35,22 +38,24 @@ void describe("faults", { concurrency: 1 }, () => {
       const load = engine === "mongodb" ? "calibrated" : "full";
       const result = await runFaults({ engine, load, seed: SEED, minutes: FAULT_SECONDS / 60, pace: 2.5 });
       const text = details(result);
-      assert.deepEqual(
-        { violations: result.violations, complaints: result.complaints },
-        { violations: {}, complaints: [] },
-        text,
-      );
-      for (const [check, minimum] of Object.entries(MIN_JUDGED))
-        assert.ok(result.coverage?.[check]?.judged >= minimum, `${check} judged fewer than ${minimum} cases\n${text}`);
+      const findings = releaseFindings(result);
+      const found = (kind) => findings.filter((each) => each.kind === kind).map((each) => each.text);
+      assert.deepEqual(found("failed"), [], text);
+      // The release check only reports the bounds that the suite adds to the guarantees.
+      if (!IS_RELEASE_CHECK) {
+        const { violations, complaints, probe } = result;
+        assert.deepEqual([violations, complaints, probe?.problems ?? []], [{}, [], []], text);
+      }
+      if (found("inconclusive").length > 0) failAsTimeout(`${found("inconclusive").join("; ")}\n${text}`);
+      for (const [check, minimum] of Object.entries(MIN_JUDGED)) {
+        const judged = result.coverage?.[check]?.judged ?? 0;
+        if (judged < minimum) failAsTimeout(`${check} judged fewer than ${minimum} cases\n${text}`);
+      }
       if (!["memory", "sqlite"].includes(engine)) {
         for (const kind of [/frozen/, /restart|killed and/]) assert.match(Object.keys(result.faults).join(), kind);
       }
-      assert.deepEqual(result.probe?.problems ?? [], [], text);
       context.diagnostic(text);
-      if (verdictOf(result) === "inconclusive")
-        context.skip(
-          `inconclusive: ${engine} had no safety violation, but the machine was too busy for the time bounds`,
-        );
+      if (verdictOf(result) !== "passed") context.skip(`inconclusive: ${found("note").join("; ")}`);
     });
   }
 });

@@ -184,10 +184,11 @@ test("an open safety violation also blocks the earlier commits of its branch", a
   assert.deepEqual(refusals(records, ["a"], checkout), []);
 });
 
-test("a step inherits no seed, and may skip no server", async () => {
+test("a step inherits no seed, may skip no server, and knows that it belongs to the check", async () => {
   process.env.HOLDFAST_SEED = "7";
-  const { report } = await check([[step("a", "console.log(`${process.env.HOLDFAST_SEED} ${process.env.CI}`)")]]);
-  assert.equal(readFileSync(report.attempts[0].log, "utf8"), "undefined true\n");
+  const print = "const e = process.env; console.log(`${e.HOLDFAST_SEED} ${e.CI} ${e.HOLDFAST_RELEASE_CHECK}`)";
+  const { report } = await check([[step("a", print)]]);
+  assert.equal(readFileSync(report.attempts[0].log, "utf8"), "undefined true 1\n");
 });
 
 test("every attempt at a fault run has the same seed, and another commit has new ones", () => {
