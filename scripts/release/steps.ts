@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { globSync } from "node:fs";
 import { join } from "node:path";
+import { LOW_PRIORITY } from "../test-runner/node-flags.ts";
 import { isLong } from "../test-runner/run-file.ts";
 import type { Stage } from "./run-check.ts";
 import type { Step } from "./run-step.ts";
@@ -48,7 +49,7 @@ export function releaseStages(commit: string, directory: string): Stage[] {
   };
   const simulation: Step = {
     name: "simulation",
-    args: ["scripts/simulate.ts", `--seeds=${SIMULATION_SEEDS}`, "--from=1"],
+    args: [LOW_PRIORITY, "scripts/simulate.ts", `--seeds=${SIMULATION_SEEDS}`, "--from=1"],
     minutes: 8,
   };
   const upgrades = globSync("test/upgrade/*.test.ts", { cwd: ROOT }).filter((file) => !isLong(file));
@@ -58,7 +59,7 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     ...CRASH_DEPLOYMENTS.map((engine) => faults(engine, "crashes", 2)),
     [tests("long-files", 18, ["--all"], ["--for-release"])],
     [tests("upgrades", 3, ["--all"], upgrades.toSorted())],
-    // The drill mostly sleeps, and the simulation uses one core and no real time.
+    // The drill mostly sleeps, and the simulation uses one core, at low priority, and no real time.
     [tests("service-drill", 4, ["--all"], ["test/scenarios/service-drill-long.test.ts"]), simulation],
     [tests("oldest-node", 12, [`--runtime=${OLDEST_NODE}`], [])],
     ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
