@@ -53,7 +53,7 @@ const RELEASE_FILES = [
   "test/conformance/postgres-pgbouncer-long.test.ts",
   "test/conformance/redis-cluster-long.test.ts",
   "test/conformance/redis-sentinel-long.test.ts",
-  "test/conformance/zookeeper-long.test.ts",
+  "test/conformance/zookeeper-ensemble-long.test.ts",
   // Mutual exclusion beyond the lock protocol.
   "test/cli/run-deadline-long.test.ts",
   "test/fence/orms-long.test.ts",

@@ -1,7 +1,8 @@
 import { registerConformance } from "../../engine-kit/node-test.ts";
 import { covered } from "./extent.ts";
 import { omitLowRisk } from "./gate-cases.ts";
-import { subjects } from "./subjects/zookeeper.ts";
+import { ENSEMBLE, subjects } from "./subjects/zookeeper.ts";
 
-for (const subject of covered(subjects))
+// The ensemble has a file of its own.
+for (const subject of covered(subjects.filter((each) => each !== ENSEMBLE)))
   registerConformance(subject, { concurrency: 6, except: omitLowRisk(), timeoutMs: 180_000 });

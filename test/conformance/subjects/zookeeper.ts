@@ -200,9 +200,10 @@ export function zookeeperSubject({ name, fair, size, settings }: Variant): Subje
   };
 }
 
+export const ENSEMBLE: Subject = zookeeperSubject({ name: "zookeeper, ensemble of three", fair: true, size: 3 });
 export const subjects: readonly Subject[] = [
   zookeeperSubject({ name: "zookeeper, one node", fair: true, size: 1 }),
   zookeeperSubject({ name: "zookeeper, fair: false, one node", fair: false, size: 1 }),
-  zookeeperSubject({ name: "zookeeper, ensemble of three", fair: true, size: 3 }),
+  ENSEMBLE,
   zookeeperSubject({ name: "zookeeper, fair: false, ensemble of three", fair: false, size: 3 }),
 ];
