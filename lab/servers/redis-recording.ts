@@ -29,6 +29,11 @@ export const readKey: LockReader = (ask) => ({
   leftMs: Number(ask(["PTTL", "lock"])),
 });
 
+/** The Redis engine precedes the description of a client with its channel, which the scripts rewrite. */
+export function withoutChannel(field: string): string {
+  return field.replace(/^\S+ +(?=\[)/, "");
+}
+
 export class RecordedRedis extends SimulatedRedis {
   /** Called after every command that may have changed a lock. */
   onChange: () => void = () => {};
@@ -54,8 +59,10 @@ export class RecordedRedis extends SimulatedRedis {
 
   /** The Redis engine separates fields with NUL, and Redlock appends data to a request id after "|". */
   remember(command: Command, sender: string): void {
-    for (const [word = ""] of command.flatMap((each) => each.split("\0")).map((field) => field.split("|")))
+    for (const field of command.flatMap((each) => each.split("\0"))) {
+      const [word = ""] = withoutChannel(field).split("|");
       if (!this.#senders.has(word)) this.#senders.set(word, sender);
+    }
   }
 
   override command(words: readonly string[]): unknown {
@@ -102,7 +109,8 @@ function recorded(
     close: () => inner.close(),
     subscribe: (channel, onMessage) =>
       inner.subscribe(channel, (text) => {
-        recording.wakeUp(server.name, name);
+        // An empty message only tests whether the subscriber is connected.
+        if (text !== "") recording.wakeUp(server.name, name);
         onMessage(text);
       }),
     async send(command) {

@@ -16,6 +16,7 @@ import {
   recordedSource,
   REDIS_SCRIPTS,
   REMEMBER_MS,
+  withoutChannel,
 } from "./redis-recording.ts";
 import { ReplicatedRedis } from "./redis-replication.ts";
 import type { Run } from "../run.ts";
@@ -105,5 +106,5 @@ const readQueue: LockReader = (ask) => {
     reply = inspect("eval", source); // the first time
   }
   const [token = "0", , , leftMs = "0", client = ""] = reply[0] ?? [];
-  return { holder: token === "0" ? null : client, leftMs: Number(leftMs) };
+  return { holder: token === "0" ? null : withoutChannel(client), leftMs: Number(leftMs) };
 };
