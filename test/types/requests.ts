@@ -52,6 +52,7 @@ const none: Record<keyof RequestOptions, undefined> = {
   graceMs: undefined,
   mode: undefined,
   waitMs: undefined,
+  storeWaitMs: undefined,
   signal: undefined,
   ifAvailable: undefined,
   steal: undefined,
