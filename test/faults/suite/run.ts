@@ -203,12 +203,12 @@ class Run {
     return await this.#result(period);
   }
 
-  /** Rethrows the `error` of `go`, unless the history has a safety violation. The other checks need a finished run. */
-  async salvage(error: unknown): Promise<RunResult> {
-    this.#unfinished.push(`the run ended early: ${String(error)}`);
+  /** Rethrows the `failure` of `go`, unless the history has a safety violation. The other checks need a finished run. */
+  async salvage(failure: unknown): Promise<RunResult> {
+    this.#unfinished.push(`the run ended early: ${String(failure)}`);
     const result = await this.#result({ fromMs: 0, toMs: 0 }).catch(() => undefined);
     const violations = Object.entries(result?.violations ?? {}).filter(([check]) => SAFETY_CHECKS.includes(check));
-    if (result === undefined || violations.length === 0) throw error;
+    if (result === undefined || violations.length === 0) throw failure;
     return { ...result, violations: Object.fromEntries(violations) };
   }
 
