@@ -41,6 +41,8 @@ const UNTIMED_FILES =
   /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/cron|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
 const SOLITARY_FILES = [
+  "test/conformance/kubernetes.test.ts",
+  "test/conformance/mongodb.test.ts",
   "test/conformance/mongodb-replica-set-long.test.ts",
   "test/faults/short.test.ts",
   "test/faults/verdicts-long.test.ts",
