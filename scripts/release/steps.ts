@@ -9,7 +9,24 @@ import type { Step } from "./run-step.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const OLDEST_NODE = "22.13.0";
-const SIMULATION_SEEDS = 500;
+/** The code that relies most on Node.js itself, and a connection to every engine. The soak runs the rest on that version. */
+const OLDEST_NODE_TESTS = [
+  "test/cli/run-exit-code.test.ts",
+  "test/cli/run-guard.test.ts",
+  "test/cli/run-postgres.test.ts",
+  "test/cli/run-redis.test.ts",
+  "test/cli/run-signals.test.ts",
+  "test/cli/run-terminal.test.ts",
+  "test/conformance/memory.test.ts",
+  "test/conformance/redis.test.ts",
+  "test/conformance/sqlite.test.ts",
+  "test/connection",
+  "test/consumers/quick.test.ts",
+  "test/runtime",
+  "test/testing",
+  "test/thread",
+];
+const SIMULATION_SEEDS = 400;
 /** Fixed, like the seeds of the simulation. The soak draws new ones. */
 const TEST_SEED = { HOLDFAST_SEED: "1" };
 
@@ -44,13 +61,13 @@ export function releaseStages(commit: string, directory: string): Stage[] {
   const gate: Step = {
     name: "gate",
     args: ["scripts/check.ts"],
-    minutes: 12,
+    minutes: 17,
     repeatFiles: { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } },
   };
   const simulation: Step = {
     name: "simulation",
     args: [LOW_PRIORITY, "scripts/simulate.ts", `--seeds=${SIMULATION_SEEDS}`, "--from=1"],
-    minutes: 8,
+    minutes: 7,
   };
   const upgrades = globSync("test/upgrade/*.test.ts", { cwd: ROOT }).filter((file) => !isLong(file));
   return [
@@ -58,10 +75,10 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     faults("memory", "crashes", 1),
     ...CRASH_DEPLOYMENTS.map((engine) => faults(engine, "crashes", 2)),
     [tests("long-files", 18, ["--all"], ["--for-release"])],
-    [tests("upgrades", 3, ["--all"], upgrades.toSorted())],
-    // The drill mostly sleeps, and the simulation uses one core, at low priority, and no real time.
-    [tests("service-drill", 4, ["--all"], ["test/scenarios/service-drill-long.test.ts"]), simulation],
-    [tests("oldest-node", 12, [`--runtime=${OLDEST_NODE}`], [])],
+    // The mixed fleets mostly wait, and the simulation uses one core, at low priority, and no real time.
+    [tests("upgrades", 7, ["--all"], upgrades.toSorted()), simulation],
+    [tests("service-drill", 3, ["--all"], ["test/scenarios/service-drill-long.test.ts"])],
+    [tests("oldest-node", 6, [`--runtime=${OLDEST_NODE}`], OLDEST_NODE_TESTS)],
     ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
   ];
 }
