@@ -9,7 +9,7 @@ import { ask, database, storeOn } from "../engines/mysql/database.ts";
 
 const server = database();
 
-for (const commit of ["a60aa81", "68e6dee", "4426d4f", PREVIOUS_RELEASE]) {
+for (const commit of ["a60aa81", "68e6dee", "4426d4f", "0aaa11d", PREVIOUS_RELEASE]) {
   test(`a queue that ${commit} also changes follows the rule, with increasing tokens`, async (t) => {
     const entry = join(await buildRelease(commit), "dist/engines/mysql/index.js");
     const { store } = await storeOn(t, await server());
