@@ -18,7 +18,7 @@ import {
   type Report,
 } from "./release/report.ts";
 import { expectedMinutes, runCheck } from "./release/run-check.ts";
-import type { Attempt } from "./release/run-step.ts";
+import type { StepAttempt } from "./release/run-step.ts";
 import { releaseStages, stepNames } from "./release/steps.ts";
 
 const HELP = `Usage: npm run release:check -- [OPTIONS] [WORD...]
@@ -77,7 +77,7 @@ async function check(): Promise<boolean> {
   let report: Report = { commit, machine, startedAt, seconds: 0, steps: stepNames(commit), attempts: [] };
   const interruption = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.on(signal, () => interruption.abort());
-  function onAttempt(attempt: Attempt): void {
+  function onAttempt(attempt: StepAttempt): void {
     console.log(describeAttempt(attempt));
     if (cleanCommit() !== commit) usage(`The checkout has left ${commit} during the check.`);
     report = { ...report, seconds: Math.ceil(process.uptime()), attempts: [...report.attempts, attempt] };

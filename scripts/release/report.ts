@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { readFindings } from "./findings.ts";
-import type { Attempt } from "./run-step.ts";
+import type { StepAttempt } from "./run-step.ts";
 
 /** Describes a safety violation that the soak or a user has found. The commit that fixes it deletes the file. */
 const BLOCKERS = "internals/release-blockers.md";
@@ -15,7 +15,7 @@ export interface Report {
   readonly seconds: number;
   /** The name of every step of the check, including those that did not run. */
   readonly steps: readonly string[];
-  readonly attempts: readonly Attempt[];
+  readonly attempts: readonly StepAttempt[];
 }
 
 export function saveReport(directory: string, report: Report): void {
@@ -65,7 +65,7 @@ export function hasPassed(step: string, { attempts }: Report): boolean {
   return attempts.findLast((attempt) => attempt.step === step)?.verdict === "passed";
 }
 
-export function describeAttempt({ step, isRepetition, command, verdict, findings, seconds, log }: Attempt): string {
+export function describeAttempt({ step, isRepetition, command, verdict, findings, seconds, log }: StepAttempt): string {
   return [
     `${verdict}: ${step}${isRepetition ? ", repeated alone" : ""} (${minutesOf(seconds)})`,
     command,

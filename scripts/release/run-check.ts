@@ -1,5 +1,5 @@
 /** The order of a release check: each stage in turn, and one repetition of a step that was inconclusive. */
-import { repetitionOf, runStep, type Attempt, type Step, type StepContext } from "./run-step.ts";
+import { repetitionOf, runStep, type StepAttempt, type Step, type StepContext } from "./run-step.ts";
 
 /** Steps that run concurrently. */
 export type Stage = readonly Step[];
@@ -7,7 +7,7 @@ export type Stage = readonly Step[];
 export interface CheckOptions extends StepContext {
   /** Continues after a failure, to learn what else fails. */
   readonly keepGoing: boolean;
-  readonly onAttempt: (attempt: Attempt) => void;
+  readonly onAttempt: (attempt: StepAttempt) => void;
 }
 
 /** Without repetitions. */
@@ -18,7 +18,7 @@ export function expectedMinutes(stages: readonly Stage[]): number {
 export async function runCheck(stages: readonly Stage[], options: CheckOptions): Promise<void> {
   let hasFailed = false;
   const shouldStop = (): boolean => options.signal.aborted || (hasFailed && !options.keepGoing);
-  async function run(step: Step, isRepetition: boolean): Promise<Attempt> {
+  async function run(step: Step, isRepetition: boolean): Promise<StepAttempt> {
     const attempt = await runStep(step, options, isRepetition);
     hasFailed ||= attempt.verdict === "failed";
     options.onAttempt(attempt);

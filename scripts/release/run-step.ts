@@ -25,7 +25,7 @@ export interface Step {
   readonly repeatFiles?: Pick<Step, "args" | "env">;
 }
 
-export interface Attempt {
+export interface StepAttempt {
   readonly step: string;
   readonly isRepetition: boolean;
   readonly command: string;
@@ -42,14 +42,14 @@ export interface StepContext {
 }
 
 /** The step that repeats an inconclusive `attempt`: only its inconclusive files, if all others have run. */
-export function repetitionOf(step: Step, { findings }: Attempt): Step {
+export function repetitionOf(step: Step, { findings }: StepAttempt): Step {
   const files = findings.filter(({ kind }) => kind === "inconclusive").map(({ file }) => file);
   if (step.repeatFiles === undefined || !files.every((file) => file !== undefined))
     return { ...step, args: step.repeatArgs ?? step.args };
   return { ...step, ...step.repeatFiles, args: [...step.repeatFiles.args, ...new Set(files)] };
 }
 
-export async function runStep(step: Step, context: StepContext, isRepetition: boolean = false): Promise<Attempt> {
+export async function runStep(step: Step, context: StepContext, isRepetition: boolean = false): Promise<StepAttempt> {
   const path = join(context.directory, `${step.name.replaceAll(" ", "-")}-${isRepetition ? 2 : 1}`);
   const [log, results] = [`${path}.log`, `${path}.jsonl`];
   const startMs = performance.now();
@@ -68,7 +68,7 @@ export async function runStep(step: Step, context: StepContext, isRepetition: bo
   return { step: step.name, isRepetition, command, verdict, findings, seconds, log };
 }
 
-function verdictOf(findings: readonly Finding[]): Attempt["verdict"] {
+function verdictOf(findings: readonly Finding[]): StepAttempt["verdict"] {
   if (findings.some(({ kind }) => kind === "failed")) return "failed";
   return findings.some(({ kind }) => kind === "inconclusive") ? "inconclusive" : "passed";
 }

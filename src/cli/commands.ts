@@ -192,7 +192,7 @@ const RUN: CommandSpec = {
         },
         {
           long: "retry-failed",
-          help: "use up the period only if COMMAND succeeds (default: as soon as it starts). Like --run-key, it waits for a run in progress.",
+          help: "claim the period only if COMMAND succeeds (default: as soon as it starts). Like --run-key, it waits for a run in progress.",
         },
         {
           long: "once",

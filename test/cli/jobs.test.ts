@@ -36,7 +36,7 @@ test("a period runs once; any host can show and clear it", async () => {
   assert.match(await call(`${run} -v`, "echo ran"), new RegExp(`^0 ran\n[^]*daily: ${day} ran$`));
 });
 
-test("a failed or crashed run uses up its period unless --retry-failed is given", async () => {
+test("a failed or crashed run claims its period unless --retry-failed is given", async () => {
   assert.equal(await call("run strict --run-key 1", "exit 3"), "3");
   assert.match(await call("run strict --run-key 1", "echo ran"), /^0 holdfast: strict: run key 1 ran and failed/);
   const late = await call("run strict --run-key 1 --retry-failed -q", "echo ran");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { AsyncResource } from "node:async_hooks";
 import { test } from "node:test";
 import { Branches } from "../../src/core/locks/holds/branches.ts";
-import { Scopes } from "../../src/core/locks/holds/nesting.ts";
+import { LockScopes } from "../../src/core/locks/holds/nesting.ts";
 import { memory } from "../../src/engines/memory/index.ts";
 import { connect } from "../../src/index.ts";
 import { Alarms } from "../../src/runtime/alarms.ts";
@@ -14,7 +14,7 @@ import { observe } from "./scripted-calls.ts";
 function nested(...names) {
   const clock = new ManualClock({ monotonicMs: 90_000 });
   const alarms = new Alarms(clock);
-  const scopes = new Scopes({ clock, alarms });
+  const scopes = new LockScopes({ clock, alarms });
   let inside = (run) => run();
   const holds = names.map((name) => {
     const { promise, resolve } = Promise.withResolvers();

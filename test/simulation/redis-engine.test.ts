@@ -43,6 +43,6 @@ test("the last waiters are not granted the lock after their process was killed",
 });
 
 test("injected bug: a killed waiter is granted the lock", async (t) => {
-  t.mock.getter(Wakeups.prototype, "witness", () => "");
+  t.mock.getter(Wakeups.prototype, "canary", () => "");
   assert.deepEqual(await checksFailedByLastWaiters("write", 1), ["prompt-grant"]);
 });

@@ -1,7 +1,7 @@
 /** The Redlock engine with its Lua scripts, over a simulated driver and network to nodes that freeze and restart. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Attempt } from "../../src/engines/redlock/acquire.ts";
+import { QuorumAttempt } from "../../src/engines/redlock/acquire.ts";
 import { scaled } from "../support/extent.ts";
 import { assertDeterministic, assertFound, assertSeedsPass } from "./assertions.ts";
 import { play } from "./play.ts";
@@ -36,8 +36,8 @@ test("injected bug: nodes that vote right after an empty restart admit two holde
 });
 
 test("injected bug: one node's vote is enough, so two clients hold at once", async (t) => {
-  const run = Attempt.run.bind(Attempt);
-  t.mock.method(Attempt, "run", (group, ...rest) => {
+  const run = QuorumAttempt.run.bind(QuorumAttempt);
+  t.mock.method(QuorumAttempt, "run", (group, ...rest) => {
     group.settings.quorum = 1;
     return run(group, ...rest);
   });

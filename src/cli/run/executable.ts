@@ -1,4 +1,4 @@
-/** Resolves the command before the lock is requested, so that a typo neither waits nor uses up a period. */
+/** Resolves the command before the lock is requested, so that a typo neither waits nor claims a period. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { DEFAULT_PATH, findExecutable, interpreterOf, isPath } from "../../platform/executable.ts";

@@ -11,7 +11,7 @@ export interface RunOptions {
   readonly command: readonly string[] | string;
   readonly schedule: GivenSchedule | undefined;
   readonly retryFailed: boolean;
-  /** The exit code if the period is already used up. */
+  /** The exit code if the period is already claimed. */
   readonly doneCode: number;
   readonly shared: boolean;
   /** If absent, the lock is exclusive. */

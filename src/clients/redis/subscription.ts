@@ -13,15 +13,15 @@ export interface Subscriber {
   readonly silent?: () => void;
   /** Whether to keep watching, and to reconnect after the connection has ended. Default: always. */
   readonly isNeeded?: () => boolean;
-  /** Whether each connection also subscribes to a `Witness` channel. Default: false. */
-  readonly needsWitness?: boolean;
+  /** Whether each connection also subscribes to a `CanaryChannel`. Default: false. */
+  readonly needsCanary?: boolean;
 }
 
 /**
  * A channel to which only one connection ever subscribes. A script that finds it subscribed knows that the server has
  * not closed all connections since `sinceMs`, even if the script was delayed or sent again.
  */
-export interface Witness {
+export interface CanaryChannel {
   readonly channel: string;
   /** When the server confirmed the subscription, on the monotonic clock. */
   readonly sinceMs: number;
@@ -43,8 +43,8 @@ export class Subscription {
   readonly #hooks: SubscriptionHooks;
   readonly #subscriber: Subscriber;
   readonly #channels: readonly string[];
-  readonly #witnesses = new WeakMap<Connection, Witness>();
-  #witnessCount = 0;
+  readonly #canaries = new WeakMap<Connection, CanaryChannel>();
+  #canaryCount = 0;
   #denials = 0;
   #ping: { readonly connection: Connection; isOverdue: boolean } | undefined;
   #timer: Timer | undefined;
@@ -73,7 +73,7 @@ export class Subscription {
         const channel = channels[this.#denials % channels.length] ?? "";
         await Promise.all([
           connection.subscribe(channel, (text) => subscriber.message(text)),
-          this.#subscribeWitness(connection, channel),
+          this.#subscribeCanary(connection, channel),
         ]);
         subscriber.subscribed();
       },
@@ -90,10 +90,10 @@ export class Subscription {
     return !(this.#ping?.connection === connection && this.#ping.isOverdue);
   }
 
-  /** The witness of the current connection, if it has one. */
-  get witness(): Witness | undefined {
+  /** The canary channel of the current connection, if it has one. */
+  get canary(): CanaryChannel | undefined {
     const connection = this.#link.current;
-    return connection && this.#witnesses.get(connection);
+    return connection && this.#canaries.get(connection);
   }
 
   /** Makes one attempt to subscribe, and another for each alternative to a denied channel. */
@@ -150,11 +150,11 @@ export class Subscription {
     this.#link.close();
   }
 
-  async #subscribeWitness(connection: Connection, mainChannel: string): Promise<void> {
-    if (this.#subscriber.needsWitness !== true || connection.resubscribes === true) return;
-    const channel = `${mainChannel}.${++this.#witnessCount}`;
+  async #subscribeCanary(connection: Connection, mainChannel: string): Promise<void> {
+    if (this.#subscriber.needsCanary !== true || connection.resubscribes === true) return;
+    const channel = `${mainChannel}.${++this.#canaryCount}`;
     await connection.subscribe(channel, () => {});
-    this.#witnesses.set(connection, { channel, sinceMs: this.#settings.clock.monotonicMs() });
+    this.#canaries.set(connection, { channel, sinceMs: this.#settings.clock.monotonicMs() });
   }
 
   #after(delayMs: number, run: () => void): void {

@@ -1,7 +1,7 @@
 /** Decides whether the results of a draft may be trusted. The committer supplies the facts and does the I/O. */
 
 /** What is known after a batch of operations has been applied to a copy of the cached record. */
-export interface Attempt {
+export interface CommitAttempt {
   /** The cached record was read after every operation of the batch began. */
   readonly isCurrent: boolean;
   /** The draft differs from the cached record. */
@@ -24,7 +24,7 @@ export interface Attempt {
  */
 export type Step = "read" | "write" | "pause" | "answer";
 
-export function nextStep(attempt: Attempt): Step {
+export function nextStep(attempt: CommitAttempt): Step {
   // A swap in doubt could arrive after these results and contradict them, for example by adding a steal that has just
   // been reported as withdrawn. Only a new version rules that out.
   const mustWrite = attempt.isChanged || attempt.hasSwapInDoubt || attempt.hasClaimedTurn;

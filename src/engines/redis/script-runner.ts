@@ -66,7 +66,7 @@ export class ScriptRunner {
   readonly #settings: RedisStoreOptions;
   readonly #events: StoreEvents;
   readonly #topology: Topology;
-  readonly #witness: () => string;
+  readonly #canary: () => string;
   readonly #loaded = new Map<Protection, { isSharded: boolean; scripts: Scripts }>();
 
   constructor(
@@ -74,13 +74,13 @@ export class ScriptRunner {
     settings: RedisStoreOptions,
     events: StoreEvents,
     topology: Topology,
-    witness: () => string,
+    canary: () => string,
   ) {
     this.#redis = redis;
     this.#settings = settings;
     this.#events = events;
     this.#topology = topology;
-    this.#witness = witness;
+    this.#canary = canary;
     this.isSharded = topology.isSharded || topology.mayBeProxy;
   }
 
@@ -108,7 +108,7 @@ export class ScriptRunner {
     const isExempt = exemptMasters.length > 0 && exemptMasters.includes(this.#redis.masterOf(keys[0]));
     const protection = isExempt ? "ended" : this.protection;
     const compiled = this.#scriptsFor(protection)[script];
-    const send = () => this.#send(compiled, keys, [...args, this.#witness()], options);
+    const send = () => this.#send(compiled, keys, [...args, this.#canary()], options);
     if (cleanup === undefined || script === "expire") return send();
     cleanup.touch();
     if (protection !== "on" || !this.isSharded) return send();

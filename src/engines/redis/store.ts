@@ -208,7 +208,7 @@ export class RedisStore implements LeaseStore {
     for (const { info } of masters) requireMaster(info);
     enforce(findings, "HOLDFAST_REDIS_CLUSTER");
     const topology = { isSharded, mayBeProxy: wakeups.mayBeProxy };
-    const runner = new ScriptRunner(redis, this.#options, events, topology, () => wakeups.witness);
+    const runner = new ScriptRunner(redis, this.#options, events, topology, () => wakeups.canary);
     const protection = new EvictionProtection(redis, this.#options, runner, () => events.checkAll());
     this.#protection = protection;
     redis.checkNewConnections(async (connection) => {

@@ -58,7 +58,7 @@ export class Wakeups {
           if (this.#timer === undefined) this.#poll();
         },
         isNeeded: () => this.#subscribedChannel === channel && this.#events.requests?.size !== 0,
-        needsWitness: !redis.cluster,
+        needsCanary: !redis.cluster,
       });
       subscribing.catch(() => {});
       await connected;
@@ -86,9 +86,9 @@ export class Wakeups {
   }
 
   /** The last argument of every script; see `hasDisconnected` in scripts/queue/disconnected.lua. */
-  get witness(): string {
-    const witness = this.#subscription?.witness;
-    return witness === undefined ? "" : `${witness.channel} ${Math.floor(this.#clock.monotonicMs() - witness.sinceMs)}`;
+  get canary(): string {
+    const canary = this.#subscription?.canary;
+    return canary === undefined ? "" : `${canary.channel} ${Math.floor(this.#clock.monotonicMs() - canary.sinceMs)}`;
   }
 
   /** Must be called before each new request, because an idle process does not restore its subscription. */

@@ -43,7 +43,7 @@ export type AttemptResult =
   /** Too few nodes voted. `outdated`: some are connected but may not vote, which may change at any moment. */
   | { readonly state: "silent"; readonly why: string; readonly outdated: boolean };
 
-export class Attempt {
+export class QuorumAttempt {
   readonly #group: NodeGroup;
   readonly #request: AttemptRequest;
   readonly #votes: VoteCount;
@@ -69,7 +69,7 @@ export class Attempt {
 
   /** Never rejects. Unless the attempt is won, the caller must release the votes. */
   static run(group: NodeGroup, request: AttemptRequest): Promise<AttemptResult> {
-    return new Promise((resolve) => new Attempt(group, request, resolve).#start());
+    return new Promise((resolve) => new QuorumAttempt(group, request, resolve).#start());
   }
 
   #start(): void {

@@ -9,7 +9,7 @@ import { newRequestId } from "../../core/contract/name.ts";
 import { noteFailure, noteResponse } from "../../core/contract/obstacle.ts";
 import { afterFailure } from "../../core/contract/wait-policy.ts";
 import { AskedNodes } from "./asked-nodes.ts";
-import { Attempt, type AttemptResult } from "./acquire.ts";
+import { QuorumAttempt, type AttemptResult } from "./acquire.ts";
 import type { AttemptLimiter } from "./attempt-limiter.ts";
 import { Claim } from "./reserve.ts";
 import { type GrantParts, RedlockGrant } from "./grant.ts";
@@ -218,7 +218,7 @@ export class Acquisition {
     const requestId = this.#newRequestId();
     const askedNodes = new AskedNodes();
     const untilMs = this.#now() + leaseMs;
-    const attempt = Attempt.run(group, { name, requestId, leaseMs, client: this.#client, askedNodes });
+    const attempt = QuorumAttempt.run(group, { name, requestId, leaseMs, client: this.#client, askedNodes });
     void attempt.then(() => limiter.end());
     // Even a request that will retry wakes the waiters: one of them may have gone to sleep because of these votes.
     const release = (isFinal: boolean): Promise<void> => {

@@ -12,7 +12,7 @@ const PROGRESS_CHECK_MS = 500;
 const EAGER_TRIES = 5;
 const BUSY = Symbol("busy");
 
-interface Attempt {
+interface BeginAttempt {
   readonly begin: () => void;
   readonly done: (error?: unknown) => void;
   readonly sinceMs: number;
@@ -58,7 +58,7 @@ export class WriteLock {
     this.#comesFirst = true;
   }
 
-  #try(attempt: Attempt): void {
+  #try(attempt: BeginAttempt): void {
     if (this.#queue.mayTry(attempt.sinceMs, this.#comesFirst)) {
       const problem = this.#tryBegin(attempt);
       if (problem !== BUSY) {
@@ -74,7 +74,7 @@ export class WriteLock {
   }
 
   /** Returns undefined on success, otherwise `BUSY` or the error. */
-  #tryBegin(attempt: Attempt): unknown {
+  #tryBegin(attempt: BeginAttempt): unknown {
     try {
       attempt.begin();
       return undefined;
@@ -83,7 +83,7 @@ export class WriteLock {
     }
   }
 
-  #finish({ done, tries }: Attempt, error?: unknown): void {
+  #finish({ done, tries }: BeginAttempt, error?: unknown): void {
     this.#hadToWait = tries > 0;
     this.#comesFirst = false;
     if (this.#hadToWait) this.#queue.leave(error === undefined);
@@ -98,7 +98,7 @@ export class WriteLock {
    * Returns an error if the lock is held without any write for too long. Each interval counts only up to a cap, because
    * an overloaded machine delays the writer as well.
    */
-  #stuck({ sinceMs }: Attempt, cause: unknown): EngineUnavailableError | undefined {
+  #stuck({ sinceMs }: BeginAttempt, cause: unknown): EngineUnavailableError | undefined {
     const now = this.#clock.monotonicMs();
     const sinceCheckMs = now - Math.max(this.#checkedAtMs, sinceMs);
     if (sinceCheckMs < PROGRESS_CHECK_MS) return undefined;

@@ -1,6 +1,6 @@
 /** An adapter's `transaction`. Called directly, it gives the guarantee of `fencedTransaction` without a lock. */
 import {
-  type Attempt,
+  type TransactionAttempt,
   guardedTransaction,
   joinGuard,
   type Transaction,
@@ -31,9 +31,9 @@ export async function ownTransaction<Tx, T>(library: Library<Tx>, body: (tx: Tx)
     return result as T;
   }
 
-  const attempts: Attempt<Tx>[] = [];
-  let committing: Attempt<Tx> | undefined;
-  async function run(attempt: Attempt<Tx>): Promise<void> {
+  const attempts: TransactionAttempt<Tx>[] = [];
+  let committing: TransactionAttempt<Tx> | undefined;
+  async function run(attempt: TransactionAttempt<Tx>): Promise<void> {
     attempts.push(attempt);
     result = await attempt.run(body);
     const { tx, fate, guard } = attempt;
@@ -56,7 +56,7 @@ export async function ownTransaction<Tx, T>(library: Library<Tx>, body: (tx: Tx)
 }
 
 /** Whether the library may have committed `attempt` although it rejected with `error`. */
-function mayHaveCommitted<Tx>({ fate, guard }: Attempt<Tx>, library: Library<Tx>, error: unknown): boolean {
+function mayHaveCommitted<Tx>({ fate, guard }: TransactionAttempt<Tx>, library: Library<Tx>, error: unknown): boolean {
   const isMock = guard === undefined && library.name() === undefined;
   if (isMock || fate.isRolledBack) return false;
   // A hook that runs after the commit can fail with the same error as a COMMIT.

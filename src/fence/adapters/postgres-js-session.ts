@@ -5,7 +5,7 @@
  */
 import { nextTick } from "../../runtime/clock.ts";
 import type { Method } from "../guards/intercept.ts";
-import type { Guard, Scope } from "../guards/scope.ts";
+import type { Guard, TransactionScope } from "../guards/scope.ts";
 
 interface Query extends Promise<unknown> {
   /** Sends the query, when it is first awaited. */
@@ -39,7 +39,7 @@ export async function confinedToSession<Tx, T>(
 }
 
 /** Version 3 sends statements even after its COMMIT, and version 4 until then. */
-export function guardPostgresJs(tx: unknown, scope: Scope): Guard | undefined {
+export function guardPostgresJs(tx: unknown, scope: TransactionScope): Guard | undefined {
   if (!isTransaction(tx) || !("file" in tx && "types" in tx)) return undefined;
   const session = new Session(scope);
   // After a lost connection, the transaction ends before the callback does.
@@ -65,10 +65,10 @@ class Session {
   #end: { readonly error: unknown } | undefined;
   readonly #savepoints = new Set<(error: unknown) => void>();
 
-  readonly #scope: Scope | undefined;
+  readonly #scope: TransactionScope | undefined;
 
   /** With `scope`, the session also ends with it. */
-  constructor(scope?: Scope) {
+  constructor(scope?: TransactionScope) {
     this.#scope = scope;
   }
 

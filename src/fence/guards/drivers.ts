@@ -6,12 +6,12 @@ import { guardPostgresJs } from "../adapters/postgres-js-session.ts";
 import { isMysql2, type Mysql2Connection } from "../mysql/connection.ts";
 import { standardEndingOf } from "../transaction/ending.ts";
 import { intercepted, type Interceptor, type Method, originalOf, viewOf } from "./intercept.ts";
-import { callerScopeOn, type Guard, type Scope } from "./scope.ts";
+import { callerScopeOn, type Guard, type TransactionScope } from "./scope.ts";
 
 const MYSQL_METHODS = ["query", "execute", "beginTransaction", "commit", "rollback", "changeUser", "reset"];
 
 /** Returns undefined for an object of any other library, and for a mock. */
-export function guardDriver(tx: object, scope: Scope): Guard | undefined {
+export function guardDriver(tx: object, scope: TransactionScope): Guard | undefined {
   if ("connectionParameters" in tx) return { tx: pgView(tx, scope), hasServer: true };
   if (isMysql2(tx)) return { tx: mysql2View(tx, scope), hasServer: true };
   if ("execute" in tx && "connection" in tx && isMysql2(tx.connection))
@@ -22,7 +22,7 @@ export function guardDriver(tx: object, scope: Scope): Guard | undefined {
 }
 
 /** `fail` reports the refusal as the driver would report an error of the statement. */
-function whileOpen(scope: Scope, fail: (error: Error, parameters: unknown[]) => unknown): Interceptor {
+function whileOpen(scope: TransactionScope, fail: (error: Error, parameters: unknown[]) => unknown): Interceptor {
   return (proceed, parameters) => {
     const refusal = scope.refusal();
     return refusal === undefined ? scope.observe(parameters[0], proceed) : fail(refusal, parameters);
@@ -37,7 +37,7 @@ function callbackIn(parameters: unknown[]): Method | undefined {
   return parameters.find((each): each is Method => typeof each === "function");
 }
 
-function pgView(client: object, scope: Scope): object {
+function pgView(client: object, scope: TransactionScope): object {
   return viewOf(client, intercepted(client, ["query"], whileOpen(scope, failPgQuery)));
 }
 
@@ -51,7 +51,7 @@ function failPgQuery(refusal: Error, parameters: unknown[]): unknown {
   return query;
 }
 
-function pgliteView(tx: object, scope: Scope): object {
+function pgliteView(tx: object, scope: TransactionScope): object {
   const guard = whileOpen(scope, reject);
   return viewOf(tx, {
     ...intercepted(tx, ["query", "exec"], guard),
@@ -64,13 +64,13 @@ function pgliteView(tx: object, scope: Scope): object {
 }
 
 /** A logger's `query` is bound to the real object, so it would not use the view of the inner connection. */
-function mysql2PromiseView(tx: object, connection: Mysql2Connection, scope: Scope): object {
+function mysql2PromiseView(tx: object, connection: Mysql2Connection, scope: TransactionScope): object {
   const guarded = intercepted(tx, ["query", "execute"], whileOpen(scope, reject));
   return viewOf(tx, { ...guarded, connection: mysql2View(connection, scope) }, "view");
 }
 
 /** The callback API, on which mysql2/promise is built. */
-function mysql2View(connection: Mysql2Connection, scope: Scope): object {
+function mysql2View(connection: Mysql2Connection, scope: TransactionScope): object {
   const guard = whileOpen(scope, failMysql2Command);
   const prepare: Interceptor = (proceed, parameters) => {
     const callback = callbackIn(parameters);
@@ -103,12 +103,12 @@ function failMysql2Command(error: Error, parameters: unknown[]): unknown {
 }
 
 /** node:sqlite and better-sqlite3. */
-function sqliteView(database: object, scope: Scope): object {
+function sqliteView(database: object, scope: TransactionScope): object {
   function isInTransaction(): unknown {
     const { isTransaction, inTransaction = isTransaction } = database as Record<string, unknown>;
     return inTransaction;
   }
-  function runIn(current: Scope, sql: unknown, proceed: () => unknown): unknown {
+  function runIn(current: TransactionScope, sql: unknown, proceed: () => unknown): unknown {
     current.assertOpen();
     current.refuseAfterRollback();
     // Before Node.js 22.16, node:sqlite does not tell.

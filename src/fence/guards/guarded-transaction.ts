@@ -8,7 +8,7 @@ import type { Fate } from "./fate.ts";
 import { guardOrm } from "./orms.ts";
 import { guardPrisma } from "./prisma.ts";
 import { guardPrisma8 } from "./prisma-8.ts";
-import { descendFrom, type Guard, leave, Scope } from "./scope.ts";
+import { descendFrom, type Guard, leave, TransactionScope } from "./scope.ts";
 
 export type Transaction<Tx> = (body: (tx: Tx) => Promise<unknown>) => PromiseLike<unknown>;
 
@@ -27,13 +27,13 @@ const calls = new WeakMap<object, Call>();
  */
 export async function guardedTransaction<Tx>(
   transaction: Transaction<Tx>,
-  body: (attempt: Attempt<Tx>) => Promise<unknown>,
+  body: (attempt: TransactionAttempt<Tx>) => Promise<unknown>,
   library?: string,
 ): Promise<void> {
   const call: Call = { library };
-  const attempts: Attempt<Tx>[] = [];
+  const attempts: TransactionAttempt<Tx>[] = [];
   function begin(tx: Tx): Promise<unknown> {
-    const attempt = new Attempt(tx, call);
+    const attempt = new TransactionAttempt(tx, call);
     attempts.push(attempt);
     return attempt.watch(() => body(attempt));
   }
@@ -59,10 +59,10 @@ export function joinGuard(body: object, library: string | undefined): boolean {
 }
 
 /** One transaction. A `transaction` function may make several, as after a serialization failure. */
-export class Attempt<Tx> {
+export class TransactionAttempt<Tx> {
   readonly tx: Tx;
   readonly #call: Call;
-  readonly #scope: Scope;
+  readonly #scope: TransactionScope;
   #guard: Guard | undefined;
   #watching: Watching | undefined;
   #hasEnded = false;
@@ -70,7 +70,7 @@ export class Attempt<Tx> {
   constructor(tx: Tx, call: Call) {
     this.tx = tx;
     this.#call = call;
-    this.#scope = new Scope(tx, call);
+    this.#scope = new TransactionScope(tx, call);
   }
 
   get fate(): Fate {
@@ -137,7 +137,7 @@ export class Attempt<Tx> {
   }
 }
 
-async function guardOf(tx: object, scope: Scope): Promise<Guard | undefined> {
+async function guardOf(tx: object, scope: TransactionScope): Promise<Guard | undefined> {
   return guardDriver(tx, scope) ?? guardPrisma8(tx, scope) ?? (await guardOrm(tx, scope)) ?? guardPrisma(tx, scope);
 }
 

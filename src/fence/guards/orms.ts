@@ -4,7 +4,7 @@ import { isOnServer } from "../mysql/connection.ts";
 import { isCommitOrRollback, standardEndingOf, textOf } from "../transaction/ending.ts";
 import { guardDriver } from "./drivers.ts";
 import { callingEach, hasMethods, intercept, type Method } from "./intercept.ts";
-import type { Guard, Scope } from "./scope.ts";
+import type { Guard, TransactionScope } from "./scope.ts";
 import { guardTypeorm, type QueryRunner } from "./typeorm.ts";
 
 interface DrizzleTransaction {
@@ -24,7 +24,7 @@ interface SequelizeTransaction {
 }
 
 /** Resolves to undefined for an object of any other library, and for a mock. */
-export async function guardOrm(tx: object, scope: Scope): Promise<Guard | undefined> {
+export async function guardOrm(tx: object, scope: TransactionScope): Promise<Guard | undefined> {
   const { session, client, queryRunner, savepoints, sequelize, isTransaction } = tx as Record<string, unknown>;
   if ("nestedIndex" in tx && "client" in Object(session)) return guardDrizzle(tx as never, scope);
   if (isTransaction === true && "getExecutor" in tx) return await guardKysely(tx as KyselyTransaction, scope);
@@ -38,7 +38,7 @@ export async function guardOrm(tx: object, scope: Scope): Promise<Guard | undefi
 }
 
 /** Drizzle sends its COMMIT through `tx`, so the callback receives a copy whose session has a guarded client. */
-function guardDrizzle(tx: DrizzleTransaction, scope: Scope): Guard | undefined {
+function guardDrizzle(tx: DrizzleTransaction, scope: TransactionScope): Guard | undefined {
   const guard = guardDriver(Object(tx.session.client) as object, scope);
   if (guard === undefined) return undefined;
   const session = copyOf(tx.session, { client: guard.tx });
@@ -58,7 +58,7 @@ function copyOf(original: object, changes: object): object {
 }
 
 /** Older versions of Kysely refuse nothing, and their ROLLBACK overtakes the statements that wait for the connection. */
-async function guardKysely(tx: KyselyTransaction, scope: Scope): Promise<Guard> {
+async function guardKysely(tx: KyselyTransaction, scope: TransactionScope): Promise<Guard> {
   const plugin = {
     transformQuery({ node }: { node: unknown }): unknown {
       scope.assertOpen();
@@ -94,7 +94,7 @@ async function guardKysely(tx: KyselyTransaction, scope: Scope): Promise<Guard> 
 }
 
 /** Knex accepts statements until it sends its COMMIT or ROLLBACK. Each savepoint has a client of its own. */
-function guardKnex(tx: object, root: object, scope: Scope, hasServer: boolean): Guard | undefined {
+function guardKnex(tx: object, root: object, scope: TransactionScope, hasServer: boolean): Guard | undefined {
   if (!hasMethods(root, ["query", "stream", "transaction"])) return undefined;
   const removers: (() => void)[] = [];
   function guardClient(client: object): void {
@@ -125,7 +125,7 @@ function guardKnex(tx: object, root: object, scope: Scope, hasServer: boolean): 
  * statement must therefore reach the server, whichever branch has caused it. `isOwn` tells it from the callback's text.
  */
 async function admitUnlessEnding(
-  scope: Scope,
+  scope: TransactionScope,
   statement: unknown,
   isOwn: boolean,
   send: () => unknown,
@@ -138,7 +138,7 @@ async function admitUnlessEnding(
 }
 
 /** Sequelize accepts statements until it sends its COMMIT or ROLLBACK. They all pass the instance's `query`. */
-function guardSequelize(tx: SequelizeTransaction, scope: Scope, hasServer: boolean): Guard {
+function guardSequelize(tx: SequelizeTransaction, scope: TransactionScope, hasServer: boolean): Guard {
   const { sequelize } = tx;
   const belongs = (transaction: unknown): boolean =>
     Boolean(transaction) && (transaction === tx || belongs((transaction as SequelizeTransaction).parent));
@@ -158,7 +158,7 @@ function guardSequelize(tx: SequelizeTransaction, scope: Scope, hasServer: boole
 }
 
 /** Sequelize refuses the statements of a finished transaction, but not those of its savepoints. */
-function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransaction, scope: Scope): void {
+function endSavepointsWith(root: SequelizeTransaction, parent: SequelizeTransaction, scope: TransactionScope): void {
   intercept(parent.savepoints, "push", (proceed, [savepoint]) => {
     if (root.finished !== undefined) {
       scope.refuseAfterRollback();

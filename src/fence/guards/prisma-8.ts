@@ -1,6 +1,6 @@
 /** Prisma 8 accepts statements until its COMMIT. Each member of `tx` sends them through the prototype of `tx`. */
 import { callingEach, hasMethods, intercept, type Method } from "./intercept.ts";
-import type { Guard, Scope } from "./scope.ts";
+import type { Guard, TransactionScope } from "./scope.ts";
 
 /** Its `query` sends nothing until the result is read. */
 interface LazyRows {
@@ -12,7 +12,7 @@ interface Plan {
 }
 
 /** Returns undefined for an object of any other library, and for a mock. */
-export function guardPrisma8(tx: object, scope: Scope): Guard | undefined {
+export function guardPrisma8(tx: object, scope: TransactionScope): Guard | undefined {
   if (!("orm" in tx && "invalidated" in tx) || activitySourceOf(tx) === undefined) return undefined;
   const removers: (() => void)[] = [];
   const isLate = (): boolean => !scope.isOpen && !scope.isCalledByOwner();

@@ -6,7 +6,7 @@
 import { systemClock } from "../../runtime/clock.ts";
 import { type Probe, Watch } from "../mysql/watch.ts";
 import { hasMethods, intercept, type Method } from "./intercept.ts";
-import { type Guard, type Scope, unfinishedSavepointError } from "./scope.ts";
+import { type Guard, type TransactionScope, unfinishedSavepointError } from "./scope.ts";
 
 interface PrismaTransaction {
   readonly _activeProvider?: unknown;
@@ -49,7 +49,7 @@ const MODEL_WRITE = /^(create|update|upsert|delete)/;
 const PROBE_HEADERS = {};
 
 /** Resolves to undefined for other libraries, and for a mock. */
-export async function guardPrisma(transaction: object, scope: Scope): Promise<Guard | undefined> {
+export async function guardPrisma(transaction: object, scope: TransactionScope): Promise<Guard | undefined> {
   const tx = transaction as PrismaTransaction;
   const { _activeProvider: provider, _requestHandler: handler, _engine: engine } = tx;
   const isRecognized =
@@ -152,7 +152,7 @@ async function handleOf(tx: PrismaTransaction): Promise<Handle | undefined> {
 }
 
 /** Prisma would run `tx.$transaction([…])` on another connection. Here it runs in a savepoint, as a callback does. */
-function withNestedBatches(tx: PrismaTransaction, scope: Scope): PrismaTransaction {
+function withNestedBatches(tx: PrismaTransaction, scope: TransactionScope): PrismaTransaction {
   const nest = tx.$transaction?.bind(tx);
   if (nest === undefined) return tx;
   // Prisma refuses concurrent savepoints.

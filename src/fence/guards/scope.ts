@@ -37,8 +37,10 @@ function descendsFrom(ancestor: object): boolean {
 }
 
 /** The innermost scope on `tx` from whose callback the caller descends. */
-export function callerScopeOn(tx: object): Scope | undefined {
-  return ancestors.getStore()?.findLast((each): each is Scope => each instanceof Scope && each.tx === originalOf(tx));
+export function callerScopeOn(tx: object): TransactionScope | undefined {
+  return ancestors
+    .getStore()
+    ?.findLast((each): each is TransactionScope => each instanceof TransactionScope && each.tx === originalOf(tx));
 }
 
 function refusalFor(reason: keyof typeof CAUSES, cause: unknown): Error {
@@ -46,7 +48,7 @@ function refusalFor(reason: keyof typeof CAUSES, cause: unknown): Error {
   return new ConfigError(message, cause === undefined ? undefined : { cause });
 }
 
-export class Scope {
+export class TransactionScope {
   readonly tx: unknown;
   readonly fate: Fate = new Fate();
   /** Undefined if the library has lost the async context of the `transaction` call. */

@@ -4,7 +4,7 @@
  */
 import { watchConnection, type Watching } from "../mysql/watched-connection.ts";
 import { callingEach, intercept, type Interceptor } from "./intercept.ts";
-import type { Guard, Scope } from "./scope.ts";
+import type { Guard, TransactionScope } from "./scope.ts";
 
 export interface QueryRunner {
   transactionDepth: number;
@@ -14,7 +14,7 @@ export interface QueryRunner {
 
 const OTHER_METHODS = ["stream", "startTransaction", "commitTransaction", "rollbackTransaction"];
 
-export function guardTypeorm(tx: object, runner: QueryRunner, scope: Scope, hasServer: boolean): Guard {
+export function guardTypeorm(tx: object, runner: QueryRunner, scope: TransactionScope, hasServer: boolean): Guard {
   const depth = runner.transactionDepth;
   const guard: Interceptor = async (proceed) => {
     if (!scope.isCalledByOwner()) scope.assertOpen();
@@ -41,7 +41,7 @@ export function guardTypeorm(tx: object, runner: QueryRunner, scope: Scope, hasS
 }
 
 /** TypeORM rolls back a savepoint even if it has failed to set it. That would end the enclosing transaction instead. */
-function skipRollbackOfUnsetSavepoint(runner: QueryRunner, scope: Scope): (() => void)[] {
+function skipRollbackOfUnsetSavepoint(runner: QueryRunner, scope: TransactionScope): (() => void)[] {
   let failedStarts = 0;
   const start: Interceptor = (proceed) =>
     (proceed() as Promise<unknown>).catch((error: unknown) => {
@@ -60,7 +60,7 @@ function skipRollbackOfUnsetSavepoint(runner: QueryRunner, scope: Scope): (() =>
  * A subscriber's `beforeTransactionCommit` runs after the last check. If it ignores an error that has ended the
  * transaction, the COMMIT would succeed without committing anything.
  */
-function checkAfterSubscribers(tx: object, runner: QueryRunner, scope: Scope): (() => void)[] {
+function checkAfterSubscribers(tx: object, runner: QueryRunner, scope: TransactionScope): (() => void)[] {
   let committing: { readonly watching: Watching | undefined; hasStatements: boolean } | undefined;
   const commit: Interceptor = async (proceed) => {
     if (scope.isOpen || committing !== undefined) return await proceed();

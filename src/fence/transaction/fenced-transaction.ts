@@ -10,7 +10,7 @@ import { ConfigError, LockLostError } from "../../runtime/errors.ts";
 import type { SqlAdapter } from "../adapters/adapters.ts";
 import { checkResource } from "../mark.ts";
 import { endedByCallbackError } from "../guards/fate.ts";
-import { type Attempt, guardedTransaction, warnOfSplitTransaction } from "../guards/guarded-transaction.ts";
+import { type TransactionAttempt, guardedTransaction, warnOfSplitTransaction } from "../guards/guarded-transaction.ts";
 import { ignoreSessionErrors } from "../adapters/session-errors.ts";
 import { enteredRows, openRow, type SqlFence, streamFlagOf } from "../sql.ts";
 import type { FenceRow } from "../sql/row.ts";
@@ -72,7 +72,7 @@ type Callback = (tx: unknown, held: never) => unknown;
 
 /** One call of the body. `transaction` may make several, as after a serialization failure. */
 interface BodyCall {
-  readonly attempt: Attempt<unknown>;
+  readonly attempt: TransactionAttempt<unknown>;
   row?: FenceRow | undefined;
   state: "running" | "done" | "failed";
   /** The result or the error. */
@@ -80,7 +80,7 @@ interface BodyCall {
 }
 
 interface OpenTransaction {
-  readonly attempt: Attempt<unknown>;
+  readonly attempt: TransactionAttempt<unknown>;
   readonly query: SqlQuery;
   /** Undefined if the fence is a mock or a wrapper. */
   readonly row: FenceRow | undefined;
@@ -278,7 +278,7 @@ class FencedCall {
     return last.outcome;
   }
 
-  async #begin(body: (attempt: Attempt<unknown>, query: SqlQuery) => Promise<void>): Promise<void> {
+  async #begin(body: (attempt: TransactionAttempt<unknown>, query: SqlQuery) => Promise<void>): Promise<void> {
     const { transaction, query } = this.#options;
     await guardedTransaction(transaction as SqlAdapter<unknown>["transaction"], async (attempt) => {
       const { tx } = attempt;

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type HeldLock } from "../../../src/index.ts";
 import type { Hold } from "../../../src/core/locks/holds/hold.ts";
-import { Scope } from "../../../src/core/locks/holds/nesting.ts";
+import { LockScope } from "../../../src/core/locks/holds/nesting.ts";
 
 test("a nested request runs under the same hold, and the hold ends with the outermost", async () => {
   const locks = await connect("memory:");
@@ -167,7 +167,7 @@ test("a nested callback's error propagates without affecting its siblings", asyn
 });
 
 test("a scope drops closed ancestors, so callbacks that restart themselves build no chain", async () => {
-  const scope = (around?: Scope) => new Scope({} as Hold, {} as HeldLock, false, around);
+  const scope = (around?: LockScope) => new LockScope({} as Hold, {} as HeldLock, false, around);
   const outer = scope();
   const first = scope(outer);
   await first.close();

@@ -22,7 +22,7 @@ function stage({ minReplicas = 0, cluster = false, mayBeProxy = false } = {}) {
     runReplicated: calls.method("replicated"),
   };
   const settings = { clock, minReplicas, replicaTimeoutMs: 500, rememberMs: 60_000, prefix: "p:" };
-  const runner = new ScriptRunner(redis, settings, {}, { isSharded: cluster, mayBeProxy }, () => "witness");
+  const runner = new ScriptRunner(redis, settings, {}, { isSharded: cluster, mayBeProxy }, () => "canary");
   const order = new CallOrder(runner, () => {});
   const request = (name, queues = true) => observe(order.request(name, item(name), queues, (answer) => answer));
   return { clock, calls, runner, order, request };
@@ -79,7 +79,7 @@ test("a refused batch is repeated item by item, and each answer stays with its i
       {},
     );
     const [full, rest] = await calls.expect("run", "run");
-    assert.deepEqual(rest.args[2], ["head", "100", "101", "witness"]);
+    assert.deepEqual(rest.args[2], ["head", "100", "101", "canary"]);
     await full.answer(full.args[1]);
     await rest.answer(error);
     const [bad, good] = await calls.expect("run", "run");
@@ -129,7 +129,7 @@ test("a flush sends both kinds of calls before the next command", async () => {
   const sent = await calls.expect("run", "run", "run", "run");
   assert.deepEqual(
     sent.map(({ args }) => args[2]),
-    ["a", "b", "c", "d"].map((name) => [name, "witness"]),
+    ["a", "b", "c", "d"].map((name) => [name, "canary"]),
   );
 });
 

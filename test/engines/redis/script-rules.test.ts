@@ -248,34 +248,34 @@ test("a subscribed waiter overtakes up to 32 crashed ones that cannot be dropped
   }
 });
 
-test("a droppable waiter is dropped only for a witness that is subscribed and older than its keep-alive", async () => {
-  for (const [terms, witness, cluster, isDropped] of [
-    [{}, "witness 500", false, true],
-    [{}, "witness 499", false, false],
-    [{}, "dead-witness 500", false, false],
+test("a droppable waiter is dropped only for a canary that is subscribed and older than its keep-alive", async () => {
+  for (const [terms, canary, cluster, isDropped] of [
+    [{}, "canary 500", false, true],
+    [{}, "canary 499", false, false],
+    [{}, "dead-canary 500", false, false],
     [{}, "", false, false],
-    [{}, "witness 500", true, false],
-    [{ isDroppable: false }, "witness 500", false, false],
-    [{ channel: "dead~" }, "witness 500", false, false],
-    [{ channel: "live" }, "witness 500", false, false],
+    [{}, "canary 500", true, false],
+    [{ isDroppable: false }, "canary 500", false, false],
+    [{ channel: "dead~" }, "canary 500", false, false],
+    [{ channel: "live" }, "canary 500", false, false],
   ]) {
     const { run, request } = await stage({ cluster });
     await request("a");
     await request("w", { channel: "dead", isDroppable: true, ...terms });
     await advance(500);
-    const { published } = await run("release", ["a\x001\0me", witness]);
-    assert.match(published.at(-1), isDropped ? / cw$/ : / g w$/, JSON.stringify([terms, witness, cluster]));
+    const { published } = await run("release", ["a\x001\0me", canary]);
+    assert.match(published.at(-1), isDropped ? / cw$/ : / g w$/, JSON.stringify([terms, canary, cluster]));
   }
 });
 
-test("a keep-alive lets a younger witness drop the waiter", async () => {
+test("a keep-alive lets a younger canary drop the waiter", async () => {
   const { run, request, renew } = await stage();
   await request("a", { ttlMs: 60_000 });
   await request("w", { channel: "dead", isDroppable: true, pendingTtlMs: 10_000 });
   await advance(3_000);
   await renew("w", 10_000, "dead");
   await advance(500);
-  assert.equal((await run("release", ["a\x001\0me", "witness 500"])).published.at(-1), "dead cw");
+  assert.equal((await run("release", ["a\x001\0me", "canary 500"])).published.at(-1), "dead cw");
 });
 
 test("a crashed waiter at the front blocks neither further holders nor the notice of a minimum hold", async () => {
@@ -288,7 +288,7 @@ test("a crashed waiter at the front blocks neither further holders nor the notic
     await request("a", holder);
     await request("w", { channel: "dead", isDroppable: true, ...(holder.weight && shared(5, { weight: 5 })) });
     await request("next", { channel: "live", ...waiter });
-    assert.equal((await run(script, [...args, "witness 0"])).published.at(-1), expected);
+    assert.equal((await run(script, [...args, "canary 0"])).published.at(-1), expected);
   }
 });
 

@@ -1,7 +1,7 @@
 /** Late responses, retries and cleanup on scripted nodes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Attempt } from "../../../src/engines/redlock/acquire.ts";
+import { QuorumAttempt } from "../../../src/engines/redlock/acquire.ts";
 import { AskedNodes } from "../../../src/engines/redlock/asked-nodes.ts";
 import { RedlockGrant } from "../../../src/engines/redlock/grant.ts";
 import { transfer } from "../../../src/engines/redlock/hand-over.ts";
@@ -34,7 +34,7 @@ test("a node counts once, and accepts the token only if it has voted and not ref
 test("a late voter is raised without a new timeout, and a node that has lost its vote key cannot accept", async (t) => {
   const { nodes, group, request, respond } = stage();
   const [added, removed] = ["add", "remove"].map((name) => t.mock.method(group.timeouts, name).mock);
-  const attempt = observe(Attempt.run(group, request));
+  const attempt = observe(QuorumAttempt.run(group, request));
   nodes[2].voteKey = undefined;
   await respond("vote", ["7", "7", "6"]);
   const [, [voteKey]] = await nodes[2].calls.answer("eval", ["refused"]);
@@ -46,7 +46,7 @@ test("a late voter is raised without a new timeout, and a node that has lost its
 
 test("a response that is not a positive counter is no vote", async () => {
   const { group, request, respond } = stage();
-  const attempt = observe(Attempt.run(group, request));
+  const attempt = observe(QuorumAttempt.run(group, request));
   await respond("vote", ["0", "0"]);
   assert.equal(attempt.value.state, "silent");
 });
@@ -60,7 +60,7 @@ test("among five nodes, one old vote shows a holder, and a timeout concerns only
     const { clock, nodes, group, request, respond } = stage();
     nodes.push(scriptedNode(3), scriptedNode(4));
     group.settings = resolveOptions(5, { nodeTimeoutMs: 100 });
-    const attempt = observe(Attempt.run(group, request));
+    const attempt = observe(QuorumAttempt.run(group, request));
     await respond("vote", answers);
     assert.deepEqual(summary(attempt.value), early);
     await clock.advance(100);

@@ -1,7 +1,7 @@
 /** Attempts, renewals, releases and transfers on three scripted nodes: which responses count as a majority. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Attempt } from "../../../src/engines/redlock/acquire.ts";
+import { QuorumAttempt } from "../../../src/engines/redlock/acquire.ts";
 import { transfer } from "../../../src/engines/redlock/hand-over.ts";
 import { nodeLeaseMs } from "../../../src/engines/redlock/options.ts";
 import { sendToQuorum } from "../../../src/engines/redlock/quorum.ts";
@@ -38,7 +38,7 @@ test("the outcome of an attempt, for each kind of response", async () => {
     [[DOWN, DOWN], { state: "silent", why: "node0: down; node1: down", outdated: false }],
   ] as const) {
     const { nodes, group, request, respond } = stage();
-    const attempt = observe(Attempt.run(group, request));
+    const attempt = observe(QuorumAttempt.run(group, request));
     assert.equal(request.askedNodes.isAnswered(nodes[0]), false);
     const [args] = await respond("vote", answers);
     assert.deepEqual(args, ["id|", String(LEASE_MS + SETTINGS.rememberMs), "0000000000005000", `${LEASE_MS}||me`]);
@@ -58,7 +58,7 @@ test("a node without a vote, a counter or a correct clock does not complete a ma
     const { nodes, group, request, respond } = stage();
     Object.assign(nodes[1], change);
     Object.assign(nodes[2], { hasVote: false, connected: false });
-    const attempt = Attempt.run(group, request);
+    const attempt = QuorumAttempt.run(group, request);
     await (answer === undefined ? nodes[0].calls.expect() : respond("vote", ["7", answer]));
     assert.match((await attempt).why, why);
     assert.equal((await attempt).outdated, outdated);
@@ -71,7 +71,7 @@ test("a clock that a later response discredits fails the attempt only if its nod
     [2, "won", undefined],
   ] as const) {
     const { nodes, group, request, respond } = stage();
-    const attempt = observe(Attempt.run(group, request));
+    const attempt = observe(QuorumAttempt.run(group, request));
     await respond("vote", ["7"]);
     nodes[suspect].isInStep = false;
     await nodes[1].calls.answer("vote", "7");
@@ -89,7 +89,7 @@ test("a lower counter counts only once the node has raised it", async () => {
     [["6", "7", "7"], ["refused"], [7, 1, 2]],
   ] as const) {
     const { clock, nodes, group, request, respond } = stage();
-    const attempt = observe(Attempt.run(group, request));
+    const attempt = observe(QuorumAttempt.run(group, request));
     await clock.advance(50);
     await respond("vote", votes);
     await nodes[1].calls.expect();
@@ -108,7 +108,7 @@ test("a late node is awaited while no majority has responded, or for part of the
     [1, false],
   ] as const) {
     const [voting, renewing] = [stage(), stage()];
-    const attempt = observe(Attempt.run(voting.group, { ...voting.request, leaseMs: 3_000 }));
+    const attempt = observe(QuorumAttempt.run(voting.group, { ...voting.request, leaseMs: 3_000 }));
     const renewal = observe(renewing.parts.renewals.renew({ ...renewing.request, leaseMs: 3_000 }));
     void renewing.parts.renewals.renew({ ...renewing.request, leaseMs: 30_000 });
     await voting.respond("vote", ["7", "busy|0|a|"].slice(0, responses));

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually, rejectsWith } from "../../../engine-kit/expect.ts";
-import { Attempt } from "../../../src/engines/redlock/acquire.ts";
+import { QuorumAttempt } from "../../../src/engines/redlock/acquire.ts";
 import { RedlockNode } from "../../../src/engines/redlock/node.ts";
 import { assertYields } from "../../support/event-loop.ts";
 import { threeNodes } from "./deployment.ts";
@@ -18,7 +18,7 @@ async function withQuarantined(t, count) {
 
 test("a waiter does not retry for a reconnection that brings no quorum", async (t) => {
   const { servers, locks } = await withQuarantined(t, 2);
-  const attempts = t.mock.method(Attempt, "run").mock;
+  const attempts = t.mock.method(QuorumAttempt, "run").mock;
   const stop = new AbortController();
   const startMs = performance.now();
   const waiting = locks.acquire("job", { signal: stop.signal });
@@ -38,8 +38,8 @@ test("attempts that fail without I/O let the event loop run in between", async (
   t.after(() => clearInterval(ticker));
   // A driver may fail its commands before it reports the end of the connection.
   t.mock.method(RedlockNode.prototype, "call", (call) => queueMicrotask(() => call.failed(new Error("closed"))));
-  const run = Attempt.run.bind(Attempt);
-  t.mock.method(Attempt, "run", (...parameters) => {
+  const run = QuorumAttempt.run.bind(QuorumAttempt);
+  t.mock.method(QuorumAttempt, "run", (...parameters) => {
     seen.push(turns);
     return run(...parameters);
   });

@@ -32,7 +32,7 @@ export class SentinelGroup {
   readonly #sentinels = new Map<string, Sentinel>();
   readonly #switchListeners = new Set<() => void>();
   /** A connection to the master, used only while no Sentinel responds. */
-  readonly #witness: Link;
+  readonly #masterLink: Link;
   #master: string | undefined;
   #replicas = NaN;
   #isPromoting = false;
@@ -44,7 +44,7 @@ export class SentinelGroup {
 
   constructor(options: SentinelGroupOptions) {
     this.options = options;
-    this.#witness = new Link({
+    this.#masterLink = new Link({
       clock: options.clock,
       openTimeoutMs: options.connectTimeoutMs,
       open: () => options.openServer(this.#master ?? ""),
@@ -94,7 +94,7 @@ export class SentinelGroup {
   close(): void {
     this.#closed = true;
     this.#setMembers([]);
-    this.#witness.close();
+    this.#masterLink.close();
   }
 
   #refresh(): Promise<void> {
@@ -158,7 +158,7 @@ export class SentinelGroup {
     this.#replicas = winner.replicas;
     if (winner.master === this.#master) return;
     this.#master = winner.master;
-    this.#witness.drop(this.#witness.current, new Error("the master has changed"));
+    this.#masterLink.drop(this.#masterLink.current, new Error("the master has changed"));
     for (const listener of this.#switchListeners) listener();
   }
 
@@ -167,11 +167,11 @@ export class SentinelGroup {
     const { clock, connectTimeoutMs } = this.options;
     if (Number.isNaN(this.#replicas)) return false;
     try {
-      const reply = (await this.#witness.open()).send(["info", "replication"]);
+      const reply = (await this.#masterLink.open()).send(["info", "replication"]);
       const info = String(await withTimeout(clock, connectTimeoutMs, reply, () => new Error("no reply")));
       return info.includes("role:master") && (info.match(CURRENT_REPLICA)?.length ?? 0) >= this.#replicas;
     } catch (error) {
-      if (replyCode(error) === undefined) this.#witness.drop(this.#witness.current, error as Error);
+      if (replyCode(error) === undefined) this.#masterLink.drop(this.#masterLink.current, error as Error);
       return false;
     }
   }

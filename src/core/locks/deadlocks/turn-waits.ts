@@ -5,15 +5,15 @@
 import type { DeadlockMember } from "../../../runtime/errors.ts";
 import { serializable } from "../../../runtime/json.ts";
 import { labelled } from "../codec.ts";
-import type { Scope } from "../holds/nesting.ts";
+import type { LockScope } from "../holds/nesting.ts";
 import type { ResolvedRequest } from "../options.ts";
 
 export interface ScopedWait {
   readonly resolved: ResolvedRequest;
   /** The innermost callback around the request. */
-  readonly scope?: Scope | undefined;
+  readonly scope?: LockScope | undefined;
   /** Present if it waits for its turn in this scope, and not in the store. */
-  readonly turn?: Scope | undefined;
+  readonly turn?: LockScope | undefined;
 }
 
 /**
@@ -30,7 +30,7 @@ export function* pathsFrom<Wait extends ScopedWait>(start: Wait, waits: Readonly
   }
 }
 
-function isInBranch(innermost: Scope | undefined, turn: Scope): boolean {
+function isInBranch(innermost: LockScope | undefined, turn: LockScope): boolean {
   let isInside = false;
   for (let scope = innermost; scope !== undefined; scope = scope.awaitedBy) {
     if (scope === turn) return isInside;
@@ -42,7 +42,7 @@ function isInBranch(innermost: Scope | undefined, turn: Scope): boolean {
 /** One member for each wait of `path` after the first. It holds the turn that the wait before it needs. */
 export function membersOf(path: readonly ScopedWait[]): DeadlockMember[] {
   return path.slice(1).map(({ resolved }, index) => {
-    const { name, token } = (path[index] as { readonly turn: Scope }).turn.hold;
+    const { name, token } = (path[index] as { readonly turn: LockScope }).turn.hold;
     const { label, host, pid } = labelled(resolved.client);
     return serializable({ label, host, pid, holds: name, token, waitsFor: resolved.name });
   });

@@ -13,12 +13,12 @@ import type { HoldKeeper } from "./hold-keeper.ts";
 const WARN_AFTER_MS = 1_000;
 
 /** A callback that runs while it holds a lock. */
-export class Scope {
+export class LockScope {
   readonly hold: Hold;
   readonly handle: HeldLock;
   /** Whether reentrant requests may enter it. False once the callback has ended. */
   reentrant: boolean;
-  readonly outer: Scope | undefined;
+  readonly outer: LockScope | undefined;
   open = true;
   /** Tells a graceful shutdown not to wait for this callback any longer. */
   endWork: (() => void) | undefined;
@@ -26,7 +26,7 @@ export class Scope {
   abandonment: AbortSignal | undefined;
   #branches: Branches | undefined;
 
-  constructor(hold: Hold, handle: HeldLock, reentrant: boolean, around: Scope | undefined) {
+  constructor(hold: Hold, handle: HeldLock, reentrant: boolean, around: LockScope | undefined) {
     this.hold = hold;
     this.handle = handle;
     this.reentrant = reentrant;
@@ -36,7 +36,7 @@ export class Scope {
     this.outer = outer;
   }
 
-  get awaitedBy(): Scope | undefined {
+  get awaitedBy(): LockScope | undefined {
     return this.abandonment?.aborted ? undefined : this.outer;
   }
 
@@ -58,8 +58,8 @@ export class Scope {
   }
 }
 
-export class Scopes {
-  readonly #scopes = new AsyncLocalStorage<Scope | undefined>();
+export class LockScopes {
+  readonly #scopes = new AsyncLocalStorage<LockScope | undefined>();
   readonly #keeper: HoldKeeper;
   #warned = false;
 
@@ -75,7 +75,7 @@ export class Scopes {
     endWork: () => void,
     run: (lock: HeldLock) => T,
   ): Promise<Awaited<T>> {
-    const scope = new Scope(hold, handle, reentrant, this.#scopes.getStore());
+    const scope = new LockScope(hold, handle, reentrant, this.#scopes.getStore());
     scope.endWork = endWork;
     try {
       return await this.#scopes.run(scope, run, handle);
@@ -132,7 +132,7 @@ export class Scopes {
     return holds;
   }
 
-  get current(): Scope | undefined {
+  get current(): LockScope | undefined {
     return this.#scopes.getStore();
   }
 
@@ -142,21 +142,21 @@ export class Scopes {
   }
 
   /** The nearest open scope around the caller that holds `name` and has not released it. */
-  holding(name: string): Scope | undefined {
+  holding(name: string): LockScope | undefined {
     let scope = this.#scopes.getStore();
     while (scope !== undefined && (scope.hold.name !== name || !scope.open || scope.hold.released)) scope = scope.outer;
     return scope;
   }
 
   /** The nearest open reentrant scope around the caller that holds `name`, or has lost it. */
-  entered(name: string): Scope | undefined {
+  entered(name: string): LockScope | undefined {
     let scope = this.#scopes.getStore();
     while (scope !== undefined && !(scope.reentrant && scope.hold.name === name && !scope.hold.wasReleasedByCaller))
       scope = scope.outer;
     return scope;
   }
 
-  #warn(scope: Scope): void {
+  #warn(scope: LockScope): void {
     if (this.#warned || !scope.open || scope.hold.released) return;
     this.#warned = true;
     warn(

@@ -6,7 +6,7 @@
 import { requestBytes } from "../manager/backlog.ts";
 import { isDeliverable } from "./freshness.ts";
 import type { HeldLock } from "./held-lock.ts";
-import type { Scope } from "./nesting.ts";
+import type { LockScope } from "./nesting.ts";
 import type { Requests } from "../manager/requests.ts";
 import type { ResolvedRequest } from "../options.ts";
 import { withLimits } from "../wait-limits.ts";
@@ -17,7 +17,7 @@ import { withLimits } from "../wait-limits.ts";
  */
 export async function reenter<T>(
   requests: Requests,
-  scope: Scope,
+  scope: LockScope,
   resolved: ResolvedRequest,
   run: (lock: HeldLock | null) => T,
 ): Promise<Awaited<T>> {

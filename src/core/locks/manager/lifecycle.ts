@@ -12,7 +12,7 @@ const NOTICE_SHARE = 0.1;
 /** How long `close` waits for the work passed to `finishBeforeClose`. */
 const LAST_WORK_MS = 2_000;
 
-/** The callbacks that run under the manager's locks; see `Scopes`. */
+/** The callbacks that run under the manager's locks; see `LockScopes`. */
 interface Callbacks {
   readonly isInside: boolean;
   exemptCaller(): readonly KeptHold[];

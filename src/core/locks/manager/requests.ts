@@ -19,7 +19,7 @@ import { closedInstead, Hold } from "../holds/hold.ts";
 import { HoldKeeper } from "../holds/hold-keeper.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import type { ManagedEngine } from "./managed-engine.ts";
-import { type Scope, Scopes } from "../holds/nesting.ts";
+import { type LockScope, LockScopes } from "../holds/nesting.ts";
 import {
   checkHandOver,
   checkLabel,
@@ -68,7 +68,7 @@ export class Requests {
   readonly clock: Clock;
   readonly keeper: HoldKeeper;
   readonly lifecycle: Lifecycle;
-  readonly nesting: Scopes;
+  readonly nesting: LockScopes;
   readonly backlog: Backlog = new Backlog();
   readonly reads: Reads;
   readonly defaults: RequestDefaults;
@@ -91,7 +91,7 @@ export class Requests {
     this.#timing = { clock: this.clock, alarms, stopwatch: new Stopwatch(this.clock, alarms) };
     this.#contacts = new StoreContacts(engine, this.#timing.stopwatch);
     this.#deadlocks = new DeadlockDetector(this.keeper);
-    this.nesting = new Scopes(this.keeper);
+    this.nesting = new LockScopes(this.keeper);
     this.lifecycle = new Lifecycle(this.keeper, this.nesting, onClosed);
   }
 
@@ -202,7 +202,7 @@ export class Requests {
   }
 
   /** Waits for the earlier branches of `turn`, and returns the function that ends this one. */
-  turn(resolved: ResolvedRequest, turn: Scope, untilMs: number): Promise<() => void> {
+  turn(resolved: ResolvedRequest, turn: LockScope, untilMs: number): Promise<() => void> {
     const wait = (it: ResolvedRequest): Promise<() => void> =>
       // This wait does not involve the store.
       this.inTime(withLimits(it, { storeWaitMs: undefined }), (signal) => turn.branches.turn(signal), untilMs);

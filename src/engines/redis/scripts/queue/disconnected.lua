@@ -1,6 +1,6 @@
 -- Detects waiters whose processes have disconnected. src/core/contract/queue.ts states the rule.
 --
--- The last argument of every script is the caller's witness: a channel to which only its current connection has
+-- The last argument of every script is the caller's canary: a channel to which only its current connection has
 -- subscribed, a space, and the age of that subscription in ms. It is '' if the caller has none.
 
 -- The channels that this run has probed, and the number of their subscribers.
@@ -19,13 +19,13 @@ local function isSubscribed(request)
   return IN_CLUSTER or channel == callerChannel or string.sub(channel, -1) == '~' or probe(channel) ~= 0
 end
 
--- Whether a waiter may be dropped. A witness without a subscriber shows that the server has closed the caller's connection
+-- Whether a waiter may be dropped. A canary without a subscriber shows that the server has closed the caller's connection
 -- too, or that it does not count subscribers.
 local function hasDisconnected(request)
   local isDroppable = string.find(request.client, '^%S+  ')
   if not isDroppable or isSubscribed(request) then return false end
-  local witness, ageMs = string.match(ARGV[#ARGV], '^(%S+) (%d+)$')
+  local canary, ageMs = string.match(ARGV[#ARGV], '^(%S+) (%d+)$')
   -- A keep-alive sets a lease of at most 10 s, so the last one was no earlier than this.
   local keptAlive = max(request.since, request.ends - 10e6)
-  return witness and now - ageMs * 1000 <= keptAlive and probe(witness) == 1
+  return canary and now - ageMs * 1000 <= keptAlive and probe(canary) == 1
 end
