@@ -13,6 +13,22 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal | undefin
   });
 }
 
+/**
+ * Calls `listener` when `signal` aborts, unless the returned function has been called.
+ *
+ * In Node.js, a removed listener stays linked to its successor. On a signal that many requests share, one in the old
+ * generation would therefore keep all later requests from being collected young, unless the listener is emptied.
+ */
+export function whenAborted(signal: AbortSignal, listener: () => void): () => void {
+  let current: (() => void) | undefined = listener;
+  const forward = (): void => current?.();
+  signal.addEventListener("abort", forward, { once: true });
+  return () => {
+    current = undefined;
+    signal.removeEventListener("abort", forward);
+  };
+}
+
 /** Whether `error` is how an aborted call fails: the reason itself (fetch), or an error that wraps it (Node). */
 export function isCausedBy(error: unknown, reason: unknown): boolean {
   return causeChain(error).includes(reason);

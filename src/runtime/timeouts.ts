@@ -1,5 +1,6 @@
 /** Timeouts for I/O. They share one timer, and a blocked event loop does not count as a silent server. */
 import type { Clock, Timer } from "./clock.ts";
+import { TransientSet } from "./transient.ts";
 
 /** A pending reply. */
 export interface AwaitedReply {
@@ -15,7 +16,7 @@ const MAX_EXTENSION_MS = 1_000;
 export class Timeouts {
   readonly #clock: Clock;
   /** In the order in which they were added. */
-  readonly #replies = new Set<AwaitedReply>();
+  readonly #replies = new TransientSet<AwaitedReply>();
   #timer: Timer | undefined;
   #timerAtMs = Infinity;
 

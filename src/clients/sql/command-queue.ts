@@ -1,4 +1,5 @@
 /** The commands that wait for a connection, and the rule that selects the next batch. */
+import { TransientMap, TransientSet } from "../../runtime/transient.ts";
 
 /** In descending order. A holder's renewal is never delayed by a waiter, and a release unblocks other clients. */
 const PRIORITIES = ["renewal", "release", "keep-alive", "request"] as const;
@@ -19,14 +20,18 @@ export interface Queued {
 
 interface Lane<Call> {
   /** Keys take turns, so a long queue for one name does not delay the others. */
-  readonly byKey: Map<unknown, Call[]>;
+  readonly byKey: TransientMap<unknown, Call[]>;
   /** The keys that have commands of this priority in flight. */
-  readonly busyKeys: Set<unknown>;
+  readonly busyKeys: TransientSet<unknown>;
   size: number;
 }
 
 export class CommandQueue<Call extends Queued> {
-  readonly #lanes: readonly Lane<Call>[] = PRIORITIES.map(() => ({ byKey: new Map(), busyKeys: new Set(), size: 0 }));
+  readonly #lanes: readonly Lane<Call>[] = PRIORITIES.map(() => ({
+    byKey: new TransientMap(),
+    busyKeys: new TransientSet(),
+    size: 0,
+  }));
 
   get isEmpty(): boolean {
     return this.#lanes.every((lane) => lane.size === 0);

@@ -8,6 +8,7 @@ import { queueMicrotask } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { ReconnectLimit } from "../../runtime/reconnect-limit.ts";
 import { Timeouts } from "../../runtime/timeouts.ts";
+import { TransientSet } from "../../runtime/transient.ts";
 import { CommandQueue, MAX_QUEUED } from "./command-queue.ts";
 import { connectWithDeadline, endConnection, type SqlConnection } from "./connection.ts";
 import { IdleTimeout } from "./idle-timeout.ts";
@@ -41,7 +42,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   readonly #queue = new CommandQueue<Call<Connection, Command, Result>>();
   readonly #slots = new Map<Connection, Slot<Connection>>();
   readonly #choice = new SlotChoice(this.#slots, (connection) => this.#options.isAwaited?.(connection) === true);
-  readonly #flights = new Set<Flight<Connection, Command, Result>>();
+  readonly #flights = new TransientSet<Flight<Connection, Command, Result>>();
   readonly #timeouts: Timeouts;
   readonly #idleTimeout: IdleTimeout<Connection>;
   readonly #rowLocks: RowLocks<Connection, Command, Result>;

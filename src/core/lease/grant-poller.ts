@@ -3,6 +3,7 @@
  * evicted.
  */
 import type { Clock, Timer } from "../../runtime/clock.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 
 const MIN_INTERVAL_MS = 25;
 const MAX_INTERVAL_MS = 500;
@@ -20,9 +21,9 @@ export class GrantPoller {
   readonly #clock: Clock;
   readonly #poll: Poll;
   /** Request ids and the ends of their leases, after which they are dropped even if `remove` is never called. */
-  readonly #waiters = new Map<string, { readonly untilMs: number }>();
+  readonly #waiters = new TransientMap<string, { readonly untilMs: number }>();
   /** In the order in which they were last confirmed. */
-  readonly #holders = new Map<string, { readonly untilMs: number; readonly confirmedAtMs: number }>();
+  readonly #holders = new TransientMap<string, { readonly untilMs: number; readonly confirmedAtMs: number }>();
   #intervalMs = MIN_INTERVAL_MS;
   #timer: Timer | undefined;
   #dueMs = 0;
@@ -98,7 +99,7 @@ export class GrantPoller {
     this.#schedule();
   }
 
-  #unexpired(requests: Map<string, { readonly untilMs: number }>): string[] {
+  #unexpired(requests: TransientMap<string, { readonly untilMs: number }>): string[] {
     const nowMs = this.#clock.monotonicMs();
     for (const [requestId, { untilMs }] of requests) if (untilMs <= nowMs) requests.delete(requestId);
     return [...requests.keys()];

@@ -6,6 +6,7 @@ import { Alarms } from "../../runtime/alarms.ts";
 import type { Clock } from "../../runtime/clock.ts";
 import type { Engine, Grant, InspectOptions, OpenOptions, Queue, RequestSpec, Traits } from "../contract/engine.ts";
 import { ClosedError } from "../../runtime/errors.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import type { LeaseConnection } from "./lease-connection.ts";
 import type { LeaseStore, StoreEvents } from "../contract/lease-store.ts";
 import { PendingRequest } from "./pending-request.ts";
@@ -39,7 +40,7 @@ export class LeaseEngine implements Engine {
       alarms,
       renewals: new RenewalBatches(store),
       releases: new ReleaseRetries(clock, alarms),
-      requests: new Map(),
+      requests: new TransientMap(),
     };
   }
 

@@ -2,6 +2,7 @@
  * A request that has not been granted yet. It sends keep-alives and checks again when a lease ahead of it expires. A
  * reply or a wake-up turns it into a `LeaseGrant`. internals/design/core.md has the diagram of its states.
  */
+import { whenAborted } from "../../runtime/abort.ts";
 import type { Alarm } from "../../runtime/alarms.ts";
 import { Backoff } from "../../runtime/backoff.ts";
 import { type Clock, instant, type Instant } from "../../runtime/clock.ts";
@@ -101,6 +102,7 @@ export class PendingRequest implements Delivery {
   #wasQueued: boolean;
   #failures: Failures | undefined;
   #alarm: Alarm | undefined;
+  #stopListening: (() => void) | undefined;
 
   constructor(connection: LeaseConnection, spec: RequestSpec, wasQueued: boolean, signal: AbortSignal | undefined) {
     // A caller is dropped at most once; see queue.ts.
@@ -124,7 +126,8 @@ export class PendingRequest implements Delivery {
     this.#add(1, this.#lease.from);
     this.#noteShard();
     noteUnanswered(this.spec.obstacle);
-    this.#signal?.addEventListener("abort", this, { once: true });
+    const signal = this.#signal;
+    this.#stopListening = signal && whenAborted(signal, () => this.abandon(signal.reason));
     this.#connection.requests.set(this.request.requestId, this);
     return this.#outcome.promise;
   }
@@ -135,11 +138,6 @@ export class PendingRequest implements Delivery {
 
   refused(error: Error): void {
     if (this.#state === "adding") noteRefusal(this.spec.obstacle, error);
-  }
-
-  /** The signal has aborted. */
-  handleEvent(): void {
-    this.abandon(this.#signal?.reason);
   }
 
   /** Rejects the wait with `error` immediately, and withdraws the request in the background for up to `retryForMs`. */
@@ -187,7 +185,7 @@ export class PendingRequest implements Delivery {
     this.#state = next;
     if (next === "ended") {
       this.#alarm?.cancel();
-      this.#signal?.removeEventListener("abort", this);
+      this.#stopListening?.();
       // A grant may have replaced the entry.
       const { requests } = this.#connection;
       if (requests.get(this.request.requestId) === this) requests.delete(this.request.requestId);

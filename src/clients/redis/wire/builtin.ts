@@ -188,6 +188,8 @@ class BuiltinConnection implements Connection {
       throw reply instanceof Error ? reply : new ProtocolError("no command was waiting for it");
     this.#oldest = pending.next;
     if (pending.next === undefined) this.#newest = undefined;
+    // Otherwise one answered command in the old generation would keep all later ones from being collected young.
+    pending.next = undefined;
     if (reply instanceof Error) pending.reject(reply);
     else pending.resolve(reply);
   }

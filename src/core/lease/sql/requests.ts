@@ -4,9 +4,10 @@
  * pass the view on.
  */
 import type { Clock } from "../../../runtime/clock.ts";
+import { TransientMap } from "../../../runtime/transient.ts";
 import type { LeaseRequest } from "../../contract/lease-store.ts";
 import { GrantPoller } from "../grant-poller.ts";
-import { Successors } from "./successors.ts";
+import { Successors } from "../successors.ts";
 
 /** A poll looks up this many holders. The others are found through the table of losses. */
 const MAX_POLLED_HOLDERS = 100;
@@ -47,7 +48,7 @@ export interface PollResult {
 /** `State`: what the engine records about a request in addition. */
 export abstract class SqlRequests<State> {
   readonly successors: Successors = new Successors();
-  protected readonly all: Map<string, SqlRequest & State> = new Map();
+  protected readonly all: TransientMap<string, SqlRequest & State> = new TransientMap();
   protected readonly poller: GrantPoller;
   readonly #check: (requestId: string) => void;
   /** By request id: the end of a minimum hold that the previous poll reported. */

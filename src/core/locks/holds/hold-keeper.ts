@@ -4,6 +4,7 @@
 import { Alarms } from "../../../runtime/alarms.ts";
 import type { Clock, Timer } from "../../../runtime/clock.ts";
 import type { LossReason } from "../../../runtime/errors.ts";
+import { TransientSet } from "../../../runtime/transient.ts";
 import type { ManagedEngine } from "../manager/managed-engine.ts";
 
 /**
@@ -31,7 +32,7 @@ export class HoldKeeper {
   /** False if the engine or its session renews leases. */
   readonly renews: boolean;
   /** The holds that are neither lost nor released. */
-  readonly holds: Set<KeptHold> = new Set();
+  readonly holds: TransientSet<KeptHold> = new TransientSet();
   #operations = 0;
   #alive: Timer | undefined;
   #isCheckingClocks = false;

@@ -1,6 +1,6 @@
 /** How a request becomes a held lock: validation, waiting and delivery. The manager and every recipe use it. */
 import { hostname } from "node:os";
-import { isCausedBy, unlessAborted } from "../../../runtime/abort.ts";
+import { isCausedBy, unlessAborted, whenAborted } from "../../../runtime/abort.ts";
 import type { Clock, Timer } from "../../../runtime/clock.ts";
 import type { Client, Grant, RequestSpec } from "../../contract/engine.ts";
 import { LockLostError, LockTimeoutError } from "../../../runtime/errors.ts";
@@ -365,14 +365,13 @@ export class Requests {
       if (untilMs !== Infinity) timers.push(watchWaitEnd(call, untilMs, timing, timeOut));
       if (storeWaitMs !== Infinity) timers.push(watchStore(call, timing, (error) => controller.abort(error)));
     }
-    const onAbort = (): void => controller.abort(signal?.reason);
-    signal?.addEventListener("abort", onAbort, { once: true });
+    const stopListening = signal && whenAborted(signal, () => controller.abort(signal.reason));
     try {
       return await work(controller.signal);
     } finally {
       for (const timer of timers) timer.cancel();
       timing.stopwatch.stop();
-      signal?.removeEventListener("abort", onAbort);
+      stopListening?.();
     }
   }
 

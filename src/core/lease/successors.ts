@@ -2,8 +2,9 @@
  * This client's waiters, by name. A release also renews the first of them if it grants that one, which saves the round
  * trip in which the waiter would extend its short lease.
  */
+import { TransientMap } from "../../runtime/transient.ts";
 
-interface Waiter {
+export interface Waiter {
   readonly name: string;
   readonly requestId: string;
   readonly ttlMs: number;
@@ -11,7 +12,7 @@ interface Waiter {
 }
 
 export class Successors {
-  readonly #waiters = new Map<string, Map<string, Waiter>>();
+  readonly #waiters = new TransientMap<string, Map<string, Waiter>>();
 
   add(waiter: Waiter): void {
     const { name, requestId } = waiter;

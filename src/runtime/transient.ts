@@ -1,0 +1,94 @@
+/**
+ * Long-lived collections of short-lived entries, such as the requests of a lock manager.
+ *
+ * V8 rebuilds the table of a `Map` after every few deletions. The discarded table keeps its entries, and the new one is
+ * allocated in the same generation. Once a table is old, most entries therefore stay reachable until the next full
+ * collection, and are promoted with everything that they refer to. A new `Map` starts with a young table.
+ */
+import { queueMicrotask } from "./clock.ts";
+
+const MIN_WRITES_PER_COPY = 256;
+/** Keeps the cost of copying small for a large collection. */
+const WRITES_PER_COPIED_ENTRY = 8;
+
+/** Behaves like a `Map`, except that an iteration must not continue after an `await`. */
+export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
+  #map = new Map<Key, Value>();
+  #writesUntilCopy = MIN_WRITES_PER_COPY;
+
+  get size(): number {
+    return this.#map.size;
+  }
+
+  has(key: Key): boolean {
+    return this.#map.has(key);
+  }
+
+  get(key: Key): Value | undefined {
+    return this.#map.get(key);
+  }
+
+  set(key: Key, value: Value): void {
+    this.#map.set(key, value);
+    // Deferred, because the caller may be iterating.
+    if (--this.#writesUntilCopy === 0) queueMicrotask(() => this.#copy());
+  }
+
+  delete(key: Key): boolean {
+    return this.#map.delete(key);
+  }
+
+  clear(): void {
+    this.#map.clear();
+  }
+
+  keys(): MapIterator<Key> {
+    return this.#map.keys();
+  }
+
+  values(): MapIterator<Value> {
+    return this.#map.values();
+  }
+
+  entries(): MapIterator<[Key, Value]> {
+    return this.#map.entries();
+  }
+
+  [Symbol.iterator](): MapIterator<[Key, Value]> {
+    return this.#map.entries();
+  }
+
+  forEach(visit: (value: Value, key: Key, map: ReadonlyMap<Key, Value>) => void, thisArgument?: unknown): void {
+    for (const [key, value] of this.#map) visit.call(thisArgument, value, key, this);
+  }
+
+  #copy(): void {
+    this.#map = new Map(this.#map);
+    this.#writesUntilCopy = Math.max(MIN_WRITES_PER_COPY, this.#map.size * WRITES_PER_COPIED_ENTRY);
+  }
+}
+
+/** Behaves like a `Set`, with the same exception. */
+export class TransientSet<Item> {
+  readonly #items = new TransientMap<Item, true>();
+
+  get size(): number {
+    return this.#items.size;
+  }
+
+  has(item: Item): boolean {
+    return this.#items.has(item);
+  }
+
+  add(item: Item): void {
+    this.#items.set(item, true);
+  }
+
+  delete(item: Item): boolean {
+    return this.#items.delete(item);
+  }
+
+  [Symbol.iterator](): MapIterator<Item> {
+    return this.#items.keys();
+  }
+}
