@@ -1,5 +1,6 @@
 /** Encodes the arguments of scripts/request.lua and scripts/release.lua. */
 import type { LeaseRequest } from "../../core/contract/lease-store.ts";
+import type { Waiter } from "../../core/lease/successors.ts";
 
 /** The limit of a reader. An exclusive request has the limit 0. */
 export const NO_LIMIT = 999_999_999_999_999;
@@ -34,8 +35,10 @@ export class ArgumentEncoder {
     return request.requestId + this.#terms;
   }
 
-  release(requestId: string, removal: Removal): string {
-    return `${requestId}\0${removal}\0${this.#wakeups.channel}`;
+  /** If the release grants `successor`, it also renews it. */
+  release(requestId: string, removal: Removal, successor?: Waiter): string {
+    const renewal = successor === undefined ? "" : `${successor.requestId} ${successor.ttlMs}`;
+    return `${requestId}\0${removal}\0${renewal}\0${this.#wakeups.channel}`;
   }
 
   /** The channel, the client, its published value and its weight. */

@@ -6,6 +6,7 @@
 import { Batcher } from "../../runtime/batcher.ts";
 import { nextTick } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import { toEngineError } from "./errors.ts";
 import { type Item, MAX_ITEMS, type RunOptions, type ScriptName, type ScriptRunner } from "./script-runner.ts";
 
@@ -39,7 +40,7 @@ export class CallOrder {
   readonly #requests: Lane;
   readonly #releases: Lane;
   /** By name and not by key: a key is a new string in every call, which would have to be hashed again. */
-  readonly #names = new Map<string, Unanswered>();
+  readonly #names = new TransientMap<string, Unanswered>();
 
   /** `late` receives the requests that the server has executed after their call was rejected. */
   constructor(runner: ScriptRunner, late: (items: readonly Item[]) => void) {
@@ -75,8 +76,8 @@ export class CallOrder {
   }
 
   /** Sends a release or withdrawal. It never waits for earlier calls, because that would delay the handoff. */
-  release(name: string, item: Item): Promise<void> {
-    return this.removal(name, this.#send(this.#releases, item, this.#names.size === 0, ignore));
+  release(name: string, item: Item, read: (answer: unknown) => void = ignore): Promise<void> {
+    return this.removal(name, this.#send(this.#releases, item, this.#names.size === 0, read));
   }
 
   /** Records a call that removes a request, so that later calls can wait for it. */

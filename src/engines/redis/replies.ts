@@ -10,6 +10,7 @@ const ENDINGS: Record<string, LossReason> = { x: "expired", s: "stolen", e: "evi
 /** Tokens are times in microseconds, so a small integer is the reply to some other command. */
 const MIN_TOKEN = 1_000_000;
 const STATE = /^(?:[xse]|(?:b|p\d[\d.e+]*)(?: .*)?)$/s;
+const RENEWED_GRANT = /^r(\d+)$/;
 const WAKEUP = /^(?:c|g(\d+) )(.*)$/s;
 
 function isToken(answer: unknown): boolean {
@@ -34,12 +35,18 @@ function listOf(isAnswer: (answer: unknown) => boolean): (reply: unknown, keyCou
       : keyCount === 1 && isAnswer(reply);
 }
 
-const isZeros = listOf((answer) => isCount(answer, 0));
+/** The token of the waiter that a release has granted and renewed, if any. */
+export function successorToken(answer: unknown): bigint | undefined {
+  const token = typeof answer === "string" ? RENEWED_GRANT.exec(answer)?.[1] : undefined;
+  return token !== undefined && isToken(token) ? BigInt(token) : undefined;
+}
+
+const isReleases = listOf((answer) => isCount(answer, 0) || successorToken(answer) !== undefined);
 
 /** What the scripts can return; see their headers. */
 export const REPLIES: Record<"states" | "release" | "evict" | "inspect" | "expire", Script["canReturn"]> = {
   states: listOf(isState),
-  release: (reply, keyCount) => reply === 0 || isZeros(reply, Array.isArray(reply) ? keyCount : 1),
+  release: (reply, keyCount) => reply === 0 || reply === "0" || isReleases(reply, keyCount),
   evict: listOf((answer) => isCount(answer, 1)),
   expire: listOf((answer) => isCount(answer)),
   inspect: listOf((answer) => (Array.isArray(answer) ? answer.length % FIELDS_PER_REQUEST === 0 : isCount(answer))),

@@ -13,6 +13,8 @@ import type {
   StoreEvents,
 } from "../../core/contract/lease-store.ts";
 import { type Finding, enforce } from "../../core/diagnostics/finding.ts";
+import { Successors } from "../../core/lease/successors.ts";
+import { instant } from "../../runtime/clock.ts";
 import { ClosedError, ConfigError } from "../../runtime/errors.ts";
 import { warnOnce } from "../../runtime/warning.ts";
 import { ArgumentEncoder, type Removal, requestIdOf } from "./arguments.ts";
@@ -22,7 +24,7 @@ import { toEngineError } from "./errors.ts";
 import { EvictionProtection } from "./eviction/protection.ts";
 import { keyOf, nameOf } from "./keys.ts";
 import { candidateNames } from "./inspect.ts";
-import { toAnswer, toQueue } from "./replies.ts";
+import { successorToken, toAnswer, toQueue } from "./replies.ts";
 import { type Item, type RunOptions, type ScriptName, ScriptRunner, UNCONFIRMED } from "./script-runner.ts";
 import { checkConnection, checkServer, reportsReplica, requireMaster, type ServerCheck } from "./server-check.ts";
 import type { RedisStoreOptions } from "./options.ts";
@@ -30,6 +32,7 @@ import { wakeupAdvice, Wakeups } from "./wakeups.ts";
 
 interface Opened {
   readonly redis: RedisClient;
+  readonly events: StoreEvents;
   readonly runner: ScriptRunner;
   readonly order: CallOrder;
   readonly wakeups: Wakeups;
@@ -46,6 +49,7 @@ export class RedisStore implements LeaseStore {
   /** @internal */
   readonly reportsDelivery: boolean = true;
   readonly #options: RedisStoreOptions;
+  readonly #successors = new Successors();
   #redis: RedisClient | undefined;
   #opened: Opened | undefined;
   #protection: EvictionProtection | undefined;
@@ -103,13 +107,13 @@ export class RedisStore implements LeaseStore {
   /** @internal */
   request(request: LeaseRequest, delivery: Delivery): Promise<Answer>;
   request(request: LeaseRequest, delivery?: Delivery): Promise<Answer> {
-    const { name, requestId, ttlMs, pendingTtlMs } = request;
+    const { name, requestId } = request;
     const { runner, order, wakeups, encoder } = this.#open;
     wakeups.markIfSilent();
     const item = { key: this.#key(name), args: [encoder.request(request)], delivery };
     const answered = order.request(name, item, request.wait && !request.steal, (reply) => {
       if (request.minHoldMs > 0) runner.cleanup?.sweepAfter(request.minHoldMs);
-      if (reply !== UNCONFIRMED) return toAnswer(reply, ttlMs, pendingTtlMs);
+      if (reply !== UNCONFIRMED) return this.#answerTo(request, reply);
       // A withdrawn steal cannot be retried. The engine withdraws it after the last attempt.
       if (request.steal) throw runner.tooFewReplicas();
       return this.withdraw(name, requestId).then(() => Promise.reject(runner.tooFewReplicas()));
@@ -130,8 +134,8 @@ export class RedisStore implements LeaseStore {
     const replies = await runner.runMany("renew", [wakeups.channel], items, { ...options, patienceMs });
     if (replies.every(isFailure)) this.#check(replies[0]);
     // One bad key or one failed Cluster node must not cost the other locks their renewal.
-    return renewals.map(({ ttlMs, pendingTtlMs }, n) =>
-      isFailure(replies[n]) ? { state: "busy" } : toAnswer(replies[n], ttlMs, pendingTtlMs),
+    return renewals.map((renewal, n) =>
+      isFailure(replies[n]) ? { state: "busy" } : this.#answerTo(renewal, replies[n]),
     );
   }
 
@@ -232,7 +236,7 @@ export class RedisStore implements LeaseStore {
       );
     }
     const order = new CallOrder(runner, (items) => this.#withdrawEnded(items, events));
-    return { redis, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
+    return { redis, events, runner, order, wakeups, encoder: new ArgumentEncoder(wakeups, rememberMs) };
   }
 
   /** A request that the user's client delivers after its release would block the name for a whole lease. */
@@ -253,9 +257,28 @@ export class RedisStore implements LeaseStore {
     return keyOf(this.#options.prefix, name);
   }
 
+  /** Decodes a request's state, and keeps track of the waiters. */
+  #answerTo(request: Renewal, reply: unknown): Answer {
+    const answer = toAnswer(reply, request.ttlMs, request.pendingTtlMs);
+    // A keep-alive can be answered after its request has been withdrawn.
+    if (answer.state === "pending" && this.#open.events.requests?.has(request.requestId)) this.#successors.add(request);
+    else this.#successors.remove(request.name, request.requestId);
+    return answer;
+  }
+
   #remove(name: string, requestId: string, removal: Removal): Promise<void> {
-    const { order, encoder } = this.#open;
-    return order.release(name, { key: this.#key(name), args: [encoder.release(requestId, removal)] });
+    const { events, order, encoder } = this.#open;
+    this.#successors.remove(name, requestId);
+    const successor = this.#successors.toRenew(name);
+    const item = { key: this.#key(name), args: [encoder.release(requestId, removal, successor)] };
+    if (successor === undefined) return order.release(name, item);
+    const lease = { from: instant(this.#options.clock), ttlMs: successor.ttlMs };
+    return order.release(name, item, (answer) => {
+      const token = successorToken(answer);
+      if (token === undefined) return;
+      this.#successors.remove(name, successor.requestId);
+      events.granted(successor.requestId, token, lease);
+    });
   }
 
   async #evict(name: string, token: bigint, graceMs: number, requestId: string): Promise<boolean> {

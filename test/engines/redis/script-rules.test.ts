@@ -78,7 +78,7 @@ function scripts(settings, key = "k") {
     encode,
     request: (id, terms) => run("request", [encode(id, terms)]),
     renew: (id, ttlMs = 1, channel = "me") => run("renew", [channel, id, ttlMs, ttlMs]),
-    release: (id, removal = "1") => run("release", [`${id}\0${removal}\0me`]),
+    release: (id, removal = "1", successor = "") => run("release", [`${id}\0${removal}\0${successor}\0me`]),
   };
 }
 
@@ -160,6 +160,24 @@ test("a handoff reads only the requests that it changes", async () => {
   assert.equal(reads(await release("a")), "MGET queue a #1 b");
   assert.equal(reads(await release("c")), "MGET queue c");
   assert.equal(await fields(), "#holder b queue");
+});
+
+test("a release renews the named waiter only if it grants it, and never shortens its lease", async () => {
+  const { request, renew, release } = await stage();
+  for (const id of "abcde") await request(id, { ttlMs: 2_000, pendingTtlMs: 2_000 });
+  const leaseMs = async (id) =>
+    (await lua(`return (struct.unpack('<d', redis.call('HGET', 'k', '${id}'), 9))`)) / 1_000 - START_MS;
+  assert.deepEqual((await release("a", "1", "c 9000")).reply, [0, `g${TOKEN + 1} b`]);
+  assert.deepEqual([await leaseMs("b"), await leaseMs("c")], [2_000, 2_000]);
+  assert.equal((await release("a", "1", "b 9000")).reply, 0, "an earlier run has granted it");
+  assert.equal(await leaseMs("b"), 2_000);
+  assert.equal((await release("b", "1", "c 500")).reply, `r${TOKEN + 2}`);
+  assert.equal(Math.floor(await leaseMs("c")), 2_000);
+  assert.equal((await release("c", "0", "d 9000")).reply, `r${TOKEN + 3}`);
+  assert.equal(await leaseMs("d"), 9_000);
+  await advance(2_000);
+  assert.equal((await renew("d")).reply, TOKEN + 3);
+  assert.equal((await release("d", "1", "e 9000")).reply, 0, "its lease has expired");
 });
 
 test("the counters of a queue follow each change, and expired requests leave no field", async () => {
@@ -263,7 +281,7 @@ test("a droppable waiter is dropped only for a canary that is subscribed and old
     await request("a");
     await request("w", { channel: "dead", isDroppable: true, ...terms });
     await advance(500);
-    const { published } = await run("release", ["a\x001\0me", canary]);
+    const { published } = await run("release", ["a\x001\0\0me", canary]);
     assert.match(published.at(-1), isDropped ? / cw$/ : / g w$/, JSON.stringify([terms, canary, cluster]));
   }
 });
@@ -275,14 +293,14 @@ test("a keep-alive lets a younger canary drop the waiter", async () => {
   await advance(3_000);
   await renew("w", 10_000, "dead");
   await advance(500);
-  assert.equal((await run("release", ["a\x001\0me", "canary 500"])).published.at(-1), "dead cw");
+  assert.equal((await run("release", ["a\x001\0\0me", "canary 500"])).published.at(-1), "dead cw");
 });
 
 test("a crashed waiter at the front blocks neither further holders nor the notice of a minimum hold", async () => {
   for (const [holder, waiter, script, args, expected] of [
     [shared(9), shared(9), "renew", ["me", "a", 1, 1], "live g next"],
     [shared(5, { weight: 1 }), shared(5, { weight: 4 }), "inspect", ["me", "n"], "live g next"],
-    [{ minHoldMs: 900 }, {}, "release", ["a\x001\0me"], "live cnext"],
+    [{ minHoldMs: 900 }, {}, "release", ["a\x001\0\0me"], "live cnext"],
   ]) {
     const { run, request } = await stage();
     await request("a", holder);

@@ -2,9 +2,13 @@
 -- An unknown request is ignored.
 --
 -- KEYS[n]  the names' keys (in a Cluster all the same)
--- ARGV[n]  three fields separated by NUL: the request id; '1' to keep a minimum hold, '0' to end it, or 's' to end it and
---          withdraw a steal, which may still arrive; and the channel of the caller's process
--- Returns  0, or a 0 for each request followed by the wake-ups for the caller's process
+-- ARGV[n]  four fields separated by NUL:
+--            request id
+--            '1' to keep a minimum hold, '0' to end it, or 's' to end it and withdraw a steal, which may still arrive
+--            '', or the request id of the caller's next waiter, a space and its TTL in ms once held
+--            the channel of the caller's process
+-- Returns  0, or an answer for each request followed by the wake-ups for the caller's process. The answer is 'r' .. TOKEN if
+--          the script has granted that waiter and renewed it, and otherwise 0. A single entry is returned without the list.
 
 local redis, KEYS, ARGV = redis, KEYS, ARGV
 local others, state
@@ -34,12 +38,28 @@ if not others then return 0 end
 
 local time = redis.call('TIME')
 local now = time[1] * 1000000 + time[2]
-local callerChannel = string.match(ARGV[1], '%z.%z(.*)')
+local callerChannel = string.match(ARGV[1], '%z.%z.-%z(.*)')
 -- include: queue
 
+-- Renews the caller's next waiter if this run has granted it. The answer then replaces the wake-up.
+local function renewSuccessor(successor)
+  local id, ttl = string.match(successor, '^(%S+) (.+)')
+  for n, message in ipairs(callerWakeups) do
+    local token, grantedId = string.match(message, '^g(%d+) (.+)')
+    if token and grantedId == id and findRequest(id) then
+      table.remove(callerWakeups, n)
+      renewRequest(findRequest(id), tonumber(ttl))
+      return 'r' .. token
+    end
+  end
+  return 0
+end
+
+local answers = {}
+for n = 1, #KEYS do answers[n] = 0 end
 for _, n in ipairs(others) do
   openQueue(KEYS[n], #KEYS == 1 and state)
-  local id, keepsMinHold = struct.unpack('ss', ARGV[n])
+  local id, keepsMinHold, successor = struct.unpack('sss', ARGV[n])
   local request = findRequest(id)
   if keepsMinHold == 's' then recordSteal(id) end
   local keepsHold = false
@@ -50,10 +70,9 @@ for _, n in ipairs(others) do
     if keepsHold then keepHold(request) end
   end
   bringUpToDate()
+  answers[n] = renewSuccessor(successor)
   -- Last, so that it does not go to a waiter whose own lease has ended.
   if keepsHold or wasPending then wakeFirstWaiters() end
   saveAndWake()
 end
-local answers = {}
-for n = 1, #KEYS do answers[n] = 0 end
 return reply(answers)
