@@ -1,7 +1,6 @@
 /** SQL, Lua and shell scripts are files of their own in the source. In the package they are part of the JavaScript. */
 import { globSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { minifyLua, shortNames } from "./minify-lua.ts";
 
 /** The one way in which the source reads such a file; `test/project/architecture.test.ts` finds others. */
 const TEXT_FILE = /readFileSync\(\s*new URL\("(\.[\w./-]+)", import\.meta\.url\),\s*"utf8",?\s*\)/g;
@@ -12,8 +11,9 @@ function literal(text: string): string {
 }
 
 /**
- * Removes the comment lines and indentation of a Lua script, which are a third of its size. Line numbers in the
- * server's errors stay the same, and so do the `-- include:` directives.
+ * Removes the comment lines and indentation of a Lua script, which are a third of its size. The fallback of
+ * `holdfast/redlock` sends whole scripts with every call. The code, the line numbers in the server's errors and the
+ * `-- include:` directives stay the same.
  */
 function withoutComments(lua: string, file: string): string {
   const code = lua.replaceAll(/^[ \t]*--(?! include: |\[=*\[).*|^[ \t]+/gm, "");
@@ -22,12 +22,9 @@ function withoutComments(lua: string, file: string): string {
 }
 
 /** Returns what the package embeds for `file`, a path inside `source`. */
-export function textOf(source: string, file: string): string {
-  const read = (path: string): string => readFileSync(join(source, path), "utf8");
-  if (!/^(engines|clients)[/\\].*\.lua$/.test(file)) return read(file);
-  const code = withoutComments(read(file), file);
-  if (!/^engines[/\\]redis[/\\]/.test(file)) return code;
-  return minifyLua(code, shortNames(globSync("engines/redis/**/*.lua", { cwd: source }).sort().map(read)));
+function textOf(source: string, file: string): string {
+  const text = readFileSync(join(source, file), "utf8");
+  return /^(engines|clients)[/\\].*\.lua$/.test(file) ? withoutComments(text, file) : text;
 }
 
 /** Replaces every such call in the JavaScript of `compiled`, whose source is in `source`. */

@@ -5,7 +5,7 @@ import { cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync, writeF
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { bundle, SLIM_REDIS_PROGRAM } from "../../bench/bundle-size.ts";
+import { bundle, redisProgram, SLIM_REDIS_PROGRAM } from "../../bench/bundle-size.ts";
 import { entryPoints } from "../../scripts/entry-points.ts";
 import { sample } from "../support/extent.ts";
 import { CLIENTS, InstalledConsumer, QUICK } from "./consumers.ts";
@@ -15,8 +15,6 @@ import { Servers } from "./servers.ts";
 /** The build's output. Every other file in the package must be committed, and be one of the documents. */
 const BUILT_FILE = /^dist\/(.*\.(js|cjs|d\.ts)|commonjs\/package\.json)$/;
 const DOCUMENT = /^(package\.json|LICENSE|(README|SECURITY|CHANGELOG)\.md|docs\/.*\.(md|svg|yml|json)|examples\/.*)$/;
-/** Unbundled, the same imports load more than 100 files. */
-const MAX_FILES_FOR_REDIS = 45;
 
 /** A bundle is the hardest place to load an engine, so one of them runs on every engine in `npm test` too. */
 const EVERY_ENGINE = QUICK.find(({ program }) => program === "bundle");
@@ -75,23 +73,27 @@ test("a minified Redis program that uses holdfast/slim works", async () => {
   assert.match(runInProject(code, { LOCKS_URL: await servers.urlFor("redis") }), /^token \d+/);
 });
 
-test("importing the Redis engine loads few files", async () => {
+/** Each chunk of the package marks the start of a module with its path in a comment. */
+async function enginesInBundle(program: string): Promise<string[]> {
   const { build } = await import("esbuild");
   const { metafile } = await build({
-    stdin: { contents: 'export * from "holdfast"; export * from "holdfast/engines/redis";', resolveDir: template },
+    stdin: { contents: program, resolveDir: template },
+    absWorkingDir: template,
     bundle: true,
+    format: "esm",
     platform: "node",
+    external: Object.keys(CLIENTS),
     write: false,
     metafile: true,
-    plugins: [
-      {
-        name: "static-imports",
-        setup: (plugin) =>
-          plugin.onResolve({ filter: /./ }, ({ kind }) => (kind === "dynamic-import" ? { external: true } : undefined)),
-      },
-    ],
   });
-  assert.ok(Object.keys(metafile.inputs).length <= MAX_FILES_FOR_REDIS, Object.keys(metafile.inputs).join("\n"));
+  const files = Object.keys(Object.values(metafile.outputs)[0].inputs).filter((file) => file !== "<stdin>");
+  const code = files.map((file) => readFileSync(join(template, file), "utf8")).join("\n");
+  return [...new Set(code.match(/(?<=^\/\/ engines\/)\w+(?=\/)/gm))];
+}
+
+test("a Redis program that uses holdfast/slim bundles no other engine", async () => {
+  assert.deepEqual(await enginesInBundle(SLIM_REDIS_PROGRAM), ["redis"]);
+  assert.ok((await enginesInBundle(redisProgram("holdfast", "builtinRedis"))).includes("postgres"));
 });
 
 test("all entry points share one copy of each class and of module state, with the names of the source", () => {
