@@ -2,7 +2,7 @@
  * Joins the library's ES modules into a few chunks, because Node spends more CPU time on resolving and linking a hundred
  * modules than on running them. Every module ends up in exactly one chunk, so all entry points share classes and state.
  */
-import { globSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
+import { globSync, mkdirSync, readdirSync, rmdirSync, rmSync, writeFileSync } from "node:fs";
 import { basename, dirname, join, posix, relative, sep } from "node:path";
 import { build, type Metafile, type Plugin } from "esbuild";
 
@@ -12,15 +12,6 @@ const UNBUNDLED = ["cli", "testing/kit"];
 const INTERNAL_ENTRIES = ["thread/lock-thread.js", "testing/pausable-clock.js"];
 /** Separates what a slim `connect` uses from the chunk of the jobs, whose constants a bundler would otherwise keep. */
 const CHUNK_ROOTS = ["core/locks/manager/lock-manager.js", "runtime/node-version.js"];
-/**
- * Small modules that would each become a chunk, because slightly different entry points use them. Each group becomes one
- * chunk. Its modules must not use each other while they load.
- */
-const JOINED_MODULES = [
-  ["runtime/renewal-budget.js", "runtime/reconnect-limit.js", "runtime/backoff.js"],
-  ["core/contract/obstacle.js", "core/contract/wait-policy.js", "core/contract/lease.js"],
-  ["core/diagnostics/remedy.js", "core/diagnostics/survival.js"],
-];
 /** esbuild lists indirect dependencies too. Resolving them takes time, and users' bundlers warn that they have no effect. */
 const BARE_CHUNK_IMPORT = /^import "\.[^"]*";\n/gm;
 
@@ -28,21 +19,6 @@ const kitUnbundled: Plugin = {
   name: "kit-unbundled",
   setup: (build) => build.onResolve({ filter: /^\.\/kit\// }, () => ({ external: true })),
 };
-
-/** esbuild puts modules into one chunk if the same entry points reach them, so each of a group imports the others. */
-function joinModules(root: string): Plugin {
-  const groups = JOINED_MODULES.map((group) => group.map((name) => join(root, name)));
-  return {
-    name: "join-modules",
-    setup: (build) =>
-      build.onLoad({ filter: /\.js$/ }, ({ path }) => {
-        const group = groups.find((each) => each.includes(path));
-        if (group === undefined) return undefined;
-        const imports = group.map((other) => `export {} from ${JSON.stringify(other)};`);
-        return { contents: [readFileSync(path, "utf8"), ...imports].join("\n") };
-      }),
-  };
-}
 
 const withSlashes = (path: string): string => path.replaceAll(sep, "/");
 
@@ -79,7 +55,7 @@ export async function bundleLibrary(compiled: string, publicEntries: readonly st
     platform: "node",
     target: "node22",
     packages: "external",
-    plugins: [kitUnbundled, joinModules(root)],
+    plugins: [kitUnbundled],
     allowOverwrite: true,
     write: false,
     metafile: true,
