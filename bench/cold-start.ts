@@ -1,4 +1,4 @@
-/** What a new process pays to import a library, connect to Redis and lock once, and the size of that program as a bundle. */
+/** What a new process pays to import a library, connect to Redis and lock once, the files that it loads, and its size as a bundle. */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -38,6 +38,12 @@ const REPORT = `const { user, system } = process.cpuUsage();
   process.getBuiltinModule("node:fs").writeSync(1, JSON.stringify([(user + system) / 1000, performance.now()]));
   process.exit();`;
 
+/** Preloaded in a run of its own, because the hook slows every import. */
+const COUNT_FILES = `import { writeSync } from "node:fs"; import { registerHooks } from "node:module";
+  const files = new Set();
+  registerHooks({ load(url, context, next) { if (/^file:.*(?<!main.mjs)$/.test(url)) files.add(url); return next(url, context); } });
+  process.on("exit", () => writeSync(1, String(files.size)));`;
+
 /** A project whose `node_modules` has `links`, so that every library is resolved as an installed package. */
 async function project(links: Readonly<Record<string, string>>): Promise<string> {
   const { path } = await temporaryDirectory("cold-start");
@@ -67,26 +73,38 @@ export async function coldStart(): Promise<Table> {
   const server = await startRedis({ open: true });
   const { NODE_COMPILE_CACHE: _, ...inherited } = process.env;
   const env = { ...inherited, LOCKS_URL: server.url };
-  const run = async ({ directory, code }: { directory: string; code: string }): Promise<number[]> => {
+  const execute = (directory: string, code: string, ...flags: string[]): unknown => {
     const file = join(directory, "main.mjs");
-    writeFileSync(file, `${code}\n${REPORT}`);
-    return JSON.parse(execFileSync(process.execPath, [file], { env, encoding: "utf8", timeout: 30_000 })) as number[];
+    writeFileSync(file, code);
+    return JSON.parse(execFileSync(process.execPath, [...flags, file], { env, encoding: "utf8", timeout: 30_000 }));
   };
-  // The first round loads the scripts and the file cache.
-  const results = (await interleave(contenders, rounds(ROUNDS) + 1, run)).map((each) => each.slice(1));
+  // This run also loads the scripts and the file cache.
+  const preload = `--import=data:text/javascript,${encodeURIComponent(COUNT_FILES)}`;
+  const files = contenders.map(({ directory, code }) =>
+    Number(execute(directory, `${code}\nprocess.exit();`, preload)),
+  );
+  const results = await interleave(
+    contenders,
+    rounds(ROUNDS),
+    async ({ directory, code }) => execute(directory, `${code}\n${REPORT}`) as number[],
+  );
   await server.stop();
 
   const cpuMs = results.map((each) => each.map(([ms = NaN]) => ms));
   const lightest = cpuMs.slice(2, -1).sort((a, b) => median(a) - median(b))[0] ?? [];
-  const table = [["Import, connect and lock once", "CPU, ms", "Elapsed, ms", "Bundle, kB"]];
+  const table = [["Import, connect and lock once", "CPU, ms", "Elapsed, ms", "Loaded files", "Bundle, kB"]];
   for (const [index, { name, directory, bundled }] of contenders.entries()) {
     const bytes = bundled === undefined ? NaN : Buffer.byteLength(await bundle(bundled, directory, DRIVERS));
     const elapsedMs = results[index]?.map(([, ms = NaN]) => ms) ?? [];
-    table.push([name, ...[median(cpuMs[index] ?? []), median(elapsedMs), bytes / 1_000].map(rounded)]);
+    table.push([
+      name,
+      ...[median(cpuMs[index] ?? []), median(elapsedMs), files[index] ?? NaN, bytes / 1_000].map(rounded),
+    ]);
   }
   const ratios = [CURRENT, PREVIOUS].map((name, index) => [
     `**${name} ÷ best peer**`,
     ratio(cpuMs[index] ?? [], lightest),
+    "",
     "",
     "",
   ]);

@@ -4,8 +4,9 @@ import { type Load, send, startClients, titleOf, withShortLease } from "./client
 import { type Round, roundOf } from "./contention-round.ts";
 import { difference, relative } from "./control.ts";
 import { IS_SMOKE, rounds, size, warmUpMs } from "./effort.ts";
-import { interleave, mean, median, percentile, ratio, rounded } from "./harness.ts";
-import type { Library, Settings } from "./libraries/library.ts";
+import { interleave, median, percentile, ratio, rounded } from "./harness.ts";
+import type { Library } from "./libraries/library.ts";
+import { leadersOf, pollingOf } from "./peer-selection.ts";
 import type { Program } from "./program.ts";
 import type { Contender, Measured } from "./results.ts";
 import type { Store } from "./store.ts";
@@ -17,8 +18,6 @@ const SELECTION_ROUND_MS = 1_000;
 const ROUND_MS = 5_000;
 const RECONNECT_MS = 150;
 const ROUNDS = 5;
-/** In addition to each peer's default. */
-const POLL_INTERVALS_MS = [1, 5, 20];
 const POLL_CHECK_MS = 200;
 
 /** One configuration of a library, and its rounds. */
@@ -67,9 +66,8 @@ export async function contended(engine: string, libraries: readonly Library[], s
 }
 
 async function startFleets(engine: string, library: Library, store: Store): Promise<Fleet[]> {
-  const polling: Settings[] = library.polls ? POLL_INTERVALS_MS.map((pollMs) => ({ pollMs })) : [];
   const fleets: Fleet[] = [];
-  for (const settings of [...withShortLease(engine, library), ...polling]) {
+  for (const settings of [...withShortLease(engine, library), ...pollingOf(library)]) {
     // Each Holdfast configuration has its own processes, so that the first has run exactly as much as the control.
     const programs = (library.polls && fleets[0]?.programs) || (await startClients(engine, library, PROCESSES));
     const name = crypto.randomUUID();
@@ -98,22 +96,13 @@ async function countPolls(fleet: Fleet | undefined, store: Store): Promise<numbe
   return count;
 }
 
-/**
- * Returns the configuration with the highest throughput and the one with the shortest waits. The latter is chosen by the mean
- * square, because a percentile misses waiters that starve while one holder reacquires the lock. The best of many noisy results
- * overstates its library, so these rounds are not published.
- */
+/** Returns the configuration with the highest throughput and the one with the shortest waits. */
 async function selectPeers(peers: readonly Fleet[]): Promise<Fleet[]> {
-  const costs = [
-    (fleet: Fleet): number => -mean(ratesOf(fleet)),
-    (fleet: Fleet): number => mean(waitsOf(fleet).map((ms) => ms ** 2)),
-  ];
   let leaders = [...peers];
-  if (leaders.length <= costs.length) return leaders;
+  if (leaders.length <= 2) return leaders;
   for (const count of [3, 1]) {
     await measure(leaders, rounds(count === 1 ? 2 : 1), size(SELECTION_ROUND_MS));
-    const ranked = costs.map((cost) => leaders.toSorted((a, b) => cost(a) - cost(b)));
-    leaders = [...new Set(ranked.flatMap((each) => each.slice(0, count)))];
+    leaders = leadersOf(leaders, count);
   }
   return leaders;
 }

@@ -1,5 +1,5 @@
 /** The figures of one contended round, from the holds that its processes recorded. */
-import type { Sample } from "./client-program.ts";
+import type { Sample } from "./sample.ts";
 
 export interface Round {
   /** Grants per second. */
@@ -19,13 +19,8 @@ interface Hold {
 /** A shorter gap between two holds is an ordinary handoff or polling interval. */
 const MIN_STALL_MS = 50;
 
-/** The machine's monotonic clock, which all processes share, in milliseconds. */
-export function exactNow(): number {
-  return Number(process.hrtime.bigint()) / 1e6;
-}
-
 /** In the order of their grants. Throws if two overlap. */
-function holdsOf(samples: readonly Pick<Sample, "holds">[]): Hold[] {
+export function holdsOf(samples: readonly Pick<Sample, "holds">[]): Hold[] {
   const holds = samples
     .flatMap((sample, holder) =>
       sample.holds.map(([requested, granted, released]) => ({ holder, requested, granted, released })),

@@ -9,13 +9,13 @@ export type Table = string[][];
 export async function interleave<C, R>(
   contenders: readonly C[],
   rounds: number,
-  measure: (each: C) => Promise<R>,
+  measure: (each: C, round: number) => Promise<R>,
 ): Promise<R[][]> {
   const turns = contenders.map((contender) => ({ contender, results: [] as R[] }));
   for (let round = 0; round < rounds; round++) {
     const first = round % turns.length;
     for (const { contender, results } of [...turns.slice(first), ...turns.slice(0, first)])
-      results.push(await measure(contender));
+      results.push(await measure(contender, round));
   }
   return turns.map(({ results }) => results);
 }

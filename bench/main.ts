@@ -2,7 +2,7 @@
  * `npm run bench -- [SECTION…] [--effort FACTOR] [--smoke] [--pages-only]`
  *
  * Builds the package and measures the sections, by default all of them. After each one it saves the result in bench/results and
- * regenerates the pages and the chart. A section that fails, or whose control differs, keeps its earlier result.
+ * regenerates the pages and the charts. A section that fails, or whose control differs, keeps its earlier result.
  */
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";

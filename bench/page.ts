@@ -1,15 +1,18 @@
-/** Generates the chart, and the parts of the pages that lie between `<!-- bench: NAME -->` and `<!-- end -->`. */
+/** Generates the charts, and the parts of the pages that lie between `<!-- bench: NAME -->` and `<!-- end -->`. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { formatted } from "../scripts/format.ts";
 import { percent } from "./control.ts";
 import { rounded, type Table } from "./harness.ts";
+import { manyNamesChart } from "./many-names-chart.ts";
+import { scenarioTable, summaryTable } from "./many-names-tables.ts";
 import { type Contender, readResults, type Result, SECTIONS, STORE_NAMES } from "./results.ts";
 import { waitChart } from "./wait-chart.ts";
 
 export const ROOT: string = join(import.meta.dirname, "..");
 const PAGES = ["docs/benchmarks.md", "internals/benchmarks.md", "README.md"];
-const CHART = "docs/waits.svg";
+const WAIT_CHART = "docs/waits.svg";
+const MANY_NAMES_CHART = "docs/many-names.svg";
 const CHARTED = ["redis", "postgres", "mysql"];
 const NOT_MEASURED = "This release has not been measured yet.";
 
@@ -33,12 +36,12 @@ function contenderTable(contenders: readonly Contender[]): Table {
 
 export function sectionText(result: Result | undefined): string {
   if (result === undefined) return NOT_MEASURED;
-  const { contenders = [], tables, control = {}, roundTripMs, note } = result;
+  const { contenders = [], scenarios = [], tables, control = {}, roundTripMs, note } = result;
   const differences = Object.entries(control).map(([figure, value]) => `${percent(value)} in ${figure}`);
   const notes = [note];
   if (roundTripMs !== undefined) notes.push("The measured round trip is {rtt}.");
   if (differences.length > 0) notes.push(`The control differs by ${differences.join(" and ")}.`);
-  const texts = [contenderTable(contenders), ...Object.values(tables)].map(markdown);
+  const texts = [contenderTable(contenders), ...scenarios.map(scenarioTable), ...Object.values(tables)].map(markdown);
   return paragraphs(...texts, notes.join(" ")).replaceAll("{rtt}", `${roundTripMs?.toFixed(1)} ms`);
 }
 
@@ -72,10 +75,19 @@ export async function renderPages(directory: string): Promise<Map<string, string
   const groups = CHARTED.filter((engine) => results.has(engine)).map(
     (engine) => [STORE_NAMES[engine] ?? engine, results.get(engine)?.contenders ?? []] as const,
   );
-  const image = `![The distribution of waits and the throughput of Holdfast and its peers](${CHART})`;
+  const services = CHARTED.filter((engine) => results.has(`${engine}-many-names`)).map(
+    (engine) => [STORE_NAMES[engine] ?? engine, results.get(`${engine}-many-names`)?.scenarios ?? []] as const,
+  );
+  const images = [
+    services.length > 0 ? `![The throughput of Holdfast and its peers with many names](${MANY_NAMES_CHART})` : "",
+    groups.length > 0
+      ? `![The distribution of waits and the throughput of Holdfast and its peers on a hot lock](${WAIT_CHART})`
+      : "",
+  ];
   const recovery = results.get("recovery");
   const parts: Record<string, string> = {
-    headline: groups.length > 0 ? image : NOT_MEASURED,
+    headline: paragraphs(...images),
+    "many-names": paragraphs(markdown(summaryTable(services))),
     environment: environmentText(results),
     ...Object.fromEntries(Object.keys(SECTIONS).map((section) => [section, sectionText(results.get(section))])),
     // The manual shows this table, and leaves the conditions of its run to the page on the method.
@@ -84,7 +96,10 @@ export async function renderPages(directory: string): Promise<Map<string, string
     latency: paragraphs(markdown(latencyTable(results))),
   };
   const unused = new Set(Object.keys(parts));
-  const pages = new Map([[CHART, waitChart(groups)]]);
+  const pages = new Map([
+    [WAIT_CHART, waitChart(groups)],
+    [MANY_NAMES_CHART, manyNamesChart(services)],
+  ]);
   for (const page of PAGES) {
     const text = readFileSync(join(ROOT, page), "utf8").replaceAll(
       /(?<=<!-- bench: ([\w-]+) -->).*?(?=<!-- end -->)/gs,

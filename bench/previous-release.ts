@@ -11,6 +11,8 @@ import { IS_SMOKE, rounds, size, warmUpMs } from "./effort.ts";
 import { interleave, median, ratio, rounded, startRun, type Table } from "./harness.ts";
 import { packageOf, PREVIOUS, PREVIOUS_LIBRARY, WITH_CONTROL } from "./libraries/holdfast.ts";
 import type { Library } from "./libraries/library.ts";
+import { figuresOf, type ManyNamesRound, manyNamesRound, NAME_COUNTS, roundMsFor } from "./many-names-round.ts";
+import { scenarioTable } from "./many-names-tables.ts";
 import { markdown, ROOT } from "./page.ts";
 import { pin, type Program } from "./program.ts";
 import { STORE_NAMES } from "./results.ts";
@@ -25,6 +27,7 @@ const CONTENDED_ROUND_MS = 1_200;
 const UNCONTENDED_ROUND_MS = 500;
 
 interface Fleet {
+  readonly library: Library;
   readonly store: Store;
   readonly programs: readonly Program[];
 }
@@ -35,7 +38,7 @@ async function startFleet(engine: string, library: Library): Promise<Fleet> {
   const store = await startStore(engine, { isTimed: true, delayMs: ROUND_TRIP_MS });
   const programs = await startClients(engine, library, PROCESSES);
   for (const program of programs) await send(program, "run", loadOf(store.distantUrl, 0));
-  return { store, programs };
+  return { library, store, programs };
 }
 
 function loadOf(url: string, holdMs: number): Load {
@@ -51,7 +54,28 @@ async function uncontendedRate({ programs: [first] }: Fleet, url: string, ms: nu
   return first === undefined ? NaN : (await send(first, "run", loadOf(url, 0), ms)).rate;
 }
 
-async function compare(engine: string): Promise<Table> {
+/** All callers run in the first process of each fleet. */
+async function compareManyNames(fleets: readonly Fleet[], names: number): Promise<Table> {
+  const run = ({ store, programs }: Fleet, ms: number, round = 0): Promise<ManyNamesRound> =>
+    manyNamesRound(
+      { store, programs: programs.slice(0, 1), load: loadOf(store.distantUrl, HOLD_MS) },
+      names,
+      ms,
+      round,
+    );
+  for (const fleet of fleets) await run(fleet, warmUpMs(WARM_UP_MS));
+  const results = await interleave(fleets, rounds(ROUNDS), (fleet, round) =>
+    run(fleet, size(roundMsFor(names)), round),
+  );
+  const contenders = fleets.map(({ library: { name, kind } }, index) => ({
+    name,
+    kind,
+    ...figuresOf(results[index] ?? [], results[0] ?? []),
+  }));
+  return scenarioTable({ processes: 1, names, contenders });
+}
+
+async function compare(engine: string): Promise<Table[]> {
   const fleets = await Promise.all([...WITH_CONTROL, PREVIOUS_LIBRARY].map((library) => startFleet(engine, library)));
   const rows: Table = [];
   const measure = async (workload: string, rateOf: (fleet: Fleet) => Promise<number>): Promise<void> => {
@@ -68,12 +92,14 @@ async function compare(engine: string): Promise<Table> {
   const roundMs = size(UNCONTENDED_ROUND_MS);
   await measure("Uncontended, loopback", (fleet) => uncontendedRate(fleet, fleet.store.url, roundMs));
   await measure("Uncontended, relay", (fleet) => uncontendedRate(fleet, fleet.store.distantUrl, roundMs));
+  const manyNames: Table[] = [];
+  for (const names of NAME_COUNTS) manyNames.push(await compareManyNames(fleets, names));
   for (const { store, programs } of fleets) {
     for (const program of programs) program.stop();
     await store.stop();
   }
   const ratios = ["Holdfast ÷ previous", "Control ÷ previous", "Holdfast ÷ control"];
-  return [[STORE_NAMES[engine] ?? engine, "Grants/s", ...ratios], ...rows];
+  return [[[STORE_NAMES[engine] ?? engine, "Grants/s", ...ratios], ...rows], ...manyNames];
 }
 
 const ENGINES = ["redis", "postgres", "mysql"];
@@ -88,6 +114,6 @@ if (process.env["HOLDFAST_BUILT"] !== "1")
 await packageOf(PREVIOUS);
 for (const engine of chosen.length > 0 ? chosen : ENGINES) {
   const readRun = startRun();
-  console.log(`${markdown(await compare(engine))}\n\n${readRun()}\n`);
+  console.log(`${(await compare(engine)).map(markdown).join("\n\n")}\n\n${readRun()}\n`);
 }
 process.exit(0);

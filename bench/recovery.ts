@@ -1,15 +1,15 @@
 /** A fleet that is being redeployed: how long a busy lock stays unused when one of its processes is killed. */
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Sample } from "./client-program.ts";
 import { crash, type Load, send, startClients, titleOf, withShortLease } from "./client.ts";
-import { exactNow, stallMs } from "./contention-round.ts";
-import { IS_SMOKE, rounds } from "./effort.ts";
+import { stallMs } from "./contention-round.ts";
+import { IS_SMOKE, rounds, size } from "./effort.ts";
 import { mean } from "./harness.ts";
 import { THREADED } from "./libraries/holdfast.ts";
 import { LIBRARIES } from "./libraries/index.ts";
 import type { Library, Settings } from "./libraries/library.ts";
 import type { Program } from "./program.ts";
 import { type Measured, STORE_NAMES } from "./results.ts";
+import { exactNow, type Sample } from "./sample.ts";
 import { ROUND_TRIP_MS, startStore } from "./store.ts";
 
 /** The peer of each engine, at an interval with which it has done best under contention. ZooKeeper has none for Node.js. */
@@ -28,7 +28,9 @@ const EARLY_DEATHS = 3;
 
 const HOLD_MS = 5;
 const FAST_RECOVERY_TTL_MS = 2_000;
-/** Lets a request reach the store, and a fleet reopen its idle connections. */
+/** Long enough for the processes of a fleet to wait for each other. */
+const RECONNECT_MS = 150;
+/** Lets a request reach the store. */
 const QUEUE_MS = 250;
 const EARLY_MS = 200;
 /** A store may postpone a dead waiter instead of dropping it, so the survivors continue for dozens of grants. */
@@ -133,6 +135,7 @@ async function trial(fleet: Fleet, kill: Kill): Promise<number> {
     if (victim === undefined) throw new Error("a client is missing");
     const load = newLoad(fleet);
     await send(victim, "run", load);
+    await reconnect(fleet);
     const { sinceMs, samples } = await kill(victim, fleet.survivors, load);
     await Promise.race([samples, sleep(AFTERMATH_MS)]);
     return { sinceMs, samples };
@@ -140,6 +143,19 @@ async function trial(fleet: Fleet, kill: Kill): Promise<number> {
   turn = death;
   const { sinceMs, samples } = await death;
   return stallMs(await samples, sinceMs);
+}
+
+/**
+ * Pools close their idle connections between trials, and reconnecting would count as a stall. The survivors contend, because a
+ * waiter may need other connections than a holder. A poller does not, and contention would only make it sleep.
+ */
+async function reconnect(fleet: Fleet): Promise<void> {
+  const contended = newLoad(fleet);
+  await Promise.all(
+    fleet.survivors.map((each) =>
+      send(each, "run", fleet.library.polls ? newLoad(fleet) : contended, size(RECONNECT_MS)),
+    ),
+  );
 }
 
 /** The victim takes part in the workload, and dies in `state`. */

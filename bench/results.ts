@@ -16,6 +16,9 @@ export const SECTIONS: Readonly<Record<string, number>> = {
   redlock: 170,
   zookeeper: 150,
   sqlite: 140,
+  "redis-many-names": 150,
+  "postgres-many-names": 150,
+  "mysql-many-names": 150,
   "redis-uncontended": 110,
   "redis-loopback": 190,
   "postgres-uncontended": 50,
@@ -50,8 +53,29 @@ export interface Contender {
   readonly waitMs: Readonly<Record<"p10" | "p50" | "p90" | "p99" | "max", number>>;
 }
 
+/** The figures of `ManyNamesRound` over all rounds: medians of the rate and the CPU times, and percentiles of the pooled calls. */
+export type ManyNamesFigures = Readonly<
+  Record<"rate" | "p99AddedMs" | "p99WaitMs" | "clientCpuMicros" | "serverCpuMicros" | "longestGcMs", number>
+>;
+
+export interface ManyNamesContender extends ManyNamesFigures {
+  readonly name: string;
+  readonly kind: Library["kind"];
+  /** Holdfast's throughput divided by this contender's, as `ratio` formats it. */
+  readonly rateRatio: string;
+}
+
+/** One variation of the workload with many names. */
+export interface Scenario {
+  readonly processes: number;
+  /** Zero for a new name in each call. */
+  readonly names: number;
+  readonly contenders: readonly ManyNamesContender[];
+}
+
 export interface Measured {
   readonly contenders?: readonly Contender[];
+  readonly scenarios?: readonly Scenario[];
   /** The page replaces `{rtt}` with the measured round trip. */
   readonly tables: Readonly<Record<string, Table>>;
   readonly control?: Differences;

@@ -8,6 +8,7 @@ import { engineTable } from "./engine-table.ts";
 import { machine, startRun } from "./harness.ts";
 import { ISOLATION } from "./isolation.ts";
 import { LIBRARIES } from "./libraries/index.ts";
+import { manyNames } from "./many-names.ts";
 import { sectionText } from "./page.ts";
 import { recovery } from "./recovery.ts";
 import { type Measured, saveResult } from "./results.ts";
@@ -17,9 +18,9 @@ import { ROUND_TRIP_MS, startStore } from "./store.ts";
 import { uncontended } from "./uncontended.ts";
 import { versions } from "./versions.ts";
 
-/** `section` is `ENGINE` for contention, or `ENGINE-uncontended` or `ENGINE-loopback`. */
+/** `section` is `ENGINE` for contention, `ENGINE-many-names`, `ENGINE-uncontended` or `ENGINE-loopback`. */
 async function compareLibraries(section: string): Promise<Measured> {
-  const engine = section.replace(/-(uncontended|loopback)$/, "");
+  const engine = section.replace(/-(many-names|uncontended|loopback)$/, "");
   const libraries = LIBRARIES[engine] ?? [];
   const store = await startStore(engine, { isTimed: true, delayMs: ROUND_TRIP_MS });
   const isDistant = store.distantUrl !== store.url && !section.endsWith("-loopback");
@@ -28,9 +29,10 @@ async function compareLibraries(section: string): Promise<Measured> {
     renews,
     isDistant,
   }));
-  const measured = await (engine === section
-    ? contended(engine, libraries, store)
-    : uncontended(engine, libraries, store, workloads));
+  let measured: Measured;
+  if (engine === section) measured = await contended(engine, libraries, store);
+  else if (section.endsWith("-many-names")) measured = await manyNames(engine, libraries, store);
+  else measured = await uncontended(engine, libraries, store, workloads);
   await store.stop();
   return { ...measured, ...latency };
 }

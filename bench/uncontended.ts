@@ -1,5 +1,4 @@
 /** Acquire/release cycles per second when no other request wants the name. */
-import type { Sample } from "./client-program.ts";
 import { send, startClients } from "./client.ts";
 import { difference } from "./control.ts";
 import { rounds, size, warmUpMs } from "./effort.ts";
@@ -7,6 +6,7 @@ import { interleave, median, ratio, rounded, type Table } from "./harness.ts";
 import type { Library } from "./libraries/library.ts";
 import { pin, type Program } from "./program.ts";
 import type { Measured } from "./results.ts";
+import type { Sample } from "./sample.ts";
 import type { Store } from "./store.ts";
 
 /** Per library. */

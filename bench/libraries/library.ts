@@ -10,6 +10,10 @@ export interface Settings {
   readonly renews?: boolean;
   /** Only for Holdfast, redis-semaphore and verrou. Default: `TTL_MS`. */
   readonly ttlMs?: number;
+  /** The size of a SQL peer's pool. Default: 8. */
+  readonly connections?: number;
+  /** ioredis sends the commands of one turn of the event loop together. */
+  readonly autoPipelining?: boolean;
 }
 
 export interface Library {
@@ -18,6 +22,8 @@ export interface Library {
   readonly kind: "holdfast" | "control" | "variant" | "peer" | "reference";
   /** Whether `pollMs` applies. */
   readonly polls?: boolean;
+  /** The driver's settings that are tried when `processes` share many concurrent callers. The first is the most promising. */
+  readonly tunings?: (processes: number) => Settings[];
   /** Runs in the client process. */
   readonly open?: (url: string, settings: Settings) => Promise<Lock>;
   /** For a library in another language: the command of a program that speaks the protocol of client-program.ts. */

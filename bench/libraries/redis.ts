@@ -4,9 +4,9 @@ import type { Redis } from "ioredis";
 import { type Library, load, type Lock, renewing, type Settings, TTL_MS, UNLIMITED, verrou } from "./library.ts";
 
 /** Without an offline queue, so that a peer does not wait for a node that is down. */
-async function clientsOf(url: string): Promise<[Redis, ...Redis[]]> {
+async function clientsOf(url: string, { autoPipelining = false }: Settings): Promise<[Redis, ...Redis[]]> {
   const { Redis } = await import("ioredis");
-  const options = { enableOfflineQueue: false, lazyConnect: true };
+  const options = { enableOfflineQueue: false, lazyConnect: true, enableAutoPipelining: autoPipelining };
   const clients = url
     .replaceAll(/^redlock:|\?.*/g, "")
     .split(",")
@@ -33,7 +33,7 @@ function retryOptions({ pollMs }: Settings): object {
 }
 
 async function redlock4(url: string, settings: Settings): Promise<Lock> {
-  const locks = await createRedlock(4, await clientsOf(url), { retryCount: -1, ...retryOptions(settings) });
+  const locks = await createRedlock(4, await clientsOf(url, settings), { retryCount: -1, ...retryOptions(settings) });
   return async (name, work) => {
     const held = await locks.acquire([name], TTL_MS);
     await (settings.renews ? renewing(() => held.extend(TTL_MS), work) : work());
@@ -42,7 +42,7 @@ async function redlock4(url: string, settings: Settings): Promise<Lock> {
 }
 
 async function redlock5(url: string, settings: Settings): Promise<Lock> {
-  const clients = await clientsOf(url);
+  const clients = await clientsOf(url, settings);
   // It keeps its votes between retries, so a split vote blocks all clients for a lease. A failed call releases them.
   const retriesOutside = clients.length > 1;
   const locks = await createRedlock(5, clients, { retryCount: retriesOutside ? 0 : -1, ...retryOptions(settings) });
@@ -67,7 +67,7 @@ async function redlock5(url: string, settings: Settings): Promise<Lock> {
 
 async function redlockUniversal(url: string, settings: Settings): Promise<Lock> {
   const { createLock, createRedlock, IoredisAdapter } = await import("redlock-universal");
-  const [first, ...others] = await clientsOf(url);
+  const [first, ...others] = await clientsOf(url, settings);
   const adapter = new IoredisAdapter(first);
   const adapters = [adapter, ...others.map((client) => new IoredisAdapter(client))];
   const options = { ttl: TTL_MS, retryAttempts: UNLIMITED, ...(settings.pollMs && { retryDelay: settings.pollMs }) };
@@ -83,7 +83,7 @@ async function redlockUniversal(url: string, settings: Settings): Promise<Lock> 
 
 async function redisSemaphore(url: string, settings: Settings): Promise<Lock> {
   const { Mutex, RedlockMutex } = await import("redis-semaphore");
-  const clients = await clientsOf(url);
+  const clients = await clientsOf(url, settings);
   const options = {
     lockTimeout: settings.ttlMs ?? TTL_MS,
     acquireTimeout: UNLIMITED,
@@ -113,7 +113,11 @@ async function simpleRedisMutex(url: string, { renews }: Settings): Promise<Lock
   };
 }
 
-const POLLING_PEER = { kind: "peer", polls: true } as const;
+const POLLING_PEER = {
+  kind: "peer",
+  polls: true,
+  tunings: (): Settings[] => [{ autoPipelining: true }, { autoPipelining: false }],
+} as const;
 
 export const REDLOCK: readonly Library[] = [
   { name: "redlock 4", ...POLLING_PEER, open: redlock4 },
@@ -127,7 +131,7 @@ export const REDIS: readonly Library[] = [
   {
     name: "verrou",
     ...POLLING_PEER,
-    open: async (url, settings) => await verrou("redis", { connection: (await clientsOf(url))[0] }, settings),
+    open: async (url, settings) => await verrou("redis", { connection: (await clientsOf(url, settings))[0] }, settings),
   },
   { name: "simple-redis-mutex", kind: "peer", open: simpleRedisMutex },
 ];

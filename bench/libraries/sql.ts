@@ -1,28 +1,43 @@
 /** Libraries for PostgreSQL and MySQL. */
-import { type Library, type Lock, type Settings, verrou } from "./library.ts";
+import { type Library, type Lock, verrou } from "./library.ts";
 
 const CONNECTIONS = 8;
+/** For all processes together. The largest gives each caller a connection. */
+const TUNED_CONNECTIONS = [24, 8, 64];
 
 const isPostgres = (url: string): boolean => url.startsWith("postgres");
-const pgPool = async (url: string) => new (await import("pg")).Pool({ connectionString: url, max: CONNECTIONS });
-const mysqlPool = async (uri: string) => (await import("mysql2")).createPool({ uri, connectionLimit: CONNECTIONS });
+const pgPool = async (url: string, max = CONNECTIONS) => new (await import("pg")).Pool({ connectionString: url, max });
+const mysqlPool = async (uri: string, connectionLimit = CONNECTIONS) =>
+  (await import("mysql2")).createPool({ uri, connectionLimit });
 
-async function overKnex(url: string, settings: Settings): Promise<Lock> {
+async function openKnex(url: string, max: number): Promise<object> {
   const { default: knex } = await import("knex");
-  const connection = knex({
-    client: isPostgres(url) ? "pg" : "mysql2",
-    connection: url,
-    pool: { min: 0, max: CONNECTIONS },
-  });
-  return await verrou("knex", { connection, tableName: "verrou_knex" }, settings);
+  return knex({ client: isPostgres(url) ? "pg" : "mysql2", connection: url, pool: { min: 0, max } });
 }
 
-async function overKysely(url: string, settings: Settings): Promise<Lock> {
+async function openKysely(url: string, max: number): Promise<object> {
   const { Kysely, MysqlDialect, PostgresDialect } = await import("kysely");
   const dialect = isPostgres(url)
-    ? new PostgresDialect({ pool: await pgPool(url) })
-    : new MysqlDialect({ pool: await mysqlPool(url) });
-  return await verrou("kysely", { connection: new Kysely({ dialect }), tableName: "verrou_kysely" }, settings);
+    ? new PostgresDialect({ pool: await pgPool(url, max) })
+    : new MysqlDialect({ pool: await mysqlPool(url, max) });
+  return new Kysely({ dialect });
+}
+
+/** Configurations that differ only in their polling interval share a pool, so that the server has enough connections. */
+function verrouOver(name: string, openPool: (url: string, max: number) => Promise<object>): Library {
+  const driver = name.toLowerCase();
+  const pools: Record<string, object> = {};
+  return {
+    name: `verrou (${name})`,
+    kind: "peer",
+    polls: true,
+    tunings: (processes) => TUNED_CONNECTIONS.map((total) => ({ connections: total / processes })),
+    async open(url, settings) {
+      const { connections = CONNECTIONS } = settings;
+      const connection = (pools[`${url} ${connections}`] ??= await openPool(url, connections));
+      return await verrou(driver, { connection, tableName: `verrou_${driver}` }, settings);
+    },
+  };
 }
 
 async function advisory(url: string): Promise<Lock> {
@@ -47,10 +62,7 @@ async function getLock(url: string): Promise<Lock> {
   };
 }
 
-const PEERS: readonly Library[] = [
-  { name: "verrou (Knex)", kind: "peer", polls: true, open: overKnex },
-  { name: "verrou (Kysely)", kind: "peer", polls: true, open: overKysely },
-];
+const PEERS: readonly Library[] = [verrouOver("Knex", openKnex), verrouOver("Kysely", openKysely)];
 
 export const MYSQL: readonly Library[] = [...PEERS, { name: "GET_LOCK", kind: "reference", open: getLock }];
 export const POSTGRES: readonly Library[] = [...PEERS, { name: "pg_advisory_lock", kind: "reference", open: advisory }];

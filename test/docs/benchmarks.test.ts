@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { roundOf, stallMs } from "../../bench/contention-round.ts";
 import { checkControl, difference } from "../../bench/control.ts";
+import { timesOf } from "../../bench/many-names-round.ts";
 import { renderPages, ROOT } from "../../bench/page.ts";
 import { RESULTS_DIRECTORY, saveResult } from "../../bench/results.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
@@ -28,6 +29,32 @@ test("a contender reaches the chart and the details, and the control only the de
   assert.doesNotMatch(pages.get("docs/waits.svg"), /twin/);
   assert.match(pages.get("README.md"), /\(docs\/waits\.svg\)/);
   assert.match(pages.get("internals/benchmarks.md"), /twin.*is 2\.0 ms\. The control differs by 1\.2% in throughput/s);
+});
+
+test("with many names, the manual shows the best figures of the peers, also where they beat Holdfast", async () => {
+  const { path } = await temporaryDirectory("results");
+  const others = { p99WaitMs: 1, clientCpuMicros: 1, serverCpuMicros: 1, longestGcMs: 1, rateRatio: "0.50" };
+  const contenders = [
+    { name: "Holdfast", kind: "holdfast", rate: 100, p99AddedMs: 30, ...others },
+    { name: "twin", kind: "control", rate: 999, p99AddedMs: 1, ...others },
+    { name: "fast", kind: "peer", rate: 200, p99AddedMs: 60, ...others },
+    { name: "fair", kind: "peer", rate: 150, p99AddedMs: 20, ...others },
+  ];
+  const scenarios = [{ processes: 1, names: 100, contenders }];
+  saveResult(path, "mysql-many-names", { scenarios, tables: {}, environment: {}, note: "" });
+  const pages = await renderPages(path);
+  assert.match(pages.get("docs/benchmarks.md"), /MariaDB, 1 process, 100 names +\| +100 \| +200 \| +30 \| +20 \|/);
+  assert.match(pages.get("internals/benchmarks.md"), /Holdfast ÷ fair\*\* +\| +0\.50 \| +1\.50 \|/);
+  assert.match(pages.get("docs/many-names.svg"), />MariaDB, 100 names<.*>fast<.*>200<.*>60</s);
+  assert.doesNotMatch(pages.get("docs/many-names.svg"), /twin/);
+  assert.match(pages.get("README.md"), /\(docs\/many-names\.svg\)/);
+});
+
+test("a round with many names omits its lead-in and the work, and rejects two holders of one name", () => {
+  const call = (name, requested, granted, returned) => [requested, granted, granted + 5, returned, name];
+  const calls = [call(1, 0, 1, 8), call(1, 90, 101, 110), call(2, 100, 102, 110), call(1, 1_000, 1_390, 1_400)];
+  assert.deepEqual(timesOf(calls, 100, 1_000), { rate: 0.5 + 1 + 0.25, waits: [2, 390], addedMs: [5, 395] });
+  assert.throws(() => timesOf([...calls, call(2, 100, 106, 120)], 100, 1_000), /two holders/);
 });
 
 test("a control that differs by more than 5% in either direction, or is missing, prevents publication", () => {

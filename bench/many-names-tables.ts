@@ -1,0 +1,53 @@
+/** The tables of the workload with many names. */
+import { rounded, type Table } from "./harness.ts";
+import type { ManyNamesContender, ManyNamesFigures, Scenario } from "./results.ts";
+
+const COLUMNS: readonly (readonly [heading: string, figure: keyof ManyNamesFigures])[] = [
+  ["Locks/s", "rate"],
+  ["p99 added, ms", "p99AddedMs"],
+  ["p99 wait, ms", "p99WaitMs"],
+  ["Client CPU, µs", "clientCpuMicros"],
+  ["Server CPU, µs", "serverCpuMicros"],
+  ["Longest GC, ms", "longestGcMs"],
+];
+
+export function namesTitle(names: number): string {
+  return names === 0 ? "new names" : `${names} names`;
+}
+
+export function scenarioTitle({ processes, names }: Omit<Scenario, "contenders">): string {
+  return `${processes} ${processes === 1 ? "process" : "processes"}, ${namesTitle(names)}`;
+}
+
+/** Every figure of every contender, followed by Holdfast's ratios to those that are not Holdfast or its control. */
+export function scenarioTable(scenario: Scenario): Table {
+  const own = scenario.contenders.find(({ kind }) => kind === "holdfast");
+  const ratiosTo = (other: ManyNamesContender): string[] =>
+    COLUMNS.map(([, figure]) =>
+      figure === "rate" ? other.rateRatio : ((own?.[figure] ?? NaN) / other[figure]).toFixed(2),
+    );
+  return [
+    [scenarioTitle(scenario), ...COLUMNS.map(([heading]) => heading)],
+    ...scenario.contenders.map((each) => [each.name, ...COLUMNS.map(([, figure]) => rounded(each[figure]))]),
+    ...scenario.contenders
+      .filter(({ kind }) => kind !== "holdfast" && kind !== "control")
+      .map((other) => [`**Holdfast ÷ ${other.name}**`, ...ratiosTo(other)]),
+  ];
+}
+
+/** One row per scenario. Each of the peers' figures is the best that any of them reached. */
+export function summaryTable(groups: readonly (readonly [store: string, scenarios: readonly Scenario[]])[]): Table {
+  const rows = groups.flatMap(([store, scenarios]) =>
+    scenarios.map((scenario) => {
+      const valuesOf = (kind: ManyNamesContender["kind"], figure: keyof ManyNamesFigures): number[] =>
+        scenario.contenders.filter((each) => each.kind === kind).map((each) => each[figure]);
+      const pair = (figure: keyof ManyNamesFigures, best: typeof Math.max): string[] =>
+        [valuesOf("holdfast", figure), valuesOf("peer", figure)].map((values) => rounded(best(...values)));
+      return [`${store}, ${scenarioTitle(scenario)}`, ...pair("rate", Math.max), ...pair("p99AddedMs", Math.min)];
+    }),
+  );
+  return [
+    ["Workload", "Holdfast, locks/s", "Best peer, locks/s", "Holdfast, p99 added, ms", "Best peer, p99 added, ms"],
+    ...rows,
+  ];
+}
