@@ -9,6 +9,7 @@ const SUITES = [
   "mysql",
   "zookeeper",
   "mongodb",
+  "dynamodb",
   "kubernetes",
   "fence",
   "mixed-fleet",

@@ -22,6 +22,8 @@ export interface DynamodbGateway {
   readonly url: string;
   /** Called for each request. Returns undefined to forward it and its response. */
   intercept?: ((operation: string, input: Record<string, unknown>) => Interception | undefined) | undefined;
+  /** Added to the `Date` header of each forwarded response. */
+  clockOffsetMs?: number;
   close(): Promise<void>;
 }
 
@@ -72,6 +74,8 @@ export async function startDynamodbGateway(
     const interception = gateway.intercept?.(operation, JSON.parse(String(body)) as Record<string, unknown>);
     if (interception === undefined) {
       const [{ statusCode = 502, headers }, content] = await execute(incoming, body);
+      if (gateway.clockOffsetMs !== undefined)
+        headers.date = new Date(Date.now() + gateway.clockOffsetMs).toUTCString();
       response.writeHead(statusCode, { ...headers, connection: "keep-alive", "keep-alive": "timeout=60" }).end(content);
       return;
     }

@@ -33,7 +33,7 @@ const { path } = await temporaryDirectory("cli-upgrade");
 const cli = cliAt(MAIN, path);
 const fields = jsonFields(cli, ["doctor"]);
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a"]) {
   const { flags, exitCodes, json } = JSON.parse(readFileSync(fixture(`cli-${commit}.json`), "utf8"));
 
   test(`cli ${commit}: commands and flags are accepted`, () => {
@@ -65,7 +65,12 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0a
 }
 
 // The port is that of the fixture's Redis URL, which later releases store only as a hash.
-for (const [commit, port] of Object.entries({ a60aa81: 31_749, "4426d4f": 31_759, "0aaa11d": 20_125 })) {
+for (const [commit, port] of Object.entries({
+  a60aa81: 31_749,
+  "4426d4f": 31_759,
+  "0aaa11d": 20_125,
+  e83b59a: 28_641,
+})) {
   test(`cli ${commit}: last-run records are read and appended to`, () => {
     const runs = join(path, "holdfast/runs.jsonl");
     cpSync(fixture(`cli-${commit}-runs.jsonl`), runs);

@@ -1,19 +1,19 @@
-/** Processes of the previous release and of this one share a store, under the history checker; then a rollback. */
+/** Processes of an earlier release and of this one share a store, under the history checker; then a rollback. */
 import assert from "node:assert/strict";
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { pathToFileURL } from "node:url";
 import { checkHistory, readHistory } from "../../engine-kit/history/index.ts";
 import { ServerWatch } from "../../engine-kit/server-watch.ts";
-import { buildRelease, checkOutRelease, PREVIOUS_RELEASE } from "../../scripts/releases.ts";
+import { PREVIOUS_RELEASE } from "../../scripts/releases.ts";
 import { temporaryDirectory } from "../../servers/exit-cleanup.ts";
-import { IS_FULL_RUN, sample, scaled } from "../support/extent.ts";
+import { IS_FULL_RUN, longRows, sample, scaled } from "../support/extent.ts";
 import { ServerProbe } from "../support/server-probe.ts";
 import { SHARED_ENGINES, startStore } from "../support/stores.ts";
 import { assumeTiming, timingSensitive } from "../support/timing.ts";
+import { releaseModule } from "./release-module.ts";
 
 const ROUNDS = scaled(100);
 /** Either release may create the store, and either may connect after the other. */
@@ -29,22 +29,25 @@ const FLEETS = IS_FULL_RUN
 /** Less than a waiter's keep-alive interval, so a wake-up that is lost between the releases is a violation. */
 const HANDOFF_MS = 2_500;
 const MIN_STALL_MS = 500;
-const PREVIOUS = IS_FULL_RUN
-  ? join(await buildRelease(PREVIOUS_RELEASE), "dist/index.js")
-  : join(await checkOutRelease(PREVIOUS_RELEASE), "src/index.ts");
-const MODULES = {
-  old: pathToFileURL(PREVIOUS).href,
-  new: import.meta.resolve("../../src/index.ts"),
-};
+const DEPLOYMENTS = [
+  ...[...SHARED_ENGINES, "dynamodb"].map((engine) => ({ engine, commit: PREVIOUS_RELEASE, fleets: FLEETS })),
+  // The last release that neither marks nor drops disconnected waiters, on the engines that now do.
+  ...longRows(["redis", "postgres", "mysql"]).map((engine) => ({ engine, commit: "0aaa11d", fleets: [FLEETS[0]] })),
+];
+const CURRENT = import.meta.resolve("../../src/index.ts");
 
-async function runFleet(t, store, ids) {
+const oldModules = [];
+for (const { engine, commit } of DEPLOYMENTS)
+  oldModules.push(await releaseModule(commit, engine, { isBuilt: IS_FULL_RUN }));
+
+async function runFleet(t, store, modules, ids) {
   const cwd = (await temporaryDirectory("fleet")).path;
   writeFileSync(join(cwd, "counter"), "0");
   const clients = [];
   for (const id of ids) {
     const child = fork(
       join(import.meta.dirname, "fleet-program.ts"),
-      [MODULES[id.slice(0, 3)], store.url, id, String(ROUNDS), String(ids.length)],
+      [modules[id.slice(0, 3)], store.url, id, String(ROUNDS), String(ids.length)],
       { cwd },
     );
     t.after(() => child.kill("SIGKILL"));
@@ -69,11 +72,11 @@ async function runFleet(t, store, ids) {
   assumeTiming(late.length === 0, `each handoff was prompt\n${late.map(report.draw).join("\n")}`, MIN_STALL_MS);
 }
 
-async function rollBack(t, store) {
+async function rollBack(t, store, modules) {
   const managers = [];
   t.after(() => Promise.all(managers.map((locks) => locks.close())));
   const open = async (release) =>
-    managers[managers.push(await (await import(MODULES[release])).connect(store.url)) - 1];
+    managers[managers.push(await (await import(modules[release])).connect(store.url)) - 1];
   const job = { period: "1d", runKey: "before the rollback" };
   const current = await open("new");
   const released = await current.request("released", ({ token }) => token);
@@ -91,23 +94,25 @@ async function rollBack(t, store) {
   if (current.traits.minHold) assert.equal(await previous.tryAcquire("kept"), null);
 }
 
-for (const engine of SHARED_ENGINES) {
-  for (const ids of FLEETS) {
-    describe(`${engine}: ${ids.join(", ")}`, () => {
-      let store;
-      before(async () => (store = await startStore(engine)));
-      after(() => store?.stop());
-      const fleet = timingSensitive("a handoff must precede the next keep-alive", async (t, _, stalls) => {
-        const probe = new ServerProbe(engine === "redlock" ? "redis" : engine);
-        const watch = new ServerWatch(() => probe.write(store.servers), stalls);
-        t.after(() => probe.close());
-        // The first write also connects, which is no stall.
-        await probe.write(store.servers);
-        watch.start();
-        await runFleet(t, store, ids).finally(() => watch.stop());
-      });
-      test(`${engine} ${PREVIOUS_RELEASE}: mixed fleet`, { timeout: 240_000 }, fleet);
-      test(`${engine} ${PREVIOUS_RELEASE}: rollback`, { timeout: 120_000 }, (t) => rollBack(t, store));
+function describeFleet(engine, commit, modules, ids) {
+  describe(`${engine} ${commit} as ${ids.join(", ")}`, () => {
+    let store;
+    before(async () => (store = await startStore(engine)));
+    after(() => store?.stop());
+    const fleet = timingSensitive("a handoff must precede the next keep-alive", async (t, _, stalls) => {
+      const probe = new ServerProbe(engine === "redlock" ? "redis" : engine);
+      const watch = new ServerWatch(() => probe.write(store.servers), stalls);
+      t.after(() => probe.close());
+      // The first write also connects, which is no stall.
+      await probe.write(store.servers);
+      watch.start();
+      await runFleet(t, store, modules, ids).finally(() => watch.stop());
     });
-  }
+    test(`${engine} ${commit}: mixed fleet`, { timeout: 240_000 }, fleet);
+    test(`${engine} ${commit}: rollback`, { timeout: 120_000 }, (t) => rollBack(t, store, modules));
+  });
+}
+
+for (const [index, { engine, commit, fleets }] of DEPLOYMENTS.entries()) {
+  for (const ids of fleets) describeFleet(engine, commit, { old: oldModules[index], new: CURRENT }, ids);
 }

@@ -28,6 +28,7 @@ for (const [commit, version] of Object.entries({
   "68e6dee": 2,
   "4426d4f": 2,
   "0aaa11d": 2,
+  e83b59a: 2,
 })) {
   test(`postgres ${commit}: opens`, async (t) => {
     const { open, format } = await restore(t, commit);
@@ -35,7 +36,7 @@ for (const [commit, version] of Object.entries({
     const { held, pending } = await (await open()).query();
     assert.deepEqual(
       [...held, ...pending].map(({ name }) => name),
-      ["held", "kept", "queued", "queued", "queued"],
+      ["held", "kept", "queued", "queued", "queued", ...(commit === "e83b59a" ? ["queued"] : [])],
     );
     assert.equal(await format(), "format version 2");
   });
@@ -69,6 +70,14 @@ for (const [commit, version] of Object.entries({
     assert.equal((await (await open()).acquire("free")).token, BigInt(rows[0].last_token) + 1n);
   });
 }
+
+test("of the disconnected waiters that e83b59a stored, only the droppable one is dropped", async (t) => {
+  const { store } = await storeOn(t, (await restore(t, "e83b59a")).running);
+  for (const reader of ["reader-1", "reader-2"]) await store.release("queued", reader);
+  assert.equal((await store.inspect("queued")).length, 2);
+  await store.release("queued", "writer");
+  assert.deepEqual(await store.inspect("queued"), []);
+});
 
 test("concurrent starts all succeed", async (t) => {
   const { open, format } = await restore(t);

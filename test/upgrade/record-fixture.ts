@@ -1,12 +1,10 @@
-/** The locks in the fixtures of MongoDB and Kubernetes, and the tests that open them. */
+/** The locks in the fixtures of MongoDB, DynamoDB and Kubernetes, and the tests that open them. */
 import assert from "node:assert/strict";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
-import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
-import { buildRelease } from "../../scripts/releases.ts";
 import { describeJob } from "../../src/index.ts";
+import { releaseModule } from "./release-module.ts";
 
 const HOUR_MS = 3_600_000;
 const JOB = { period: "1d", runKey: "before the upgrade" };
@@ -24,7 +22,7 @@ async function queuesOf(locks) {
 export async function recordFixture(commit, url, dump) {
   os.hostname = () => "fixture";
   syncBuiltinESMExports();
-  const { connect } = await import(pathToFileURL(join(await buildRelease(commit), "dist/index.js")).href);
+  const { connect } = await import(await releaseModule(commit, url.split(":")[0]));
   const locks = await connect(url, { ttlMs: HOUR_MS });
   const freeToken = await locks.request("free", ({ token }) => String(token));
   await locks.request("kept", { minHoldMs: HOUR_MS }, () => {});

@@ -1,6 +1,7 @@
 /** Redis data of earlier releases. The server's clock is set to the time at which each fixture was written. */
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { hostname } from "node:os";
 import { test } from "node:test";
 import { Redis } from "ioredis";
 import { startFaultProxy } from "../../servers/fault-proxy.ts";
@@ -32,7 +33,7 @@ async function restore(t, commit, settings = {}) {
   return { redis, moveTo, locks: await locksOn(t, redis), tokenOf: (name) => BigInt(tokens[name]) };
 }
 
-for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d"]) {
+for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0aaa11d", "e83b59a"]) {
   test(
     `redis ${commit}: opens`,
     incident(async (t) => {
@@ -93,6 +94,21 @@ for (const commit of ["c7df3b7", "a60aa81", "2f4b707", "68e6dee", "4426d4f", "0a
     }),
   );
 }
+
+test(
+  "a disconnected waiter that e83b59a stored is dropped, and one of 0aaa11d is only overtaken",
+  incident(async (t) => {
+    for (const [commit, waiters] of Object.entries({ "0aaa11d": ["fixture"], e83b59a: [] })) {
+      const { redis, locks, tokenOf } = await restore(t, commit);
+      locks.acquire("contended").catch(() => {});
+      await eventually("the canary channel", async () => (await redis.command("PUBSUB", "CHANNELS", "*.1")).length > 0);
+      await eventually("the second waiter", async () => (await locks.query()).pending.length === 2);
+      await locks.evict("contended", tokenOf("contended"));
+      const { held, pending } = await locks.query({ name: "contended" });
+      assert.deepEqual([held[0].host, ...pending.map(({ host }) => host)], [hostname(), ...waiters], commit);
+    }
+  }),
+);
 
 test(
   "locks that 0aaa11d stored without an expiry are kept, and later cleaned up through its indexes",

@@ -26,6 +26,7 @@ async function request(name, changes = {}) {
     limit: 1,
     wait: true,
     steal: false,
+    isDroppable: true,
     client,
     ...lease,
     ...changes,

@@ -33,6 +33,7 @@ for (const [name, requestId, changes] of [
   ["queued", "reader-1", { mode: "shared", limit: Infinity }],
   ["queued", "reader-2", { mode: "shared", limit: Infinity }],
   ["queued", "writer", {}],
+  ["queued", "droppable", { isDroppable: true }],
 ] as const) {
   await store.request({ ...defaults, name, requestId, ...changes });
 }
