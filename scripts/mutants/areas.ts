@@ -8,7 +8,21 @@ export interface Area {
   readonly tests: readonly string[];
 }
 
+/** Concurrent jobs take the areas in this order, so a slow one must not be last. */
 export const AREAS: Readonly<Record<string, Area>> = {
+  fence: {
+    sources: ["fence/**/*.{ts,lua,sql}"],
+    tests: [
+      "fence/*-rules",
+      "fence/{endings,fail-closed,http,memory,transaction*}",
+      "fence/{redis,sql,zookeeper}",
+      "fence/atomicity",
+      "fence/orms",
+      "fence/*",
+      "upgrade/fence",
+      "core/{feature-pairs,managers}",
+    ],
+  },
   core: {
     sources: ["core/contract/*.ts", "core/lease/*.ts", "core/locks/holds/*.ts", "engines/memory/*.ts"],
     tests: [
@@ -16,35 +30,57 @@ export const AREAS: Readonly<Record<string, Area>> = {
       "engines/memory/*-rules",
       "core/**/*-rules",
       "engines/sqlite/lease-rules",
-      "core/{loss,queue,waiting,weights,recipes/reentrancy}",
-      "core/*",
+      "core/{loss,queue,wait-policy,waiting,weights,recipes/reentrancy}",
+      "core/!(operations-model)",
+      "simulation/outages",
       "core/recipes/*",
       "engines/memory/*",
-      "testing/*",
-      "conformance/{memory,web-locks}",
+      "core/operations-model",
       "simulation/{lease-engine,recipes}",
+      "conformance/{memory*,web-locks}",
       "engines/lease-stores",
       "thread/thread",
+      "testing/*",
     ],
   },
   manager: {
-    sources: ["core/locks/manager/*.ts"],
+    sources: ["core/locks/manager/*.ts", "core/locks/wait-limits.ts"],
     tests: [
-      "core/*-rules",
-      "core/{waiting,close,lazy,arguments}",
-      "core/*",
+      "core/{arguments,close,lazy,store-wait,timeout-error,waiting}",
+      "simulation/outages",
+      "core/!(operations-model)",
       "core/recipes/*",
-      "conformance/{memory,web-locks}",
+      "core/jobs/{outages,scheduler}",
+      "core/operations-model",
+      "connection/store-wait",
+      "scenarios/job-shutdown",
       "simulation/{lease-engine,recipes}",
+      "conformance/{memory*,web-locks}",
     ],
   },
   jobs: {
     sources: ["core/jobs/**/*.ts"],
-    tests: ["core/jobs/!(engines)", "core/jobs/engines", "conformance/memory", "cli/jobs"],
+    tests: [
+      "core/jobs/!(cron|scheduler|schedule-properties)",
+      "core/jobs/scheduler",
+      "core/jobs/*",
+      "core/{combinations,interrupted-steps,limits,managers,slim,temporary-conditions}",
+      "engines/redlock/jobs",
+      "scenarios/job-shutdown",
+      "cli/jobs",
+      "conformance/memory*",
+    ],
   },
   reconnection: {
     sources: ["clients/redis/link.ts", "runtime/{backoff,reconnect-limit,renewal-budget}.ts"],
-    tests: ["clients/redis/link", "runtime/{reconnect-limit,renewal-budget}", "clients/redis/*", "engines/redis/*"],
+    tests: [
+      "clients/redis/link",
+      "runtime/{reconnect-limit,renewal-budget}",
+      "clients/redis/*",
+      "engines/redis/{reconnection,temporary-conditions,connections}",
+      "engines/kubernetes/reconnect-limit",
+      "engines/redis/*",
+    ],
   },
   record: {
     // The omitted files only schedule calls.
@@ -54,6 +90,10 @@ export const AREAS: Readonly<Record<string, Area>> = {
   mongodb: {
     sources: ["engines/mongodb/{backend,documents}.ts"],
     tests: ["engines/mongodb/*-rules", "engines/mongodb/*", ...engineTests("mongodb")],
+  },
+  dynamodb: {
+    sources: ["engines/dynamodb/{backend,errors,items,table}.ts"],
+    tests: ["upgrade/dynamodb", "engines/dynamodb/*", "doctor/dynamodb", "conformance/dynamodb"],
   },
   kubernetes: {
     sources: ["engines/kubernetes/{backend,schema}.ts"],
@@ -71,7 +111,12 @@ export const AREAS: Readonly<Record<string, Area>> = {
       "engines/redis/{arguments,call-order,replies,script-runner,store}.ts",
       "engines/redis/scripts/{evict,request,renew,release,take-over,queue/*}.lua",
     ],
-    tests: ["engines/redis/*-rules", "engines/redis/{queue,store}", ...engineTests("redis"), "engines/lease-stores"],
+    tests: [
+      "engines/redis/*-rules",
+      "engines/redis/{crashed-waiter,queue,store}",
+      ...engineTests("redis"),
+      "engines/lease-stores",
+    ],
   },
   redlock: {
     sources: [
@@ -85,25 +130,32 @@ export const AREAS: Readonly<Record<string, Area>> = {
     sources: [
       "core/lease/sql/{requests,schema-recovery,store}.ts",
       "engines/postgres/{replies,store}.ts",
-      "engines/postgres/sql/{*-queue,evict,name-row,release,renew,request,sweep,take-over}.sql",
+      "engines/postgres/sql/{*-queue,evict,listeners,name-row,release,renew,request,sweep,take-over}.sql",
     ],
-    tests: ["clients/sql/*-rules", ...engineTests("postgres"), "engines/lease-stores", "clients/sql/*"],
+    tests: [
+      "clients/sql/*-rules",
+      "engines/postgres/{*-rules,model}",
+      ...engineTests("postgres"),
+      "engines/lease-stores",
+      "clients/sql/*",
+    ],
   },
   mysql: {
     sources: [
-      "engines/mysql/{queues,renew,replies}.ts",
+      "engines/mysql/{queues,renew,replies,waiter-marker}.ts",
       "engines/mysql/sql/{delete-unused,derive-limits,enqueue,evict,grant*,handoff,lock*}.sql",
       "engines/mysql/sql/{release,renew*,request,state,still-held,take-over,unlock}.sql",
     ],
-    tests: [...engineTests("mysql"), "engines/lease-stores", "clients/sql/*"],
+    tests: [
+      "engines/mysql/{*-rules,handoff,min-hold,model,weights}",
+      ...engineTests("mysql"),
+      "engines/lease-stores",
+      "clients/sql/*",
+    ],
   },
   zookeeper: {
     sources: ["engines/zookeeper/{*request,grant,lock-session,node-name,own-nodes,queue-view,session-queue}.ts"],
     tests: engineTests("zookeeper"),
-  },
-  fence: {
-    sources: ["fence/**/*.{ts,lua,sql}"],
-    tests: ["fence/*-rules", "fence/{memory,http,redis}", "fence/transaction*", "fence/**/*"],
   },
 };
 
@@ -113,7 +165,7 @@ function engineTests(engine: string): string[] {
     `simulation/${engine}-*`,
     `conformance/${engine}`,
     `engines/${engine}/*`,
-    `upgrade/${engine}`,
+    `upgrade/${engine}*`,
   ];
 }
 
