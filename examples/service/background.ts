@@ -33,7 +33,7 @@ export async function runBackgroundWork(
     {
       cron: process.env.REPORT_CRON ?? "* * * * *",
       timeZone: "UTC",
-      catchUpMs: 3_600_000, // Makes up a tick at which no replica was running.
+      catchUpMs: 3_600_000, // Catches up on a tick that no replica ran.
       onError: (error, tick) => log.error(error, `report ${tick.key} failed`),
       signal,
     },
