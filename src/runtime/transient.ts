@@ -5,16 +5,16 @@
  * allocated in the same generation. Once a table is old, most entries therefore stay reachable until the next full
  * collection, and are promoted with everything that they refer to. A new `Map` starts with a young table.
  */
-import { queueMicrotask } from "./clock.ts";
 
 const MIN_WRITES_PER_COPY = 256;
 /** Keeps the cost of copying small for a large collection. */
 const WRITES_PER_COPIED_ENTRY = 8;
 
-/** Behaves like a `Map`, except that an iteration must not continue after an `await`. */
+/** Behaves like a `Map`. It keeps its table for as long as an iteration is unfinished. */
 export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
   #map = new Map<Key, Value>();
   #writesUntilCopy = MIN_WRITES_PER_COPY;
+  #iterations = 0;
 
   get size(): number {
     return this.#map.size;
@@ -30,8 +30,7 @@ export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
 
   set(key: Key, value: Value): void {
     this.#map.set(key, value);
-    // Deferred, because the caller may be iterating.
-    if (--this.#writesUntilCopy === 0) queueMicrotask(() => this.#copy());
+    if (--this.#writesUntilCopy <= 0 && this.#iterations === 0) this.#copy();
   }
 
   delete(key: Key): boolean {
@@ -42,24 +41,33 @@ export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
     this.#map.clear();
   }
 
-  keys(): MapIterator<Key> {
-    return this.#map.keys();
+  keys(): Generator<Key, undefined> {
+    return this.#iterate((map) => map.keys());
   }
 
-  values(): MapIterator<Value> {
-    return this.#map.values();
+  values(): Generator<Value, undefined> {
+    return this.#iterate((map) => map.values());
   }
 
-  entries(): MapIterator<[Key, Value]> {
-    return this.#map.entries();
+  entries(): Generator<[Key, Value], undefined> {
+    return this.#iterate((map) => map.entries());
   }
 
-  [Symbol.iterator](): MapIterator<[Key, Value]> {
-    return this.#map.entries();
+  [Symbol.iterator](): Generator<[Key, Value], undefined> {
+    return this.entries();
   }
 
   forEach(visit: (value: Value, key: Key, map: ReadonlyMap<Key, Value>) => void, thisArgument?: unknown): void {
-    for (const [key, value] of this.#map) visit.call(thisArgument, value, key, this);
+    for (const [key, value] of this) visit.call(thisArgument, value, key, this);
+  }
+
+  *#iterate<Item>(select: (map: Map<Key, Value>) => Iterable<Item>): Generator<Item, undefined> {
+    this.#iterations++;
+    try {
+      yield* select(this.#map);
+    } finally {
+      this.#iterations--;
+    }
   }
 
   #copy(): void {
@@ -68,7 +76,7 @@ export class TransientMap<Key, Value> implements ReadonlyMap<Key, Value> {
   }
 }
 
-/** Behaves like a `Set`, with the same exception. */
+/** Behaves like a `Set`. */
 export class TransientSet<Item> {
   readonly #items = new TransientMap<Item, true>();
 
@@ -88,7 +96,7 @@ export class TransientSet<Item> {
     return this.#items.delete(item);
   }
 
-  [Symbol.iterator](): MapIterator<Item> {
+  [Symbol.iterator](): Generator<Item, undefined> {
     return this.#items.keys();
   }
 }

@@ -5,7 +5,7 @@ import { TransientMap, TransientSet } from "../../src/runtime/transient.ts";
 import { SeededRandom } from "../faults/suite/random.ts";
 import { SEED } from "../seed.ts";
 
-test("random operations give the same results and the same order as on a Map and a Set", async () => {
+test("random operations give the same results and the same order as on a Map and a Set", () => {
   const random = new SeededRandom(SEED);
   const [map, expectedMap, set, expectedSet] = [new TransientMap(), new Map(), new TransientSet(), new Set()];
   for (let step = 0; step < 5_000; step++) {
@@ -14,7 +14,6 @@ test("random operations give the same results and the same order as on a Map and
       for (const each of [map, expectedMap]) each.set(key, step);
       for (const each of [set, expectedSet]) each.add(key);
     } else assert.deepEqual([map.delete(key), set.delete(key)], [expectedMap.delete(key), expectedSet.delete(key)]);
-    if (random.chance(0.1)) await Promise.resolve();
     const view = (each) => [each.size, each.has(key), [...each]];
     assert.deepEqual(
       [view(map), view(set), map.get(key)],
@@ -27,7 +26,7 @@ test("random operations give the same results and the same order as on a Map and
   assert.deepEqual([...map.keys(), ...map.values()], [...expectedMap.keys(), ...expectedMap.values()]);
 });
 
-test("an iteration sees the entries that are added and deleted during it, however many there are", () => {
+test("an iteration sees the entries that are added and deleted during it, also across an await", async () => {
   const map = new TransientMap();
   map.set(0, "kept");
   const seen = [];
@@ -35,6 +34,7 @@ test("an iteration sees the entries that are added and deleted during it, howeve
     seen.push(value);
     map.set("other", "deleted");
     map.delete("other");
+    await Promise.resolve();
     if (key < 999) map.set(key + 1, "kept");
   }
   assert.deepEqual(seen, Array(1_000).fill("kept"));
