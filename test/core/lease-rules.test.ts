@@ -116,8 +116,8 @@ test("a wake-up is confirmed once the request may have expired, and the store ca
   assert.deepEqual([outcome.state, events.active.get(id).state], ["pending", "waiting"]);
 });
 
-test("a wake-up that renewed the request replaces the confirmation only while that lease is fresh", async () => {
-  for (const ageMs of [0, 11_000]) {
+test("a wake-up that renewed the request replaces the confirmation only if that lease has begun and is fresh", async () => {
+  for (const ageMs of [-1, 0, 11_000]) {
     const { clock, calls, events, id, outcome } = await requested(PENDING, { ttlMs: 30_000 });
     const lease = { from: { monoMs: START_MS - ageMs, wallMs: clock.wallMs() - ageMs }, ttlMs: 30_000 };
     events.granted(id, 7n, lease);

@@ -154,7 +154,7 @@ export class PendingRequest implements Delivery {
   granted(token: bigint, lease?: Lease): void {
     if (this.#state === "adding") this.#earlyGrant = [token, lease];
     else if (!this.#enter("confirming")) return;
-    else if (lease !== undefined && isFresh(lease, this.spec.ttlMs, this.#now())) {
+    else if (lease !== undefined && this.#acceptsRenewal(lease)) {
       this.#lease = laterLease(this.#lease, lease);
       this.#complete(token);
     } else if (this.#trustsWakeups && this.#isFresh(this.#now())) this.#complete(token);
@@ -344,6 +344,12 @@ export class PendingRequest implements Delivery {
       failingForMs,
       outageMs: this.spec.outageMs,
     });
+  }
+
+  /** A lease that begins in the future was timed by a store with another clock than the engine's. */
+  #acceptsRenewal(lease: Lease): boolean {
+    const now = this.#now();
+    return lease.from.monoMs <= now.monoMs && isFresh(lease, this.spec.ttlMs, now);
   }
 
   #isFresh(now: Instant): boolean {
