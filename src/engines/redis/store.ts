@@ -176,6 +176,7 @@ export class RedisStore implements LeaseStore {
   }
 
   handOver(name: string, requestId: string, token: bigint, ttlMs: number): Promise<boolean> {
+    this.#successors.remove(name, requestId);
     return this.#evict(name, token, ttlMs, requestId);
   }
 

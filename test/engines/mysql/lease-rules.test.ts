@@ -1,7 +1,7 @@
 /** Expiry, minimum holds and ownership transfers in SQL, on a server whose clock the test advances. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Successors } from "../../../src/core/lease/sql/successors.ts";
+import { Successors } from "../../../src/core/lease/successors.ts";
 import { mysqlStore } from "../../../src/engines/mysql/index.ts";
 import { Queues } from "../../../src/engines/mysql/queues.ts";
 import { testTimedModel } from "../timed-model.ts";

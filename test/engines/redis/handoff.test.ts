@@ -1,6 +1,7 @@
 /** A release renews the next waiter of its own lock manager, which then needs no command of its own. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { RedisStore } from "../../../src/engines/redis/store.ts";
 import { ManualClock } from "../../../src/testing/manual-clock.ts";
 import { eventually, incident, locksOn, pending, scriptCalls, server, within } from "./stage.ts";
 
@@ -80,5 +81,22 @@ test(
     await assert.rejects(leaving.acquired, { name: "AbortError" });
     await eventually("the withdrawal", async () => (await pending(locks, "a")) === 1);
     assert.equal((await handOff(lock, staying)).calls, 1);
+  }),
+);
+
+test(
+  "a failed handOver does not cost the next waiter its renewal",
+  incident(async (t) => {
+    const { locks, other, join, handOff } = await stage(t);
+    // With a short lease, the wake-up delivers the lock, so the store sees no reply that ends the wait.
+    const { next } = await handOff(await other.acquire("a"), await join(locks, { ttlMs: 5_000 }));
+    const handOver = Reflect.get(RedisStore.prototype, "handOver");
+    t.mock.method(RedisStore.prototype, "handOver", async function (...args) {
+      await handOver.apply(this, args);
+      throw new Error("the reply was lost");
+    });
+    await assert.rejects(next.handOver(), /the reply was lost/);
+    const lock = await within("the lock", locks.acquire("a"));
+    assert.equal((await handOff(lock, await join(locks))).calls, 1);
   }),
 );
