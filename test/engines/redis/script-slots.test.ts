@@ -7,16 +7,16 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Cluster, Redis } from "ioredis";
-import { REDIS_ADMIN_PASSWORD } from "../../servers/redis.ts";
-import { hashSlot } from "../../src/clients/redis/topology/slot.ts";
-import { redlock } from "../../src/engines/redlock/index.ts";
-import { redisFence } from "../../src/fence/index.ts";
-import { connect, diagnose } from "../../src/index.ts";
-import { Redlock } from "../../src/integrations/redlock-compat/index.ts";
-import { VOLATILE } from "../engines/redis/eviction-stage.ts";
-import { eventually, locksOn, oneNodeCluster } from "../engines/redis/stage.ts";
+import { REDIS_ADMIN_PASSWORD } from "../../../servers/redis.ts";
+import { hashSlot } from "../../../src/clients/redis/topology/slot.ts";
+import { redlock } from "../../../src/engines/redlock/index.ts";
+import { redisFence } from "../../../src/fence/index.ts";
+import { connect, diagnose } from "../../../src/index.ts";
+import { Redlock } from "../../../src/integrations/redlock-compat/index.ts";
+import { VOLATILE } from "./eviction-stage.ts";
+import { eventually, locksOn, oneNodeCluster } from "./stage.ts";
 
-const SOURCE = join(import.meta.dirname, "../../src");
+const SOURCE = join(import.meta.dirname, "../../../src");
 /**
  * The test requires that none of these is sent to a Cluster. The stored keys of the Redlock engine span slots, and the
  * doctor reads the replication ID only behind an address that appears to be one server.
