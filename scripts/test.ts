@@ -26,19 +26,19 @@ import { fillCompileCache } from "./compile-cache.ts";
 import { recordFindings } from "./release/findings.ts";
 import { affectedWords, changedSince } from "./test-runner/affected.ts";
 import { describeLoad } from "./test-runner/machine-load.ts";
-import { INJECT_STALLS, LOW_PRIORITY } from "./test-runner/node-flags.ts";
+import { INJECT_STALLS, LOW_PRIORITY, UNTRACKED_PROMISES } from "./test-runner/node-flags.ts";
 import { failRecurringRetries } from "./test-runner/recurring-retries.ts";
 import { isLong, runFile, type Outcome } from "./test-runner/run-file.ts";
 import { schedule } from "./test-runner/schedule.ts";
 import { counts, findingsOf, summary } from "./test-runner/summary.ts";
 
 const SLOW_FILES =
-  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-|fence\/atomicity/;
+  /conformance|mixed-fleet|faults\/|consumers\/quick|cli\/(run-guard|run-redis|scripts)|connection\/engines|thread\/|jobs\/year-|fence\/atomicity|engine-kit\/retries/;
 const FAST_FILES =
-  /^test\/(core(?!\/jobs\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory|web-locks)\./;
-/** Simulations, compilers and checks of recorded histories. They use no server, and no real timer decides their result. */
+  /^test\/(core(?!\/jobs\/engines)|engine-kit(?!\/backends)|project|runtime|testing|engines\/memory)\/|^test\/conformance\/(memory(-loss)?|web-locks)\./;
+/** Simulations, models, compilers and checks of histories. They use no server, and no real timer decides their result. */
 const UNTIMED_FILES =
-  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|core\/(jobs\/(cron|schedule-properties)|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
+  /^test\/(simulation\/|types\/|project\/|testing\/|engine-kit\/history\/(?!recorder)|(upgrade\/api|consumers\/declarations|core\/(jobs\/(cron|outages|scheduler|schedule-properties)|recipes\/model|operations-model|feature-pairs)|engines\/sqlite\/(leases|queue))\.)/;
 /** With `--all`, these saturate the machine for minutes, and their verdicts assume that nothing else does. */
 const SOLITARY_FILES = [
   "test/conformance/dynamodb-moto-long.test.ts",
@@ -170,7 +170,11 @@ async function runTests(files: readonly string[], omitted: readonly string[]): P
   const running: string[] = [];
   const describeMachine = (): string => `${describeLoad()}; running ${running.join(", ")}`;
   async function runAndReport(file: string, isBackground: boolean): Promise<void> {
-    const flags = [...(isBackground ? [LOW_PRIORITY] : []), ...(values.stall ? [INJECT_STALLS] : [])];
+    const flags = [
+      ...(isBackground ? [LOW_PRIORITY] : []),
+      ...(UNTIMED_FILES.test(file) ? [UNTRACKED_PROMISES] : []),
+      ...(values.stall ? [INJECT_STALLS] : []),
+    ];
     running.push(file);
     const onWrongResult = (test: string): void =>
       recordFindings(values.results, [{ kind: "failed", file, text: `${file} has a wrong result, first in: ${test}` }]);

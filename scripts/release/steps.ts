@@ -18,6 +18,7 @@ const OLDEST_NODE_TESTS = [
   "test/cli/run-signals.test.ts",
   "test/cli/run-terminal.test.ts",
   "test/conformance/memory.test.ts",
+  "test/conformance/memory-loss.test.ts",
   "test/conformance/redis.test.ts",
   "test/conformance/sqlite.test.ts",
   "test/connection",

@@ -17,4 +17,6 @@ export const NODE_FLAGS: readonly string[] = process.version.startsWith(TUNED_VE
 /** `run` of node:test has no option for the priority, and does not reveal the process. */
 export const LOW_PRIORITY = '--import=data:text/javascript,process.getBuiltinModule("node:os").setPriority(19)';
 
+export const UNTRACKED_PROMISES: string = `--import=${import.meta.resolve("./untracked-promises.ts")}`;
+
 export const INJECT_STALLS: string = `--import=${import.meta.resolve("./inject-stalls.ts")}`;
