@@ -61,10 +61,12 @@ const RELEASE_FILES = [
   // Mutual exclusion beyond the lock protocol.
   "test/cli/run-deadline-long.test.ts",
   "test/fence/orms-long.test.ts",
-  // The guarantees of transactions and schedules, with new seeds.
+  // The properties of schedules, transactions and outages, with more programs than in the gate.
   "test/core/jobs/schedule-properties-long.test.ts",
   "test/fence/atomicity-long.test.ts",
-  // Regression tests for a lost lock and for two holders.
+  "test/simulation/outages-long.test.ts",
+  // Regression tests for an orphaned lock, a lost lock and two holders.
+  "test/connection/packet-loss-long.test.ts",
   "test/engines/postgres/pglite-long.test.ts",
   "test/engines/zookeeper/lagging-follower-long.test.ts",
   // The manual's service, publishing and installation.

@@ -63,7 +63,7 @@ export function releaseStages(commit: string, directory: string): Stage[] {
   const gate: Step = {
     name: "gate",
     args: ["scripts/check.ts"],
-    minutes: 17,
+    minutes: 14,
     repeatFiles: { args: ["scripts/test.ts", "--jobs=1"], env: { HOLDFAST_BUILT: "1" } },
   };
   const simulation: Step = {
@@ -76,11 +76,11 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     [gate],
     faults("memory", "crashes", 1),
     ...CRASH_DEPLOYMENTS.map((engine) => faults(engine, "crashes", 2)),
-    [tests("long-files", 18, ["--all"], ["--for-release"])],
+    [tests("long-files", 24, ["--all"], ["--for-release"])],
     // The mixed fleets mostly wait, and the simulation uses one core, at low priority, and no real time.
     [tests("upgrades", 7, ["--all"], upgrades.toSorted()), simulation],
     [tests("service-drill", 3, ["--all"], ["test/scenarios/service-drill-long.test.ts"])],
-    [tests("oldest-node", 6, [`--runtime=${OLDEST_NODE}`], OLDEST_NODE_TESTS)],
+    [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`], OLDEST_NODE_TESTS)],
     ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
   ];
 }

@@ -1,35 +1,17 @@
 /** A call names the right cause and leaves nothing behind. outage-property.ts has the generator and the checks. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as fc from "fast-check";
 import { ReleaseRetries } from "../../src/core/lease/release-retries.ts";
 import { Stopwatch } from "../../src/core/locks/manager/stopwatch.ts";
 import { systemClock } from "../../src/runtime/clock.ts";
-import { SEED } from "../seed.ts";
-import { scaled } from "../support/extent.ts";
-import { outagePrograms, playOutages } from "./outage-property.ts";
+import { outageCases } from "./outage-cases.ts";
+import { playOutages } from "./outage-property.ts";
 import { recordWorld } from "./worlds/record.ts";
 import { redisWorld } from "./worlds/redis.ts";
 import { redlockWorld } from "./worlds/redlock.ts";
 import { zookeeperWorld } from "./worlds/zookeeper.ts";
 
-// The engines warn about the faults that the worlds inject.
-process.removeAllListeners("warning");
-
-const WORLDS = [
-  [recordWorld(), 40],
-  [zookeeperWorld(), 40],
-  [redisWorld(), 15],
-  [redlockWorld(), 10],
-] as const;
-
-for (const [kind, runs] of WORLDS) {
-  test(`${kind.name}: a call names the right cause and leaves nothing behind`, () =>
-    fc.assert(
-      fc.asyncProperty(outagePrograms(kind), async (program) => assert.deepEqual(await playOutages(program, kind), [])),
-      { seed: SEED, numRuns: scaled(runs) },
-    ));
-}
+outageCases(1);
 
 const busy = { do: "acquire", isBusy: true, afterMs: 0 };
 const free = { do: "tryAcquire", isBusy: false, waitMs: 0, afterMs: 10 };
