@@ -87,7 +87,7 @@ test("a failed attempt changes nothing, and says whether the holder admits a sec
   assert.deepEqual(await query("SELECT * FROM holdfast_names"), before);
 });
 
-test("enqueue.sql answers only for a new waiter behind live requests", async (t) => {
+test("enqueue.sql answers for a new waiter only behind live requests", async (t) => {
   const { run } = await stage(t);
   const enqueue = async (id) => (await run("enqueue", id)).map((row) => `${row.wakeup_lock} ${row.recheck_us}`);
   for (const id of ["y1", "y2", "y3", "y4"]) await run("request", id);
@@ -95,7 +95,44 @@ test("enqueue.sql answers only for a new waiter behind live requests", async (t)
   nowMs += 999;
   assert.deepEqual([await enqueue("x2"), await enqueue("x3"), await enqueue("x3")], [["x1 1000"], ["x2 1000"], []]);
   nowMs += 1;
-  assert.deepEqual([await enqueue("x4"), await enqueue("z1")], [[], []]);
+  assert.deepEqual(await enqueue("x4"), []);
+});
+
+test("enqueue.sql grants a free name once, with a new token, the full lease and the minimum hold", async (t) => {
+  const { query, run } = await stage(t);
+  const terms = { ttlMs: 5_000, minHoldMs: 300 };
+  await run("lock", "b1");
+  await run("lock", "c1");
+  await run("unlock", "c1");
+  nowMs += 1_000;
+  await run("lock", "d1");
+  await run("unlock", "d1");
+  const nowUs = nowMs * 1_000;
+  // The name is new, expired, released earlier, or released within the same microsecond.
+  for (const [id, token] of Object.entries({ a2: nowUs, b2: nowUs, c2: nowUs, d2: nowUs + 1 })) {
+    assert.equal((await run("enqueue", id, terms))[0]?.token, token, id);
+    const stored = await query(`SELECT last_token, mine.expires_us, mine.kept_until_us
+      FROM holdfast_names JOIN holdfast_requests AS mine USING (name) WHERE mine.request_id = '${id}'`);
+    assert.deepEqual(stored, [{ last_token: token, expires_us: nowUs + 5e6, kept_until_us: nowUs + 3e5 }]);
+    assert.deepEqual(await run("enqueue", id, terms), []);
+    assert.equal((await run("enqueue", `${id[0]}3`))[0]?.token, null);
+  }
+});
+
+test("enqueue.sql grants nothing during a minimum hold, or to a request that has lost its lock", async (t) => {
+  const { query, run } = await stage(t);
+  await run("lock", "a1", { minHoldMs: 500 });
+  await run("unlock", "a1");
+  await query("INSERT INTO holdfast_losses VALUES ('b2', 'stolen', 0)");
+  assert.deepEqual([await run("enqueue", "a2"), await run("enqueue", "b2")], [[], []]);
+  assert.deepEqual(idsOf(await query("SELECT request_id FROM holdfast_requests WHERE token IS NOT NULL")), ["a1"]);
+});
+
+test("enqueue.sql uses a new token for a queue whose rows were deleted", async (t) => {
+  const { query, run } = await stage(t);
+  const [before] = await run("request", "x1");
+  await query("DELETE FROM holdfast_requests");
+  assert.equal((await run("enqueue", "x2"))[0].token, before.token + 1);
 });
 
 test("a writer waits for the request ahead, and a reader for the nearest writer", async (t) => {
@@ -232,6 +269,7 @@ test("no grant stores a minimum hold that was not requested, which a clock step 
     "unlock a2, lock-known a3",
     "request b1",
     "enqueue b2, handoff b1",
+    "enqueue c1",
   ]) {
     for (const step of steps.split(", ")) await run(...step.split(" "));
     const kept = await query(`SELECT name FROM holdfast_names WHERE has_queue = 0 AND kept_until_us <> 0
