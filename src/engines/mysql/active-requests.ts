@@ -3,6 +3,7 @@ import type { Lease } from "../../core/contract/engine.ts";
 import type { Answer, LeaseRequest, Renewal, StoreEvents } from "../../core/contract/lease-store.ts";
 import { type Poll, type PollResult, type SqlRequest, SqlRequests } from "../../core/lease/sql/requests.ts";
 import type { LossReason } from "../../runtime/errors.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import type { Row } from "./mysql2.ts";
 import type { Commands } from "./commands.ts";
 import { isMissingTable } from "./errors.ts";
@@ -34,7 +35,7 @@ export type Request = SqlRequest & QueueState;
 export class Requests extends SqlRequests<QueueState> {
   readonly marker: WaiterMarker;
   /** The holders that locked the row of their name, by name. Another request moves them to a queue. */
-  readonly #rowHolders = new Map<string, string>();
+  readonly #rowHolders = new TransientMap<string, string>();
   readonly #commands: Commands;
   readonly #events: StoreEvents;
   readonly #hasNamedLocks: boolean;

@@ -8,6 +8,7 @@
 import type { Priority } from "../../clients/sql/command-queue.ts";
 import type { Answer, LeaseRequest } from "../../core/contract/lease-store.ts";
 import { type Clock, instant } from "../../runtime/clock.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import type { Header, Result, Row } from "./mysql2.ts";
 import type { CommandOptions, Commands } from "./commands.ts";
 import type { Request, Requests } from "./active-requests.ts";
@@ -37,7 +38,7 @@ export class Queues {
    * The latest request of each name, until it is answered. lock.sql gives a request no position, so a later one must
    * neither try it too nor join the queue before `locking`, the first request's attempt, has finished.
    */
-  readonly #arrivals = new Map<string, { readonly locking: Promise<bigint> | undefined }>();
+  readonly #arrivals = new TransientMap<string, { readonly locking: Promise<bigint> | undefined }>();
   /** The names for which `refreshLimits` is running. */
   readonly #refreshing = new Set<string>();
 

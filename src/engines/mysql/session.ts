@@ -3,6 +3,7 @@ import { EndNotifier } from "../../clients/sql/connection.ts";
 import { type Clock, setImmediate } from "../../runtime/clock.ts";
 import { EngineUnavailableError } from "../../runtime/errors.ts";
 import { withTimeout } from "../../runtime/timeouts.ts";
+import { TransientSet } from "../../runtime/transient.ts";
 import type { Connection, Result, Row } from "./mysql2.ts";
 import { classify, isLostRace } from "./errors.ts";
 import { runOnGalera } from "./galera.ts";
@@ -19,7 +20,7 @@ export class Session extends EndNotifier {
   /** The settings and counters that session.sql reads, in lower case, and `handshake_version`. */
   readonly variables: Map<string, string> = new Map();
   /** The requests at the front of a queue whose wake-up lock this session holds, and must therefore release. */
-  readonly nextToRelease: Set<string> = new Set();
+  readonly nextToRelease: TransientSet<string> = new TransientSet();
   /** Whether the session's marker lock ends with its connection, and every other session can see that. */
   detectsDisconnects: boolean = false;
   readonly #connection: Connection;

@@ -2,13 +2,14 @@
  * The evidence that this client's waiters are connected: the marker lock of one session, which their rows name. The
  * server frees that lock when the session ends. See internals/design/sql.md.
  */
+import { TransientSet } from "../../runtime/transient.ts";
 import type { Session } from "./session.ts";
 import { NO_MARKER } from "./statements.ts";
 
 export class WaiterMarker {
   readonly #check: (requestId: string) => void;
   /** The droppable requests that may be pending. */
-  readonly #waiters = new Set<string>();
+  #waiters = new TransientSet<string>();
   #session: Session | undefined;
 
   constructor(check: (requestId: string) => void) {
@@ -40,6 +41,6 @@ export class WaiterMarker {
   }
 
   close(): void {
-    this.#waiters.clear();
+    this.#waiters = new TransientSet();
   }
 }

@@ -4,6 +4,7 @@
  * statement. See internals/design/sql.md.
  */
 import type { Clock } from "../../runtime/clock.ts";
+import { TransientSet } from "../../runtime/transient.ts";
 import { MARKER_PREFIX, type Packet, plainPacket } from "./statements.ts";
 
 const BULK_SIZE = 16;
@@ -17,7 +18,7 @@ export class WakeupLocks {
   readonly markerId: number;
   readonly #free: string[] = [];
   readonly #unsent: string[] = [];
-  readonly #inUse = new Set<string>();
+  readonly #inUse = new TransientSet<string>();
   #named = 0;
 
   constructor(clock: Clock) {

@@ -9,6 +9,7 @@
  */
 import type { GrantPoller } from "../../core/lease/grant-poller.ts";
 import type { Clock, Timer } from "../../runtime/clock.ts";
+import { TransientMap } from "../../runtime/transient.ts";
 import type { Row } from "./mysql2.ts";
 import { bytes, rowsOf } from "./replies.ts";
 import type { Session } from "./session.ts";
@@ -48,8 +49,8 @@ interface Waiter {
 export class WakeupListener {
   readonly #options: WakeupListenerOptions;
   /** By request id. */
-  readonly #waiters = new Map<string, Waiter>();
-  readonly #byLock = new Map<string, Set<string>>();
+  readonly #waiters = new TransientMap<string, Waiter>();
+  readonly #byLock = new TransientMap<string, Set<string>>();
   /** Polled waiters that have a lock to watch but no session, oldest first. */
   readonly #withoutSession = new Set<string>();
   /**
