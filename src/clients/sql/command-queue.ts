@@ -33,6 +33,10 @@ export class CommandQueue<Call extends Queued> {
     size: 0,
   }));
 
+  get size(): number {
+    return this.#lanes.reduce((sum, lane) => sum + lane.size, 0);
+  }
+
   get isEmpty(): boolean {
     return this.#lanes.every((lane) => lane.size === 0);
   }

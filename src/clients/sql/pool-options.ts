@@ -61,7 +61,8 @@ export interface PoolOptions<Connection extends SqlConnection, Command, Result> 
   isNeeded(connection: Connection, isLast: boolean): boolean;
   /** Whether a release will soon need this very connection. Other commands then prefer another. */
   isAwaited?(connection: Connection): boolean;
-  readonly maxBatchSize: number | ((first: Command) => number);
+  /** `load` is the number of commands that are queued or in flight. */
+  readonly maxBatchSize: number | ((first: Command, load: number) => number);
   /** Whether `other` may join the batch that starts with `first`. Both have the same priority. */
   canShare(first: Command, other: Command): boolean;
   /**

@@ -139,6 +139,13 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
     return this.#slots.size >= this.#options.size + this.#options.reserved;
   }
 
+  /** The number of commands that are queued or in flight. */
+  get #load(): number {
+    let load = this.#queue.size;
+    for (const { calls } of this.#flights) load += calls.length;
+    return load;
+  }
+
   get #mayGrow(): boolean {
     return !this.#isFull && this.#options.clock.monotonicMs() >= this.#growAtMs;
   }
@@ -179,7 +186,7 @@ export class SqlPool<Connection extends SqlConnection, Command, Result> {
   #takeBatch(first: Call<Connection, Command, Result>, slot: Slot<Connection>): Call<Connection, Command, Result>[] {
     if (first.command === REPROBE) return this.#queue.take(first, 1, () => false);
     const { maxBatchSize } = this.#options;
-    const maxSize = typeof maxBatchSize === "number" ? maxBatchSize : maxBatchSize(first.command);
+    const maxSize = typeof maxBatchSize === "number" ? maxBatchSize : maxBatchSize(first.command, this.#load);
     return this.#queue.take(first, maxSize, (call) => {
       // A name that has had a conflict would probably make the whole batch fail again.
       const hasConflicted = call.retry !== undefined || first.retry !== undefined;

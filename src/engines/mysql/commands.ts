@@ -28,6 +28,11 @@ import {
 /** A batch keeps its rows locked until it commits, and a change of a queue takes many statements. */
 const MAX_BATCH_SIZE = { row: 64, queue: 16 };
 /**
+ * A connection takes only its share of the row commands, so that the server executes one batch while another waits for
+ * its commit. A smaller share than this would cost too many commits.
+ */
+const MIN_ROW_SHARE = 16;
+/**
  * An overloaded server gets smaller batches of queue changes, which should take at most this long, or a quarter of the
  * command timeout. Otherwise the first command waits for all others, and a batch that times out is repeated without any
  * progress.
@@ -77,6 +82,8 @@ export class Commands {
     let queueChangeMs = 0;
     const queueSize = (): number =>
       Math.min(sizes.queue, Math.max(MIN_BATCH_SIZE, Math.floor(batchMs / queueChangeMs)));
+    const rowSize = (load: number): number =>
+      Math.min(sizes.row, Math.max(MIN_ROW_SHARE, Math.ceil(load / options.connections)));
     this.#abandoned = server.namedLocks ? new AbandonedSessions() : undefined;
     this.#pool = new SqlPool({
       clock: options.clock,
@@ -88,7 +95,8 @@ export class Commands {
       idleTimeoutMs: options.idleTimeoutMs,
       isNeeded,
       isAwaited: (session) => session.nextToRelease.size > 0,
-      maxBatchSize: ({ options: { batch } }) => (batch === undefined ? 1 : batch === "row" ? sizes.row : queueSize()),
+      maxBatchSize: ({ options: { batch } }, load) =>
+        batch === undefined ? 1 : batch === "row" ? rowSize(load) : queueSize(),
       connect: async (signal) => await this.#register(await connector.connect(signal)),
       canShare: (first, other) => first.options.batch === other.options.batch,
       run: async (session, commands, rowWaitMs) => {

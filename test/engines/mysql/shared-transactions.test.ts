@@ -21,6 +21,23 @@ test("80 names over one connection: all are held, with a token each, and few com
   for (const each of asks) assert.deepEqual(await store.inspect(each.name), []);
 });
 
+test("two connections share the requests equally, in batches of 16 to 64", async (t) => {
+  const { store } = await quietStoreOn(t, await server(), { connections: 2 });
+  const { mock } = t.mock.method(Session.prototype, "run");
+  for (const [length, expected] of [
+    [20, [16, 4]],
+    [40, [20, 20]],
+    [140, [64, 64, 12]],
+  ] as const) {
+    mock.resetCalls();
+    await Promise.all(Array.from({ length }, (_, index) => store.request(ask(`share ${length} ${index}`))));
+    const sizes = mock.calls.flatMap(
+      (call) => call.arguments[0].sql.match(/INSERT INTO holdfast_names/g)?.length ?? [],
+    );
+    assert.deepEqual(sizes, expected);
+  }
+});
+
 test("the same name twice in one transaction: one holds it, the other waits", async (t) => {
   const { store } = await storeOn(t, await server(), { connections: 1 });
   const asks = ["other", "twice", "twice", "another"].map((name) => ask(name));
