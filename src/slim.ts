@@ -29,7 +29,7 @@ export async function connect(engine: CompatibleEngine, defaults?: ConnectOption
   return await openLockManager(checkEngine(engine), defaults ?? {});
 }
 
-/** Like `connect`, with scheduled jobs. They and the cron parser add about 65 kB to a minified bundle. */
+/** Like `connect`, with scheduled jobs. They and the cron parser add about 80 kB to a minified bundle. */
 export async function connectWithJobs(
   engine: CompatibleEngine,
   defaults?: ConnectOptions | null,
