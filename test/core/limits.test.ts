@@ -157,6 +157,9 @@ test("the backlog follows the size of the old generation, and has room again whe
   resolve();
   await promise;
   await backlog.run(1, () => promise);
+  // The calls that have ended no longer count.
+  for (let count = 0; count < 10_000; count++) backlog.admit(1e9);
+  assert.throws(() => backlog.admit(1), { message: /at most 10000 pending/ });
 });
 
 test("the CLI names the limit and does not run the command", async () => {

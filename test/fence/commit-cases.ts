@@ -86,6 +86,20 @@ export function commitCases(url) {
     });
   }
 
+  for (const library of ["Knex", "Sequelize"]) {
+    test(`${library}: the callback commits an aborted transaction through the library`, async (t) => {
+      const { db, transaction, insert, count } = await client(t, library);
+      const { query } = adapters[library.toLowerCase()](db);
+      const callback = async (tx) => {
+        await query(tx, insert, []);
+        await assert.rejects(async () => await query(tx, "SELECT 1 / 0", []), /division by zero/);
+        await tx.commit();
+      };
+      await assert.rejects(transaction(callback), /the callback has ended its transaction/);
+      assert.equal(await count(), 0);
+    });
+  }
+
   for (const [library, adapt] of Object.entries({
     Knex: (db) => adapters.knex(db, { isolationLevel: "serializable" }),
     Kysely: (db) => adapters.kysely(db, { pool: undefined, isolationLevel: "serializable" }),

@@ -309,6 +309,26 @@ test("retries with retryDelayMs end at the next tick, which starts without a pau
   assert.deepEqual([minutes, reports], [[0, 5, 15, 35, 0, 5], Array(6).fill("failed")]);
 });
 
+test("a replica that reaches the lock just after a failed run waits for the pause, and then retries", async () => {
+  const { clock, start, runs } = createFleet();
+  const options = { retryFailed: true, retryDelayMs: 5 * MINUTE };
+  const slow = await start(options);
+  const failing = await start(options, () => Promise.reject(new Error("failed")));
+  const oncePer = slow.locks.oncePer.bind(slow.locks);
+  const statuses = [];
+  slow.locks.oncePer = async (...parameters) => {
+    await sleep(clock, 1_000);
+    const result = await oncePer(...parameters);
+    statuses.push(result.status);
+    return result;
+  };
+  await clock.advance(HOUR + MINUTE);
+  await failing.locks.close();
+  await clock.advance(10 * MINUTE);
+  const minutes = runs.map(({ lateMs }) => Math.floor(lateMs / MINUTE));
+  assert.deepEqual([statuses, minutes, runs[1]?.replica === slow], [["running", "ran"], [0, 5], true]);
+});
+
 test("a tick that has come is reported if the stop overtakes its timer", async () => {
   const { clock, start, runs, reports } = createFleet();
   const { locks, schedule } = await start();

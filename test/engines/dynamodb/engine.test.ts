@@ -290,6 +290,16 @@ test("the SDK does not repeat a request that close has interrupted", async (t) =
   assert.equal(stage.requests.length, 1);
 });
 
+test("a backend whose opening is abandoned is closed", async (t) => {
+  const stage = await gatewayFor(t);
+  const backend = new DynamodbBackend(resolveOptions({ url: stage.url }));
+  t.after(() => backend.close());
+  const abandoned = new AbortController();
+  stage.respond = () => void abandoned.abort();
+  await assert.rejects(backend.open("id", abandoned.signal));
+  await assert.rejects(backend.read("a", t.signal), /not open/);
+});
+
 test("after a timeout, no other idle connection is used", async (t) => {
   const stage = await gatewayFor(t);
   const proxy = await startFaultProxy(stage.port);

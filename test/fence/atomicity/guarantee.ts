@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { inspect } from "node:util";
 
-const HARMLESS = ["insert", "model", "batch", "pause", "long pause", "all", "savepoint"];
+const HARMLESS = ["insert", "assignment", "model", "batch", "pause", "long pause", "all", "savepoint"];
 const succeeded = (step) => !("error" in step);
 
 export function assertGuarantee(program, trace, database) {

@@ -41,6 +41,10 @@ export async function play(program, subject, database, locks) {
     if (action === "cut") return proxy?.reset();
     if (action === "deadlock" && database.deadlock) return await database.deadlock(send);
     if (action in database.statements) return await send(database.statements[action]);
+    if (action === "assignment") {
+      step.ids = [nextId++];
+      return await send(assignment(database.dialect, step.ids[0]));
+    }
     step.ids = [nextId++, nextId++];
     if (subject[action] !== undefined) return await subject[action](tx, step.ids);
     return await send(`INSERT INTO cart VALUES (${step.ids.join("), (")})`);
@@ -119,6 +123,12 @@ export async function play(program, subject, database, locks) {
   );
   const stored = new Set(await database.stored(firstId));
   return { ...trace, isPoolClean: stored.delete(laterId), stored };
+}
+
+/** A write with the word SET, like an UPDATE. The guards must not take it for a change of a setting. */
+function assignment(dialect, id) {
+  if (dialect === "mysql") return `INSERT INTO cart SET id = ${id}`;
+  return `INSERT INTO cart VALUES (${id}) ON CONFLICT (id) DO UPDATE SET id = excluded.id`;
 }
 
 /** Resets the connection when the next COMMIT is on its way to the server, or its response to the client. */

@@ -3,7 +3,8 @@ import * as fc from "fast-check";
 
 /** The relative frequency of each action. play.ts says what it does. */
 const ACTIONS = {
-  insert: 14,
+  insert: 11,
+  assignment: 3,
   model: 6,
   batch: 2,
   pause: 3,

@@ -4,6 +4,7 @@ export const REGRESSIONS = [
   "one name, delivered: await insert; await conflict",
   // After a real one nothing commits, and the call has the library's error.
   "held lock, delivered: await insert; catch deadlock; catch model; await insert",
+  "one name, delivered: catch deadlock; catch assignment",
   "adapter, delivered: catch savepoint(await deadlock); catch insert",
   "adapter, delivered: catch deadlock; await savepoint(await insert)",
   "one name, delivered: await savepoint(catch deadlock)",
