@@ -295,7 +295,7 @@ test("a backend whose opening is abandoned is closed", async (t) => {
   const backend = new DynamodbBackend(resolveOptions({ url: stage.url }));
   t.after(() => backend.close());
   const abandoned = new AbortController();
-  stage.respond = () => void abandoned.abort();
+  stage.respond = () => abandoned.abort();
   await assert.rejects(backend.open("id", abandoned.signal));
   await assert.rejects(backend.read("a", t.signal), /not open/);
 });
