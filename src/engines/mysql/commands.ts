@@ -82,8 +82,10 @@ export class Commands {
     let queueChangeMs = 0;
     const queueSize = (): number =>
       Math.min(sizes.queue, Math.max(MIN_BATCH_SIZE, Math.floor(batchMs / queueChangeMs)));
-    const rowSize = (load: number): number =>
-      Math.min(sizes.row, Math.max(MIN_ROW_SHARE, Math.ceil(load / options.connections)));
+    const rowSize = (load: number): number => {
+      const shares = Math.min(options.connections, Math.max(1, Math.floor(load / MIN_ROW_SHARE)));
+      return Math.min(sizes.row, Math.ceil(load / shares));
+    };
     this.#abandoned = server.namedLocks ? new AbandonedSessions() : undefined;
     this.#pool = new SqlPool({
       clock: options.clock,

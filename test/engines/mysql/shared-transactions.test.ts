@@ -25,7 +25,8 @@ test("two connections share the requests equally, in batches of 16 to 64", async
   const { store } = await quietStoreOn(t, await server(), { connections: 2 });
   const { mock } = t.mock.method(Session.prototype, "run");
   for (const [length, expected] of [
-    [20, [16, 4]],
+    [31, [31]],
+    [32, [16, 16]],
     [40, [20, 20]],
     [140, [64, 64, 12]],
   ] as const) {
