@@ -47,5 +47,5 @@ export function waitChart(groups: readonly (readonly [title: string, contenders:
     "Dot: median wait. Box: 10th to 90th percentile.",
     "Bar: up to the 99th. Line: up to the longest wait.",
   ];
-  return chart("Hot lock: eight processes wait for one name", legend, rows, y);
+  return chart("Hot lock: eight processes, one name", legend, rows, y);
 }
