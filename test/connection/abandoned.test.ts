@@ -29,6 +29,12 @@ const SUBJECTS = [
   ...longRows([...withTransports(["postgres, postgres.js 3"]), "redis, thread, plain", "redlock, url, plain"]),
 ];
 
+/** Whether Node reports TLS sockets on its diagnostics channel, which is how Holdfast finds those of node-redis. */
+function reportsTlsSockets() {
+  const [major, minor] = process.versions.node.split(".").map(Number);
+  return major > 24 || (major === 24 && minor >= 2) || (major === 22 && minor >= 17);
+}
+
 /** A proxy that can hold back what its open connections send, and deliver it even after a reset. */
 async function startRelay(port) {
   const links = new Set();
@@ -78,8 +84,11 @@ describe("an abandoned connection is reset, and its request is withdrawn when it
 
       const links = relays.flatMap((relay) => relay.hold());
       const token = await locks.request("order", (lock) => lock.token);
-      await eventually(30_000, "a reset", () => links.some(({ wasReset }) => wasReset));
-      const abandoned = links.filter(({ wasReset }) => wasReset);
+      // The manual states this limit. The connection is closed normally, and the request must still be withdrawn.
+      const cannotReset = driver.startsWith("redis") && transport === "tls" && !reportsTlsSockets();
+      const isAbandoned = ({ near, wasReset }) => (cannotReset ? near.destroyed : wasReset);
+      await eventually(30_000, cannotReset ? "a close" : "a reset", () => links.some(isAbandoned));
+      const abandoned = links.filter(isAbandoned);
       const responses = abandoned.map(({ far }) => Promise.race([once(far, "data"), once(far, "close")]));
       for (const { far, held } of abandoned) if (!far.destroyed) far.write(Buffer.concat(held));
       await Promise.all(responses.filter((_, index) => !abandoned[index].far.destroyed));
