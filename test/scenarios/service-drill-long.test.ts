@@ -117,13 +117,16 @@ class Drill {
   /** Twice replaces the replica that is running the long job. A third run finishes the same tick. */
   async #deployDuringExport(): Promise<void> {
     const exports = (column: string) => this.column(`SELECT ${column} FROM exports ORDER BY rowid`);
+    // A replica exits only when its export returns. By then, the next export is too near its end to be interrupted.
+    const exits: Promise<Replica>[] = [];
     for (const index of [0, 1]) {
       await eventually(2 * RECOVERY_TIMEOUT_MS, "an export starts", () => exports("pid").length > index);
       const pid = exports("pid")[index];
       const [runner] = [...this.traffic.replicas].filter((replica) => replica.process.pid === pid);
-      await Promise.all([this.#stop(runner), this.#startReplicas(1)]);
-      assert.match(runner.output, /export interrupted/);
+      exits.push(this.#stop(runner).then(() => runner));
+      await this.#startReplicas(1);
     }
+    for (const runner of await Promise.all(exits)) assert.match(runner.output, /export interrupted/);
     await eventually(RECOVERY_TIMEOUT_MS, "the export finishes", () => exports("finished").includes(1));
     assert.deepEqual([exports("finished"), new Set(exports("tick")).size], [[0, 0, 1], 1]);
   }
