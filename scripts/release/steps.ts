@@ -80,7 +80,8 @@ export function releaseStages(commit: string, directory: string): Stage[] {
     // The mixed fleets mostly wait, and the simulation uses one core, at low priority, and no real time.
     [tests("upgrades", 7, ["--all"], upgrades.toSorted()), simulation],
     [tests("service-drill", 3, ["--all"], ["test/scenarios/service-drill-long.test.ts"])],
-    [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`], OLDEST_NODE_TESTS)],
+    // Each conformance file starts many child processes, which load TypeScript slowly there and starve the other files.
+    [tests("oldest-node", 4, [`--runtime=${OLDEST_NODE}`, "--jobs=2"], OLDEST_NODE_TESTS)],
     ...MAINTENANCE_DEPLOYMENTS.map((engine) => faults(engine, "maintenance", 5)),
   ];
 }
